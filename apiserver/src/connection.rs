@@ -116,6 +116,7 @@ pub async fn serve(
     let http2 = session.alpn_protocol() == Some(b"h2");
     let mut peer = Peer::new(address, chain);
     peer.watches = Some(drain.watches.clone());
+
     let peer = Arc::new(peer);
     let serving = outgoing::closable(async {
         let peer = peer.clone();
@@ -125,6 +126,7 @@ pub async fn serve(
             serve_http1(app, stream, peer, drain).await
         }
     });
+
     tokio::select! {
         biased;
         () = evicted_unless_authenticated(slot, &peer) => {}
@@ -205,6 +207,7 @@ async fn accept_tls(
     if !first[0].is_ascii_uppercase() {
         return tls.accept(socket, address.ip()).await;
     }
+
     // Closing with unread data would reset the connection and discard the response.
     let _ = socket.try_read(&mut [0; 4096]);
     socket.write_all(NOT_TLS).await?;
@@ -223,9 +226,11 @@ async fn serve_http2(
         0 => GO_DEFAULT_STREAMS_MAX,
         max => max,
     };
+
     let builder = http2_builder(streams.clone(), streams_max);
     let close = CancellationToken::new();
     let going_away = close.clone();
+
     let client = peer.clone();
     let shared_drain = drain.clone();
     let goaway_chance = app.config.serving.goaway_chance;
@@ -239,6 +244,7 @@ async fn serve_http2(
         let peer = client.clone();
         async move { Ok::<_, Infallible>(outgoing::track(&app, app.handle(peer, request.map(Payload::from_http2)).await)) }
     });
+
     let (stream, flusher) = coalesce(stream);
     let stream = SilenceTimeout::new(stream, PING_INTERVAL, PING_TIMEOUT);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
@@ -252,12 +258,14 @@ async fn serve_http2(
         () = peer.unauthenticated.notified(), if !keep_unauthenticated => {}
     }
     connection.as_mut().graceful_shutdown();
+
     // hyper accepts streams until the client acknowledges the GOAWAY, which a hostile one never does.
     let linger = if streams.started() == 0 {
         UNUSED_CONNECTION_GRACE
     } else {
         TIMEOUTS.idle
     };
+
     let started_max = streams.started().saturating_add(cancelled_max(streams_max));
     // Streams start only while the connection is polled, so this needs no waker of its own.
     let flooded = poll_fn(|_| {
@@ -267,6 +275,7 @@ async fn serve_http2(
             Poll::Pending
         }
     });
+
     tokio::select! {
         biased;
         result = flusher.drive(connection.as_mut()) => result,
@@ -320,6 +329,7 @@ async fn serve_http1(
         .max_buf_size(HTTP1_BUFFER_BYTES)
         .max_header_size(HEADER_BYTES_MAX as usize)
         .max_headers(HTTP1_HEADERS_MAX);
+
     let epilogue = Arc::new(Mutex::new(None));
     let shared_epilogue = epilogue.clone();
     let shared_drain = drain.clone();
@@ -345,6 +355,7 @@ async fn serve_http1(
             Ok::<_, Infallible>(outgoing::track(&app, response))
         }
     });
+
     let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
     tokio::select! {
         biased;
@@ -356,6 +367,7 @@ async fn serve_http1(
         }
     }
     drop(connection);
+
     let epilogue = epilogue.lock().take();
     match epilogue {
         Some(Epilogue::Upgrade(session)) => {

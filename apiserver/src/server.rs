@@ -112,6 +112,7 @@ async fn start_and_serve(
     let selection = controllers(&config)?;
     monitoring::start();
     configure_egress(&config)?;
+
     let certificates = Arc::new(load_certificates(&config)?);
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
     let port = bind(&config)?;
@@ -119,6 +120,7 @@ async fn start_and_serve(
     if let Some(problem) = config.advertised_address_problem() {
         tracing::warn!("{problem}");
     }
+
     let mut authentication = auth::setup::authenticators(&config, &store, client_ca.clone())?;
     let proxy_ca = authentication.authenticator.front_proxy.as_ref().map(|proxy| proxy.ca.clone());
     let client_cas = [client_ca.clone()].into_iter().chain(proxy_ca).collect();
@@ -135,6 +137,7 @@ async fn start_and_serve(
     encryption
         .iter()
         .for_each(|encryption| drop(app.encryption.set(encryption.clone())));
+
     let cpu = app.overload.cpu.clone();
     let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), move |delay| cpu.record_delay(delay))
         .map_err(ServeError::Watchdog)?;
@@ -142,12 +145,14 @@ async fn start_and_serve(
     monitoring::spawn_upkeep(move || Some(weak_app.upgrade()?.overload.recorders()));
     memory::configure(&app);
     app.store.start();
+
     let background = Background::new(app.clone());
     background.spawn_blocking("memory-limit", &app, memory::follow_limit);
     background.spawn_blocking("memory-pressure", &app, memory::relieve_pressure);
     background.spawn_supervised("cache-return", &app, memory::restore_evicted);
     reload::watch_files(&background, certificates);
     kuorum_apiserver_controllers::start(&background, address.port(), selection, authentication.legacy_uses);
+
     let serve = async {
         if port.has_other_listener() {
             let Some(waited) = shutdown.run_until_cancelled(serving::wait_for_takeover(&app, &port)).await else {
@@ -155,6 +160,7 @@ async fn start_and_serve(
             };
             waited?;
         }
+
         let listener = port.listen().map_err(|source| ServeError::Listen { address, source })?;
         started(address);
         if let Some(ready) = ready {
@@ -163,6 +169,7 @@ async fn start_and_serve(
         serving::serve(&app, listener, Handshakes::new(tls), &shutdown).await;
         Ok(())
     };
+
     let result = tokio::select! {
         biased;
         result = serve => result,
@@ -180,6 +187,7 @@ async fn start_and_serve(
     {
         tracing::error!("audit backend does not respond; its remaining events are lost");
     }
+
     if let Some(tracer) = &app.tracer {
         tracer.shutdown().await;
     }
@@ -236,6 +244,7 @@ fn load_certificates(config: &Config) -> Result<Certificates, ServeError> {
         let reason = "is required (kuorum pki generates certificates)".to_owned();
         return Err(ConfigError::Invalid { flag: "tls-cert-file", reason }.into());
     };
+
     let named = config
         .serving
         .tls_sni_cert_key
@@ -262,6 +271,7 @@ fn store_config(config: &Config) -> Result<kuorum_cache::Config, ServeError> {
     else {
         return Err(invalid("storage-cafile", "is required, together with --storage-certfile and --storage-keyfile"));
     };
+
     let tls = kuorum_cache::TlsFiles::new(ca.clone(), cert.clone(), key.clone());
     Ok(kuorum_cache::Config::new(urls, tls))
 }

@@ -33,11 +33,13 @@ pub async fn allocate(
     if !request.kind.descriptor.allocates || !request.info.subresource().is_empty() {
         return Ok(None);
     }
+
     let families: Vec<&str> = request.app.service_ranges.addresses.iter().map(IpRange::family).collect();
     let errors = resolve_address_fields(service, old, &families, request.app.features());
     if !errors.is_empty() {
         return Err(invalid(service, &errors));
     }
+
     let original = service.clone();
     let mut cidr_preconditions = fill_allocations(request, service, old, dry_run);
     if cidr_preconditions.is_err() {
@@ -46,6 +48,7 @@ pub async fn allocate(
         *service = original.clone();
         cidr_preconditions = fill_allocations(request, service, old, dry_run);
     }
+
     transaction.add(PreconditionReason::Address, cidr_preconditions?);
     Ok(Some(original))
 }
@@ -65,6 +68,7 @@ pub fn reallocate(
         Service::of_mut(service).spec_mut().or_insert().cluster_ips_mut().set(ips);
         addresses::allocate(request, service, old, false)
     })?;
+
     transaction.add(PreconditionReason::Address, cidr_preconditions);
     ports::allocate(request, service, old, false).or_else(|_| {
         let spec = Service::of_mut(service).spec_mut().or_insert();
@@ -76,6 +80,7 @@ pub fn reallocate(
         {
             port.node_port_mut().remove();
         }
+
         if requested.health_check_node_port() == 0 {
             spec.health_check_node_port_mut().remove();
         }
@@ -96,6 +101,7 @@ pub async fn release_and_delete(
         transaction.add(PreconditionReason::Object, deletion);
         return transaction.commit(request).await;
     }
+
     loop {
         let mut attempt = transaction.clone();
         claim(request, None, Some(old), &mut attempt).await?;

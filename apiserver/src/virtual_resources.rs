@@ -24,6 +24,7 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     if !matches!(request.kind.descriptor.backend, Backend::Binding) {
         reviews::clear_system_metadata(&mut object);
     }
+
     dedup_owner_references(request, &mut object, DUPLICATE_OWNERS);
     FieldManager::new(request, "").update(None, &mut object, &managed_fields::manager_name(request.headers, &options));
     match request.kind.descriptor.backend {

@@ -132,6 +132,7 @@ impl<'a> Write<'a> {
             draft.update_managed_fields();
             Ok(draft)
         };
+
         // Only an apply depends on the fields of other managers. Other writes go on while a conversion webhook is down.
         let mut draft = conversion::with_conversions(self.request, self.manager.is_none(), build_draft).await?;
         draft.run_mutating_admission().await?;
@@ -139,6 +140,7 @@ impl<'a> Write<'a> {
         draft.check_resource_version()?;
         draft.check_escalation().await?;
         draft.generate_name();
+
         let mut transaction = observed.transaction(draft.key());
         draft.allocate_addresses(&mut transaction).await?;
         draft.prepare();
@@ -148,6 +150,7 @@ impl<'a> Write<'a> {
         if let Some(old) = draft.deleted_by_update() {
             return draft.delete_finalized(old, transaction).await;
         }
+
         draft.add_preconditions(&mut transaction)?;
         draft.claim_resources(&mut transaction).await?;
         draft.commit(&observed, transaction).await
@@ -167,6 +170,7 @@ impl<'a> Write<'a> {
                 .precondition_failed("UID", expected, actual, self.options.dry_run)
                 .into());
         }
+
         if creates && self.intent != WriteIntent::Create {
             // Admission must not see a PUT or an apply as the creation of an object that exists.
             observed.confirm().await?;

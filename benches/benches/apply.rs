@@ -14,6 +14,7 @@ fn create(n: u64) -> v1::command::ClientTxn {
         value: Bytes::from(vec![b'v'; 1024]),
         ttl_seconds: 0,
     };
+
     v1::command::ClientTxn {
         client_id: Bytes::from_static(&[7; 16]),
         acked_below: n,
@@ -42,6 +43,7 @@ fn bench(c: &mut Criterion) {
                 applier
                     .apply(v1::Command { time_ms: n, wall_time_ms: n, body: Some(body) })
                     .expect("a valid command");
+
                 let (batch, events) = applier.finish(b"bench");
                 engine.write(batch).expect("the memory engine writes");
                 events.len()

@@ -26,6 +26,7 @@ impl Fixture {
             .enable_all()
             .build()
             .expect("a runtime");
+
         let store = Store::memory();
         let resource = store.register(ResourceSpec {
             prefix: PREFIX.to_owned(),
@@ -33,6 +34,7 @@ impl Fixture {
             fields: Vec::new(),
         });
         store.start();
+
         let fixture = Fixture { runtime, store, resource };
         for n in 0..objects {
             fixture.put(&format!("o{n:06}"));
@@ -94,6 +96,7 @@ fn dispatch(c: &mut Criterion) {
                 fixture.runtime.block_on(watch).expect("a watch from now on")
             })
             .collect();
+
         group.throughput(Throughput::Elements(watchers));
         group.bench_with_input(BenchmarkId::new("matching watchers", watchers), &watchers, |b, _| {
             b.iter(|| {
@@ -102,6 +105,7 @@ fn dispatch(c: &mut Criterion) {
             })
         });
     }
+
     for watchers in [100, 10_000] {
         let fixture = Fixture::new(10);
         let start = WatchStart::After(fixture.store.revision());
@@ -112,6 +116,7 @@ fn dispatch(c: &mut Criterion) {
                 fixture.runtime.block_on(watch).expect("a watch from now on")
             })
             .collect();
+
         group.throughput(Throughput::Elements(1));
         group.bench_with_input(BenchmarkId::new("watchers of another namespace", watchers), &watchers, |b, _| {
             b.iter(|| fixture.put("o000001"))

@@ -27,6 +27,7 @@ fn schemas(extra: usize) -> Vec<FlowSchema> {
             }],
         }})
     };
+
     let defaults = bootstrap::flow_schemas();
     let objects = defaults
         .iter()
@@ -93,6 +94,7 @@ fn bench(c: &mut Criterion) {
         tickets.extend(flow.arrive(now, Work::ONE, &user(arrived), ()).ok());
         arrived += 1;
     }
+
     let waker = std::task::Waker::noop();
     c.bench_function("leave, dispatch and arrive among 100 waiting flows", |b| {
         b.iter(|| {

@@ -42,6 +42,7 @@ fn large_pod() -> Value {
             "imagePullPolicy": "IfNotPresent", "terminationMessagePath": "/dev/termination-log",
         })
     };
+
     json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "d", "uid": "u"},
         "spec": {"containers": (0..CONTAINERS).map(container).collect::<Vec<_>>(),
@@ -69,6 +70,7 @@ fn bench_object(c: &mut Criterion, label: &str, tracker: &FieldTracker<'_>, obje
     group.bench_function("create", |b| {
         b.iter_batched(|| object.clone(), |object| run(None, object, "first"), BatchSize::SmallInput)
     });
+
     let live = run(None, object.clone(), "first");
     let mut changed = live.clone();
     change(&mut changed);
@@ -78,6 +80,7 @@ fn bench_object(c: &mut Criterion, label: &str, tracker: &FieldTracker<'_>, obje
     group.bench_function("update that changes nothing", |b| {
         b.iter_batched(|| live.clone(), |object| run(Some(&live), object, "second"), BatchSize::SmallInput)
     });
+
     let applied = tracker.apply(None, object, "applier", false).expect("a first apply");
     group.bench_function("apply again", |b| {
         b.iter(|| tracker.apply(Some(black_box(&applied)), object, "applier", false))

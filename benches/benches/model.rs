@@ -58,6 +58,7 @@ fn patch_status(kind: &Kind, json: &Arc<stored::Document>) -> Vec<u8> {
     let mut new = strategic::convert(&mut patched, &kind.schema, &old).expect("a valid Pod").value;
     kind.default(&mut new);
     tracker(kind, "status").update(Some(&old), &mut new, "kubelet");
+
     let context = Context { now: NOW, subresource: "status", ..Context::default() };
     kind.prepare_update(&mut new, &old, &context);
     black_box(kind.validate_update(&new, &old, &context));
@@ -74,6 +75,7 @@ fn bench(c: &mut Criterion) {
         protobuf::encode(&read(), &kind.schema, &mut message);
         message
     };
+
     let message = to_protobuf();
     let mut group = c.benchmark_group("stored pod");
     group.bench_function("decode everything", |b| b.iter(|| codec::decode_json(json.text().as_bytes(), &kind.schema)));

@@ -38,6 +38,7 @@ fn bench(c: &mut Criterion) {
         let mut complete = decoded.clone();
         kind.default(&mut complete);
         kind.prepare_create(&mut complete, &context);
+
         let mut out = Vec::with_capacity(8 * ONE_KIB);
         group.bench_function("encode for the store", |b| {
             b.iter(|| {

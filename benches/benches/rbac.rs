@@ -14,6 +14,7 @@ fn rbac(bindings: usize) -> Rbac {
     for object in policy::objects(Features::default()).expect("the policy of this build") {
         rbac.put(object.kind, object.namespace(), object.name(), &object.object);
     }
+
     let pods = json!({"rules": [{"verbs": ["get", "list"], "apiGroups": [""], "resources": ["pods", "configmaps"]}]});
     rbac.put(Kind::ClusterRole, "", "reader", &pods);
     for i in 0..bindings {
@@ -35,6 +36,7 @@ fn decisions(c: &mut Criterion) {
         groups: groups.clone(),
         ..User::default()
     };
+
     let denied = User { name: "nobody".to_owned(), groups, ..User::default() };
     let mut group = c.benchmark_group("rbac");
     for bindings in [10, 1_000, 10_000] {
@@ -52,6 +54,7 @@ fn decisions(c: &mut Criterion) {
                 });
             });
         }
+
         let changed = json!({"roleRef": {"kind": "ClusterRole", "name": "reader"}, "subjects": [{"kind": "User", "name": "user-7"}]});
         group.bench_function(BenchmarkId::new("change", bindings), |b| {
             b.iter(|| rbac.put(Kind::RoleBinding, "ns-7", "binding-7", std::hint::black_box(&changed)));

@@ -111,6 +111,7 @@ pub async fn run(args: Args) -> Result<Report> {
         let fill = Arc::new(Pace::new(args.keys.max(1), 0.0, 0.0));
         drive(&args, &handle, fill, |n| (Operation::Create, seed_key(&tag, n), value.clone()), 64).await?;
     }
+
     let meter = Meter::start(&args.pids)?;
     let pace = Arc::new(Pace::new(0, args.seconds, 0.0));
     let counters = drive(
@@ -128,6 +129,7 @@ pub async fn run(args: Args) -> Result<Report> {
         args.concurrency,
     )
     .await?;
+
     let measured = meter.stop()?;
     let settings = serde_json::json!({"concurrency": args.concurrency, "size": args.size, "keys": args.keys});
     Ok(measured.report(format!("{:?} {:?}", args.store, args.operation), counters, settings))
@@ -159,6 +161,7 @@ async fn drive(
         }
         counters
     };
+
     let mut total = Counters::default();
     for counters in futures_util::future::join_all((0..concurrency).map(|_| worker())).await {
         total.merge(counters);

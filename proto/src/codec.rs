@@ -60,11 +60,13 @@ impl<T, U: Message + Default + 'static> Decoder for Codec<T, U> {
         if may_be_compressed::<U>() {
             received = compression::decompress(received)?;
         }
+
         let mut message = U::default();
         if let Some(request) = (&mut message as &mut dyn Any).downcast_mut::<WriteRequest>() {
             *request = write::decode(received)?;
             return Ok(Some(message));
         }
+
         message.merge(received.clone()).map_err(invalid)?;
         if let Some(request) = (&message as &dyn Any).downcast_ref() {
             reject_incomplete_entries(request, received)?;
@@ -102,6 +104,7 @@ fn reject_incomplete_entries(request: &AppendRequest, received: Bytes) -> Result
     if is_complete(request, &received) {
         return Ok(());
     }
+
     let mut entries = request
         .entries
         .iter()
@@ -109,6 +112,7 @@ fn reject_incomplete_entries(request: &AppendRequest, received: Bytes) -> Result
     let Some((entry, _)) = entries.find(|(entry, encoded)| !is_complete(*entry, encoded)) else {
         return Ok(());
     };
+
     let index = entry.id.unwrap_or_default().index;
     Err(Status::failed_precondition(format!("log entry {index} holds an unknown field: upgrade the member")))
 }

@@ -50,6 +50,7 @@ pub(crate) fn decompress(mut received: Bytes) -> Result<Bytes, Status> {
     if !received.starts_with(&FIELD_KEY) {
         return Ok(received);
     }
+
     received.advance(FIELD_KEY.len());
     let is_whole = prost::decode_length_delimiter(&mut received).is_ok_and(|length| length == received.len());
     let length = received.try_get_u32_le().ok().map(|length| length as usize);

@@ -28,6 +28,7 @@ impl fmt::Display for HistoryIdentity {
             (0, revision) => write!(f, "an unstarted restore of revision {revision}")?,
             (id, _) => write!(f, "history {id:016x}")?,
         }
+
         match self.cluster_id {
             0 => Ok(()),
             id => write!(f, " of cluster {id:016x}"),

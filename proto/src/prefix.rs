@@ -66,6 +66,7 @@ impl Prefix {
             let text = std::str::from_utf8(key.strip_suffix(relative.as_bytes())?).ok()?;
             text.parse::<Self>().ok().filter(|prefix| prefix.0 == text)
         };
+
         // The Namespace cannot be deleted, but its key could also be that of a custom resource with the plural `core`,
         // whose group has a dot. The other keys have too many segments for that.
         let is_group = |prefix: &Self| prefix.0.rsplit('/').nth(1).is_some_and(|last| last.contains('.'));
@@ -102,6 +103,7 @@ impl FromStr for Prefix {
         if text.contains(char::is_control) {
             return Err("a prefix must not contain control characters".to_owned());
         }
+
         let mut segments = Vec::new();
         for segment in text.split('/') {
             match segment {
@@ -110,6 +112,7 @@ impl FromStr for Prefix {
                 _ => segments.push(segment),
             }
         }
+
         let path = segments.iter().fold("/".to_owned(), |path, segment| path + segment + "/");
         match path.len() > BYTES_MAX {
             true => Err(format!("a prefix must have at most {BYTES_MAX} bytes")),

@@ -20,6 +20,7 @@ impl Change {
             expires_at_ms,
             ..
         } = self;
+
         // A key that is overdue must still expire.
         let remaining_seconds = expires_at_ms.saturating_sub(time_ms).div_ceil(1000).max(1);
         let ttl_seconds = if expires_at_ms == 0 { 0 } else { remaining_seconds };

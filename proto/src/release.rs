@@ -48,6 +48,7 @@ impl Release {
         let Some(level) = text(LEVEL_KEY).and_then(|level| level.parse().ok()) else {
             return Self::new(BASE_LEVEL, BASE_VERSION);
         };
+
         Self::new(
             level,
             text(VERSION_KEY)

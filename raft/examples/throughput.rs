@@ -51,6 +51,7 @@ async fn start(id: NodeId, dir: &Path) -> Running {
         request.extensions_mut().insert(PeerIdentity { name: NAME.into() });
         Ok(request)
     });
+
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into())
         .expect("a port")
         .with_nodelay(Some(true));
@@ -75,15 +76,18 @@ async fn main() {
         .iter()
         .map(|running| (running.node.id(), running.member.clone()))
         .collect();
+
     leader.node.initialize(members).await.expect("a new cluster");
     until_some("the first member to lead", async || follower.node.read_index().await.ok()).await;
     println!(
         "{:>9} {:>10} {:>10} {:>10} {:>10} {:>8}",
         "in flight", "bytes", "entries/s", "p50 µs", "p99 µs", "per sync"
     );
+
     for (in_flight, bytes) in [(1, 1 << 10), (8, 1 << 10), (64, 1 << 10), (256, 1 << 10), (16, 64 << 10)] {
         measure(leader, seconds, in_flight, bytes).await;
     }
+
     let mut reads = Vec::new();
     for reader in [leader, follower] {
         let start = Instant::now();
@@ -92,10 +96,12 @@ async fn main() {
             reader.node.read_index().await.expect("a read index");
             reads.push(started.elapsed());
         }
+
         reads.sort_unstable();
         println!("read index, one in flight: p50 {} µs", reads[reads.len() / 2].as_micros());
         reads.clear();
     }
+
     for running in &cluster {
         running.node.halt().await;
     }
@@ -108,6 +114,7 @@ async fn measure(leader: &Running, duration: Duration, in_flight: usize, bytes: 
         let proposal = leader.node.propose(command.clone()).await.expect("the leader runs");
         proposal.await.map(|_| started.elapsed()).expect("the leader stays")
     };
+
     let syncs = leader.log.syncs();
     let start = Instant::now();
     let mut latencies = Vec::new();
@@ -118,6 +125,7 @@ async fn measure(leader: &Running, duration: Duration, in_flight: usize, bytes: 
             pending.push(propose());
         }
     }
+
     let elapsed = start.elapsed().as_secs_f64();
     let rate = latencies.len() as f64 / elapsed;
     let per_sync = latencies.len() as f64 / (leader.log.syncs() - syncs) as f64;

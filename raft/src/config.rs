@@ -81,6 +81,7 @@ impl NodeConfig {
         if self.id == 0 || self.cluster_id == 0 {
             return Err(ConfigError("member id and cluster id must not be 0".into()));
         }
+
         let millis = |time: Duration| time.as_millis().try_into().unwrap_or(u64::MAX);
         // In openraft a follower waits for the leader lease (`election_timeout_max`) and then for its election timeout,
         // so the effective timeout lies between min + max and 2 * max.
@@ -121,6 +122,7 @@ mod tests {
         let raft = config.to_raft().unwrap();
         assert_eq!(raft.election_timeout_min + raft.election_timeout_max, 1000);
         assert_eq!(2 * raft.election_timeout_max, 1500);
+
         for invalid in [
             NodeConfig { id: 0, ..config.clone() },
             NodeConfig { cluster_id: 0, ..config.clone() },

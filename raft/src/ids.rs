@@ -22,6 +22,7 @@ fn hash(parts: &[&[u8]]) -> u64 {
         (part.len() as u64).to_be_bytes().into_iter().for_each(&mut update);
         part.iter().copied().for_each(&mut update);
     }
+
     h = (h ^ (h >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     h = (h ^ (h >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
     (h ^ (h >> 33)).max(1)

@@ -99,6 +99,7 @@ impl LogStore {
             disk: disk.reader(),
             replicated_below: None,
         };
+
         let (io, thread) = LogIo::spawn(disk, fatal)?;
         peers.saved_vote.set(loaded.vote.unwrap_or_default().into());
         peers.commit_guard.record(loaded.committed.map(Into::into));
@@ -172,6 +173,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         };
+
         self.peers.commit_guard.set_log_end(last + 1);
         let shared = self.reader.shared.clone();
         let pending = self.peers.log_writes.begin();
@@ -194,6 +196,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             state.tail.truncate_after(last.map(|id| id.index));
             state.last = last.or(state.purged);
         }
+
         let _pending = self.peers.log_writes.begin();
         self.io.write(LogOp::TruncateAfter(last.map(Into::into))).await
     }
@@ -244,6 +247,7 @@ impl LogReader {
             }
             (start, end, state.tail.first_index().unwrap_or(end))
         };
+
         let entries = crate::threads::blocking(|| self.disk.read(start, end.min(in_memory), bytes_max))?;
         let Some(first) = entries.first().map(|entry| entry.id.index) else {
             return Ok(self
@@ -254,6 +258,7 @@ impl LogReader {
                 .read(in_memory, end, bytes_max)
                 .unwrap_or_default());
         };
+
         let contiguous = entries
             .into_iter()
             .zip(first..)
@@ -275,6 +280,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
             if start >= end {
                 return None;
             }
+
             match reader.read(start, end, READ_BYTES_MAX) {
                 Ok(entries) if entries.is_empty() && reader.end() <= start => None,
                 Ok(entries) if entries.first().is_none_or(|entry| entry.log_id.index != start) => {
@@ -322,6 +328,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         if start >= end || entries.first().is_some_and(|entry| entry.log_id.index == start) {
             return Ok(entries);
         }
+
         // A replication task that is being closed may ask for entries that the core has truncated or replaced since.
         // Its range no longer exists, and an error would stop the member.
         let may_be_removed = !self.contains(start) || self.appended_bytes() != appended_bytes;
@@ -339,6 +346,7 @@ fn bounds(range: impl RangeBounds<u64>) -> (u64, u64) {
         Bound::Excluded(start) => start.saturating_add(1),
         Bound::Unbounded => 0,
     };
+
     let end = match range.end_bound() {
         Bound::Included(end) => end.saturating_add(1),
         Bound::Excluded(end) => *end,

@@ -95,6 +95,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let mut entries = entries.fuse();
         let mut batch: Vec<LogEntry> = Vec::new();
         let mut responders: Vec<Option<ApplyResponder<TypeConfig>>> = Vec::new();
+
         while let Some(first) = entries.next().await {
             let mut bytes = 0;
             let mut next = Some(first);
@@ -109,6 +110,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                     next = entries.next().now_or_never().flatten();
                 }
             }
+
             let apply = || self.machine.get_mut().apply(&batch);
             let responses = if bytes <= INLINE_BYTES_MAX {
                 catch_panic(apply)
@@ -118,6 +120,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             if batch.iter().any(|entry| matches!(entry.payload, Payload::Membership(_))) {
                 self.peers.record_removals(&self.machine.get_mut().applied()?.removed);
             }
+
             self.publish_applied(last);
             send_responses(batch.drain(..), responders.drain(..), responses)?;
         }
@@ -132,6 +135,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             tracing::warn!("raft snapshot could not be built; retrying: {error}");
             return None;
         }
+
         Some(Builder {
             build: Mutex::new(Some(build)),
             force,
@@ -155,6 +159,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             let expected = meta.last_log_id.map(ports::LogId::from);
             return Err(io::Error::other(format!("snapshot is at {found:?}, but its metadata says {expected:?}")));
         }
+
         self.publish_applied(applied);
         // The state machine may have consumed the snapshot's files. Build a local snapshot, because the log before this
         // point is gone.
@@ -228,11 +233,13 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             .get_mut()
             .take()
             .ok_or_else(|| io::Error::other("snapshot builder was already used"))??;
+
         let snapshots = self.snapshots.clone();
         let finish = move || catch_panic(|| build.finish(&snapshots));
         let built = crate::threads::spawn_blocking(finish)
             .await
             .unwrap_or_else(|e| Err(io::Error::other(e)));
+
         match built {
             Ok(snapshot) => Ok(snapshot),
             // A failed snapshot (a full disk, for example) should only delay log compaction. openraft shuts down on an

@@ -57,22 +57,26 @@ impl Monitor {
         let mut lag_tracker = LagTracker::default();
         let mut vote = None;
         let mut voted_at = Instant::now();
+
         loop {
             let (status, running) = {
                 let metrics = metrics.borrow_and_update();
                 if vote.replace(metrics.vote) != Some(metrics.vote) {
                     voted_at = Instant::now();
                 }
+
                 let mut status = status_from_metrics(&metrics, &self.status.borrow());
                 if let Some(leader) = self.peers.leader.announced(metrics.vote.into()) {
                     status.leader = Some(leader.node_id);
                     status.term = status.term.max(leader.term);
                 }
+
                 status.leader = status
                     .leader
                     .filter(|leader| self.is_leader_active(*leader, &metrics, voted_at));
                 (status, metrics.running_state.clone())
             };
+
             if let Err(reason) = running {
                 // openraft also reports "stopped" when one of its tasks has panicked.
                 if !self.stopping.load(Ordering::Relaxed) {
@@ -80,6 +84,7 @@ impl Monitor {
                 }
                 return;
             }
+
             let appended_bytes = self.log.appended_bytes();
             let due = snapshots.due(&self.policy, &status, appended_bytes, self.peers.disk.get(), Instant::now());
             let purge = purges.due(&self.policy, &status, self.needed_from(&status), appended_bytes);
@@ -89,11 +94,13 @@ impl Monitor {
                 *current = lag;
                 changed
             });
+
             self.status.send_if_modified(|current| {
                 let changed = *current != status;
                 *current = status;
                 changed
             });
+
             if due && self.raft.trigger().snapshot().await.is_err() {
                 continue;
             }
@@ -102,6 +109,7 @@ impl Monitor {
             {
                 continue;
             }
+
             // The other metrics change with every entry, so they are polled.
             let has_exited = tokio::select! {
                 biased;
@@ -131,6 +139,7 @@ impl Monitor {
             .replication
             .iter()
             .filter(|(id, _)| **id != status.id && is_healthy(**id));
+
         // openraft's metrics show an installed snapshot only after its transfer has ended. The transfers are read first,
         // so that one that ends meanwhile is not missed.
         let transfers = &self.peers.transfers;
@@ -151,6 +160,7 @@ impl Monitor {
                 .last_leader_contact(leader)
                 .is_some_and(|last_contact| last_contact.elapsed() < self.contact_timeout);
         }
+
         let is_alone = metrics.membership_config.voter_ids().all(|id| id == leader);
         // A newly elected leader has no quorum acknowledgement yet, and gets none if its voters have stopped since.
         let silence = metrics
@@ -177,12 +187,14 @@ fn status_from_metrics(metrics: &RaftMetrics<TypeConfig>, previous: &Status) -> 
         true => previous.membership.clone(),
         false => Arc::new(ports::StoredMembership::from((**stored).clone())),
     };
+
     let replication = metrics
         .replication
         .iter()
         .flatten()
         .map(|(id, matched)| (*id, matched.map(log_id)))
         .collect();
+
     Status {
         id: metrics.id,
         term: metrics.current_term,

@@ -83,6 +83,7 @@ impl Node {
             id: config.id,
             directory_id: config.directory_id,
         };
+
         RaftService::new(
             raft.clone(),
             local,
@@ -190,6 +191,7 @@ impl Node {
             .flatten()
             .copied()
             .filter(|id| *id != local);
+
         let candidates =
             others.filter(|id| peers.last_response_at(*id).is_some() && !peers.is_short_of_disk(*id, local));
         peers.best_successor(candidates.map(|id| (id, status.replication.get(&id).copied().flatten())))
@@ -238,6 +240,7 @@ impl Node {
             if let Err(error) = self.inner.raft.try_shutdown().await {
                 tracing::warn!("raft core failed while shutting down: {error}");
             }
+
             let monitor = self.inner.monitor.lock().take();
             if let Some(monitor) = monitor {
                 monitor.abort();

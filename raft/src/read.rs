@@ -119,6 +119,7 @@ impl ReadRound {
                 Ok(Role::Follower(id, leader)) => Box::pin(self.forward(id, &leader)).await,
                 Err(error) => Err(error),
             };
+
             let retries = matches!(outcome, Err(ReadError::NoLeader(_))) && (self.forwards || is_unready);
             if !retries || Instant::now() >= deadline {
                 return outcome;
@@ -140,6 +141,7 @@ impl ReadRound {
         if metrics.running_state.is_err() {
             return Err(ReadError::Stopped);
         }
+
         if self.is_ready_leader(metrics) {
             metrics
                 .local_committed
@@ -148,6 +150,7 @@ impl ReadRound {
             let connect = || Confirmer::new(self.transport.clone(), vote, stored.clone());
             return Ok(Role::Leader(confirmer.get_or_insert_with(connect)));
         }
+
         match self.leader(metrics).and_then(|id| Some((id, stored.get_node(&id)?))) {
             Some((id, _)) if id == self.transport.id => Ok(Role::Unready),
             Some((id, leader)) if self.forwards => Ok(Role::Follower(id, leader.clone())),

@@ -100,16 +100,19 @@ impl RaftService {
         if metadata_u64(metadata, header::TO)? != self.local.id {
             return Err(Status::permission_denied("the message is for another member"));
         }
+
         // Older versions do not send directory ids.
         let directory = |key| metadata_u64(metadata, key).unwrap_or_default();
         if ports::directories_differ(directory(header::TO_DIRECTORY), self.local.directory_id) {
             return Err(Status::permission_denied("the id of this member belongs to another data directory"));
         }
+
         let from = metadata_u64(metadata, header::FROM)?;
         let identity = request
             .extensions()
             .get::<PeerIdentity>()
             .ok_or_else(|| Status::unauthenticated("the connection has no peer certificate"))?;
+
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -120,6 +123,7 @@ impl RaftService {
         {
             return Err(Status::permission_denied("the sender's id belongs to another data directory"));
         }
+
         // A leader that has removed itself still hands over.
         if metrics.vote.leader_id.node_id != from {
             self.peers.removals.admit(from)?;
@@ -190,6 +194,7 @@ fn append_from_wire(request: v1::AppendRequest, from: NodeId) -> Result<AppendEn
     if entries.iter().zip(first..).any(|(entry, index)| entry.log_id.index != index) {
         return Err(Status::invalid_argument("entry indexes are not contiguous"));
     }
+
     Ok(AppendEntriesRequest {
         vote: sender_vote(request.vote, from)?,
         prev_log_id,
@@ -231,6 +236,7 @@ impl IncomingAppends {
         let Some(message) = self.input.try_next().await? else {
             return Ok(None);
         };
+
         let prev_digest = message.prev_digest;
         let request = append_from_wire(message, self.from)?;
         let checked = self.peers.commit_guard.check(&request, prev_digest, &self.peers.saved_vote);
@@ -240,6 +246,7 @@ impl IncomingAppends {
         if !request.entries.is_empty() {
             check_disk(&self.peers)?;
         }
+
         request.leader_commit.iter().for_each(|id| self.peers.record_commit(id.index));
         Ok(Some(request))
     }
@@ -264,6 +271,7 @@ impl v1::raft_server::Raft for RaftService {
         if is_for_reads {
             return Ok(self.announce(from, confirm_reads(input, from, self.peers.clone())));
         }
+
         // The core's input stream cannot carry errors. It ends at an invalid message, and the error is sent after the
         // pending responses.
         let (rejected_tx, mut rejected) = tokio::sync::oneshot::channel();
@@ -277,12 +285,14 @@ impl v1::raft_server::Raft for RaftService {
                 }
             }
         });
+
         let responses = self.raft.stream_append(requests).map(|response| match response {
             Ok(Ok(last)) => Ok(AppendResult::Matched(v1::append_response::Matched { last: last.map(id_to_wire) })),
             Ok(Err(AppendError::Conflict { log_id, hint: _ })) => Ok(AppendResult::Conflict(id_to_wire(log_id))),
             Ok(Err(AppendError::HigherVote(vote))) => Ok(AppendResult::HigherVote(vote_to_wire(vote))),
             Err(fatal) => Err(stopped(fatal)),
         });
+
         let peers = self.peers.clone();
         let responses = responses.map(move |response| {
             if matches!(response, Ok(AppendResult::Conflict(_))) {
@@ -291,6 +301,7 @@ impl v1::raft_server::Raft for RaftService {
             let short_of_disk = peers.disk.get() != DiskSpace::Sufficient;
             response.map(|result| v1::AppendResponse { result: Some(result), short_of_disk })
         });
+
         let rejection =
             futures_util::stream::poll_fn(move |_| std::task::Poll::Ready(rejected.try_recv().ok().map(Err)));
         let responses = responses.chain(rejection);
@@ -309,6 +320,7 @@ impl v1::raft_server::Raft for RaftService {
             // needs that only to protect reads under a lease, so the transfer overrides the lease of any leader.
             rpc.leadership_transfer_from = core_state::read(&self.raft, |state| *state.vote_ref()).await;
         }
+
         let response = if message.pre {
             self.raft.pre_vote(rpc).await
         } else {
@@ -332,6 +344,7 @@ impl v1::raft_server::Raft for RaftService {
             .extensions()
             .get::<PeerIdentity>()
             .map_or_else(String::new, |peer| peer.name.clone());
+
         let mut stream = request.into_inner();
         let snapshot_header = snapshot::SnapshotHeader::read(&mut stream).await?;
         let vote = sender_vote(Some(snapshot_header.vote), from)?;
@@ -374,6 +387,7 @@ impl v1::raft_server::Raft for RaftService {
         self.authenticate(&request)?;
         let leader = vote_from_wire(request.into_inner().leader).map_err(invalid)?;
         let streams = self.peers.leader.wait_lost(leader.into(), LEADER_LOST_WAIT).await;
+
         // A member that has voted since is in an election already, and one with a stalled disk cannot vote.
         let can_vote =
             self.raft.server_metrics().borrow_watched().vote == leader && !self.peers.log_writes.is_stalled();
@@ -403,6 +417,7 @@ mod tests {
             std::collections::BTreeMap::from([(1, member("a")), (2, member("b")), (4, nameless)]),
         )
         .unwrap();
+
         let check = |from, name: &str| check_identity(&membership, from, &PeerIdentity { name: name.into() });
         assert!(check(1, "a").is_ok());
         assert!(check(1, "b").is_err());
@@ -420,6 +435,7 @@ mod tests {
             id: Some(v1::LogId { term: 1, node_id: 7, index }),
             payload: Some(v1::log_entry::Payload::Blank(v1::log_entry::Blank {})),
         };
+
         let prev = Some(v1::LogId { term: 1, node_id: 7, index: 4 });
         let good = v1::AppendRequest {
             vote,
@@ -427,6 +443,7 @@ mod tests {
             entries: vec![entry(5), entry(6)],
             ..Default::default()
         };
+
         let check = |request: v1::AppendRequest| append_from_wire(request, 7).map(|_| ());
         assert!(check(good.clone()).is_ok());
         assert!(check(v1::AppendRequest { vote: None, ..good.clone() }).is_err());

@@ -64,6 +64,7 @@ impl SnapshotDir {
                 files.push(v1::SnapshotFile { name, size_bytes });
             }
         }
+
         files.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(files)
     }
@@ -128,6 +129,7 @@ impl SnapshotStore {
             } else {
                 continue; // not ours
             };
+
             let newer = |meta: &SnapshotMeta| newest.as_ref().is_none_or(|(old, _)| meta.last_log_id > old.last_log_id);
             let superseded = match meta.filter(newer) {
                 Some(meta) => newest.replace((meta, path)).map(|(_, old)| old),
@@ -137,6 +139,7 @@ impl SnapshotStore {
                 fs::remove_dir_all(path)?;
             }
         }
+
         let keep = |path| Arc::new(SnapshotDir { path, keep: AtomicBool::new(true) });
         let current = newest.map(|(meta, path)| (meta, keep(path)));
         Ok(Self { root: root.to_owned(), current: Mutex::new(current) })
@@ -172,10 +175,12 @@ impl SnapshotStore {
         {
             return Ok(dir.clone());
         }
+
         let id = meta.last_log_id.map(ports::LogId::from).unwrap_or_default();
         let path = self.root.join(format!("{FINISHED_PREFIX}{id}"));
         fs::rename(&dir.path, &path)?;
         File::open(&self.root)?.sync_all()?;
+
         let new = Arc::new(SnapshotDir { path, keep: AtomicBool::new(true) });
         if let Some((_, old)) = current.replace((meta, new.clone())) {
             old.keep.store(false, Ordering::Relaxed);
@@ -203,6 +208,7 @@ pub(crate) fn check_files(files: &[v1::SnapshotFile]) -> Result<(), String> {
     if files.len() > FILES_MAX {
         return Err(format!("too many files: {}", files.len()));
     }
+
     let mut names = BTreeSet::new();
     for file in files {
         let name = file.name.as_str();
@@ -213,6 +219,7 @@ pub(crate) fn check_files(files: &[v1::SnapshotFile]) -> Result<(), String> {
             return Err(format!("duplicate file {name:?}"));
         }
     }
+
     let slash_offsets = |name: &'_ str| name.match_indices('/').map(|(offset, _)| offset).collect::<Vec<_>>();
     match names
         .iter()
@@ -268,12 +275,14 @@ fn read_meta(dir: &Path) -> io::Result<SnapshotMeta> {
     if format != META_FORMAT {
         return Err(io::Error::other(format!("snapshot format {format}, expected {META_FORMAT}")));
     }
+
     file.read_exact(&mut word)?;
     let mut message = Vec::new();
     file.read_to_end(&mut message)?;
     if crc32fast::hash(&message) != u32::from_le_bytes(word) {
         return Err(io::Error::other("snapshot metadata checksum mismatch"));
     }
+
     let message = v1::SnapshotMeta::decode(&message[..])?;
     meta_from_wire(message).map_err(io::Error::other)
 }
@@ -309,6 +318,7 @@ mod tests {
         let second = build(&store, 9);
         assert_eq!(directories(root.path()), 2);
         assert_eq!(first.files().unwrap(), [v1::SnapshotFile { name: "state/data".into(), size_bytes: 3 }]);
+
         drop(first);
         assert_eq!(directories(root.path()), 1);
         assert!(second.path().exists());
@@ -325,9 +335,11 @@ mod tests {
             build(&store, 5);
             std::mem::forget(store.create_partial().unwrap());
         }
+
         fs::create_dir(root.path().join("snapshot-1-1-99")).unwrap();
         fs::write(root.path().join("snapshot-1-1-99").join(META_FILE), b"\x01\0\0\0damaged").unwrap();
         assert_eq!(last_snapshot_entry(root.path()).unwrap().index, 5);
+
         let store = SnapshotStore::open(root.path()).unwrap();
         assert_eq!(store.current().unwrap().0, meta(5));
         assert_eq!(directories(root.path()), 1);

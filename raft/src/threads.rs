@@ -133,6 +133,7 @@ impl Worker {
         if WORKERS_ARE_TASKS.get() {
             return Ok(Self::Confined(spawn(work)));
         }
+
         let runtime = Handle::current();
         thread::Builder::new()
             .name(name.into())

@@ -138,6 +138,7 @@ mod tests {
             directory_id: 7,
             promote: true,
         };
+
         let membership = Membership {
             voters: vec![[1, 2, 3].into(), [1, 2].into()],
             members: [(1, member.clone()), (2, member.clone()), (3, member.clone()), (4, member)].into(),

@@ -45,6 +45,7 @@ pub async fn identify(
         Some(identity) => return Ok(identity),
         None => {}
     }
+
     let discovery = Discovery::new(config, directory)?;
     let called = CancellationToken::new();
     let responder = DiscoveryResponder {
@@ -53,6 +54,7 @@ pub async fn identify(
         initial_cluster: discovery.names.clone(),
         called: called.clone(),
     };
+
     let discovered = if discovery.names.len() == 1 {
         let identity = discovery.single_member()?;
         if let Some(listening_time) = split_brain::listening_time(config)? {
@@ -60,6 +62,7 @@ pub async fn identify(
             let _ = tokio::time::timeout(listening_time, called.cancelled()).await;
             server.close().await;
         }
+
         if called.is_cancelled() {
             return Err(Error::FormerPeers {
                 name: config.name.clone(),

@@ -232,6 +232,7 @@ impl Config {
         if members.is_empty() {
             members.insert(self.name.clone(), self.advertised_peer_urls());
         }
+
         if !members.contains_key(&self.name) {
             return Err(flag_error(
                 "initial-cluster",
@@ -252,6 +253,7 @@ impl Config {
         if self.heartbeat_interval == 0 {
             return Err(flag_error("heartbeat-interval", "must be greater than 0 ms"));
         }
+
         if self.election_timeout < self.heartbeat_interval.saturating_mul(5) {
             let message = format!("must be at least 5 times --heartbeat-interval ({} ms)", self.heartbeat_interval);
             return Err(flag_error("election-timeout", message));
@@ -262,6 +264,7 @@ impl Config {
         if self.snapshot_count == 0 {
             return Err(flag_error("snapshot-count", "must be greater than 0"));
         }
+
         prefix_quota::check_unique(&self.prefix_quota_bytes)?;
         self.tls.protocols()?;
         self.listeners()?;

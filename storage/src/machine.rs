@@ -53,6 +53,7 @@ impl Machine {
         let (state, applied) = load(engine.as_ref().as_ref())?;
         check_state("the stored state", state.feature_level)?;
         engine.tune(state.used_bytes());
+
         let store = Arc::new(Store::new(engine.clone(), &state, progress(&state, &applied)));
         let machine = Self {
             location,
@@ -106,6 +107,7 @@ impl Machine {
         let mut responses = Vec::with_capacity(entries.len());
         let mut applier = Applier::new(self.engine.as_ref().as_ref(), &mut self.state, &mut self.cache);
         applier.charges = self.store.prefix_quotas().map(|_| Vec::new());
+
         let mut unsupported = None;
         for entry in entries {
             match &entry.payload {
@@ -121,9 +123,11 @@ impl Machine {
             }
             self.applied.log_id = Some(entry.id);
         }
+
         let charges = applier.charges.take().unwrap_or_default();
         let (batch, events) = applier.finish(&encode_applied(&self.applied));
         self.enter_level(self.state.feature_level)?;
+
         let started = Instant::now();
         self.engine.write(batch)?;
         metrics::histogram!("etcd_disk_backend_commit_duration_seconds").record(started.elapsed());
@@ -131,10 +135,12 @@ impl Machine {
         if let Some(quotas) = self.store.prefix_quotas() {
             quotas.record(&charges, self.state.compact_revision);
         }
+
         if let Some(last) = entries.iter().rfind(|entry| matches!(entry.payload, Payload::Command(_))) {
             let is_own = last.id.node_id == self.store.member_id.load(Ordering::Relaxed);
             self.store.clock().observe(self.state.time_ms, is_own);
         }
+
         self.store.hub().publish(events, progress(&self.state, &self.applied));
         unsupported.map_or(Ok(responses), Err)
     }
@@ -145,6 +151,7 @@ impl Machine {
             // A member also installs its own snapshot, when it starts with an older state. Nothing has verified that.
             RocksEngine::read_checkpoint(&files)?;
         }
+
         let engine = Arc::new(self.location.install_if(&files, |snapshot| {
             let level = MvccState::load_counters(snapshot)?.feature_level;
             check_state("the leader's snapshot", level)?;
@@ -154,9 +161,11 @@ impl Machine {
         if let Some(quotas) = self.store.prefix_quotas() {
             quotas.recount(engine.as_ref().as_ref())?;
         }
+
         engine.tune(state.used_bytes());
         self.cache.clear();
         self.store.replace(engine.clone(), &state, progress(&state, &applied));
+
         // The old engine's files are deleted with its last reader.
         self.engine.retire();
         self.engine = engine;

@@ -100,6 +100,7 @@ impl Member {
         if !config.prefix_quota_bytes.is_empty() {
             machine.track_prefix_quotas(PrefixQuotas::new(&config.prefix_quota_bytes))?;
         }
+
         store.set_member_id(identity.member_id);
         let directory_id = directory.id()?;
         let restore_mark = directory.restore_mark();
@@ -108,6 +109,7 @@ impl Member {
             metadata: Some(leftovers.clone()),
             ..node_config(config, &identity, &directory)?
         };
+
         let node = Arc::new(Node::start(node_config, log, Box::new(machine), connector.clone()).await?);
         let was_initialized = node.is_initialized().await?;
         let identity = initialize_cluster(config, &directory, identity, &node).await?;
@@ -118,9 +120,11 @@ impl Member {
             let published = status.wait_for(|status| !status.membership.membership.members.is_empty());
             let _ = tokio::time::timeout(MEMBERSHIP_WAIT, published).await;
         }
+
         let fences = Fences::new(node.clone(), store.clone());
         let quota = Arc::new(Quota::new(node.clone(), store.clone(), config));
         let proposer = Proposer::start(node.clone(), store.clone(), identity.member_id, quota.clone());
+
         let stop = CancellationToken::new();
         let streams = CancellationToken::new();
         spawn_until(&stop, quota.keep_clearing_alarm());
@@ -143,10 +147,12 @@ impl Member {
         }
         .start(&stop);
         spawn_until(&stop, metrics::run_upkeep(node.status()));
+
         let history = History::new(node.clone(), store.clone(), fences.clone(), identity.cluster_id);
         spawn_until(&stop, history.clone().assign_ids(connector.clone()));
         let late_join = leftovers.clone().allow_late_join(node.clone(), connector.clone(), restore_mark);
         spawn_until(&stop, late_join);
+
         let split_brain = SplitBrainCheck {
             node: node.clone(),
             store: store.clone(),
@@ -154,6 +160,7 @@ impl Member {
             directory_id,
             failed: CancellationToken::new(),
         };
+
         let store_service = StoreService::new(
             node.clone(),
             store.clone(),
@@ -168,6 +175,7 @@ impl Member {
         )
         .with_request_limit(config.max_request_bytes);
         spawn_until(&stop, store_service.clock_skew.clone().monitor(node.clone(), connector.clone()));
+
         let cluster_service = ClusterService {
             node: node.clone(),
             store: store.clone(),
@@ -186,9 +194,11 @@ impl Member {
             certificates: Certificates::default(),
             defragmenting: Arc::default(),
         };
+
         if is_founder {
             spawn_until(&stop, cluster_service.clone().commit_level_of_founders());
         }
+
         let streams_max = Some(config.max_concurrent_streams).filter(|max| *max > 0);
         let tenants = Tenants::default();
         Ok(Self {
@@ -261,6 +271,7 @@ async fn initialize_cluster(config: &Config, directory: &DataDir, identity: Iden
     if (identity.founders.is_empty() && !is_alone) || node.is_initialized().await? {
         return Ok(identity);
     }
+
     let local_founder = Founder {
         directory_id: directory.id()?,
         client_urls: config.advertised_client_urls(),
@@ -269,6 +280,7 @@ async fn initialize_cluster(config: &Config, directory: &DataDir, identity: Iden
         true => BTreeMap::from([(identity.name.clone(), local_founder)]),
         false => identity.founders.clone(),
     };
+
     let members = initial.into_iter().map(|(name, peer_urls)| {
         let id = kuorum_raft::member_id(identity.cluster_id, &name, 0);
         // A member that was absent at bootstrap is bound to a directory when it first starts.
@@ -277,6 +289,7 @@ async fn initialize_cluster(config: &Config, directory: &DataDir, identity: Iden
         (id, RaftMember { name, peer_urls, client_urls, directory_id, promote: false })
     });
     node.initialize(members.collect()).await?;
+
     let identity = Identity { founders: BTreeMap::new(), ..identity };
     directory.set_identity(&identity)?;
     Ok(identity)

@@ -134,6 +134,7 @@ async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> 
     let size = kuorum_raft::threads::spawn_blocking(move || store.size_bytes())
         .await
         .unwrap_or_default();
+
     let committed = status.committed.map_or(0, |id| id.index);
     let gauges: [(&'static str, u64); 14] = [
         ("etcd_server_has_leader", u64::from(status.leader.is_some())),
@@ -152,15 +153,18 @@ async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> 
         ("kuorum_term", status.term),
         ("kuorum_alarms", counters.alarms.len() as u64),
     ];
+
     for (name, value) in gauges {
         metrics::gauge!(name).set(value as f64);
     }
+
     metrics::gauge!("kuorum_feature_level").set(counters.feature_level as f64);
     metrics::gauge!("kuorum_supported_feature_level").set(SUPPORTED_LEVEL as f64);
     metrics::gauge!("kuorum_version_info", "version" => VERSION).set(1.0);
     for backup in source.backups.list() {
         metrics::gauge!("kuorum_backup_lag_seconds", "backup" => backup.name).set(backup.lag_ms as f64 / 1000.0);
     }
+
     for (prefix, quota) in source.store.prefix_quotas().map(|quotas| quotas.list()).unwrap_or_default() {
         let labels = [("prefix", prefix.to_string())];
         metrics::gauge!("kuorum_prefix_quota_bytes", &labels).set(quota.limit_bytes as f64);
@@ -175,6 +179,7 @@ async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> 
     if extensions.get::<Identity>().is_none_or(|identity| identity.prefix.is_none()) {
         return text;
     }
+
     // A confined certificate must not learn the names and sizes of the other clusters.
     text.split_inclusive('\n')
         .filter(|line| !line.contains("kuorum_prefix_"))
@@ -188,6 +193,7 @@ fn render_progress(node: &Node) {
     metrics::gauge!("kuorum_stands_still").set(f64::from(u8::from(lag.error.is_some())));
     // Track former followers so that their gauges are reset instead of keeping stale values.
     static FOLLOWERS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
     let mut reported = FOLLOWERS.lock();
     reported.extend(lag.followers.iter().map(|follower| follower.name.clone()));
     for name in reported.iter() {
@@ -207,6 +213,7 @@ fn render_progress(node: &Node) {
     };
     metrics::gauge!("kuorum_snapshot_send_left_bytes").set(remaining(Direction::Sending) as f64);
     metrics::gauge!("kuorum_snapshot_receive_left_bytes").set(remaining(Direction::Receiving) as f64);
+
     for ((direction, peer), count) in node.transfer_counts() {
         let peer = format!("{peer:x}");
         let (succeeded, failed) = match direction {
@@ -222,6 +229,7 @@ fn render_progress(node: &Node) {
         succeeded.absolute(count.succeeded);
         failed.absolute(count.failed);
     }
+
     let (free, reserve) = node.disk().bytes();
     if free != u64::MAX {
         metrics::gauge!("kuorum_disk_free_bytes").set(free as f64);

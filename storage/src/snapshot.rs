@@ -71,9 +71,11 @@ fn database_files(directory: &Path) -> Result<Vec<DatabaseFile>> {
         if name == "LOCK" || name.starts_with("LOG") || name.is_empty() {
             continue;
         }
+
         let size = path.metadata().map_err(Error::io("stat", &path))?.len();
         files.push(DatabaseFile { name, path, size });
     }
+
     files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(files)
 }
@@ -88,6 +90,7 @@ fn describe(directory: &Path) -> Result<(SnapshotInfo, u32)> {
             crate::mvcc::Error::Engine(error) => error,
             error => Error::Corrupt(error.to_string()),
         })?;
+
     let info = SnapshotInfo {
         revision: state.revision,
         compact_revision: state.compact_revision,

@@ -45,6 +45,7 @@ impl Housekeeping {
         if !self.keeps_expired_keys {
             spawn_until(stop, self.clone().expire());
         }
+
         spawn_until(stop, self.clone().compact());
         spawn_until(stop, self.clone().evict_idle_clients());
         spawn_until(stop, self.clone().delete_compacted_rows());

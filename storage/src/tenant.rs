@@ -92,6 +92,7 @@ impl Tenants {
         let Some(tenant) = connection.prefix().map(|prefix| self.get(prefix)) else {
             return Some(connection);
         };
+
         let slot = tenant
             .connections
             .clone()
@@ -135,6 +136,7 @@ impl Tenant {
             &self.catch_ups,
             &self.lookups,
         ];
+
         limits.into_iter().any(|limit| Arc::strong_count(limit) > 1)
             || Arc::strong_count(&self.submitting) > 1
             || self.clients.lock().values().any(|wrote| wrote.elapsed() < CLIENT_IDLE)
@@ -165,6 +167,7 @@ impl Tenant {
         if let Ok(permit) = self.unapplied_bytes.clone().try_acquire_many_owned(bytes) {
             return Some(permit);
         }
+
         let started = Instant::now();
         let permit = self.unapplied_bytes.clone().acquire_many_owned(bytes).await.ok();
         if cost > UNAPPLIED_BYTES_MAX {
@@ -179,6 +182,7 @@ impl Tenant {
         let mut hash = Context::new(&SHA256);
         hash.update(digest(&SHA256, self.prefix.as_bytes()).as_ref());
         hash.update(claimed);
+
         let id = Bytes::copy_from_slice(&hash.finish().as_ref()[..CLIENT_ID_BYTES]);
         let mut clients = self.clients.lock();
         if !clients.contains_key(&id) {
@@ -187,6 +191,7 @@ impl Tenant {
                 return None;
             }
         }
+
         clients.insert(id.clone(), now);
         Some(id)
     }
@@ -221,6 +226,7 @@ mod tests {
         let (finish, finished) = std::sync::mpsc::channel();
         assert!(tenant.begin_submitting(move || finished.recv()).now_or_never().is_none());
         assert!(tenant.submitting.try_lock().is_err(), "the thread of the cancelled call still has the turn");
+
         finish.send(()).unwrap();
         assert_eq!(tenant.begin_submitting(|| 7).await.unwrap().1, 7);
     }
@@ -232,6 +238,7 @@ mod tests {
         let admit = |tenant: &Tenant, cost| tenant.admit_to_log(cost).now_or_never().flatten();
         let large = admit(&tenant, 8 * UNAPPLIED_BYTES_MAX).unwrap();
         assert!(admit(&tenant, 1).is_none() && admit(&other, 1).is_some());
+
         drop(large);
         let small: Vec<_> = std::iter::from_fn(|| admit(&tenant, UNAPPLIED_BYTES_MAX / 4)).take(5).collect();
         assert_eq!(small.len(), 4);

@@ -80,6 +80,7 @@ impl Tls {
             roots: roots.clone(),
             identity: settings.client.load()?,
         };
+
         let revocations = settings
             .allowed
             .crl

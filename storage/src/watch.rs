@@ -74,6 +74,7 @@ impl Ring {
             .map(|s| s.first_unread.load(Ordering::Relaxed))
             .min()
             .unwrap_or(u64::MAX);
+
         while let Some(oldest) = self.txns.front() {
             let bytes_max = if oldest.revision < first_unread {
                 RING_BYTES_MIN
@@ -83,6 +84,7 @@ impl Ring {
             if self.bytes <= bytes_max && self.txns.len() <= RING_TXNS_MAX {
                 break;
             }
+
             self.bytes -= txn_bytes(oldest);
             self.floor = oldest.revision;
             self.txns.pop_front();
@@ -127,6 +129,7 @@ impl Hub {
         if progress.revision > self.current_progress().revision + txns.iter().map(used).sum::<u64>() {
             return self.reset(progress);
         }
+
         if !txns.is_empty() {
             let mut ring = self.ring.write();
             for subscription in ring.subscriptions.iter().filter_map(Weak::upgrade) {
@@ -135,6 +138,7 @@ impl Hub {
                     subscription.notify(first.revision);
                 }
             }
+
             for txn in txns {
                 debug_assert!(txn.revision > ring.newest);
                 ring.bytes += txn_bytes(&txn);
@@ -175,6 +179,7 @@ impl Hub {
         if after < ring.floor {
             return RingRead::Behind;
         }
+
         let first = ring.txns.partition_point(|r| r.revision <= after);
         let mut txns = Vec::new();
         let mut bytes = 0;
@@ -186,6 +191,7 @@ impl Hub {
             bytes += txn_bytes(txn);
             txns.push(txn.clone());
         }
+
         if let Some(last) = txns.last() {
             up_to = last.revision;
         }
@@ -231,6 +237,7 @@ mod tests {
         let hub = Hub::new(Progress { revision: 10, ..Default::default() });
         assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 9, 1)), None);
         assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 10, 1)), Some((vec![], 10)));
+
         publish(&hub, 11, 1);
         publish(&hub, 12, 1);
         assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 10, usize::MAX)), Some((vec![11, 12], 12)));
@@ -240,6 +247,7 @@ mod tests {
             "at least one, whatever its size"
         );
         assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 12, 1)), Some((vec![], 12)));
+
         publish(&hub, 13, RING_BYTES_MAX);
         assert_eq!(revisions(hub.read_after(&hub.subscribe(Bytes::new()), 11, 1)), None, "evicted by a large revision");
         assert_eq!(hub.current_progress().revision, 13);
@@ -286,6 +294,7 @@ mod tests {
         let [fast, slow] = [(); 2].map(|()| hub.subscribe(Bytes::new()));
         publish(&hub, 1, RING_BYTES_MIN);
         assert_eq!(revisions(hub.read_after(&fast, 0, usize::MAX)), Some((vec![1], 1)));
+
         publish(&hub, 2, 1);
         assert_eq!(revisions(hub.read_after(&slow, 0, usize::MAX)), Some((vec![1, 2], 2)));
         publish(&hub, 3, 1);
@@ -299,6 +308,7 @@ mod tests {
         for revision in 1..=2 * RING_TXNS_MAX as u64 {
             publish(&hub, revision, 0);
         }
+
         let ring = hub.ring.read();
         assert!(ring.txns.len() <= RING_TXNS_MAX && ring.bytes <= RING_BYTES_MAX);
         assert_eq!(ring.floor + 1, ring.txns[0].revision);

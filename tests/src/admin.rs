@@ -52,12 +52,14 @@ impl Admin {
         curl.args(["--write-out", "\n%{http_code}"])
             .args(flags)
             .arg(format!("{}{path}", self.url));
+
         let mut curl = curl
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .context("start curl")?;
         curl.stdin.take().context("curl's input")?.write_all(input.as_bytes())?;
+
         let output = String::from_utf8(curl.wait_with_output()?.stdout)?;
         let (body, code) = output.rsplit_once('\n').context("a status code")?;
         Ok(Response { code: code.parse()?, body: body.to_owned() })

@@ -101,12 +101,14 @@ pub fn expect_other_cluster_is_refused(location: &str) -> Result<()> {
     };
     let pki = kuorum("pki init --dir=pki --member=default=127.0.0.1").output()?;
     ensure!(pki.status.success(), "pki init: {}", String::from_utf8_lossy(&pki.stderr));
+
     let client_url = format!("https://127.0.0.1:{}", ports.base);
     let peer_port = ports.base + 1;
     let member = kuorum(&format!(
         "storage --data-dir=store --listen-client-urls={client_url} --listen-peer-urls=http://127.0.0.1:{peer_port} \
          --trusted-ca-file=pki/store/ca.crt --cert-file=pki/store/default.crt --key-file=pki/store/default.key"
     ));
+
     let _member = Process::start("the other store", member, &dir.path().join("store.log"))?;
     let mut process = Backup {
         location: location.into(),
@@ -124,11 +126,13 @@ pub fn lose_first_change(directory: &Path, range: &Value) -> Result<bool> {
     let first = range["first"]["revision"].as_u64().context("a revision")?;
     let chain = format!("{:06}-", range["chain"].as_u64().context("a chain")?);
     let mut has_later = false;
+
     for entry in directory.read_dir()? {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let Some((kind, numbers)) = name.strip_prefix(&chain).and_then(|rest| rest.split_once('-')) else {
             continue;
         };
+
         let numbers: Vec<u64> = numbers.split(['-', '.']).filter_map(|word| word.parse().ok()).collect();
         match (kind, &numbers[..]) {
             ("changes", &[start, ..]) if start > first => has_later = true,

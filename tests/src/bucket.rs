@@ -57,6 +57,7 @@ impl MockBucket {
             .worker_threads(1)
             .enable_all()
             .build()?;
+
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
         let state = Arc::<Mutex<State>>::default();
         let url = format!("http://{}", listener.local_addr()?);
@@ -111,6 +112,7 @@ impl State {
                 _ => {}
             }
         }
+
         let key = request.uri.path().trim_start_matches("/bucket").trim_start_matches('/');
         match request.method {
             Method::GET if key.is_empty() => return Ok((200, self.list().into())),

@@ -53,6 +53,7 @@ impl Cluster {
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
+
         let cluster = Self {
             dir,
             stores,
@@ -63,6 +64,7 @@ impl Cluster {
         };
         cluster.up()?;
         cluster.wait_for_histories()?;
+
         if cluster.runs_all_controllers() {
             cluster.admin(1).wait_for_default_account()?;
         }
@@ -138,6 +140,7 @@ impl Cluster {
         init.args(["pki", "init", &format!("--member={name}=127.0.0.1"), "--dir"])
             .arg(&pki);
         script::run("kuorum pki init", &mut init)?;
+
         let store = pki.join("store").display().to_string();
         let flags = [
             format!("cert-file={store}/{name}.crt"),
@@ -161,6 +164,7 @@ impl Cluster {
             .arg(store.join("operator.key"));
         ctl.args(["--endpoints", &self.endpoints().join(","), "--write-out", "json"])
             .args(arguments);
+
         let output = ctl.stdin(Stdio::null()).output().context("start kuorum ctl")?;
         // The command fails if any member is down, but still prints the responses of the others.
         let stdout = String::from_utf8_lossy(&output.stdout);
@@ -247,6 +251,7 @@ impl Drop for Cluster {
                 println!("{}", self.log_tail(&name));
             }
         }
+
         if let Err(error) = self.down() {
             println!("{error:#}");
         }

@@ -59,6 +59,7 @@ impl Compose {
         {
             script::run("make-base-images", &mut Command::new(deploy.join("docker/make-base-images")))?;
         }
+
         let mut build = Command::new(deploy.join("docker/build"));
         script::run("deploy/docker/build", build.env("KUORUM_BIN", paths::kuorum()))?;
 
@@ -70,6 +71,7 @@ impl Compose {
                 terminal.run(&format!("export {name}='{value}'"))?;
             }
         }
+
         let project = format!("kuorumtest{}", std::process::id());
         let ports = Ports::reserve()?;
         terminal.run(&format!("export DOCKER_CONFIG='{}'", docker_config()?.display()))?;
@@ -120,6 +122,7 @@ impl Compose {
         docker.args(["run", "--rm", "--user", "0", "--network", &self.network(), "-v", &operator, &image, "ctl"]);
         docker.args(["--cacert=/operator/ca.crt", "--cert=/operator/operator.crt", "--key=/operator/operator.key"]);
         docker.arg("--endpoints=https://store-1:2379,https://store-2:2379,https://store-3:2379");
+
         let output = docker.args(["--write-out", "json"]).args(arguments).output()?;
         let text = String::from_utf8_lossy(&output.stdout);
         serde_json::from_str(&text).with_context(|| {

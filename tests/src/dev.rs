@@ -28,6 +28,7 @@ impl Dev {
         let dir = tempfile::Builder::new().prefix("kuorum-dev-").tempdir()?;
         let flags: Vec<String> = flags.iter().map(|flag| flag.as_ref().to_owned()).collect();
         let server = Self::launch(dir, flags)?;
+
         if !server
             .flags
             .iter()

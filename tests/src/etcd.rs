@@ -89,6 +89,7 @@ impl Etcd {
         command.args(member_flags(&directory, &ports));
         command.args(["--listen-peer-urls", &peer_url(&ports)]);
         command.args(["--listen-client-urls", &client_url(&ports), "--advertise-client-urls", &client_url(&ports)]);
+
         let process = Process::start("etcd", command, &directory.path().join("etcd.log"))?;
         let mut etcd = Self { process, ports, directory };
         wait::until("etcd to serve", || {

@@ -36,6 +36,7 @@ impl FreezingProxy {
         let received = Arc::<AtomicUsize>::default();
         let socket = TcpSocket::new_v4()?;
         socket.bind(([127, 0, 0, 1], 0).into())?;
+
         let address = socket.local_addr()?;
         match freeze {
             Freeze::AfterBytes(limit) => {
@@ -51,6 +52,7 @@ impl FreezingProxy {
                 });
             }
         }
+
         drop(context);
         Ok(Self {
             url: format!("https://{address}"),
@@ -83,12 +85,14 @@ async fn relay(mut client: TcpStream, server: SocketAddr, limit: usize, received
             if length == 0 && before < limit {
                 return anyhow::Ok(());
             }
+
             to_client.write_all(&buffer[..length.min(limit.saturating_sub(before))]).await?;
             if before + length >= limit {
                 std::future::pending::<()>().await;
             }
         }
     };
+
     tokio::select! {
         sent = tokio::io::copy(&mut requests, &mut to_server) => Ok(sent.map(drop)?),
         responded = respond => responded,

@@ -37,6 +37,7 @@ impl HungDisks {
         };
         let source = disks.directory.path().join("hung_disk.c");
         fs::write(&source, include_str!("hung_disk.c"))?;
+
         let mut compile = Command::new("cc");
         compile.args(["-O2", "-shared", "-fPIC", "-o"]).args([disks.library(), source]);
         let output = compile.output().context("start the C compiler (cc)")?;

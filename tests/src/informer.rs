@@ -54,6 +54,7 @@ impl Informer {
             self.get(&query, PROTOBUF).await?.read_to_end(&mut body).await?;
             let page: ConfigMapList = decode_envelope(&body, "ConfigMapList")?;
             objects.extend(page.items.into_iter().map(name_and_data));
+
             let metadata = page.metadata.context("a list's metadata")?;
             token = metadata.r#continue.unwrap_or_default();
             if token.is_empty() {
@@ -91,12 +92,14 @@ impl Informer {
             .as_ref()
             .and_then(|object| object.raw.as_deref())
             .context("an event's object")?;
+
         let kind = event.r#type.as_deref().unwrap_or_default();
         if kind == "ERROR" {
             let status: Status = decode_envelope(object, "Status")?;
             ensure!(status.code == Some(410), "{status:?}");
             return Ok(false);
         }
+
         let object: ConfigMap = decode_envelope(object, "ConfigMap")?;
         let version = object.metadata.as_ref().and_then(|metadata| metadata.resource_version.clone());
         self.version = version.context("an object's version")?;
@@ -134,6 +137,7 @@ async fn read_event(events: &mut (impl AsyncRead + Unpin)) -> Result<Option<Watc
     if events.read(&mut length[..1]).await? == 0 {
         return Ok(None);
     }
+
     events.read_exact(&mut length[1..]).await?;
     let length = u32::from_be_bytes(length);
     ensure!(length <= FRAME_BYTES_MAX, "a frame of {length} bytes");

@@ -19,6 +19,7 @@ pub fn run(test: impl FnOnce() -> Result<()>) -> Result<()> {
     if std::env::var_os(INSIDE).is_some() {
         return test();
     }
+
     if !unshare_command()
         .arg("true")
         .output()
@@ -27,6 +28,7 @@ pub fn run(test: impl FnOnce() -> Result<()>) -> Result<()> {
         println!("SKIPPED: no network namespaces here");
         return Ok(());
     }
+
     let _machine = lock_machine();
     let thread = std::thread::current();
     let name = thread.name().context("a test's thread has the test's name")?;

@@ -45,6 +45,7 @@ impl Kms {
             .worker_threads(1)
             .enable_all()
             .build()?;
+
         let state = Arc::<Mutex<KmsState>>::default();
         let service = KeyManagementServiceServer::new(Plugin(state.clone()));
         let _guard = runtime.enter();
@@ -57,6 +58,7 @@ impl Kms {
                 .await
         });
         drop(_guard);
+
         let kms = Kms { state, socket: socket.to_path_buf(), _runtime: runtime };
         kms.rotate("key-1");
         Ok(kms)
@@ -125,6 +127,7 @@ impl KeyManagementService for Plugin {
         cipher
             .encrypt(&plaintext, b"kms", &mut ciphertext)
             .map_err(|e| Status::internal(e.to_string()))?;
+
         // Several annotations, so that tests notice if their order in a stored value varies.
         let annotations = ["a", "b", "c", "d"]
             .map(|name| (format!("{name}.kms.example.com"), name.into()))
@@ -142,6 +145,7 @@ impl KeyManagementService for Plugin {
             state.throttled_calls -= 1;
             return Err(Status::resource_exhausted("throttled"));
         }
+
         let request = request.into_inner();
         let cipher = state.cipher(&request.key_id).ok_or_else(|| Status::not_found("no such key"))?;
         let plaintext = cipher

@@ -182,6 +182,7 @@ fn find_installed() -> Vec<(PathBuf, (u32, u32))> {
     // Google's package ships several kubectl versions behind a dispatcher.
     directories.push("/usr/lib/google-cloud-sdk/bin".into());
     directories.push(paths::tools().join("debian-kubectl/usr/bin"));
+
     let mut found = Vec::new();
     let mut seen = HashSet::new();
     for directory in directories {
@@ -208,6 +209,7 @@ fn version(program: &Path) -> Option<(u32, u32)> {
         let text = report["clientVersion"][key].as_str()?;
         text.trim_end_matches(|c: char| !c.is_ascii_digit()).parse().ok()
     };
+
     // Skip the dispatcher, which runs a different version depending on the server.
     let dispatcher = report["clientVersion"]["gitVersion"]
         .as_str()

@@ -43,6 +43,7 @@ impl Load {
         for path in kubeconfigs {
             clients.push(client(path).await?);
         }
+
         let first = clients.first().context("no front-end")?;
         let namespace = Namespace {
             metadata: kube::api::ObjectMeta { name: Some(NAMESPACE.to_owned()), ..Default::default() },
@@ -61,6 +62,7 @@ impl Load {
             watchers: Vec::new(),
             clients,
         };
+
         for (index, client) in load.clients.iter().enumerate() {
             let api = Api::<ConfigMap>::namespaced(client.clone(), NAMESPACE);
             let from = api
@@ -72,6 +74,7 @@ impl Load {
             load.watchers
                 .push(tokio::spawn(watcher::run(index, api, from, load.ledger.clone(), stopped.clone())));
         }
+
         for id in 0..writers {
             // A writer switches front-ends after each failure, like a client behind a load balancer.
             let apis = load
@@ -98,6 +101,7 @@ impl Load {
         for writer in self.writers {
             writer.await.context("a writer panicked")?;
         }
+
         for (index, client) in self.clients.iter().enumerate() {
             let api = Api::<ConfigMap>::namespaced(client.clone(), NAMESPACE);
             self.ledger
@@ -105,6 +109,7 @@ impl Load {
                 .await
                 .with_context(|| format!("front-end {}", index + 1))?;
         }
+
         for watcher in self.watchers {
             watcher.await.context("a watcher panicked")??;
         }

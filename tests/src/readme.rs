@@ -31,6 +31,7 @@ impl Terminal {
         for directory in ["bin", "deploy"] {
             fs::create_dir(root.path().join(directory))?;
         }
+
         symlink(paths::kuorum().canonicalize()?, root.path().join("bin/kuorum"))?;
         symlink(paths::repository().join("deploy/local"), root.path().join("deploy/local"))?;
         let kubectl = find_program(Kubectl::newest(Path::new("unused"))?.program())?;
@@ -64,6 +65,7 @@ impl Terminal {
         if !line.starts_with("kuorum ctl recover") {
             return script::run(line, &mut self.command(line));
         }
+
         // The command asks, and only a terminal may answer.
         script::run(
             line,

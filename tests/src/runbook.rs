@@ -61,6 +61,7 @@ impl<'a> Operator<'a> {
             stopped: RefCell::default(),
             started: RefCell::default(),
         };
+
         for (variable, file) in [
             ("KUORUM_CACERT", "pki/store/ca.crt"),
             ("KUORUM_CERT", "pki/store/operator.crt"),
@@ -71,6 +72,7 @@ impl<'a> Operator<'a> {
         ] {
             operator.set(variable, cluster.dir().join(file).display());
         }
+
         let peers: Vec<String> = cluster
             .store_names()
             .iter()
@@ -147,6 +149,7 @@ impl<'a> Operator<'a> {
             };
             stopped.insert(name.to_owned(), process);
         }
+
         match verb {
             "stop" => Ok(()),
             "start" | "restart" => {

@@ -32,6 +32,7 @@ impl SeaweedFs {
         let identity =
             json!({"name": "test", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List"]});
         std::fs::write(dir.path().join("s3.json"), json!({"identities": [identity]}).to_string())?;
+
         let mut weed = Command::new(program);
         weed.current_dir(dir.path())
             .env_clear()
@@ -40,13 +41,16 @@ impl SeaweedFs {
         weed.args(["server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-dir=."]);
         weed.args(["-master.peers=none", "-master.volumeSizeLimitMB=64", "-volume.max=100", "-volume.minFreeSpace=0"]);
         weed.args(["-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"]);
+
         for (server, port) in ["s3", "master", "volume", "filer"].into_iter().zip(ports.base..) {
             weed.arg(format!("-{server}.port={port}"))
                 .arg(format!("-{server}.port.grpc={}", port + 10));
         }
+
         for server in ["s3", "filer"] {
             weed.arg(format!("-{server}.localSocket={}", dir.path().join(format!("{server}.sock")).display()));
         }
+
         let process = Process::start("SeaweedFS", weed, &dir.path().join("log"))?;
         let mut server = Self { process, ports, _dir: dir };
         wait::until("a bucket", || {

@@ -112,6 +112,7 @@ fn retry<T>(action: &str, mut call: impl FnMut() -> Result<T>) -> Result<T> {
 pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
     let recorder = Arc::new(Recorder::default());
     start_watchdog(settings.duration + settings.lasting + OVERTIME);
+
     // It is declared first so that it is removed after the members have stopped.
     let disk = settings
         .disk
@@ -119,6 +120,7 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
         .map(tempfile::tempdir_in)
         .transpose()
         .context("use the directory of --disk")?;
+
     let cluster = Arc::new(Cluster::new(settings.cluster_size, recorder.clone())?);
     let mut limits = PlanLimits {
         members: settings.cluster_size.members,
@@ -128,17 +130,20 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
         skipped: settings.skipped.clone(),
     };
     skip_unsupported_faults(&cluster, &recorder, &mut limits);
+
     if let Some(disk) = &disk {
         disks::mount_real_disk(&cluster, disk.path())?;
         recorder.log("SKIPPED full disk, power loss: the disk is real");
         limits.skipped.extend(["full disk", "power loss"].map(str::to_owned));
     }
+
     if settings.previous.is_some() {
         // Release 0.3 survives neither of the first two, and cannot open a directory that this release has restored.
         limits
             .skipped
             .extend(["repeated election", "removed members return", "restore", "lost quorum"].map(str::to_owned));
     }
+
     let loses_power = !limits.skipped.iter().any(|kind| kind == "power loss");
     start_cluster(&cluster, settings, if loses_power { SHORT_LOG } else { &[] })?;
     recorder.log(format!("{} members and {} front-ends are ready", limits.members, limits.front_ends));
@@ -151,9 +156,11 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
     if let Err(error) = outcome {
         recorder.report_violation(format!("{error:#}"));
     }
+
     if let Err(error) = cluster.check_logs() {
         recorder.report_violation(format!("{error:#}"));
     }
+
     if !recorder.violations().is_empty() {
         let target = report::log_dir(settings.seed);
         cluster.keep_logs(&target)?;
@@ -175,6 +182,7 @@ fn start_cluster(cluster: &Cluster, settings: &Settings, member_flags: &'static 
     if settings.previous.is_none() {
         return Ok(());
     }
+
     for name in names.iter().skip((settings.seed % 2) as usize).step_by(2) {
         install(name, paths::kuorum());
         if *name != cluster.spare_member() {
@@ -208,6 +216,7 @@ fn skip_unsupported_faults(cluster: &Cluster, recorder: &Recorder, limits: &mut 
         recorder.log(format!("SKIPPED {}: no network namespaces", network.join(", ")));
         limits.skipped.extend(network.map(str::to_owned));
     }
+
     let no_preload = cluster.hung_disks.as_ref().err();
     for (kind, error) in [
         ("clock", cluster.clocks.as_ref().err()),
@@ -238,6 +247,7 @@ fn run_plan(
         api: api.clone(),
         is_mixed: settings.previous.is_some(),
     };
+
     let start = |epoch| {
         let load =
             runtime.block_on(Load::start(api.clone(), recorder.clone(), settings.load_size, epoch, settings.seed))?;
@@ -246,6 +256,7 @@ fn run_plan(
             _ => runtime.block_on(load.watch_transactions(settings.seed)),
         }
     };
+
     let finish = |load: Load, backup: &mut Backup| {
         let registers = load.registers();
         let contents = finish(cluster, recorder, runtime, load)?;
@@ -255,15 +266,18 @@ fn run_plan(
         }
         anyhow::Ok(contents)
     };
+
     let mut backup = Backup::start(cluster, recorder, settings.seed)?;
     let mut epoch = 0;
     let mut load = start(epoch)?;
     let end = Instant::now() + settings.duration;
+
     for step in plan.take(settings.steps_max) {
         let has_enough = recorder.counter_value(Counter::Checked) >= settings.operations_max;
         if has_enough || Instant::now() >= end || !recorder.violations().is_empty() {
             break;
         }
+
         if let [fault @ Fault::Disaster(disaster)] = step.faults[..] {
             epoch += 1;
             let contents = finish(load, &mut backup)?;
@@ -273,9 +287,11 @@ fn run_plan(
             load = start(epoch)?;
             continue;
         }
+
         run_step(&injector, &step)?;
         backup.disturb()?;
     }
+
     finish(load, &mut backup)?;
     backup.verify()
 }
@@ -319,6 +335,7 @@ pub fn with_sandbox(variables: &[(&str, String)], inside: impl FnOnce() -> Resul
     if sandbox::is_inside() {
         return inside();
     }
+
     match sandbox::check() {
         Ok(()) => {
             let status = sandbox::reexec(variables).context("enter the sandbox namespaces")?;

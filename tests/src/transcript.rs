@@ -27,9 +27,11 @@ pub fn replay(k: &Kubectl, path: &Path) -> Result<()> {
         printed.push_str(&format!("$ {line}\n"));
         printed.extend((out + &err).lines().map(|printed| normalizer.normalize(line, printed) + "\n"));
     }
+
     if std::env::var_os("KUORUM_TRANSCRIPTS").is_some_and(|mode| mode == "update") {
         return std::fs::write(path, printed).map_err(Into::into);
     }
+
     let mut command = "";
     for (index, pair) in pairs(&expected, &printed).enumerate() {
         match pair {
@@ -67,6 +69,7 @@ fn split_words(line: &str) -> Result<Vec<String>> {
             other => word.get_or_insert_default().push(other),
         }
     }
+
     ensure!(!quoted, "a quote is not closed");
     words.extend(word);
     Ok(words)
@@ -91,12 +94,14 @@ impl Normalizer {
             (r"\b3[0-2]\d{3}\b", "<port>"),
             (r"\bkube-api-access-\w{5}\b", "kube-api-access-<name>"),
         ];
+
         // An age is either the last cell of a row or followed by more cells.
         let table_rules = [
             (r"(?P<before>   )(?:\d+[ydhms]){1,2}$", "${before}<age>"),
             (r"(?P<before>   )(?:\d+[ydhms]){1,2} {2,}", "${before}<age>   "),
             (r"\bAGE {2,}", "AGE   "),
         ];
+
         // The test below checks that every pattern compiles.
         let compile = |(rule, replacement)| Some((Regex::new(rule).ok()?, replacement));
         Normalizer {
@@ -134,6 +139,7 @@ mod tests {
     fn varying_values_are_normalized() {
         let normalizer = Normalizer::new();
         assert_eq!((normalizer.rules.len(), normalizer.table_rules.len()), (8, 3), "every pattern must compile");
+
         for (printed, expected) in [
             ("web    0/3     0            0           12s", "web    0/3     0            0           <age>"),
             ("web   0/3   1m5s   nginx   app=web", "web   0/3   <age>   nginx   app=web"),

@@ -38,12 +38,14 @@ fn descriptions() -> BTreeMap<String, BTreeMap<String, Value>> {
     let mut generator = SchemaGenerator::new(SchemaSettings::default());
     // The served kinds of all versions. List kinds have no descriptions of their own.
     add_root_types(&mut generator);
+
     let mut descriptions = BTreeMap::new();
     for (definition, schema) in generator.take_definitions(true) {
         let mut texts = BTreeMap::new();
         if let Some(text) = schema.get("description") {
             texts.insert(String::new(), text.clone());
         }
+
         let properties = schema.get("properties").and_then(Value::as_object);
         for (field, property) in properties.into_iter().flatten() {
             if let Some(text) = property.get("description") {

@@ -40,12 +40,14 @@ impl Chain {
                 &settings,
             )?,
         };
+
         for plugin in settings
             .names()
             .filter(|name| plugins.iter().all(|plugin| plugin.name() != *name))
         {
             tracing::warn!(plugin, "admission plugin is disabled; its settings have no effect");
         }
+
         let metrics = AdmissionMetrics::new(plugins.iter().map(|plugin| plugin.name()));
         Ok(Chain { plugins, configuration: OnceLock::new(), metrics })
     }
@@ -71,6 +73,7 @@ impl Chain {
         if descriptor.configures_policies {
             return Ok(());
         }
+
         let holds_webhooks = |resource: &Resource| resource.spec().prefix.ends_with("webhookconfigurations/");
         let resources = self.configuration.get().into_iter().flatten();
         let mut resources = resources.filter(|resource| !(descriptor.configures_admission && holds_webhooks(resource)));
@@ -108,6 +111,7 @@ impl Chain {
         if is_exempt(review) {
             return Ok(());
         }
+
         self.check_configuration_readable(review)?;
         let mut timer = self.timer(Phase::Admit, review);
         loop {
@@ -119,6 +123,7 @@ impl Chain {
                 timer.record_plugin(position, result.is_err());
                 result?;
             }
+
             if review.pass != Pass::ReinvocationRequested {
                 return Ok(());
             }
@@ -139,6 +144,7 @@ impl Chain {
         if review.kind.descriptor.configures_admission && object.is_some() {
             self.warn_if_unenforced(review);
         }
+
         let mut timer = self.timer(Phase::Validate, review);
         for (position, plugin) in self.plugins.iter().enumerate() {
             let result = match plugin.validate(review, object, old) {
@@ -156,6 +162,7 @@ impl Chain {
             Phase::Admit => "Mutating admission",
             Phase::Validate => "Validating admission",
         });
+
         let operation = review.operation;
         let now = Instant::now();
         PhaseTimer {

@@ -51,6 +51,7 @@ impl Series {
                 None => metrics::histogram!("apiserver_admission_step_admission_duration_seconds", labels),
             }
         };
+
         self.0[Self::index(phase, operation, rejected)]
             .get_or_init(register)
             .record(elapsed);
@@ -103,6 +104,7 @@ mod tests {
             }
         }
         assert_eq!(indexes, (0..SERIES).collect::<Vec<_>>());
+
         let metrics = AdmissionMetrics::new(["A", "B"].into_iter());
         let out = kuorum_apiserver_core::monitoring::sample(|| {
             metrics.record_plugin(1, Phase::Validate, Operation::Update, true, Duration::from_millis(10));

@@ -150,6 +150,7 @@ mod tests {
             }))
             .unwrap()
         };
+
         let old = class("old", "2026-01-01T00:00:00Z", "true");
         let new = class("new", "2026-01-02T00:00:00Z", "true");
         let twin = class("a-twin", "2026-01-02T00:00:00Z", "true");
@@ -162,6 +163,7 @@ mod tests {
             (&[&new, &old], Some("new")),
             (&[&new, &twin, &old], Some("a-twin")),
         ];
+
         for (classes, expected) in cases {
             let classes = classes.iter().map(|c| (*c).clone()).collect();
             assert_eq!(default_class(classes, &["is-default", "beta/is-default"]).as_deref(), expected);

@@ -16,6 +16,7 @@ pub fn secrets(pod: &Pod) -> impl Iterator<Item = &str> {
             .map(|variable| variable.value_from().secret_key_ref().name());
         keys.chain(container.env_from().iter().map(|source| source.secret_ref().name()))
     });
+
     let pull = spec.image_pull_secrets().iter().map(|secret| secret.name());
     let projected = projections(spec).map(|source| source.secret().name());
     pull.chain(from_containers)
@@ -34,6 +35,7 @@ fn config_maps(pod: &Pod) -> impl Iterator<Item = &str> {
             .map(|variable| variable.value_from().config_map_key_ref().name());
         keys.chain(container.env_from().iter().map(|source| source.config_map_ref().name()))
     });
+
     let from_volumes = spec.volumes().iter().map(|volume| volume.config_map().name());
     let projected = projections(spec).map(|source| source.config_map().name());
     from_containers
@@ -73,6 +75,7 @@ pub fn first_reference(pod: &Pod) -> Option<&'static str> {
             .find(|(kind, _)| source[kind].is_object())
             .map(|(_, description)| *description)
     };
+
     if !pod.spec().service_account_name().is_empty() {
         return Some("serviceaccounts");
     }
@@ -85,6 +88,7 @@ pub fn first_reference(pod: &Pod) -> Option<&'static str> {
     if !pod.spec().resource_claims().is_empty() {
         return Some("resourceclaims");
     }
+
     pod.spec().volumes().iter().find_map(|volume| {
         let mut projected = volume.projected().sources().iter();
         describe(volume, &VOLUME_REFERENCES)
@@ -118,9 +122,11 @@ mod tests {
             ),
             (json!({"volumes": [{"emptyDir": {}}], "containers": [{"env": [{"value": "x"}]}]}), vec![]),
         ];
+
         for (spec, expected) in cases {
             assert_eq!(secrets_of(spec.clone()), expected, "{spec}");
         }
+
         let pod = json!({"spec": {"volumes": [{"configMap": {"name": "a"}}], "containers": [{"envFrom": [{"configMapRef": {"name": "b"}}]}]}});
         assert_eq!(config_maps(Pod::of(&pod)).collect::<Vec<_>>(), ["b", "a"]);
     }
@@ -148,6 +154,7 @@ mod tests {
                 Some("serviceaccounts (via projected volumes)"),
             ),
         ];
+
         for (spec, expected) in cases {
             assert_eq!(first_reference(Pod::of(&json!({"spec": spec}))), expected, "{spec}");
         }

@@ -132,6 +132,7 @@ pub fn enabled_plugins(
         let reason = format!("plugin {name:?} is also in --disable-admission-plugins");
         return Err(ConfigError::Invalid { flag: "enable-admission-plugins", reason });
     }
+
     let named = |list: &[String], name: &str| list.iter().any(|n| n == name);
     let mut plugins = Vec::new();
     for (name, entry) in PLUGINS {
@@ -183,6 +184,7 @@ mod tests {
         };
         assert_eq!(PLUGINS.len(), 41);
         assert_eq!(names(&[], &[]).unwrap(), every(|e| matches!(e, On(_))));
+
         // ImagePolicyWebhook cannot be constructed without configuration.
         let constructible = |mut names: Vec<&'static str>| {
             names.retain(|name| *name != "ImagePolicyWebhook");
@@ -202,11 +204,13 @@ mod tests {
         let defaults = names(&[], &[]).unwrap();
         let more = names(&["Priority", "NodeRestriction"], &[]).unwrap();
         assert_eq!(more.len(), defaults.len() + 1);
+
         let position_of = |name| more.iter().position(|n| *n == name).unwrap();
         assert!(
             position_of("ServiceAccount") < position_of("NodeRestriction")
                 && position_of("NodeRestriction") < position_of("Priority")
         );
+
         let fewer = names(&[], &["Priority", "ServiceAccount", ""]).unwrap();
         let without = |name: &&str| !["Priority", "ServiceAccount"].contains(name);
         assert_eq!(fewer, defaults.into_iter().filter(without).collect::<Vec<_>>());

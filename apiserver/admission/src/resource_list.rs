@@ -113,11 +113,13 @@ fn effective_spec(pod: &Pod, field: Name) -> Option<Value> {
     if statuses.is_empty() {
         return None;
     }
+
     let infeasible = pod
         .status()
         .conditions()
         .iter()
         .any(|condition| condition.r#type() == "PodResizePending" && condition.reason() == "Infeasible");
+
     let mut spec = pod.spec().to_value();
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         let is_long_running =
@@ -186,9 +188,11 @@ mod tests {
                 "cpu=1100m,memory=1Mi",
             ),
         ];
+
         for (spec, expected) in cases {
             assert_eq!(format(&pod_total(Pod::of(&json!({"spec": spec})), REQUESTS)), expected, "{spec}");
         }
+
         let pod = json!({"spec": {"containers": [container("1")], "overhead": {"cpu": "100m", "memory": "1Mi"}}});
         assert_eq!(format(&pod_total(Pod::of(&pod), LIMITS)), "cpu=1100m");
     }
@@ -201,6 +205,7 @@ mod tests {
                 "status": {"containerStatuses": [status]},
             })
         };
+
         let cases = [
             (json!({"name": "c"}), "cpu=1", "cpu=2"),
             (json!({"name": "c", "resources": {"requests": {"cpu": "3"}, "limits": {"cpu": "4"}}}), "cpu=3", "cpu=4"),
@@ -211,6 +216,7 @@ mod tests {
             ),
             (json!({"name": "other", "allocatedResources": {"cpu": "2"}}), "cpu=1", "cpu=2"),
         ];
+
         for (status, requests, limits) in cases {
             let pod = pod(status);
             assert_eq!(
@@ -237,6 +243,7 @@ mod tests {
         let mut total = quantities(json!({"cpu": "0", "pods": "1"}));
         add(&mut total, &quantities(json!({"cpu": "1500m", "memory": "1Gi"})));
         assert_eq!(format(&total), "cpu=1500m,memory=1Gi,pods=1");
+
         let more = positive_difference(
             &quantities(json!({"a": "3", "b": "1", "c": "1"})),
             &quantities(json!({"a": "1", "b": "2"})),

@@ -59,11 +59,13 @@ impl PluginSettings {
                 return Ok(PluginSettings(legacy));
             }
         }
+
         let parsed: AdmissionConfiguration = file.decode_strictly().with_context(|| path.display().to_string())?;
         if parsed.kind != "AdmissionConfiguration" || !VERSIONS.contains(&parsed.api_version.as_str()) {
             let cause = format!("{}: is a {} {}", path.display(), parsed.api_version, parsed.kind);
             bail!("{cause}, not an AdmissionConfiguration of {}", VERSIONS[0]);
         }
+
         check_registered(&parsed.api_version, &parsed.kind);
         let mut settings = BTreeMap::new();
         for plugin in parsed.plugins {
@@ -169,6 +171,7 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> anyhow::Resul
     let Value::Object(fields) = &mut settings else {
         bail!("must be an object")
     };
+
     let mut take = |key| match fields.remove(key) {
         Some(Value::String(text)) => text,
         _ => Default::default(),
@@ -179,6 +182,7 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> anyhow::Resul
         let supported: Vec<String> = versions.iter().map(|(version, kind)| format!("{version} {kind}")).collect();
         bail!("is a {:?}, not one of: {}", format!("{version} {kind}"), supported.join(", "));
     }
+
     check_registered(&version, &kind);
     Ok(configuration::File::from(settings))
 }
@@ -213,6 +217,7 @@ mod tests {
         assert_eq!(settings.get("A"), Some(&json!({"x": 1})));
         assert_eq!(settings.get("B"), Some(&json!({"z": [2]})));
         assert_eq!(settings.get("C").or(settings.get("D")), None);
+
         let old = load(&[("main.yaml", "imagePolicy:\n  kubeConfigFile: /k\n")]).unwrap();
         assert_eq!(old.get("ImagePolicyWebhook"), Some(&json!({"imagePolicy": {"kubeConfigFile": "/k"}})));
         let empty = "kind: AdmissionConfiguration\r\napiVersion: apiserver.k8s.io/v1alpha1\r\nplugins:\r\n";
@@ -242,9 +247,11 @@ mod tests {
         struct TestConfiguration {
             x: i32,
         }
+
         let read = |settings: Value| decode_strict::<TestConfiguration>(Some(&settings), &[("a/v1", "K")]);
         assert_eq!(decode_strict::<TestConfiguration>(None, &[]).unwrap(), TestConfiguration { x: 0 });
         assert_eq!(read(json!({"apiVersion": "a/v1", "kind": "K", "x": 3})).unwrap(), TestConfiguration { x: 3 });
+
         for bad in [
             json!({"apiVersion": "a/v2", "kind": "K", "x": 3}),
             json!([]),
@@ -252,6 +259,7 @@ mod tests {
         ] {
             assert!(read(bad).is_err());
         }
+
         let lenient = |settings: Value| decode_lenient::<TestConfiguration>(Some(&settings), &[("a/v1", "K")]);
         assert_eq!(
             lenient(json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1})).unwrap(),
@@ -265,6 +273,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("admission.yaml");
         std::fs::write(directory.path().join("b.yaml"), "b: 1").unwrap();
+
         let example = "{apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration,
             plugins: [{name: A, configuration: {a: 1}}, {name: B, path: b.yaml}]}";
         let config = Config {
@@ -283,6 +292,7 @@ mod tests {
         let tolerations = json!({"apiVersion": "podtolerationrestriction.admission.k8s.io/v1alpha1", "kind": "Configuration", "whitelist": [{"operator": "Near"}]});
         let security = json!({"apiVersion": "pod-security.admission.config.k8s.io/v1", "kind": "PodSecurityConfiguration", "exemptions": {"namespaces": ["kube-*"]}});
         let webhook = json!({"apiVersion": UNREGISTERED_VERSION, "kind": "WebhookAdmission"});
+
         for (plugin, settings, warning) in [
             ("ResourceQuota", Some(quota), "would refuse"),
             ("PodTolerationRestriction", Some(tolerations), "would refuse"),
@@ -296,6 +306,7 @@ mod tests {
             let plugins = json!([{"name": plugin, "configuration": settings.unwrap_or_default()}]);
             let document = json!({"apiVersion": VERSIONS[0], "kind": "AdmissionConfiguration", "plugins": plugins});
             std::fs::write(file.path(), document.to_string()).unwrap();
+
             let config = Config {
                 admission_control: Some(vec![plugin.to_owned()]),
                 admission_control_config_file: Some(file.path().to_owned()),

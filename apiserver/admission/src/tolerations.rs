@@ -21,6 +21,7 @@ pub fn merge(existing: &[Value], added: &[Value]) -> Vec<Value> {
     if all.len() > COMPARED_MAX {
         return all.into_iter().cloned().collect();
     }
+
     let mut merged: Vec<Value> = Vec::with_capacity(all.len());
     for (index, toleration) in all.iter().enumerate() {
         let implied_before = merged.iter().any(|other| implies(other, toleration));
@@ -41,11 +42,13 @@ pub fn implies(wide: &Value, narrow: &Value) -> bool {
     if equality::equal(wide, narrow) {
         return true;
     }
+
     let wide_key = wide.key();
     let operator = wide.operator();
     if narrow.key() != wide_key && !(wide_key.is_empty() && operator == "Exists") {
         return false;
     }
+
     let wide_effect = wide.effect();
     if !wide_effect.is_empty() && narrow.effect() != wide_effect {
         return false;
@@ -56,6 +59,7 @@ pub fn implies(wide: &Value, narrow: &Value) -> bool {
     {
         return false;
     }
+
     match operator {
         "Exists" => true,
         "" | "Equal" => narrow.operator() == "Equal" && narrow.value() == wide.value(),
@@ -85,6 +89,7 @@ mod tests {
             (vec![&long], vec![&brief], vec![&long]),
             (vec![&a], vec![&brief], vec![&a, &brief]),
         ];
+
         for (existing, added, expected) in cases {
             let owned = |list: Vec<&Value>| list.into_iter().cloned().collect::<Vec<_>>();
             assert_eq!(merge(&owned(existing), &owned(added)), owned(expected));

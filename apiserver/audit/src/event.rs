@@ -135,6 +135,7 @@ impl ResponseStatus {
         let Some(status) = status.filter(|value| value["kind"] == "Status" && value["apiVersion"] == "v1") else {
             return ResponseStatus { code, ..ResponseStatus::default() };
         };
+
         let text = |field: &str| status[field].as_str().unwrap_or_default().to_owned();
         ResponseStatus {
             metadata: Empty {},
@@ -209,16 +210,19 @@ impl Event {
         } else {
             groups(&user.groups)
         };
+
         let (impersonated, impersonated_groups) = match &self.impersonated_user {
             None => ("<self>".to_owned(), "<lookup>".to_owned()),
             Some(user) if user.groups.is_empty() => (user.username.clone(), "<lookup>".to_owned()),
             Some(user) => (user.username.clone(), groups(&user.groups)),
         };
+
         let namespace = self.object_ref.as_ref().map_or("", |object| object.namespace.as_str());
         let response = self
             .response_status
             .as_ref()
             .map_or("<deferred>".to_owned(), |s| s.code.to_string());
+
         let line = format!(
             "{} AUDIT: id={} stage={} ip={} method={} user={} groups={} as={} asgroups={} user-agent={} namespace={} uri={} response=\"{response}\"\n",
             timestamp(self.request_received_timestamp, 9),
@@ -259,6 +263,7 @@ fn quoted(text: &str) -> String {
             c => out.push(c),
         }
     }
+
     out.push('"');
     out
 }
@@ -324,6 +329,7 @@ mod tests {
             json,
             r#"{"metadata":{},"status":"Failure","message":"m","reason":"NotFound","details":{"name":"x"},"code":404}"#
         );
+
         for body_without_status in [None, Some(&b"ok"[..]), Some(br#"{"kind":"Pod","apiVersion":"v1","status":{}}"#)] {
             assert_eq!(
                 ResponseStatus::from_response(200, body_without_status),

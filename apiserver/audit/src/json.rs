@@ -12,6 +12,7 @@ pub fn to_recorded_json(json: &[u8], omit_managed_fields: bool) -> Option<Box<Ra
         drop_managed_fields(&mut value);
         return serde_json::value::to_raw_value(&value).ok();
     }
+
     let line = if text.contains('\n') {
         String::from_utf8(compact(json)).ok()?
     } else {
@@ -25,6 +26,7 @@ pub fn compact(json: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(json.len());
     let mut in_string = false;
     let mut escaped = false;
+
     for byte in json {
         if in_string {
             in_string = escaped || *byte != b'"';
@@ -47,6 +49,7 @@ fn drop_managed_fields(value: &mut Value) {
         }
     };
     drop_from(value);
+
     for (list, object) in [("items", None), ("rows", Some("object"))] {
         for item in value.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
             match object {

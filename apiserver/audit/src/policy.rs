@@ -185,6 +185,7 @@ impl Policy {
         if version != VERSION || !matches!(kind, "" | "Policy") {
             return Err(PolicyError::WrongKind { version: version.to_owned(), kind: kind.to_owned() });
         }
+
         let (file, unknown_fields) = file.decode::<PolicyFile>()?;
         if !unknown_fields.is_empty() {
             let parts = StrictError::join(&unknown_fields);
@@ -193,6 +194,7 @@ impl Policy {
         if file.rules.is_empty() {
             return Err(PolicyError::NoRules);
         }
+
         let mut errors = ValidationErrors(Vec::new());
         let global = errors.stages(&file.omit_stages, "omitStages");
         let rules = file.rules.into_iter().enumerate();
@@ -212,6 +214,7 @@ impl Policy {
                 non_resource_urls: rule.non_resource_urls,
             }
         });
+
         let policy = Policy { rules: rules.collect(), omit_stages: global };
         match errors.0.len() {
             0 => Ok(policy),
@@ -244,6 +247,7 @@ impl Rule {
         if !self.verbs.is_empty() && !has(&self.verbs, request.verb) {
             return false;
         }
+
         if !self.namespaces.is_empty() || !self.resources.is_empty() {
             return self.matches_resource(request);
         }
@@ -272,6 +276,7 @@ impl GroupResources {
         if !self.resource_names.is_empty() && !has(&self.resource_names, request.name) {
             return false;
         }
+
         self.resources
             .iter()
             .any(|spec| resource_matches(spec, request.resource, request.subresource))
@@ -341,6 +346,7 @@ impl ValidationErrors {
                 self.invalid(&field, url, "non-resource URL wildcards '*' must be the final character of the rule");
             }
         }
+
         for resources in &rule.resources {
             let group = resources.group.as_str();
             if !group.is_empty() && group != ANY_GROUP && !is_subdomain(group) {
@@ -352,6 +358,7 @@ impl ValidationErrors {
                 self.invalid(&format!("{field}.resources.resourceNames"), &resources.resource_names, detail);
             }
         }
+
         if !rule.non_resource_urls.is_empty() && (!rule.resources.is_empty() || !rule.namespaces.is_empty()) {
             let detail = "rules cannot apply to both regular resources and non-resource URLs";
             self.invalid(&format!("{field}.nonResourceURLs"), &rule.non_resource_urls, detail);

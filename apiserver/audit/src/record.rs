@@ -56,6 +56,7 @@ impl Record {
             subresource: request.subresource.to_owned(),
             ..ObjectReference::default()
         });
+
         let event = Event {
             level: decision.level,
             audit_id: details.audit_id,
@@ -75,6 +76,7 @@ impl Record {
             stage_timestamp: details.received,
             annotations: BTreeMap::new(),
         };
+
         Record {
             sinks,
             decision,
@@ -196,6 +198,7 @@ impl Record {
         if self.decision.omit_stages.contains(stage) {
             return Vec::new();
         }
+
         let mut event = self.event.lock();
         event.stage = stage;
         event.stage_timestamp = match stage {
@@ -218,6 +221,7 @@ impl Drop for Record {
         if self.complete.load(Ordering::SeqCst) {
             return;
         }
+
         // The client disconnected before the response. As after a timeout, a write may or may not have been committed.
         let message = "Timeout: request did not complete within requested timeout - context canceled";
         self.event

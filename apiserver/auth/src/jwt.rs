@@ -44,16 +44,19 @@ impl<'a> Jwt<'a> {
         if token.len() > TOKEN_BYTES_MAX {
             return None;
         }
+
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, payload) = signed.split_once('.')?;
         if payload.contains('.') {
             return None;
         }
+
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
         let header: Header = serde_json::from_slice(&decode(header)?).ok()?;
         if header.crit.is_some() {
             return None;
         }
+
         Some(Jwt {
             signed,
             header,
@@ -112,6 +115,7 @@ pub fn one_or_many<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Str
         Many(Vec<String>),
         None(()),
     }
+
     Ok(match OneOrMany::deserialize(deserializer)? {
         OneOrMany::One(one) => vec![one],
         OneOrMany::Many(many) => many,

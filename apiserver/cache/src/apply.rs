@@ -16,12 +16,14 @@ impl StoreInner {
         let Some(last) = events.last() else {
             return;
         };
+
         let mut by_resource: HashMap<&str, Vec<&v1::Event>> = HashMap::new();
         for event in events {
             if let Some(prefix) = resource_prefix(&event.key) {
                 by_resource.entry(prefix).or_default().push(event);
             }
         }
+
         for (_, events) in by_resource {
             if let Some(resource) = events.first().and_then(|event| self.resource_for_key(&event.key)) {
                 resource.receive(&events);
@@ -54,6 +56,7 @@ impl Resource {
         let current = self.shared.state.load_full();
         let mut state = ResourceState::clone(&current);
         let mut changes = Vec::with_capacity(events.len());
+
         // Set if a change cannot be delivered because its value is unreadable.
         let mut gap = false;
         for event in events {
@@ -61,6 +64,7 @@ impl Resource {
             if event.revision <= current.changed {
                 continue;
             }
+
             let name = self.relative_key(&event.key);
             let after = match event.kind() {
                 v1::event::Kind::Put => {
@@ -76,10 +80,12 @@ impl Resource {
                 }
                 v1::event::Kind::Delete => None,
             };
+
             let readable = after.is_some() || event.kind() == v1::event::Kind::Delete;
             name.filter(|_| readable)
                 .into_iter()
                 .for_each(|name| self.shared.unreadable.remove(name));
+
             let whole = after.clone().filter(|_| self.drops_bodies());
             let after = after.map(|object| self.kept_part(object));
             let before = match &after {
@@ -91,6 +97,7 @@ impl Resource {
                 changes.push(Change { revision: event.revision, before, after, whole });
             }
         }
+
         match gap {
             false => self.publish(state, changes),
             true => self.publish_gap(state, &changes),
@@ -117,12 +124,14 @@ mod tests {
         };
         let resource = Resource::new(spec, CachePolicy::Always, &context);
         resource.replace(Vec::new(), 0);
+
         let start = WatchStart::After(0);
         let revision = 1;
         let mut watcher = resource
             .watch(start, Scope::default(), None, tokio::time::Instant::now())
             .await
             .unwrap();
+
         let value = value::pack(br#"{"metadata":{"name":"a"}}"#, r#"{"metadata":{"#.len() as u32);
         let kind = v1::event::Kind::Put.into();
         let key = "/registry/core/things/a".into();

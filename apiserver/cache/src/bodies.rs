@@ -104,6 +104,7 @@ fn runs(snapshot: &Snapshot, objects: &[Arc<Object>]) -> Vec<Run> {
                 run_bytes = 0;
             }
         }
+
         next_rank = rank + 1;
         run_bytes += object.json_len();
     }

@@ -159,6 +159,7 @@ impl Context {
         let Err(StoreError::Unreadable { key, .. }) = &outcome else {
             return outcome;
         };
+
         match absent.iter().find(|(_, expected)| expected == key.as_bytes()) {
             Some((index, _)) => Ok(CommitOutcome::Conflict {
                 index: *index,
@@ -178,6 +179,7 @@ impl Context {
         let Some(transformer) = self.transformer.get() else {
             return Vec::new();
         };
+
         let fetch = |(key, stored): (&Bytes, &Bytes)| {
             let prefix = resource_prefix(key).filter(|_| stored.starts_with(ENCRYPTED_PREFIX))?;
             transformer.prepare(prefix, stored, timeout)

@@ -67,6 +67,7 @@ impl Resource {
                 DecodedValue::Foreign => {}
             }
         }
+
         self.exchange(old, new);
         self.shared.pins.release_all();
     }

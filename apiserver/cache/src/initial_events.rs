@@ -45,6 +45,7 @@ impl Resource {
                 .map_err(watch_error)?;
             Ok(batch.map(|batch| (batch, range)))
         };
+
         // Each read has its own task, so that a client that stops reading cannot keep its turn.
         let in_task = move |range| {
             AbortOnDropHandle::new(tokio::spawn(read(range))).map(|read| read.unwrap_or(Err(WatchError::Closed)))

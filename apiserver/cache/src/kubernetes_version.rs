@@ -27,6 +27,7 @@ impl ClusterVersion {
         let Some(object) = object else {
             return Ok(Self { release: Release::BASELINE, is_inferred: false });
         };
+
         let release = object[FIELD].as_str().unwrap_or_default().parse()?;
         Ok(Self {
             release,
@@ -153,6 +154,7 @@ mod tests {
             member.status.as_mut().unwrap().front_ends[0].served_kubernetes_minor = minor;
             member
         };
+
         for (member, prefix, expected) in [
             (serving(36), "/registry/", None),
             (serving(35), "/registry/", Some("front-end")),

@@ -231,6 +231,7 @@ mod tests {
         second.set(5);
         first.set(3);
         assert_eq!(total.bytes(), 8);
+
         drop(second);
         assert_eq!(total.bytes(), 3);
     }

@@ -29,6 +29,7 @@ impl Negotiation {
         if member != Release::current() {
             tracing::info!("the store member runs {member}, and this front-end runs {}", Release::current());
         }
+
         // A newer member reports the cluster's level in the session.
         if member.level == BASE_LEVEL {
             self.set_cluster_level(BASE_LEVEL);

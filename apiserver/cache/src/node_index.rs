@@ -36,6 +36,7 @@ impl NodeIndex {
                 self.by_node.remove(before.field(field));
             }
         }
+
         if let Some((node, object)) = node.zip(after) {
             self.by_node.entry(node.into()).or_default().insert(object.clone());
         }

@@ -83,11 +83,13 @@ impl Object {
             SelectableAttributes::read(&document, fields);
         let mut text = String::with_capacity(key.len() + labels.len() + values.iter().map(|v| v.len()).sum::<usize>());
         text.extend([key, &labels]);
+
         let mut field_starts = Vec::with_capacity(values.len());
         for value in &values {
             field_starts.push(text.len() as u32);
             text.push_str(value);
         }
+
         Ok(Object {
             json_line: JsonLine::sharing(document, create_revision),
             json_len,
@@ -395,11 +397,13 @@ mod tests {
         let _template = Object::decode("a", &stored("é"), 1, 1, &[]).unwrap();
         let object = Object::decode("b", &stored("è"), 3, 7, &[]).unwrap();
         assert!(object.json_line.shared_template().is_some());
+
         let json = format!(r#"{head}"resourceVersion":"7","uid":"è"}}}}"#);
         assert_eq!((&*object.json(), object.json_len()), (json.as_bytes(), json.len()));
         assert_eq!((object.json_line(), object.stored()), (format!("{json}\n").into(), stored("è")));
         assert_eq!(object.value()["metadata"]["uid"], "è");
         assert_eq!(object.at_revision(10).json(), json.replace('7', "10").as_bytes());
+
         for at in [0, 10, 100, json.len()] {
             let mut joined = Vec::new();
             object.for_each_json_piece(at, |piece| joined.extend_from_slice(piece.bytes));

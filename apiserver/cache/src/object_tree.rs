@@ -115,6 +115,7 @@ impl ObjectTree {
         if Arc::ptr_eq(&self.node, &other.node) {
             return 0;
         }
+
         match &*self.node {
             Node::Branch(children) => children.iter().map(|child| child.bytes_not_in(other)).sum(),
             Node::Leaf(objects) => {
@@ -122,6 +123,7 @@ impl ObjectTree {
                 if counterpart.is_some_and(|leaf| Arc::ptr_eq(&leaf.node, &self.node)) {
                     return 0;
                 }
+
                 let is_shared =
                     |object: &Arc<Object>| other.get(object.key()).is_some_and(|held| Arc::ptr_eq(held, object));
                 objects
@@ -207,6 +209,7 @@ impl ObjectTree {
         if self.width() <= WIDTH_MAX {
             return None;
         }
+
         let right = ObjectTree::from(match Arc::make_mut(&mut self.node) {
             Node::Leaf(objects) => Node::Leaf(objects.split_off(WIDTH_MAX / 2)),
             Node::Branch(children) => Node::Branch(children.split_off(WIDTH_MAX / 2)),

@@ -28,6 +28,7 @@ impl OwnWrites {
         if writes.is_empty() {
             return None;
         }
+
         let key = key();
         let reached = reached();
         let latest = writes

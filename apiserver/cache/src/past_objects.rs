@@ -37,6 +37,7 @@ impl Resource {
         {
             return Ok(snapshot);
         }
+
         let mut range = self.range_at(revision, &Scope::default(), "");
         let mut objects = Vec::new();
         while let Some(batch) = range.next_batch(usize::MAX, deadline).await? {
@@ -46,6 +47,7 @@ impl Resource {
                 return Err(StoreError::Overloaded("the list does not fit into memory; use a limit".to_owned()).into());
             }
         }
+
         let snapshot = Snapshot::from_sorted(objects, revision);
         self.retain(&snapshot);
         Ok(snapshot)
@@ -75,6 +77,7 @@ impl Resource {
         if revision < oldest {
             return Err(SnapshotError::Compacted { requested: revision, oldest });
         }
+
         let current = self.snapshot();
         if revision > current.revision {
             return Err(SnapshotError::Future { requested: revision, current: current.revision });
@@ -98,6 +101,7 @@ impl Resource {
                 None => state.remove(event.after()?.key()),
             };
         }
+
         Some(Snapshot {
             state: Arc::new(ResourceState { changed: revision, ..state }),
             revision,
@@ -120,10 +124,12 @@ impl PastRange {
         if self.is_exhausted() {
             return Ok(None);
         }
+
         let store = self.resource.shared.store.upgrade().ok_or(StoreError::Deadline)?;
         let _turn = timeout_at(deadline, store.reads.for_lists.acquire())
             .await
             .map_err(|_| StoreError::Deadline)?;
+
         let count = count.clamp(1, BATCH_OBJECTS_MAX);
         let PastKeys { kvs, is_cut } = store
             .range_at(self.next.clone()..self.end.clone(), self.revision, count, deadline)
@@ -131,6 +137,7 @@ impl PastRange {
         let after_last = kvs.last().filter(|_| is_cut).map(|kv| [&kv.key, &b"\0"[..]].concat().into());
         self.next = after_last.unwrap_or_else(|| self.end.clone());
         SlowPath::StoreRead.count_all(kvs.len());
+
         let mut objects = Vec::with_capacity(kvs.len());
         for kv in &kvs {
             objects.extend(

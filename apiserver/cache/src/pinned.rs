@@ -215,6 +215,7 @@ impl Account {
         let mut ledger = self.budget.0.lock();
         let entry = ledger.insert(key, Some(snapshot), bytes);
         entry.counted.get_or_insert_with(|| self.entries.clone());
+
         let held = hold(key, entry);
         enforce(ledger);
         held
@@ -248,6 +249,7 @@ impl Account {
         let entries = ledger.entries.range(account_keys(self.id));
         let mut retained: Vec<_> = entries.filter_map(|(key, entry)| Some((entry.retained_since?, *key))).collect();
         retained.sort_unstable();
+
         let expired = retained.partition_point(|(since, _)| since.elapsed() >= RETAINED_AGE_MAX);
         retained.truncate(expired.max(retained.len().saturating_sub(count)));
         let release = |(_, key)| ledger.release(key, |entry| entry.retained_since = None);
@@ -268,6 +270,7 @@ impl Account {
             self.current_bytes
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| Some(update(bytes)));
         scale_message_budget(update(before));
+
         if self.entry_count() > 0 {
             let mut ledger = self.budget.0.lock();
             ledger
@@ -341,6 +344,7 @@ impl Ledger {
         if self.entries.values().any(|entry| entry.bytes >= excess) {
             return None;
         }
+
         // Of equal entries, `max_by_key` returns the last, which is the oldest here.
         let charged = self.entries.iter().rev().filter(|(_, entry)| entry.bytes > 0);
         charged

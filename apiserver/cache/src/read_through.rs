@@ -111,6 +111,7 @@ impl Resource {
             let _ = visit_all(snapshot);
             return Ok(());
         }
+
         let mut range = self.range_at(self.current_revision(), &Scope::of_namespace(namespace), start);
         let mut count = FIRST_BATCH_OBJECTS;
         while let Some(batch) = range
@@ -198,6 +199,7 @@ impl Resource {
         if let Some(count) = self.if_cached(|cache| cache.snapshot().cursor(namespace, "").remaining()) {
             return Ok(count);
         }
+
         let mut count = 0;
         let add = |_: &Arc<Object>| {
             count += 1;

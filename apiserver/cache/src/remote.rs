@@ -89,6 +89,7 @@ impl Backend for Remote {
             self.contact.clone(),
             self.writer.clone(),
         );
+
         let writes = write::stream::run(self.writer.clone(), self.members.clone());
         // A transaction's event and result arrive together. Waking two tasks at once would wake a second thread.
         tokio::spawn(

@@ -62,6 +62,7 @@ impl Resource {
         let Some(range) = self.shared.hub.recent(|recent| recent.unindexed(after)) else {
             return Ok(());
         };
+
         // The pass has its own task, because others need its result even if this watcher leaves.
         let pass = tokio::spawn(async move {
             let _indexing = indexing;
@@ -74,6 +75,7 @@ impl Resource {
         let store = self.shared.store.upgrade().ok_or(WatchError::Closed)?;
         let mut older = RecentEvents::new(node_field(&self.spec().fields), range.after);
         let mut failures = 0;
+
         while range.after < range.up_to {
             let _turn = store.reads.for_indexes.acquire().await;
             let past = self.read_events(&store, range, INDEXING_BATCH_BYTES).await?;
@@ -81,6 +83,7 @@ impl Resource {
             if failures == INDEXING_FAILURES_MAX {
                 return Ok(());
             }
+
             for event in &past.events {
                 match self.decode_event(event) {
                     Ok(Some(event)) => older.push(event),
@@ -89,9 +92,11 @@ impl Resource {
                 }
                 tokio::task::coop::consume_budget().await;
             }
+
             older.evict(|_| {});
             range.after = past.reached;
         }
+
         self.shared.hub.recent(|recent| recent.prepend(older, range.up_to));
         Ok(())
     }
@@ -115,6 +120,7 @@ impl Resource {
             0 => None,
             revision => self.decode_uncached(&event.key, &event.prev_value, event.create_revision, revision)?,
         };
+
         let after = match event.kind() {
             v1::event::Kind::Put => {
                 self.decode_past(&event.key, &event.value, event.create_revision, event.revision)?

@@ -50,6 +50,7 @@ pub async fn repolled<F: Future>(future: F) -> F::Output {
                 return progress;
             }
         }
+
         cx.waker().wake_by_ref();
         Poll::Pending
     })

@@ -219,6 +219,7 @@ impl Resource {
         if !self.shared.spec.namespaced {
             return self.peek_key(name);
         }
+
         let mut key = smallvec::SmallVec::<[u8; 128]>::with_capacity(namespace.len() + 1 + name.len());
         key.extend_from_slice(namespace.as_bytes());
         key.push(b'/');

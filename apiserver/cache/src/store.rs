@@ -63,6 +63,7 @@ impl Store {
                 .insert(resource.spec().prefix.clone(), resource.clone());
             resource
         });
+
         drop(factories);
         self.backend.load(&resource);
         resource
@@ -216,6 +217,7 @@ impl Store {
         {
             self.inner.own_writes.record(*revision, key);
         }
+
         timer.finish(&outcome);
         self.inner.context.unreadable_to_conflict(outcome, &absent)
     }
@@ -343,6 +345,7 @@ impl RequestTimer {
             Some(Op::Delete(key)) => (&key[..], 2),
             None => (&[][..], 1),
         };
+
         RequestTimer {
             resource: store.resource_for_key(key),
             operation,

@@ -26,6 +26,7 @@ impl Resource {
         if set.is_empty() {
             return Ok(());
         }
+
         let key = if self.spec().namespaced {
             [namespace, "/", name].concat()
         } else {
@@ -44,6 +45,7 @@ impl Resource {
         if set.is_empty() {
             return Ok(());
         }
+
         let prefix = if namespace.is_empty() {
             String::new()
         } else {
@@ -62,6 +64,7 @@ impl Resource {
         if set.is_empty() {
             return None;
         }
+
         let key = if self.spec().namespaced {
             [namespace, "/", name].concat()
         } else {

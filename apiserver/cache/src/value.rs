@@ -38,6 +38,7 @@ pub fn unpack(value: &[u8]) -> Result<(u32, &[u8]), ValueError> {
     if header[0] != FORMAT {
         return Err(ValueError::Format(header[0]));
     }
+
     let offset = u32::from_le_bytes([header[1], header[2], header[3], header[4]]);
     if offset as usize > json.len() {
         return Err(ValueError::Offset { offset, len: json.len() });

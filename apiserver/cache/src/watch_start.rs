@@ -56,6 +56,7 @@ impl Resource {
                 objects: None,
             };
         };
+
         let objects = matches!(start, WatchStart::State).then(|| self.scope_cursor(&snapshot, scope));
         Origin { current: snapshot.revision(), is_cached: true, objects }
     }

@@ -73,6 +73,7 @@ impl<'a> Activation<'a> {
         if self.is_over_budget() || self.pending_check.get().is_some() {
             return Err(Error::OverBudget);
         }
+
         let budget = Budget::new(Budget::PER_CALL);
         let result = Evaluator::new(&program.plan, &self.inputs, &budget)
             .with_resolver(self, depth)
@@ -91,6 +92,7 @@ impl<'a> Resolver<'a> for Activation<'a> {
         if depth > DEPTH_MAX {
             return Err(Error::new("variables are nested too deeply"));
         }
+
         let result = self.computed[index].get().cloned().unwrap_or_else(|| {
             let pending = self.units_pending.replace(self.units_pending.get() + budget.used());
             let result = self.evaluate_at(&self.variables[index].1, depth);
@@ -128,6 +130,7 @@ mod tests {
         assert!(first.evaluate(&expression).is_err());
         let decisions = [(first.pending_check().unwrap(), Decision { allowed: true, ..Decision::default() })];
         assert_eq!((decisions[0].0.verb.as_str(), decisions[0].0.group.as_deref()), ("get", Some("apps")));
+
         let second = Activation::new(&[], &[], &decisions, 500_000);
         assert_eq!((second.evaluate(&expression).unwrap().as_bool(), second.is_over_budget()), (Some(true), false));
         second.evaluate(&expression).unwrap();
@@ -143,6 +146,7 @@ mod tests {
                 format!("variables.v{0} + variables.v{0}", i - 1)
             }
         };
+
         let variables: Vec<_> = (0..5000).map(|i| (format!("v{i}"), program(&doubled(i)))).collect();
         let near = program("variables.v40 == 1099511627776");
         let far = program("variables.v4999");

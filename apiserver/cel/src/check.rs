@@ -66,6 +66,7 @@ pub fn check_type(source: &str, scope: &Scope, expected: &[Type]) -> Result<Type
     if expected.is_empty() || expected.iter().any(|expected| actual.satisfies(expected)) {
         return Ok(actual);
     }
+
     let formatted = match expected {
         [one] => one.to_string(),
         many => {
@@ -73,6 +74,7 @@ pub fn check_type(source: &str, scope: &Scope, expected: &[Type]) -> Result<Type
             format!("one of [{}]", names.join(" "))
         }
     };
+
     // These two stand for several inferred types.
     let actual = if matches!(actual, Type::Dyn | Type::Map) {
         inferred.to_string()
@@ -102,6 +104,7 @@ pub(crate) fn compile(
         };
         errors = literals::validate(&parsed.root, &checked, &Budget::new(units));
     }
+
     if errors.is_empty() {
         Ok((parsed, checked))
     } else {
@@ -120,6 +123,7 @@ fn format_errors(source: &str, mut errors: Vec<CheckError>) -> String {
     let more = errors.len().saturating_sub(ERRORS_MAX);
     errors.truncate(ERRORS_MAX);
     errors.sort_by_key(|(offset, _)| *offset);
+
     let mut lines: Vec<String> = errors
         .iter()
         .map(|(offset, message)| parse::format_error(source, *offset, message))

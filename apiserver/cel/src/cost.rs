@@ -91,6 +91,7 @@ impl<'a> Estimator<'a> {
                 if select.test {
                     return cost;
                 }
+
                 let has_fields = match self.type_of(&select.operand) {
                     Ty::Map(_) | Ty::Object(..) | Ty::Fields(..) | Ty::Message(_) => true,
                     Ty::Library(name) => !name.starts_with("net."),
@@ -108,6 +109,7 @@ impl<'a> Estimator<'a> {
                     let size = self.size_or_unknown(&item.value);
                     value = Some(value.map_or(size, |value: SizeEstimate| value.union(size)));
                 }
+
                 let value = value.unwrap_or(SizeEstimate::exactly(0));
                 self.entries[node.id] = Some(EntrySizes { in_list: true, key: SizeEstimate::exactly(1), value });
                 cost
@@ -124,6 +126,7 @@ impl<'a> Estimator<'a> {
                     sizes =
                         Some(sizes.map_or((key, value), |previous| (previous.0.union(key), previous.1.union(value))));
                 }
+
                 let (key, value) = sizes.unwrap_or((SizeEstimate::exactly(0), SizeEstimate::exactly(0)));
                 self.entries[node.id] = Some(EntrySizes { in_list: false, key, value });
                 cost
@@ -138,6 +141,7 @@ impl<'a> Estimator<'a> {
                     .saturating_add(self.estimate_node(&comprehension.init));
                 self.enter_accumulator(comprehension);
                 let cost = cost.saturating_add(self.estimate_node(&comprehension.result));
+
                 // Compute the sizes while the name is still in scope.
                 let size = self.size(&comprehension.result);
                 let entry = self.entry(&comprehension.result);
@@ -155,6 +159,7 @@ impl<'a> Estimator<'a> {
             .saturating_add(self.estimate_node(&comprehension.init));
         self.enter_accumulator(comprehension);
         self.enter_iteration_variables(comprehension);
+
         let step = self
             .estimate_node(&comprehension.condition)
             .saturating_add(self.estimate_node(&comprehension.step));
@@ -162,9 +167,11 @@ impl<'a> Estimator<'a> {
         if let Some(second) = &comprehension.second_variable {
             self.leave(second);
         }
+
         let result = self.estimate_node(&comprehension.result);
         self.leave(&comprehension.accumulator);
         let count = self.size_or_unknown(&comprehension.range);
+
         match &comprehension.init.expr {
             Expr::Literal(_) => {
                 let size = self.size(&comprehension.init);
@@ -192,6 +199,7 @@ impl<'a> Estimator<'a> {
         let entry = self.entry(&comprehension.range);
         let in_list =
             entry.map_or_else(|| matches!(self.type_of(&comprehension.range), Ty::List(_)), |entry| entry.in_list);
+
         let path = self.path(&comprehension.range);
         let mut enter = |name: &'a str, of_key: bool| {
             let step = match (of_key, in_list) {
@@ -200,6 +208,7 @@ impl<'a> Estimator<'a> {
                 (false, true) => "@items",
                 (false, false) => "@values",
             };
+
             let size = entry.map(|entry| if of_key { entry.key } else { entry.value });
             self.enter(
                 name,
@@ -210,6 +219,7 @@ impl<'a> Estimator<'a> {
                 },
             );
         };
+
         match &comprehension.second_variable {
             Some(second) => {
                 enter(&comprehension.variable, true);
@@ -273,6 +283,7 @@ impl<'a> Estimator<'a> {
             self.sizes[node.id] = Some(size);
             return Some(size);
         }
+
         if is_scalar(self.type_of(node)) {
             Some(SizeEstimate::exactly(1))
         } else {
@@ -292,17 +303,20 @@ impl<'a> Estimator<'a> {
             self.record_sizes(node, size, entry);
             return cost.saturating_add(1);
         }
+
         let mut costs = Vec::with_capacity(call.args.len());
         let mut args = Vec::with_capacity(call.args.len());
         for arg in &call.args {
             costs.push(self.estimate_node(arg));
             args.push(self.operand(arg));
         }
+
         let before = call.target.as_deref().map_or(0, |target| self.estimate_node(target));
         let target = call.target.as_deref().map(|target| self.operand(target));
         let mut max_cost = 0;
         let mut size = None;
         let checked = self.checked;
+
         for overload in &checked.calls[node.id] {
             let (cost, result) = self.estimate_overload(node, overload.cost, target.as_ref(), &args, &costs);
             max_cost = max_cost.max(cost);
@@ -310,6 +324,7 @@ impl<'a> Estimator<'a> {
                 (Some(previous), Some(result)) => Some(SizeEstimate::union(previous, result)),
                 (previous, result) => previous.or(result),
             };
+
             let step = match overload.cost {
                 Cost::IndexList => "@items",
                 Cost::IndexMap => "@values",
@@ -318,10 +333,12 @@ impl<'a> Estimator<'a> {
                     continue;
                 }
             };
+
             size = self.entry(args[0].node).map(|entry| entry.value);
             self.paths[node.id] = Some(ValuePath::append(self.path(args[0].node).as_ref(), step));
             size = size.or_else(|| self.size(node));
         }
+
         self.record_sizes(node, size, None);
         before.saturating_add(max_cost)
     }

@@ -310,10 +310,12 @@ pub fn overloads(function: &str, extensions: Extensions) -> &'static [Overload] 
         }
         declared
     });
+
     if let ("includes", Extensions::ListAttributes(release)) = (function, extensions) {
         let name = if release < Release::new(37) { DEVICE_INCLUDES.0 } else { function };
         return DECLARED.get(name).map_or(&[], Vec::as_slice);
     }
+
     let is_extra = function == ESCAPE_KEY.0 && extensions != Extensions::Mutations;
     let is_too_new = INTRODUCED.contains(&(function, Release::LATEST));
     if (is_extra || is_too_new) && extensions != Extensions::Stored {
@@ -333,11 +335,13 @@ impl Overload {
         let target = (!signature.starts_with('(')).then(|| parser.parse_type());
         parser.skip(".");
         parser.skip("(");
+
         let mut args: Vec<Ty> = target.iter().cloned().collect();
         while !parser.skip(")") {
             args.push(parser.parse_type());
             parser.skip(",");
         }
+
         let result = parser.parse_type();
         Overload {
             method: target.is_some(),
@@ -375,6 +379,7 @@ impl SignatureParser {
         let end = rest
             .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
             .unwrap_or(rest.len());
+
         let name = &rest[..end];
         self.rest = &rest[end..];
         match name {
@@ -437,6 +442,7 @@ mod tests {
                 assert!(!overloads(name, Extensions::Stored).is_empty(), "{name}");
             }
         }
+
         let [of_list, ..] = overloads("indexOf", Extensions::None) else {
             panic!("indexOf")
         };

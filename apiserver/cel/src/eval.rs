@@ -93,6 +93,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         } else {
             self.eval_node(node)
         };
+
         self.depth -= 1;
         match &result {
             Ok(value) if value.depth() > VALUE_DEPTH_MAX => return Err(too_deep()),
@@ -113,6 +114,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         if let Some(value) = self.constants.get(&node.id) {
             return Ok(value.clone());
         }
+
         self.in_constant = true;
         let result = self.eval_node(node);
         self.in_constant = false;
@@ -304,6 +306,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             }
             _ => {}
         }
+
         let target = call.target.as_deref().map(|target| self.eval(target)).transpose()?;
         let mut args = Vec::with_capacity(call.args.len());
         for arg in &call.args {
@@ -318,9 +321,11 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         let cost = self.plan.costs[id];
         let all: Vec<&Value<'a>> = target.into_iter().chain(args).collect();
         self.budget.spend_steps(all.iter().map(|value| value.read_steps()).sum())?;
+
         // Charge in advance where possible, so that a call that is too expensive is never made.
         let before = cost::argument_cost(cost, &all, self.budget)?;
         self.spend(before)?;
+
         let result = match (target, args) {
             (None, [a, b]) if function.starts_with(['_', '@']) => operators::binary(function, a, b, self.budget),
             (None, [a]) if function == names::NOT => {
@@ -341,6 +346,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
                 budget: self.budget,
             }),
         };
+
         self.spend(result.as_ref().map_or(0, |result| cost::result_cost(cost, result)))?;
         result.map_err(|error| {
             if error == Error::no_overload() {

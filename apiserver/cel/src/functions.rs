@@ -45,6 +45,7 @@ pub(crate) fn call<'a>(call: &FunctionCall<'_, 'a>) -> EvalResult<'a> {
     if CONSTANT_TIME.contains(&call.function) {
         return dispatch(call);
     }
+
     let bytes: u64 = call.target.into_iter().chain(call.arguments).map(Value::bytes).sum();
     call.budget.spend_steps(bytes / PARSED_BYTES_PER_STEP)?;
     let result = dispatch(call)?;

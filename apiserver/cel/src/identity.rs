@@ -50,6 +50,7 @@ impl Variable {
             fields.extend(others.into_iter().map(|(name, kind)| (name.to_owned(), kind)));
             Type::Fields(type_name, Arc::new(fields))
         };
+
         match self {
             Variable::Claims => Type::MapOf(Box::new(Type::ProtobufAny)),
             Variable::User => object(
@@ -63,6 +64,7 @@ impl Variable {
                     string_fields(&["key", "operator"]),
                     vec![("values", strings())],
                 );
+
                 let requirements = Type::List(Box::new(requirement));
                 let selector = object(
                     "kubernetes.SelectorAttributes",
@@ -74,6 +76,7 @@ impl Variable {
                     string_fields(&["namespace", "verb", "group", "version", "resource", "subresource", "name"]),
                     vec![("fieldSelector", selector.clone()), ("labelSelector", selector)],
                 );
+
                 let other = object("kubernetes.NonResourceAttributes", string_fields(&["path", "verb"]), Vec::new());
                 object(
                     "kubernetes.SubjectAccessReviewSpec",
@@ -195,6 +198,7 @@ mod tests {
         ] {
             assert!(compile(source).contains(reason), "{source}: {}", compile(source));
         }
+
         let evaluate = |source: &str| evaluate(source).unwrap_err().to_string();
         assert_eq!(evaluate("claims.nope"), "no such key: nope");
         assert!(evaluate("claims.huge + 1").contains("overflow"));
@@ -220,6 +224,7 @@ mod tests {
         ] {
             assert_eq!(Program::condition(source, variable).is_ok(), is_valid, "{source}");
         }
+
         assert_eq!(
             Program::condition("1 == 1", Variable::User)
                 .unwrap()

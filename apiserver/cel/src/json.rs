@@ -25,6 +25,7 @@ impl Value<'_> {
         if bytes.spend(self.size() + 1).is_err() || depth > DEPTH_MAX {
             return Err("the value is too large".to_owned());
         }
+
         let no_json = || format!("a value of type {} cannot be converted to JSON", self.type_name());
         Ok(match self {
             Value::Null => Json::Null,
@@ -54,6 +55,7 @@ impl Value<'_> {
                     let Json::String(key) = key.json_at(None, bytes, depth + 1)? else {
                         return Err(no_json());
                     };
+
                     let inner = match self {
                         Value::Struct("JSONPatch", _) => None,
                         Value::Struct(name, _) => Some(format!("{name}.{key}")),

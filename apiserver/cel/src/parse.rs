@@ -81,6 +81,7 @@ pub fn parse(source: &str, extensions: Extensions) -> Result<Parsed, String> {
         let reason = format!("expression code point size exceeds limit: size: {length}, limit {LENGTH_MAX}");
         return Err(format!("ERROR: <input>:-1:0: {reason}"));
     }
+
     let mut errors = Errors::default();
     let tokens = lexer::tokenize(source, &mut errors);
     let tokens = tokens::Tokens::new(source, tokens, errors);
@@ -94,6 +95,7 @@ pub fn format_error(source: &str, offset: usize, message: &str) -> String {
     if source.is_empty() {
         return format!("ERROR: <input>:1:0: {message}");
     }
+
     let before = source.get(..offset).unwrap_or(source);
     let line = before.matches('\n').count();
     let start = before.rfind('\n').map_or(0, |newline| newline + 1);
@@ -103,6 +105,7 @@ pub fn format_error(source: &str, offset: usize, message: &str) -> String {
     if snippet.len() > SNIPPET_BYTES_MAX {
         return head;
     }
+
     let wide = |c: Option<char>| c.is_some_and(|c| !c.is_ascii());
     let dots: String = snippet
         .chars()

@@ -24,6 +24,7 @@ pub(crate) fn compile(source: &str, budget: &Budget) -> Result<Pattern, Error> {
         .split('-')
         .filter(|end| end.starts_with("\\x{") || end.starts_with(|c: char| !c.is_ascii()));
     let classes = source.matches("\\p").chain(source.matches("\\P")).chain(wide_ranges).count();
+
     for size in SIZES {
         budget.spend_steps((size / 4 + source.len() * BYTE_STEPS + classes * CLASS_STEPS) as u64)?;
         match pattern::compile_within(source, size) {
@@ -99,6 +100,7 @@ impl<'p> Patterns<'p> {
         if let Some(literal) = self.literals.get(source) {
             return literal.as_ref().map(search).map_err(Error::clone);
         }
+
         let mut computed = self.computed.borrow_mut();
         if !computed.contains_key(source) {
             let regex = compile(source, budget)?;

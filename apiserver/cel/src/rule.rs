@@ -30,6 +30,7 @@ impl Rule {
         if let Some(reason) = program.constant_error() {
             return Err(format!("program instantiation failed: {reason}"));
         }
+
         let returns = checked.types[program.plan.root.id].to_public();
         let cost = cost::estimate(&program.plan.root, &checked, &|path| size_max(schema, path));
         Ok(Rule { returns, cost, uses_old_self: program.uses(OLD_SELF) })

@@ -95,6 +95,7 @@ impl Schema {
             let size_max = string_bytes_max(schema);
             return Some(Arc::new(Schema { kind: Kind::IntOrString, size_max, bytes_min: 1 }));
         }
+
         let (kind, size_max, bytes_min) = match (schema["type"].as_str()?, schema["format"].as_str().unwrap_or("")) {
             ("boolean", _) => (Kind::Bool, 0, 4),
             ("integer", _) => (Kind::Int, 0, 1),
@@ -158,6 +159,7 @@ fn string_bytes_max(schema: &Json) -> u64 {
     if let Some(max) = schema["maxLength"].as_i64() {
         return u64::try_from(max).unwrap_or(0).saturating_mul(4);
     }
+
     let values = schema["enum"]
         .as_array()
         .filter(|values| !values.is_empty() && schema["type"] == "string");
@@ -188,10 +190,12 @@ fn fields(schema: &Json, is_resource: bool, bounded_names: bool) -> (BTreeMap<St
     let mut fields = BTreeMap::new();
     let mut bytes_min = 2;
     let required = schema["required"].as_array();
+
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
         let Some(field_schema) = Schema::convert(property, false, bounded_names) else {
             continue;
         };
+
         let is_required = required.is_some_and(|required| required.iter().any(|required| required == name.as_str()));
         if is_required && property.get("default").is_none_or(Json::is_null) {
             // Quotes, a colon and a comma around each name.
@@ -201,6 +205,7 @@ fn fields(schema: &Json, is_resource: bool, bounded_names: bool) -> (BTreeMap<St
             fields.insert(escaped, Field { name: name.to_string(), schema: field_schema });
         }
     }
+
     if is_resource && !describes_metadata(schema) {
         let mut add = |name: &str, schema: Arc<Schema>| {
             fields.insert(name.to_owned(), Field { name: name.to_owned(), schema });
@@ -293,6 +298,7 @@ pub fn escape(name: &str) -> Option<String> {
     if RESERVED.contains(&name) {
         return Some(format!("__{name}__"));
     }
+
     let escaped = name
         .replace("__", "__underscores__")
         .replace('.', "__dot__")

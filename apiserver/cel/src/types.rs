@@ -192,6 +192,7 @@ impl Ty {
         if other.is_dynamic() || matches!(other, Ty::Param(_)) {
             return false;
         }
+
         match (self, other) {
             (Ty::List(a), Ty::List(b)) | (Ty::Optional(a), Ty::Optional(b)) => a.is_as_general(b),
             (Ty::Map(a), Ty::Map(b)) => a.0.is_as_general(&b.0) && a.1.is_as_general(&b.1),
@@ -333,6 +334,7 @@ impl Unifier {
         if !self.visit() {
             return true;
         }
+
         if let Ty::Param(param) = b {
             match self.unify_param(a, *param) {
                 Unification::Yes => return true,
@@ -340,12 +342,14 @@ impl Unifier {
                 Unification::Circular => {}
             }
         }
+
         if let Ty::Param(param) = a {
             return matches!(self.unify_param(b, *param), Unification::Yes);
         }
         if a.is_open() || b.is_open() {
             return true;
         }
+
         match (a, b) {
             (Ty::Null, other) | (other, Ty::Null) => other.is_nullable(),
             (Ty::TypeOf(_), Ty::TypeOf(_)) => true,
@@ -360,6 +364,7 @@ impl Unifier {
         if matches!(ty, Ty::Param(same) if *same == param) {
             return Unification::Yes;
         }
+
         if let Some(bound) = self.substitutions[param].clone() {
             if ty.is_exactly(&bound) {
                 return Unification::Yes;
@@ -367,12 +372,14 @@ impl Unifier {
             if !self.unify_pair(ty, &bound) {
                 return Unification::No;
             }
+
             let general = if ty.is_as_general(&bound) { ty.clone() } else { bound };
             if !self.occurs(&general, param) {
                 self.bind(param, general);
             }
             return Unification::Yes;
         }
+
         if self.occurs(ty, param) {
             return Unification::Circular;
         }
@@ -414,6 +421,7 @@ impl Unifier {
         if !ty.has_params() {
             return ty.clone();
         }
+
         ty.replace(&mut |param| match &self.substitutions[param] {
             Some(bound) => self.substitute(bound, unbound_as_dyn),
             None if unbound_as_dyn => Ty::Dyn,

@@ -295,6 +295,7 @@ impl<'a> Map<'a> {
             (Map::Json { members, schema }, Value::String(name)) => (*members, *schema, &**name),
             (Map::Json { .. }, _) => return Ok(None),
         };
+
         budget.spend_steps(key.read_steps())?;
         Ok(match &schema.kind {
             // A field that is null is not set (upstream's `unstructuredMap.Find`).

@@ -31,6 +31,7 @@ pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackE
     let Ok((_, existing)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
         return Ok(());
     };
+
     let built_in = served.registry.groups().iter().filter(|group| !group.custom);
     // The aggregator's own group has no APIService.
     for group in built_in.filter(|group| group.name != "apiregistration.k8s.io") {
@@ -39,6 +40,7 @@ pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackE
             create(client, "onstart", (&group.name, &version.version), (group.priority, version.priority)).await?;
         }
     }
+
     let is_obsolete = |service: &&Arc<Object>| {
         let (version, group) = service.name().split_once('.').unwrap_or_default();
         service.labels().get(AUTOMANAGED_LABEL) == Some("onstart")
@@ -71,6 +73,7 @@ async fn create(
     if !group.is_empty() {
         APIServiceSpec::of_mut(&mut spec).group_mut().set(group);
     }
+
     let object = object!(APIService {
         API_VERSION: "apiregistration.k8s.io/v1", KIND: "APIService",
         METADATA: ObjectMeta { NAME: format!("{version}.{group}"), LABELS: {AUTOMANAGED_LABEL: managed} }, SPEC: spec,
@@ -137,6 +140,7 @@ impl ApiServices {
             }
             return Ok(());
         };
+
         let service = object.value();
         let managed = object_meta(&service).labels().get(AUTOMANAGED_LABEL);
         if managed == Some("true") && !self.is_custom(name) {
@@ -146,6 +150,7 @@ impl ApiServices {
                 return Ok(delete(&self.client, &service).await?);
             }
         }
+
         if !APIService::of(&service).spec().service().is_object() {
             let message = "Local APIServices are always available".to_owned();
             update_availability(&self.client, service, Availability { status: "True", reason: "Local", message })
@@ -180,6 +185,7 @@ pub async fn update_availability(
     if current.is_some_and(|current| current.reason() == reason && current.message() == message) {
         return Ok(());
     }
+
     let since = current
         .map(|current| current.last_transition_time())
         .filter(|time| !time.is_empty());
@@ -191,6 +197,7 @@ pub async fn update_availability(
         MESSAGE: message,
         LAST_TRANSITION_TIME: since
     });
+
     let others = conditions.iter().filter(|c| c.r#type() != "Available").map(ToValue::to_value);
     let conditions: Value = others.chain([condition]).collect();
     APIService::of_mut(&mut service)

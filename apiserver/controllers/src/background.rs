@@ -25,12 +25,14 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     if app.drain.run_until_cancelled(app.wait_loaded()).await.is_none() {
         return;
     }
+
     let custom_resources = run_once("custom-resources", custom::run(app.clone()));
     tasks.spawn_until_drain(Box::pin(app.executor.background("custom-resources", custom_resources)));
     if app.config.is_read_only() {
         app.drain.run_until_cancelled(app.wait_deferred()).await;
         return app.bootstrapped.store(true, Ordering::Release);
     }
+
     tasks.spawn_supervised("crds", app, crds::run);
     tasks.spawn_supervised("flow-control", app, flow_control::run);
     tasks.spawn_supervised("api-services", app, api_services::run);
@@ -38,16 +40,19 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     if app.drain.run_until_cancelled(app.wait_deferred()).await.is_none() {
         return;
     }
+
     tasks.spawn_supervised("warm-up", app, warm_up::run);
     tracing::info!("all built-in resources are loaded");
     tasks.spawn_until_drain(Box::pin(run_once("legacy-token-tracking", legacy_tokens::run(app.clone(), token_uses))));
     if !bootstrap::run(app.clone(), port).await {
         tasks.spawn_until_drain(Box::pin(bootstrap::retry_until_complete(app.clone(), port)));
     }
+
     tasks.spawn_supervised("extension-trust", app, extension_trust::run);
     tasks.spawn_supervised("address-repair", app, address_repair::run);
     tasks.spawn_supervised("service-ranges", app, service_ranges::run);
     tasks.spawn_until_drain(Box::pin(storage_versions::publish(app.clone(), port)));
+
     // These stop on their own, after releasing their leases.
     let identity = election_identity(app, port);
     let registration =

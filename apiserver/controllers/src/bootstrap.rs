@@ -105,6 +105,7 @@ async fn ensure_all(app: &App, client: &Client, port: u16) -> Result<(), Control
     ensure_namespaces(client).await?;
     rbac::ensure(client, app.features()).await?;
     ensure_service_cidr(app, client).await?;
+
     for (name, value, description) in [
         (
             "system-cluster-critical",
@@ -126,6 +127,7 @@ async fn ensure_all(app: &App, client: &Client, port: u16) -> Result<(), Control
         });
         ensure(client, "/apis/scheduling.k8s.io/v1/priorityclasses", name, &object).await?;
     }
+
     api_services::ensure_built_in(app, client).await?;
     endpoints::reconcile(app, client, port).await?;
     ensure_config_maps(app, client).await?;
@@ -144,6 +146,7 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), LoopbackE
         SPEC: ServiceCIDRSpec { CIDRS: cidrs },
     });
     ensure(client, PATH, "kubernetes", &object).await?;
+
     let path = format!("{PATH}/kubernetes");
     let mut current = client.get(&path).await?;
     let [stored, desired] = [&current, &object].map(|cidr| ServiceCIDR::of(cidr).spec().cidrs().as_slice());
@@ -156,11 +159,13 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), LoopbackE
         let result = client.put(&path, &current).await;
         current = report_cidr_failure(client, &current, "can not be upgraded to dual stack", result).await?;
     }
+
     let cidr = ServiceCIDR::of(&current);
     let has_ready_condition = cidr.status().conditions().iter().any(|condition| condition.r#type() == "Ready");
     if has_ready_condition || cidr.metadata().deletion_timestamp().is_some() || *cidr.spec().cidrs().raw() != cidrs {
         return Ok(());
     }
+
     ServiceCIDR::of_mut(&mut object).spec_mut().remove();
     ServiceCIDR::of_mut(&mut object).status_mut().set(object!(ServiceCIDRStatus {
         CONDITIONS: [Condition {
@@ -170,6 +175,7 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), LoopbackE
             MESSAGE: "Kubernetes default Service CIDR is ready",
         }]
     }));
+
     let result = client
         .apply(&format!("{path}/status?fieldManager={SERVICE_CIDR_CONTROLLER}&force=true"), &object)
         .await;
@@ -219,6 +225,7 @@ async fn ensure(client: &Client, path: &str, name: &str, object: &Value) -> Resu
         Err(error) if error.code == 404 => {}
         Err(error) => return Err(error),
     }
+
     match client.post(path, object).await {
         Ok(_) => Ok(true),
         // Another front-end created it first.

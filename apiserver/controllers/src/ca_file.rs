@@ -28,6 +28,7 @@ impl CaFile {
         let Some(path) = app.config.root_ca_file.as_ref().or(app.config.client_ca_file.as_ref()) else {
             return Ok(None);
         };
+
         let bundle =
             LOADED.get_or_load(path.clone(), || Reloading::load(WatchedFiles::new("root CA", [path]), load_bundle));
         Ok(Some(Self {

@@ -113,6 +113,7 @@ impl Aggregator {
         if !rules.is_empty() {
             ClusterRole::of_mut(&mut applied).rules_mut().set(rules);
         }
+
         self.client.apply(&format!("{path}&force=true"), &applied).await?;
         Ok(())
     }

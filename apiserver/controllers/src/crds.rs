@@ -100,6 +100,7 @@ impl CrdController {
         let Some(object) = self.crds.get("", name).filter(|crd| crd.deleting()) else {
             return Ok(Action::Done);
         };
+
         let crd = object.value();
         if !object_meta(&crd).finalizers().contains(conditions::CLEANUP_FINALIZER) {
             return Ok(Action::Done);
@@ -178,6 +179,7 @@ impl CrdController {
         let client = self.client.clone().without_admission().requiring(crd);
         let mut result = Ok(());
         let mut start = String::new();
+
         while let Some(first) = objects
             .find(("", &start), 1, |object| !waits_for_finalizers(object))
             .await?

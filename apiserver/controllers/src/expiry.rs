@@ -138,6 +138,7 @@ fn csr_expiry(request: &Value) -> Option<i64> {
     if conditions.is_empty() {
         return Some(unix_time(request.metadata().creation_timestamp())? + PENDING_SECONDS);
     }
+
     let certificate = request.status().certificate();
     let completed = conditions.iter().filter(|condition| match condition.r#type() {
         "Approved" => !certificate.is_empty(),
@@ -195,9 +196,11 @@ mod tests {
         let condition = |kind: &str| json!([{"type": kind, "lastUpdateTime": NOON}]);
         assert_eq!(request(json!([]), ""), Some(PENDING_SECONDS));
         assert_eq!(request(condition("Denied"), ""), Some(COMPLETED_SECONDS));
+
         // Approved but not issued yet.
         assert_eq!(request(condition("Approved"), ""), None);
         assert_eq!(request(condition("Approved"), "PEM"), Some(COMPLETED_SECONDS));
+
         // A CSR expires with its certificate.
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::default();

@@ -62,6 +62,7 @@ impl ExtensionObjects {
                 .await;
                 std::future::pending::<()>().await;
             };
+
             let resources_changed = async {
                 while changes.changed().await.is_ok() && ExtensionResource::followed(&self.app) == resources {}
             };

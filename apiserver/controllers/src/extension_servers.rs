@@ -46,6 +46,7 @@ pub async fn run(app: Arc<App>) {
         let Ok((_, resource)) = app.resource_named(group, "v1", plural) else {
             continue;
         };
+
         let extensions = app.extensions.clone();
         queue.watch(&resource, move |change| {
             let is_affected = |extension: &&Arc<Extension>| change.versions().any(|object| leads_to(object, extension));
@@ -138,6 +139,7 @@ impl AvailabilityController {
             self.available.lock().insert(name.to_owned());
             return;
         };
+
         if self.available.lock().remove(name) {
             let labels = [("name", name.to_owned()), ("reason", failure.reason.to_owned())];
             metrics::counter!("aggregator_unavailable_apiservice_total", &labels).increment(1);
@@ -184,6 +186,7 @@ impl AvailabilityChecker {
         if first.is_ok() {
             return first;
         }
+
         // A connection to a cluster IP is pinned to one pod, which may be gone.
         client.reconnect();
         let addresses = self.service.addresses(&self.app)?.into_iter().cycle().take(ATTEMPTS - 1);
@@ -207,12 +210,14 @@ fn check_service(app: &App, reference: &ServiceRef) -> Result<(), Availability> 
     if Service::of(&service).spec().r#type() != "ClusterIP" {
         return Ok(());
     }
+
     let no_port = || {
         Availability::unavailable(
             "ServicePortError",
             format!("{description} is not listening on port {}", reference.port),
         )
     };
+
     let port_name = reference.port_name(&service).ok_or_else(no_port)?;
     let slices = reference.slices(app);
     if slices.is_empty() {
@@ -221,6 +226,7 @@ fn check_service(app: &App, reference: &ServiceRef) -> Result<(), Availability> 
             format!("cannot find endpointslices for {description}"),
         ));
     }
+
     if ready_endpoints(&slices, port_name).is_empty() {
         return Err(Availability::unavailable(
             "MissingEndpoints",

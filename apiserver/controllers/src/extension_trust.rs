@@ -91,11 +91,13 @@ pub async fn reconcile(app: &App, client: &Client) -> Result<(), LoopbackError> 
         }
         Err(error) => return Err(error),
     };
+
     let mut merged: BTreeMap<String, Value> = ConfigMap::of(&current)
         .data()
         .iter()
         .map(|(k, v)| (k.to_owned(), v.into()))
         .collect();
+
     for (key, value) in desired {
         let before = merged.get(&key).and_then(Value::as_str).unwrap_or_default();
         let is_bundle = key.ends_with("-ca-file");
@@ -106,6 +108,7 @@ pub async fn reconcile(app: &App, client: &Client) -> Result<(), LoopbackError> 
         };
         merged.insert(key, after.into());
     }
+
     let merged = json!(merged);
     if merged == *ConfigMap::of(&current).data().raw() {
         return Ok(());
@@ -124,6 +127,7 @@ fn desired_data(app: &App) -> BTreeMap<String, String> {
     if let Some(ca) = client_ca {
         data.insert("client-ca-file".to_owned(), ca);
     }
+
     if let Some(ca) = proxy_ca {
         data.insert("requestheader-client-ca-file".to_owned(), ca);
         for (key, list) in [
@@ -148,6 +152,7 @@ fn merge_bundles(before: &str, local: &str, now: i64) -> String {
             all.push(certificate);
         }
     }
+
     all.retain(|der| !summarize(der).is_ok_and(|certificate| certificate.not_after + EXPIRY_SLACK_SECONDS <= now));
     pem::encode_certificates(&all)
 }

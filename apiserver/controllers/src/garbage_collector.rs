@@ -113,6 +113,7 @@ impl GarbageCollector {
         } else {
             Vec::new()
         };
+
         match choose_action(&owners, !dependents.is_empty()) {
             GcAction::Keep => return Ok(self.recheck_unobserved_owners(item)),
             GcAction::Undecided { owner } => {
@@ -146,6 +147,7 @@ impl GarbageCollector {
         let Some(written) = self.remove_owners(item, uids).await? else {
             return Err(ControllerError::Modified);
         };
+
         if object_meta(&written)
             .owner_references()
             .iter()

@@ -50,6 +50,7 @@ where
         identity: identity.to_owned(),
         terms,
     };
+
     loop {
         let Some(revision) = app.drain.run_until_cancelled(election.acquire()).await else {
             return;
@@ -62,6 +63,7 @@ where
             identity = holder,
             "controller lease acquired; this front-end runs the controllers"
         );
+
         let loss = tokio::select! {
             () = work() => return election.release().await,
             loss = election.renew_until_lost(revision) => loss,
@@ -179,10 +181,12 @@ impl Election<'_> {
             }
             Err(error) => return Err(error),
         };
+
         let spec = Lease::of(&lease).spec().to_value();
         if observed.as_ref().is_none_or(|observed| observed.spec != spec) {
             *observed = Some(ObservedLease { spec: spec.clone(), observed_at: Instant::now() });
         }
+
         let expired = observed
             .as_ref()
             .is_some_and(|observed| observed.observed_at.elapsed() >= lease_duration(LeaseSpec::of(&spec)));
@@ -190,6 +194,7 @@ impl Election<'_> {
         if !(holder.is_empty() || holder == self.identity || expired) {
             return Ok(None);
         }
+
         Lease::of_mut(&mut lease)
             .spec_mut()
             .set(spec_held_by(LeaseSpec::of(&spec), &self.identity, &now));
@@ -203,6 +208,7 @@ impl Election<'_> {
         if Lease::of(&lease).spec().holder_identity().unwrap_or_default() != self.identity {
             return;
         }
+
         let spec = Lease::of_mut(&mut lease).spec_mut().or_insert();
         spec.holder_identity_mut().set("");
         spec.lease_duration_seconds_mut().set(1);

@@ -165,12 +165,14 @@ impl NamespaceController {
             let Some(resource) = self.app.store.resource(&kind.storage_prefix) else {
                 continue;
             };
+
             match delete_all(&client, &kind, &resource, name).await {
                 Ok(had_objects) => occupied.extend(had_objects.then_some((kind, resource))),
                 Err(ControllerError::Request(error)) => remaining.failures.push(error.message),
                 Err(error) => remaining.failures.push(error.to_string()),
             }
         }
+
         if occupied.is_empty() {
             return Ok(remaining);
         }

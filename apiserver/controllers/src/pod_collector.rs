@@ -118,6 +118,7 @@ impl Controller for PodCollector {
             self.candidates.lock().remove(key);
             return Ok(Action::Done);
         };
+
         let time_left = self.time_left(key, pod, reason);
         if !time_left.is_zero() {
             return Ok(Action::RecheckAfter(time_left));
@@ -142,6 +143,7 @@ impl Controller for PodCollector {
         if !self.starts_deletions {
             return;
         }
+
         loop {
             let surplus = self.oldest_finished().await;
             *self.surplus.lock() = surplus.iter().map(|pod| pod.uid.clone()).collect();
@@ -293,6 +295,7 @@ mod tests {
             ("old", "2021", json!({"phase": "Succeeded"})),
             ("evicted", "2024", json!({"phase": "Failed", "reason": "Evicted"})),
         ];
+
         let deleted = |kept| {
             let finished = pods.iter().filter_map(|(key, year, status)| {
                 FinishedPod::new(key, Pod::of(&json!({"metadata": {"creationTimestamp": year}, "status": status})))

@@ -48,6 +48,7 @@ impl Controller for PolicyStatusController {
         let Some(mut policy) = self.policies.get("", name).map(|policy| policy.value()) else {
             return Ok(Action::Done);
         };
+
         let policy = ValidatingAdmissionPolicy::of_mut(&mut policy);
         let generation = policy.metadata().generation();
         if policy.status().observed_generation() >= generation {
@@ -71,11 +72,13 @@ fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Va
     let params = registry
         .kind(group, version, spec.param_kind().kind())
         .and_then(|kind| Some(("params", kind.descriptor.kind, schema_of(kind)?)));
+
     let mut errors: BTreeMap<(usize, &str), Vec<String>> = BTreeMap::new();
     for kind in matched_kinds(registry, spec) {
         let (descriptor, Some(schema)) = (&kind.descriptor, schema_of(kind)) else {
             continue;
         };
+
         let kinds: Vec<_> = ["object", "oldObject"]
             .map(|name| (name, descriptor.kind, schema.clone()))
             .into_iter()
@@ -87,6 +90,7 @@ fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Va
             kinds: &kinds,
             ..Scope::default()
         };
+
         for (field_ref, message) in type_check(spec, &scope) {
             let message = message.trim_start_matches("compilation failed: ");
             errors
@@ -95,6 +99,7 @@ fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Va
                 .push(format!("{}/{}, Kind={}: {message}\n", descriptor.group, descriptor.version, descriptor.kind));
         }
     }
+
     let warning = |((index, field), texts): ((usize, &str), Vec<String>)| {
         object!(ExpressionWarning {
             FIELD_REF: format!("spec.validations[{index}].{field}"),
@@ -115,6 +120,7 @@ fn type_check(spec: &ValidatingAdmissionPolicySpec, scope: &Scope<'_>) -> Vec<((
         let kind = check(variable.expression(), &variables).unwrap_or(Type::Dyn);
         variables.declare(variable.name(), kind);
     }
+
     for (index, validation) in spec.validations().iter().enumerate() {
         for field in [Validation::EXPRESSION, Validation::MESSAGE_EXPRESSION] {
             let error = validation[field].as_str().and_then(|source| check(source, &variables).err());
@@ -131,6 +137,7 @@ fn matched_kinds<'a>(registry: &'a Registry, spec: &ValidatingAdmissionPolicySpe
             && rule.api_versions().contains(descriptor.version)
             && rule.resources().contains(descriptor.plural)
     };
+
     let rules = spec.match_constraints().resource_rules();
     let mut kinds: Vec<_> = registry
         .iter()
@@ -152,6 +159,7 @@ fn structural<'a>(schema: &'a kuorum_schema::Schema, ancestors: &mut Vec<&'a kuo
     if ancestors.iter().any(|outer| std::ptr::eq(*outer, schema)) {
         return dynamic;
     }
+
     ancestors.push(schema);
     let converted = match schema.node() {
         Node::Object(object) => {

@@ -176,6 +176,7 @@ impl ResourceQuotaController {
             USED: resource_list::to_json(&used)
         });
         ResourceQuota::of_mut(&mut value).status_mut().set(status);
+
         let namespace = escape_segment(object.namespace());
         let path = format!("/api/v1/namespaces/{namespace}/resourcequotas/{}/status", escape_segment(object.name()));
         self.client.put(&path, &value).await?;
@@ -201,6 +202,7 @@ impl ResourceQuotaController {
             let Some(evaluator) = Evaluator::for_resource(descriptor) else {
                 continue;
             };
+
             let context = evaluator.context(&self.app)?;
             let tracked: Vec<&String> = hard
                 .keys()
@@ -209,9 +211,11 @@ impl ResourceQuotaController {
             if tracked.is_empty() {
                 continue;
             }
+
             for name in &tracked {
                 used.entry((*name).clone()).or_insert(Quantity::ZERO);
             }
+
             let resource = self.app.resource(kind)?;
             let only_objects = tracked.iter().all(|name| **name == count_name(descriptor));
             if scopes.is_empty() && (evaluator == Evaluator::Objects || only_objects) {
@@ -221,10 +225,12 @@ impl ResourceQuotaController {
                 }
                 continue;
             }
+
             // No scope matches an object that is only counted.
             if evaluator == Evaluator::Objects {
                 continue;
             }
+
             let calculate = |object: &Object| {
                 SlowPath::QuotaUsage.count();
                 let object = object.value();
@@ -234,6 +240,7 @@ impl ResourceQuotaController {
                 let usage = evaluator.usage(descriptor, &object, &context);
                 resource_list::filter_by_name(&usage, |name| tracked.iter().any(|tracked| *tracked == name))
             };
+
             let mut cursor = resource.snapshot().cursor(namespace, "");
             while let Some(object) = cursor.next_object() {
                 match evaluator {
@@ -257,6 +264,7 @@ fn is_only_usage_changed(change: Change<'_>) -> bool {
     let Change { before: Some(before), after: Some(after) } = change else {
         return false;
     };
+
     let before = before.value();
     let after = after.value();
     let before = ResourceQuota::of(&before);

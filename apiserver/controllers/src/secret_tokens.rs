@@ -46,6 +46,7 @@ pub fn build(context: &Context) -> Built {
     {
         return Ok(Vec::new());
     }
+
     let secrets = context.resource("", "secrets")?;
     let accounts = context.resource("", "serviceaccounts")?;
 
@@ -122,6 +123,7 @@ impl TokenController {
         if !validate_path_segment_name(&reference.name).is_empty() {
             return Ok(());
         }
+
         if self.account(namespace, &reference)?.is_none() {
             // The account may exist but not be in the cache yet.
             caches::catch_up(&self.app).await?;
@@ -175,6 +177,7 @@ impl TokenController {
         if stored("namespace").is_empty() {
             entries.push(("namespace", meta.namespace().to_owned()));
         }
+
         if let Some(ca) = self.ca.as_ref().map(CaFile::content).transpose()?
             && stored("ca.crt") != STANDARD.encode(&*ca)
         {
@@ -188,6 +191,7 @@ impl TokenController {
         let Some(mut account) = self.account(namespace, of)? else {
             return Ok(());
         };
+
         let listed = ServiceAccount::of(&account).secrets();
         let others: Vec<Value> = listed
             .iter()

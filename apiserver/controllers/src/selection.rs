@@ -139,6 +139,7 @@ impl Selection {
                 selection.all |= !item.starts_with('-');
                 continue;
             }
+
             let Some(descriptor) = CONTROLLERS
                 .iter()
                 .find(|descriptor| descriptor.name == name || descriptor.alias == name)
@@ -173,6 +174,7 @@ pub async fn run(app: Arc<App>, selection: &Selection, identity: &str) {
             Err(error) => tracing::error!(controller = name, %error, "a controller cannot run in this front-end"),
         }
     }
+
     if runners.is_empty() {
         return;
     }

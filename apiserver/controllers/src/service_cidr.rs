@@ -90,6 +90,7 @@ impl Controller for ServiceCidrController {
         let Some(object) = self.cidrs.get("", name) else {
             return Ok(Action::Done);
         };
+
         let path = format!("{PATH}/{}?fieldManager={FIELD_MANAGER}", escape_segment(name));
         if object.deleting() {
             self.release(&path, &object.value()).await
@@ -120,6 +121,7 @@ impl ServiceCidrController {
             self.set_readiness(cidr, IN_USE).await?;
             return Ok(Action::Wait(IN_USE.message.to_owned()));
         }
+
         if object_meta(cidr).finalizers().contains(FINALIZER) {
             requests::remove_finalizer(&self.client, path, cidr, FINALIZER).await?;
         }
@@ -137,6 +139,7 @@ impl ServiceCidrController {
             .into_iter()
             .filter(|range| !others.iter().any(|other| other.contains(range)))
             .collect();
+
         let covers = |ranges: &[IpRange], address: IpAddr| ranges.iter().any(|range| range.is_allocatable(address));
         let (label, allocator) = MANAGED_BY;
         !exclusive.is_empty()
@@ -169,6 +172,7 @@ impl ServiceCidrController {
         if !reason.is_empty() {
             Condition::of_mut(&mut condition).reason_mut().set(reason);
         }
+
         let applied = object!(ServiceCIDR {
             API_VERSION: "networking.k8s.io/v1",
             KIND: "ServiceCIDR",

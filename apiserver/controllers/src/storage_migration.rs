@@ -133,6 +133,7 @@ impl StorageVersionMigrator {
         if Migration::of(&migration).status().resource_version().is_empty() {
             self.begin(&mut migration).await?;
         }
+
         loop {
             match self.advance(Migration::of(&migration), progress).await {
                 Ok(true) => {
@@ -176,6 +177,7 @@ impl StorageVersionMigrator {
         let caught_up = caches::catch_up(&self.app).await;
         caught_up.map_err(|error| RewriteError::Transient(error.to_string()))?;
         let kind = self.served_kind(migration)?;
+
         // Only a number too large for a revision fails to parse.
         let checkpoint = migration.status().resource_version().parse().unwrap_or(u64::MAX);
         progress
@@ -199,6 +201,7 @@ impl StorageVersionMigrator {
                 .iter()
                 .any(|extension| extension.group_version().0 == group)
         };
+
         Err(match versions.min_by_key(|kind| kind.descriptor.storage.is_some()) {
             Some(kind) if kind.descriptor.is_stored() => return Ok(kind.clone()),
             Some(_) => RewriteError::Unsupported(format!("resource {name:?} is not stored")),

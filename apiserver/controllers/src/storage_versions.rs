@@ -68,11 +68,13 @@ fn entry(registry: &Registry, stored: &Kind, id: &str) -> Value {
         .copied()
         .chain(registry.disabled().iter().filter(is_version))
         .collect();
+
     let hash_version = served.first().and_then(|kind| kind.descriptor.hash_version);
     let encoding = all
         .iter()
         .find(|kind| Some(kind.descriptor.version) == hash_version)
         .map_or(stored, |kind| kind);
+
     let names = |kinds: &[&Arc<Kind>]| {
         kinds
             .iter()
@@ -101,11 +103,13 @@ fn set_entry(status: &mut Value, entry: &Value) {
         .iter()
         .filter(|other| other["apiServerID"] != entry["apiServerID"]);
     status["storageVersions"] = others.chain([entry]).cloned().collect();
+
     let common = common_version(status).map(Value::from);
     let (holds, reason, message) = match common {
         Some(_) => ("True", "CommonEncodingVersionSet", "Common encoding version set"),
         None => ("False", "CommonEncodingVersionUnset", "Common encoding version unset"),
     };
+
     let common = common.unwrap_or_default();
     if common != status["commonEncodingVersion"] || !status["conditions"].is_set() {
         status["conditions"] = json!([{

@@ -172,18 +172,22 @@ impl App {
             let kind = kinds.find(|kind| kind.descriptor.group == group && kind.descriptor.plural == plural)?;
             store.resource(&kind.storage_prefix)
         });
+
         let crds = registry.known_resource("apiextensions.k8s.io", "v1", "customresourcedefinitions");
         let crds = crds.map(|kind| CrdTracker::observe(&store.register(resource_spec(kind))));
         let extensions = Arc::<Extensions>::default();
+
         // A copy of a cluster cannot reach extension API servers, and clients fail on groups that are unavailable.
         let api_services = registry.known_resource("apiregistration.k8s.io", "v1", "apiservices");
         if let Some(kind) = api_services.filter(|_| !config.is_read_only()) {
             store.register(resource_spec(kind)).observe(extensions.clone());
         }
+
         let identity_leases = Arc::<IdentityLeases>::default();
         if let Some(kind) = registry.known_resource("coordination.k8s.io", "v1", "leases") {
             store.register(resource_spec(kind)).observe(identity_leases.clone());
         }
+
         let cores = kuorum_platform::cores::count();
         Ok(Arc::new(App {
             service_ranges: ServiceRanges::from_config(&config)?,
@@ -236,6 +240,7 @@ impl App {
         if release != self.features().release() {
             self.kinds.store(Arc::new(ServedKinds::built_in(&self.config, release)?));
         }
+
         let features = self.features();
         let warnings =
             [self.config.warnings(), self.config.gates()?.warnings(release), self.config.apis()?.warnings(features)];
@@ -245,6 +250,7 @@ impl App {
         for error in self.config.tolerated_errors(features) {
             tracing::warn!("kube-apiserver would refuse these flags: {error}");
         }
+
         if let Some(reported) = self.config.reported_version.filter(|reported| reported.is_too_new()) {
             tracing::warn!(
                 "--reported-version is ignored: kuorum implements Kubernetes up to {}, not 1.{}; upgrade kuorum",
@@ -252,6 +258,7 @@ impl App {
                 reported.minor
             );
         }
+
         tracing::info!(%release, "serving Kubernetes");
         self.authorization.set_features(features);
         // Only `release::run` calls this, and only while the value is unset.
@@ -346,6 +353,7 @@ pub fn resource_spec(kind: &Arc<Kind>) -> ResourceSpec {
             let field = field.clone();
             Field::new(field.name.clone(), move |object| field.value(object))
         });
+
     ResourceSpec {
         prefix: kind.storage_prefix.clone(),
         namespaced: kind.descriptor.scope == Scope::Namespaced,

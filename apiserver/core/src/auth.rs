@@ -228,6 +228,7 @@ impl Authenticator {
             Err(_) => Attempt::Error,
         };
         self.metrics.record_attempt(attempt, started.elapsed());
+
         match &identity {
             Ok(Some(identity)) if !identity.user.is_anonymous() => peer.authenticated.notify_one(),
             // A credential that cannot be checked right now may still be valid.
@@ -284,6 +285,7 @@ impl Authenticator {
             }
             None => None,
         };
+
         let bearer = credentials.bearer_token();
         for token in [bearer.as_deref(), websocket] {
             let Some(token) = token else { continue };
@@ -339,11 +341,13 @@ impl Authenticator {
                 .filter(|v| !v.is_empty())
                 .collect()
         };
+
         let first = |names: &[String]| all(names).into_iter().next().unwrap_or_default();
         let name = first(&proxy.names.user);
         if name.is_empty() {
             return Ok(None);
         }
+
         let prefixes = proxy.names.extra_prefix.iter();
         let extra = prefixes.flat_map(|prefix| credentials::extra(headers, prefix)).collect();
         let user = User {

@@ -181,6 +181,7 @@ impl Request {
         let (body, upload) = payload
             .read(free_bytes, |bytes| self.reserve_memory(&memory.uploads, bytes))
             .await?;
+
         if upload.is_some() {
             let bytes = decoded_bytes(&body);
             if bytes > self.app.store.memory_shares().objects() {
@@ -203,6 +204,7 @@ impl Request {
                 .map_err(|_| rejection)?;
             Ok(permit)
         };
+
         self.app
             .overload
             .wait(|| owner.clone(), Cause::Memory, turn)

@@ -37,6 +37,7 @@ pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Resul
             .set(kind.api_version.as_str());
         return Ok(value);
     }
+
     if let Some(converted) = object.variant(kind) {
         return codec::parse(&converted);
     }
@@ -58,6 +59,7 @@ pub fn retain_listable(request: &ResourceRequest<'_>, objects: &mut Vec<Arc<Obje
     if !request.app.config.is_read_only() {
         return;
     }
+
     for omitted in objects.extract_if(.., |object| needs_webhook(request.kind, object)) {
         request.warnings.add(format!(
             "a read-only copy calls no conversion webhook, so the objects stored as {} are listed only in that version",
@@ -94,16 +96,19 @@ pub async fn convert_all(
             None => missing.push(object),
         }
     }
+
     let mut missing = missing.into_iter();
     while missing.len() > 0 {
         let webhook = review::webhook_for(kind);
         request.release_seats();
+
         // Many watchers receive an event at once. One calls the webhook, and the others find the cached result.
         let lock = tokio::time::timeout_at(deadline, webhook.lock.lock()).await;
         let _lock = lock
             .map_err(|_| ApiError::timeout(format!("conversion webhook for {} is busy", kind.qualified_resource())))?;
         let mut batch = Vec::new();
         let mut bytes = 0;
+
         while bytes < BATCH_BYTES_MAX
             && let Some(object) = missing.next()
         {
@@ -125,6 +130,7 @@ pub async fn reconvert(request: &ResourceRequest<'_>, object: &Object) -> Result
     if !needs_webhook(request.kind, object) {
         return Ok(());
     }
+
     let converted = Box::pin(convert_and_cache(request.base, request.kind, &[object], request.deadline)).await;
     let converted = converted.map_err(|error| {
         error.map(|mut error| {
@@ -151,6 +157,7 @@ async fn convert_and_cache(
         .iter_mut()
         .map(|object| object_meta_mut(object).resource_version_mut().remove())
         .collect();
+
     let converted = review::convert(request, kind, stored, deadline).await?;
     let cached = objects
         .iter()
@@ -187,6 +194,7 @@ pub async fn convert_between(
             .pop()
             .unwrap_or_default());
     }
+
     if to.is_unstructured() {
         kuorum_kinds::custom::convert(&mut object, to);
     } else {
@@ -209,6 +217,7 @@ pub async fn with_conversions<T>(
         let Some(needed) = conversions.lock().needed.take() else {
             return result;
         };
+
         let call = review::convert(request.base, &needed.to, vec![needed.object.clone()], request.deadline);
         match Box::pin(call).await {
             Ok(mut converted) => conversions.lock().done.push((needed, converted.pop().unwrap_or_default())),
@@ -235,6 +244,7 @@ pub fn cached_or_enqueue(request: &ResourceRequest<'_>, object: &Value, to: &Arc
         set_managed_fields(&mut converted, managed_fields);
         return Some(converted);
     }
+
     if conversions.needed.is_none() && !conversions.has_failed {
         conversions.needed = Some(Conversion { object, to: to.clone() });
     }

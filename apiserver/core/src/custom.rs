@@ -122,6 +122,7 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
             .resource(info.group, info.version, info.resource)
             .cloned()
     };
+
     let kind = find().or_else(|| {
         request.parts().extensions.get::<Loopback>()?;
         app.kinds
@@ -133,12 +134,14 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
     if info.group.is_empty() || kind.as_ref().is_some_and(|kind| kind.custom.is_none()) {
         return Ok(ResolvedKind { kind, fenced: false, crd_revision: None });
     }
+
     // A read that accepts stale objects accepts a stale schema. A deletion needs no schema.
     let reads = info.verb.is_read() && query.text("resourceVersion").is_empty();
     let fenced = kind.is_none() || reads || freshness == Freshness::Fenced;
     if fenced {
         fence(app, deadline).await?;
     }
+
     let (_, crds) = crd_resource(app)?;
     let name = format!("{}.{}", info.resource, info.group);
     let crd_revision = loop {
@@ -149,6 +152,7 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
         }
         wait_until_applied(app, app.crds.count(), deadline).await?;
     };
+
     let kind = find();
     let writes = matches!(info.verb, Verb::Create | Verb::Update | Verb::Patch);
     if writes
@@ -175,6 +179,7 @@ pub fn add_crd_precondition(request: &ResourceRequest<'_>, transaction: &mut Tra
             1,
         ));
     }
+
     transaction.require(PreconditionReason::Crd, crds.key("", &name), revision);
     Ok(())
 }
@@ -184,6 +189,7 @@ pub async fn schema_changed(app: Arc<App>, kind: Arc<Kind>) {
     let Some(version) = &kind.custom else {
         return std::future::pending().await;
     };
+
     let schema = app.crds.schema_token(&kind);
     let descriptor = &kind.descriptor;
     let current = app
@@ -219,6 +225,7 @@ pub fn respond_unsupported(kind: &Kind, info: &RequestInfo<'_>) -> Result<Respon
     if !info.subresource().is_empty() && descriptor.subresource(info.subresource()).is_none() {
         return Err(ApiError::not_found(descriptor.group, descriptor.plural, info.name()));
     }
+
     let message = format!("{} is not supported on resources of kind {:?}", info.verb, kind.qualified_resource());
     Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", message).with_object(
         descriptor.group,

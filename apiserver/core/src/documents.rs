@@ -51,6 +51,7 @@ impl Documents {
                 aggregated: OnceLock::new(),
             }),
         };
+
         Documents {
             groups: registry.groups().iter().map(for_group).collect(),
             group_list: OnceLock::new(),
@@ -97,6 +98,7 @@ impl Documents {
         if name.is_empty() && path.starts_with("/apis/") {
             return None;
         }
+
         let group = self
             .groups
             .get(registry.position(name)?)
@@ -104,6 +106,7 @@ impl Documents {
         let Some(version) = version else {
             return Some(group.api_group.get_or_init(|| encode(&groups::group(&group.group))));
         };
+
         let index = group.group.versions.iter().position(|existing| existing.version == version)?;
         let list = || encode(&groups::resource_list(&group.group, &group.group.versions[index], registry.features()));
         Some(group.versions[index].get_or_init(list))

@@ -169,6 +169,7 @@ impl Client {
             .body(Payload::from(payload))
             .map_err(|e| error(400, e.to_string()))?;
         request.extensions_mut().extend(self.extensions.clone());
+
         let response = self.app.handle(self.peer.clone(), request).await;
         let status = response.status();
         let bytes = response.into_body().collect().await.map(|b| b.to_bytes()).unwrap_or_default();

@@ -159,6 +159,7 @@ impl<'a> ObjectStorage<'a> {
         if value.is_null() {
             return Err(unreadable(object, &"invalid JSON"));
         }
+
         // An object may have outlived an earlier CRD of the same name.
         let predates_crd = self.request.crd_revision.is_some_and(|revision| object.revision() < revision);
         let is_stale = predates_crd && !self.request.kind.is_revised();
@@ -192,6 +193,7 @@ impl<'a> ObjectStorage<'a> {
         let Some(restore) = self.request.kind.descriptor.hooks.restore_stored else {
             return self.encode(object).await;
         };
+
         let mut converted = object.clone();
         let mut json = Vec::new();
         self.request.kind.to_storage(&mut converted);
@@ -215,6 +217,7 @@ impl<'a> ObjectStorage<'a> {
                 value::splice(&encoded.json, encoded.offset, revision)
             });
         }
+
         // Round-trip through the storage version, which applies its defaults and drops fields that it lacks.
         let kind = self.request.kind;
         let mut object = if kind.conversion_webhook().is_some() {
@@ -229,6 +232,7 @@ impl<'a> ObjectStorage<'a> {
             object
         };
         set_resource_version(&mut object, revision);
+
         let mut out = Vec::with_capacity(encoded.json.len() + 32);
         codec::encode(&object, &self.request.kind.schema, &mut out);
         Ok(out.into())
@@ -273,6 +277,7 @@ impl<'a> ObjectStorage<'a> {
             // Upstream then checks above the layer that adds the prefix.
             key.replace_range(..self.request.app.config.etcd_prefix.as_str().len(), "/");
         }
+
         let reason = format!(
             "StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: {field} in precondition: {expected}, {field} in object meta: {actual}"
         );
@@ -316,6 +321,7 @@ pub async fn wait_loaded(request: &Request) -> Result<(), ApiError> {
             return Err(app.not_loaded(request.priority()).into());
         }
     }
+
     app.wait_deferred_briefly().await;
     Ok(())
 }

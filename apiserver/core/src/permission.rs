@@ -18,6 +18,7 @@ pub async fn authorize_request(request: &Request) -> Result<Reason, ApiError> {
     let started = Instant::now();
     let decision = request.authorize(&attributes).await?;
     request.app.authorization.metrics.record_decision(&decision, started.elapsed());
+
     let denial = match decision {
         Decision::Allow(reason) => {
             audit::record_authorization("allow", &reason);

@@ -236,6 +236,7 @@ impl ApiError {
             let texts: Vec<String> = errors.iter().map(|e| format!("{}: {}", field_path(e), text_of(e))).collect();
             format!("{} {name:?} is invalid: {}", qualified(kind, group), kuorum_schema::messages::aggregate(&texts))
         };
+
         // The message of a field error begins with its type, such as `Invalid value`.
         let mut error = Self::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message(|e| &e.message))
             .quoting_values(message(|e| e.message.split(':').next().unwrap_or_default()))

@@ -39,6 +39,7 @@ impl Tracer {
         let Some(path) = &config.observability.tracing_config_file else {
             return Ok(None);
         };
+
         let invalid = |source| ConfigError::Load { flag: "tracing-config-file", source };
         let config = TracingConfig::load(path).map_err(invalid)?;
         let resource = Resource::builder()

@@ -29,6 +29,7 @@ pub async fn run(app: Arc<App>) {
                 warm_up(kind, &resource).await;
             }
         }
+
         done = kinds.into_iter().map(|kind| kind.id).collect();
         if served.changed().await.is_err() {
             return;
@@ -55,6 +56,7 @@ fn prepare_batch(kind: &Arc<Kind>, resource: &Resource, start: &str) -> Option<S
         if bytes >= BATCH_BYTES {
             return Some(object.key().to_owned());
         }
+
         if object.has_body() {
             prepare(kind, object);
         }

@@ -117,6 +117,7 @@ impl CbcKey {
             32 => &cipher::AES_256,
             _ => return Err(size),
         };
+
         let unbound = || UnboundCipherKey::new(algorithm, key);
         Ok(CbcKey {
             encrypting: unbound().and_then(EncryptingKey::cbc).map_err(|_| size)?.into(),
@@ -133,6 +134,7 @@ impl CbcKey {
         let padding = BLOCK_LEN - plaintext.len() % BLOCK_LEN;
         out.reserve(iv.len() + plaintext.len() + padding);
         out.extend_from_slice(&iv);
+
         let start = out.len();
         out.extend_from_slice(plaintext);
         out.resize(out.len() + padding, padding as u8);
@@ -148,6 +150,7 @@ impl CbcKey {
         if ciphertext.is_empty() || ciphertext.len() % BLOCK_LEN != 0 {
             return Err(CipherError::Block);
         }
+
         let mut buffer = ciphertext.to_vec();
         let plaintext = self.decrypting.decrypt(&mut buffer, DecryptionContext::Iv128(iv.into()));
         let len = plaintext.map_err(|_| CipherError::Padding)?.len();
@@ -180,6 +183,7 @@ impl GcmKey {
         out.extend_from_slice(&nonce);
         let start = out.len();
         out.extend_from_slice(plaintext);
+
         let nonce = aead::Nonce::assume_unique_for_key(nonce);
         let tag = self.0.seal_in_place_separate_tag(nonce, Aad::from(aad), &mut out[start..]);
         out.extend_from_slice(tag.map_err(|_| CipherError::Encrypt)?.as_ref());
@@ -227,6 +231,7 @@ mod tests {
             Cipher::gcm(&key(32)),
             Cipher::secretbox(&key(32)),
         ];
+
         for (index, cipher) in ciphers.into_iter().enumerate() {
             let cipher = cipher.unwrap();
             let authenticates = index > 2;
@@ -236,13 +241,16 @@ mod tests {
                 cipher.encrypt(&plaintext, AAD, &mut ciphertext).unwrap();
                 let ciphertext = &ciphertext[6..];
                 assert_eq!(cipher.decrypt(ciphertext, AAD).unwrap(), plaintext, "cipher {index}, {len} bytes");
+
                 let mut second = Vec::new();
                 cipher.encrypt(&plaintext, AAD, &mut second).unwrap();
                 assert_ne!(second, ciphertext, "each encryption must use a new nonce");
+
                 for truncated_len in 0..ciphertext.len().min(40) {
                     let decrypted = cipher.decrypt(&ciphertext[..truncated_len], AAD);
                     assert!(decrypted.is_err() || !authenticates, "cipher {index} decrypted {truncated_len} bytes");
                 }
+
                 if authenticates {
                     let mut corrupted = ciphertext.to_vec();
                     *corrupted.last_mut().unwrap() ^= 1;
@@ -250,6 +258,7 @@ mod tests {
                 }
             }
         }
+
         for len in [0, 15, 33, 64] {
             assert!(Cipher::cbc(&key(len)).is_err() && Cipher::gcm(&key(len)).is_err());
             assert!(Cipher::secretbox(&key(len)).is_err());

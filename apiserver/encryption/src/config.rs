@@ -204,6 +204,7 @@ impl Config {
         if text.is_empty() {
             return Err(ConfigError::Malformed("encryption provider configuration file is empty".to_owned()));
         }
+
         let file = configuration::File::parse(text)?;
         let (version, kind) = file.version_and_kind();
         if !VERSIONS.contains(&(version, kind)) {
@@ -214,6 +215,7 @@ impl Config {
             );
             return Err(ConfigError::Malformed(detail));
         }
+
         let file = file.decode_strictly::<ConfigFile>()?;
         let mut errors = ValidationErrors::default();
         let config = validate(file, &mut errors);
@@ -249,12 +251,14 @@ fn validate(file: ConfigFile, errors: &mut ValidationErrors) -> Config {
     if file.resources.is_empty() {
         errors.required("resources", "at least one resources is required");
     }
+
     let mut kms_names = HashSet::new();
     let rules = file.resources.into_iter().enumerate().map(|(index, rule)| {
         let field = format!("resources[{index}].resources");
         if rule.resources.is_empty() {
             errors.required(&field, &format!("at least one {field} is required"));
         }
+
         let resources: Vec<ResourcePattern> = rule.resources.iter().map(|text| ResourcePattern::parse(text)).collect();
         check_overlap(&field, &rule.resources, &resources, errors);
         for (number, (text, pattern)) in rule.resources.iter().zip(&resources).enumerate() {
@@ -262,10 +266,12 @@ fn validate(file: ConfigFile, errors: &mut ValidationErrors) -> Config {
                 errors.invalid(&format!("{field}[{number}]"), text, detail);
             }
         }
+
         let field = format!("resources[{index}].providers");
         if rule.providers.is_empty() {
             errors.required(&field, &format!("at least one {field} is required"));
         }
+
         let providers = rule.providers.into_iter().enumerate();
         let providers = providers
             .filter_map(|(number, p)| validate_provider(p, &format!("{field}[{number}]"), &mut kms_names, errors));
@@ -303,6 +309,7 @@ impl ResourcePattern {
         if text.to_lowercase() != text {
             return Some("resource name should not contain capital letters");
         }
+
         match (text, self.resource.as_str(), self.group.as_str()) {
             ("*", ..) => {
                 Some("use '*.' to encrypt all the resources from core API group or *.* to encrypt all resources")
@@ -341,6 +348,7 @@ fn check_overlap(field: &str, texts: &[String], patterns: &[ResourcePattern], er
     if pairs().any(|(a, b)| a == b) {
         errors.invalid(field, texts, "the same resource cannot be specified multiple times");
     }
+
     let overlap = |a: &ResourcePattern, b: &ResourcePattern| {
         a != b && (any(a) || any(b) || (a.group == b.group && (a.resource == "*" || b.resource == "*")))
     };
@@ -395,9 +403,11 @@ fn validate_provider(
             return None;
         }
     }
+
     if let Some(file) = kms {
         return validate_kms(file, &format!("{field}.kms"), kms_names, errors);
     }
+
     let named = [(Algorithm::AesGcm, aesgcm), (Algorithm::AesCbc, aescbc), (Algorithm::Secretbox, secretbox)];
     for (algorithm, file) in named {
         if let Some(file) = file {
@@ -405,6 +415,7 @@ fn validate_provider(
             if file.keys.is_empty() {
                 errors.required(&field, "at least one keys is required");
             }
+
             let keys = file.keys.into_iter().enumerate();
             let keys = keys
                 .filter_map(|(i, k)| validate_key(algorithm, k, &format!("{field}[{i}]"), errors))
@@ -419,6 +430,7 @@ fn validate_key(algorithm: Algorithm, file: FileKey, field: &str, errors: &mut V
     if file.name.is_empty() {
         errors.required(&format!("{field}.name"), "name is a mandatory field for a key");
     }
+
     let field = format!("{field}.secret");
     if file.secret.is_empty() {
         errors.required(&field, "secret is a mandatory field for a key");
@@ -428,6 +440,7 @@ fn validate_key(algorithm: Algorithm, file: FileKey, field: &str, errors: &mut V
         errors.invalid(&field, "REDACTED", "secrets must be base64 encoded");
         return None;
     };
+
     let lens = algorithm.key_lens();
     let Ok(cipher) = algorithm.cipher(&secret) else {
         let lens: Vec<String> = lens.iter().map(usize::to_string).collect();
@@ -449,6 +462,7 @@ fn validate_kms(
     if file.name.is_empty() {
         errors.required(&format!("{field}.name"), "name is a mandatory field for a provider");
     }
+
     if file.name.contains(':') {
         let detail = format!("invalid KMS provider name {}, must not contain ':'", file.name);
         errors.invalid(&format!("{field}.name"), &file.name, &detail);
@@ -457,6 +471,7 @@ fn validate_kms(
         let detail = format!("duplicate KMS provider name {}, names must be unique", file.name);
         errors.invalid(&format!("{field}.name"), &file.name, &detail);
     }
+
     let timeout = match &file.timeout {
         None => Some(KMS_TIMEOUT),
         Some(text) => kuorum_schema::time::parse_duration(text)
@@ -466,6 +481,7 @@ fn validate_kms(
     if timeout.is_none() {
         errors.invalid(&format!("{field}.timeout"), &file.timeout, "timeout should be a positive value");
     }
+
     let socket = file.endpoint.strip_prefix("unix://").unwrap_or_default();
     if file.endpoint.is_empty() {
         errors.invalid(&format!("{field}.endpoint"), "", "endpoint is a mandatory field for a kms");
@@ -474,15 +490,18 @@ fn validate_kms(
         let detail = format!("unsupported scheme {scheme:?} for KMS provider, only unix is supported");
         errors.invalid(&format!("{field}.endpoint"), &file.endpoint, &detail);
     }
+
     if let Some(size) = file.cachesize {
         errors.invalid(&format!("{field}.cachesize"), size, "cachesize is not supported in v2");
     }
+
     // The default is v1, which has been disabled since Kubernetes 1.29.
     if file.api_version != "v2" {
         let version = if file.api_version.is_empty() { "v1" } else { &file.api_version };
         let detail = format!("unsupported apiVersion {version} for KMS provider, only v2 is supported");
         errors.invalid(&format!("{field}.apiVersion"), version, &detail);
     }
+
     let socket = socket
         .strip_prefix("/@")
         .map_or_else(|| socket.to_owned(), |name| format!("@{name}"));

@@ -36,6 +36,7 @@ impl Encryption {
         let text = read(path)?;
         let changed = watch::Sender::new(());
         let transformers = Transformers::new(Config::parse(&text)?, &key_tags, &changed);
+
         // An unreachable plugin fails the health check but does not prevent startup.
         join_all(transformers.kms.iter().map(|kms| kms.poll())).await;
         Ok(Encryption {

@@ -24,6 +24,7 @@ impl KeyTags {
         if let Some(tag) = find(&self.0.read()) {
             return tag;
         }
+
         let mut identities = self.0.write();
         find(&identities).unwrap_or_else(|| {
             if identities.len() + 1 >= usize::from(KeyTag::OTHER.0) {
@@ -50,6 +51,7 @@ mod tests {
         assert_ne!(first, KeyTag::PLAIN);
         assert_eq!(tags.tag_for("a"), first);
         assert_ne!(tags.tag_for("b"), first);
+
         for i in 0..300 {
             tags.tag_for(&i.to_string());
         }

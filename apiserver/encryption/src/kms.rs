@@ -123,6 +123,7 @@ impl Kms {
             } else {
                 (retry * 2).min(POLL_UNHEALTHY)
             };
+
             // `health` has the result.
             let _ = self.poll().await;
         }
@@ -149,6 +150,7 @@ impl Kms {
         if !matches!(status.version.as_str(), "v2" | "v2beta1") {
             return Err(TransformError::Invalid(format!("expected KMSv2 API version v2, got {}", status.version)));
         }
+
         envelope::check_key_id(&status.key_id)?;
         let current = self.current.load_full();
         if let Some(current) = current.filter(|current| current.envelope.key_id() == status.key_id) {
@@ -156,6 +158,7 @@ impl Kms {
                 .store(Some(Arc::new(CurrentSeed { expires, ..CurrentSeed::clone(&current) })));
             return Ok(());
         }
+
         let seed: [u8; SEED_LEN] = rand::random();
         let response = self.client.encrypt(Bytes::copy_from_slice(&seed)).await?;
         if response.key_id != status.key_id {
@@ -164,6 +167,7 @@ impl Kms {
                 "the key ID of the Encrypt response differs from that of the Status response".to_owned(),
             ));
         }
+
         let envelope = Envelope::new(response)?;
         let dek_source = Arc::new(DekSource::new(&seed, true)?);
         self.seeds.insert(&envelope, dek_source.clone());
@@ -183,6 +187,7 @@ impl Kms {
         if Instant::now() > current.expires {
             return Err(TransformError::SeedExpired(self.name.clone()));
         }
+
         current
             .envelope
             .append(current.dek_source.encrypt(&Nonce::random(), plaintext, aad)?, out);

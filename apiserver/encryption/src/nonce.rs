@@ -84,6 +84,7 @@ mod tests {
         };
         let first = derive("key", "value", "/a");
         assert_eq!(first, derive("key", "value", "/a"));
+
         for other in [
             derive("other", "value", "/a"),
             derive("key", "other", "/a"),

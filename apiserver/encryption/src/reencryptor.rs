@@ -106,6 +106,7 @@ impl Reencryptor {
         if stored.starts_with(KMS_V1_PREFIX) {
             return Err(unreadable(", but KMS v1 is not supported: have kube-apiserver rewrite it with KMS v2"));
         }
+
         let (transformers, providers) = match (&self.configured, self.providers(prefix)) {
             (Some((transformers, _)), Some(providers)) => (transformers, providers),
             _ if !is_encrypted => return Ok(stored.clone()),
@@ -114,6 +115,7 @@ impl Reencryptor {
                 return Err(unreadable(", but --encryption-provider-config has no rule for its resource"));
             }
         };
+
         let failed = |error: TransformError| unreadable(&format!(", and cannot be decrypted: {error}"));
         for provider in providers.iter() {
             if let Provider::Kms { prefix, kms } = provider
@@ -125,6 +127,7 @@ impl Reencryptor {
                     .map_err(failed);
             }
         }
+
         match transformers.decrypt(prefix, key, stored) {
             Ok((plaintext, _)) => Ok(plaintext.map_or_else(|| stored.clone(), Bytes::from)),
             Err(error) if is_encrypted => Err(failed(error)),
@@ -149,6 +152,7 @@ impl Reencryptor {
                     .first()
                     .ok_or_else(|| ReencryptError::Value(TransformError::NoKeys.to_string()))?;
                 out.extend_from_slice(first.prefix.as_bytes());
+
                 let nonce = first.nonce_key.derive(&plaintext, key);
                 first
                     .cipher
@@ -163,6 +167,7 @@ impl Reencryptor {
                     .encrypt(&plaintext, key, &mut out)
             }
         };
+
         encrypted
             .map(|()| out.into())
             .map_err(|error| ReencryptError::Value(error.to_string()))
@@ -185,6 +190,7 @@ impl Reencryptor {
         else {
             return Ok(None);
         };
+
         let unreadable = |error: &str| {
             ReencryptError::Value(format!("it is {}, and its DEK cannot be decrypted: {error}", describe(stored)))
         };
@@ -197,6 +203,7 @@ impl Reencryptor {
         if let Ok(data_key) = runtime.block_on(kms.data_key(envelope.clone())) {
             return Ok(Some(data_key));
         }
+
         // The key counts as lost only if a healthy plugin refuses it again.
         runtime.block_on(kms.poll()).map_err(ReencryptError::PluginUnavailable)?;
         match runtime.block_on(kms.data_key(envelope)) {
@@ -210,6 +217,7 @@ impl Reencryptor {
         if self.must_be_reproducible {
             return Err(ReencryptError::NotReproducible);
         }
+
         if let (None, Some((_, runtime))) = (kms.current_data_key(), &self.configured) {
             runtime.block_on(kms.poll()).map_err(ReencryptError::PluginUnavailable)?;
         }
@@ -222,9 +230,11 @@ impl Reencryptor {
 pub fn describe(stored: &[u8]) -> String {
     /// Bounds what is quoted of a damaged value.
     const PREFIX_LEN_MAX: usize = 128;
+
     let Some(rest) = stored.strip_prefix(ENCRYPTED_PREFIX) else {
         return "not encrypted".to_owned();
     };
+
     match rest[..rest.len().min(PREFIX_LEN_MAX)]
         .splitn(4, |byte| *byte == b':')
         .collect::<Vec<_>>()[..]

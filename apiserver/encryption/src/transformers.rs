@@ -138,6 +138,7 @@ impl Transformers {
                 Ok((None, KeyTag::PLAIN))
             };
         };
+
         let mut errors = Vec::new();
         for provider in providers.iter() {
             match provider.decrypt(key, stored, is_encrypted) {
@@ -146,6 +147,7 @@ impl Transformers {
                 None => {}
             }
         }
+
         errors.dedup();
         Err(match errors.len() {
             0 => TransformError::NoMatchingPrefix,
@@ -176,6 +178,7 @@ impl Transformers {
         if self.kms.is_empty() {
             return None;
         }
+
         let call = |provider: &Provider| match provider {
             Provider::Kms { prefix, kms } if stored.starts_with(prefix.as_bytes()) => {
                 kms.prepare(&stored.slice(prefix.len()..), timeout)
@@ -207,6 +210,7 @@ impl Provider {
                 if !stored.starts_with(algorithm.prefix().as_bytes()) {
                     return None;
                 }
+
                 let mut failure = TransformError::NoMatchingKey(algorithm.family());
                 for candidate in keys.iter() {
                     let Some(data) = stored.strip_prefix(candidate.prefix.as_bytes()) else {

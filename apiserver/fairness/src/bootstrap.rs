@@ -56,6 +56,7 @@ fn build_priority_levels() -> Vec<BootstrapObject> {
         TYPE: "Exempt",
         EXEMPT: ExemptPriorityLevelConfiguration { NOMINAL_CONCURRENCY_SHARES: 0, LENDABLE_PERCENT: 0 },
     });
+
     let levels = [
         (EXEMPT, exempt),
         ("system", limited(30, 33, queue(64, 6))),
@@ -102,6 +103,7 @@ fn build_flow_schemas() -> Vec<BootstrapObject> {
             NON_RESOURCE_URLS: ["/healthz", "/readyz", "/livez"],
         }],
     });
+
     let leader_election = object!(PolicyRulesWithSubjects {
         SUBJECTS: [controller_manager, scheduler, system_accounts],
         RESOURCE_RULES: [leases(json!(["get", "create", "update"]))],
@@ -110,6 +112,7 @@ fn build_flow_schemas() -> Vec<BootstrapObject> {
         SUBJECTS: [nodes],
         RESOURCE_RULES: [all_verbs("", json!(["nodes", "nodes/status"])), leases(json!(["*"]))],
     });
+
     let by_user = Some("ByUser");
     let by_namespace = Some("ByNamespace");
     // Name, matching precedence, priority level, distinguisher method, rule.
@@ -200,6 +203,7 @@ mod tests {
         assert_eq!(levels.len(), 8);
         let schemas = flow_schemas();
         assert_eq!(schemas.len(), 11);
+
         for schema in schemas {
             let schema = FlowSchema::from_json(&schema.object).unwrap();
             let level = &schema.level;

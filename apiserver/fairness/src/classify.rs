@@ -96,6 +96,7 @@ impl Classifier {
         if let Some(group) = subject.group().present() {
             insert(self.entry(group.name(), |c| &mut c.groups), rule);
         }
+
         match subject.service_account().present() {
             Some(account) if account.name() == "*" => {
                 insert(self.namespaces.entry(account.namespace().into()).or_default(), rule);
@@ -123,6 +124,7 @@ impl Classifier {
         for group in &request.user.groups {
             union_with(&mut candidates, self.groups.get(group.as_str()));
         }
+
         if !self.namespaces.is_empty()
             && let Some((namespace, _)) = request
                 .user
@@ -132,6 +134,7 @@ impl Classifier {
         {
             union_with(&mut candidates, self.namespaces.get(namespace));
         }
+
         indexes(&candidates)
             .map(|index| &self.rules[index])
             .find(|rule| rule.matches(request))

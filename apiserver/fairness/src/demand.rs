@@ -47,6 +47,7 @@ impl Integrator {
                 has_elapsed: true,
             };
         }
+
         *self = Integrator {
             since: now,
             last: now,
@@ -80,6 +81,7 @@ mod tests {
         // 4 for one second, 0 for two, 8 for one.
         assert_eq!((stats.average, stats.max, stats.has_elapsed), (3.0, 8.0, true));
         assert!((stats.deviation - 11f64.sqrt()).abs() < 1e-9, "{stats:?}");
+
         // The next period starts at the current demand.
         assert_eq!(demand.reset(4 * SECOND), DemandStats { max: 8.0, ..DemandStats::default() });
         assert_eq!(demand.reset(5 * SECOND), DemandStats { average: 8.0, deviation: 0.0, max: 8.0, has_elapsed: true });

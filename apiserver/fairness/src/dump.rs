@@ -36,10 +36,12 @@ pub fn priority_levels<D>(fairness: &Fairness<D>) -> String {
         "TimedoutRequests",
         "CancelledRequests",
     ]);
+
     for level in fairness.levels() {
         let set = level.set.lock();
         let mut active = 0;
         set.for_each_queue(|_, queue| active += usize::from(!queue.is_empty()));
+
         let totals = set.totals();
         table.push_row(vec![
             level.name.clone(),
@@ -70,6 +72,7 @@ pub fn queues<D>(fairness: &Fairness<D>) -> String {
         "MaxSeatsSum",
         "TotalWorkSum",
     ]);
+
     for level in fairness.levels() {
         level.set.lock().for_each_queue(|index, queue| {
             table.push_row(vec![
@@ -106,9 +109,11 @@ pub fn requests<D: Describe>(fairness: &Fairness<D>, details: bool, time: &dyn F
         "AdditionalLatency",
         "StartTime",
     ];
+
     if details {
         columns.extend(["UserName", "Verb", "APIPath", "Namespace", "Name", "APIVersion", "Resource", "SubResource"]);
     }
+
     let mut table = Table::new(&columns);
     for level in fairness.levels() {
         let mut rows = Vec::new();
@@ -128,12 +133,14 @@ pub fn requests<D: Describe>(fairness: &Fairness<D>, details: bool, time: &dyn F
                 format_go_duration(request.work.additional_latency),
                 request.started.map_or_else(|| ZERO_TIME.to_owned(), time),
             ];
+
             if details {
                 let d = description;
                 row.extend([d.user, d.verb, d.path, d.namespace, d.name, d.api_version, d.resource, d.subresource]);
             }
             rows.push((request.queue.map_or(u32::MAX, |queue| queue), request.position.unwrap_or(usize::MAX), row));
         });
+
         // Sort by queue, with waiting requests in order before executing ones. Requests without a queue come last.
         rows.sort_by_key(|(queue, position, _)| (*queue, *position));
         rows.into_iter().for_each(|(_, _, row)| table.push_row(row));
@@ -176,12 +183,14 @@ impl Table {
             .iter_mut()
             .flat_map(|row| &mut row[..last])
             .for_each(|cell| cell.push(','));
+
         let width = |column: usize| {
             let widest = self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
             (widest + 1).max(COLUMN_WIDTH_MIN)
         };
         let widths: Vec<usize> = (0..last).map(width).collect();
         let mut out = String::new();
+
         for row in &self.rows {
             for (cell, width) in row.iter().zip(&widths) {
                 out.push_str(cell);

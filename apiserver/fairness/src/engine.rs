@@ -136,12 +136,14 @@ impl<D> Fairness<D> {
                 levels.extend(PriorityLevel::from_json(&mandatory.object).ok());
             }
         }
+
         schemas.retain(|schema| levels.iter().any(|l| l.name == schema.level));
         for mandatory in bootstrap::flow_schemas().iter().filter(|schema| schema.mandatory) {
             if !schemas.iter().any(|schema| schema.name == mandatory.name) {
                 schemas.extend(FlowSchema::from_json(&mandatory.object).ok());
             }
         }
+
         classify::sort_by_precedence(&mut schemas);
         let mut levels_by_name = self.levels.lock();
         let uids: HashMap<String, Bytes> =
@@ -149,15 +151,18 @@ impl<D> Fairness<D> {
         for level in levels_by_name.values().filter(|level| !uids.contains_key(&level.name)) {
             level.quiescing.store(true, Ordering::Relaxed);
         }
+
         for spec in levels {
             match levels_by_name.get(&spec.name) {
                 Some(level) => level.update_spec(spec),
                 None => drop(levels_by_name.insert(spec.name.clone(), Arc::new(Level::new(now, spec)))),
             }
         }
+
         levels_by_name.retain(|_, level| !level.quiescing.load(Ordering::Relaxed) || !level.set.lock().is_idle());
         self.compute_limits(&levels_by_name);
         self.adjust_levels(now, &levels_by_name);
+
         let previous = self.config.load_full();
         let flow = |schema: &FlowSchema| {
             let level = levels_by_name.get(&schema.level)?;
@@ -206,6 +211,7 @@ impl<D> Fairness<D> {
         let claims: Vec<Claim> = levels_by_name.values().map(claim).collect();
         let adjusted = seats::adjust(&claims);
         self.fair_fraction.store(adjusted.fair_fraction.to_bits(), Ordering::Relaxed);
+
         for ((level, limit), target) in levels_by_name.values().zip(adjusted.limits).zip(adjusted.targets) {
             let response = {
                 let mut allocation = level.allocation.lock();
@@ -277,12 +283,14 @@ impl<D> Flow<D> {
         // The final seats of an exempt request (watch notifications) never delay other requests.
         let work = if exempt { Work::seats(work.initial_seats) } else { work };
         self.metrics.record_seats(work.seats_max());
+
         let hash = if exempt { 0 } else { flow_hash(self.seed, distinguisher) };
         let mut woken = WakeList::new();
         let arrived = {
             let queued = Queued { flow: self.clone(), detail };
             self.level.set.lock().arrive(now, work, hash, queued, &mut woken)
         };
+
         woken.into_iter().for_each(Waker::wake);
         match arrived {
             Ok((key, state)) => {
@@ -396,6 +404,7 @@ impl<D> Ticket<D> {
         let mut woken = WakeList::new();
         let outcome = self.flow.level.set.lock().leave(now, self.key, reason, &mut woken);
         woken.into_iter().for_each(Waker::wake);
+
         match outcome {
             Some((LeaveOutcome::Executed { executed, release }, _)) => {
                 self.flow.metrics.record_execution(executed, watch);

@@ -153,11 +153,13 @@ mod tests {
         let flow = FlowMetrics::new("s", "l");
         [1, 1, 3, 11].into_iter().for_each(|seats| flow.record_seats(seats));
         flow.record_abandoned_wait(3 * MILLISECOND);
+
         let text = flow
             .recorder
             .handle()
             .render()
             .replace(r#"flow_schema="s",priority_level="l""#, "flow");
+
         let seats = "h_bucket{flow,le=\"1\"} 2\nh_bucket{flow,le=\"2\"} 2\nh_bucket{flow,le=\"4\"} 3\n\
                      h_bucket{flow,le=\"10\"} 3\nh_bucket{flow,le=\"+Inf\"} 4\nh_sum{flow} 16\nh_count{flow} 4\n";
         assert!(text.replace(ESTIMATED_SEATS, "h").contains(seats), "{text}");

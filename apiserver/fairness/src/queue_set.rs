@@ -162,6 +162,7 @@ impl<D> QueueSet<D> {
         self.advance(now);
         // Seats that were just released go to queued requests first.
         self.dispatch(now, woken);
+
         let queue = match self.response {
             LimitResponse::Exempt => None,
             LimitResponse::Reject if self.can_accommodate(work.seats_max()) => None,
@@ -175,6 +176,7 @@ impl<D> QueueSet<D> {
                 Some(index)
             }
         };
+
         let entry = Entry {
             state: RequestState::Waiting,
             queue,
@@ -188,6 +190,7 @@ impl<D> QueueSet<D> {
             waker: None,
             detail,
         };
+
         let key = self.insert(entry);
         match queue {
             None => self.start_request(now, key),
@@ -199,6 +202,7 @@ impl<D> QueueSet<D> {
                 self.dispatch(now, woken);
             }
         }
+
         self.record_demand(now);
         Ok((key, self.state(key)))
     }
@@ -208,6 +212,7 @@ impl<D> QueueSet<D> {
         let Some(entry) = self.entry_mut(key) else {
             return RequestState::Executing;
         };
+
         if entry.state == RequestState::Waiting && entry.waker.as_ref().is_none_or(|current| !current.will_wake(waker))
         {
             entry.waker = Some(waker.clone());
@@ -232,6 +237,7 @@ impl<D> QueueSet<D> {
         if entry.reserved {
             self.reserve.in_use -= u64::from(entry.demand);
         }
+
         let outcome = match entry.state {
             RequestState::Waiting => {
                 self.waiting -= 1;
@@ -240,6 +246,7 @@ impl<D> QueueSet<D> {
                     self.queues.remove(index, key, &entry.work);
                     self.bound_next_dispatch(index);
                 }
+
                 self.reject(reason);
                 LeaveOutcome::Waiting { waited: now.saturating_sub(entry.arrived) }
             }
@@ -251,6 +258,7 @@ impl<D> QueueSet<D> {
                 }
             }
         };
+
         self.queues.shrink(queue_count(&self.response));
         self.dispatch(now, woken);
         self.record_demand(now);
@@ -351,6 +359,7 @@ impl<D> QueueSet<D> {
             let Some(Reverse(Lingering { until, seats, queue })) = self.lingering.pop() else {
                 break;
             };
+
             self.progress_to(until);
             self.seats_in_use -= u64::from(seats);
             if let Some(index) = queue {
@@ -387,6 +396,7 @@ impl<D> QueueSet<D> {
         let seats = self.entry(key)?.demand;
         let reserve = self.reserve.size(now, self.seats_max);
         let unreserved = u64::from(self.seats_max) - reserve;
+
         // A request that also needs the reserved seats would starve if others could overtake it.
         let is_wide = u64::from(seats) > unreserved;
         let fits = self.seats_in_use.saturating_sub(self.reserve.in_use) + u64::from(seats) <= unreserved;
@@ -396,6 +406,7 @@ impl<D> QueueSet<D> {
         if is_wide || reserve == 0 {
             return None;
         }
+
         let may_overtake = |entry: &&Entry<D>| {
             self.reserve.admits(reserve, entry.flow, entry.demand) && self.can_accommodate(entry.demand)
         };
@@ -413,10 +424,12 @@ impl<D> QueueSet<D> {
             };
             let Some(entry) = self.entry_mut(key) else { return };
             entry.reserved = reserved;
+
             let work = entry.work;
             if reserved {
                 self.reserve.in_use += u64::from(work.seats_max());
             }
+
             self.queues.mark_served(index);
             self.queues.remove(index, key, &work);
             self.waiting -= 1;
@@ -437,11 +450,13 @@ impl<D> QueueSet<D> {
         entry.state = RequestState::Executing;
         entry.started = now;
         let total = entry.work.total();
+
         // If the final seats exceed the level's limit, spread the same work over fewer seats and a longer time.
         if entry.queue.is_some() && entry.work.final_seats > seats_max {
             entry.work.additional_latency = entry.work.final_work().duration_per_seat(u64::from(seats_max));
             entry.work.final_seats = seats_max;
         }
+
         self.executing += 1;
         self.totals.dispatched += 1;
         let seats = entry.work.seats_max();
@@ -461,6 +476,7 @@ impl<D> QueueSet<D> {
             self.queues.finish_request(index, correction);
             self.bound_next_dispatch(index);
         }
+
         if entry.work.additional_latency == 0 {
             self.seats_in_use -= u64::from(seats);
             if let Some(index) = entry.queue {
@@ -468,6 +484,7 @@ impl<D> QueueSet<D> {
             }
             return None;
         }
+
         let until = now.saturating_add(entry.work.additional_latency);
         self.lingering.push(Reverse(Lingering { until, seats, queue: entry.queue }));
         if self.release_scheduled.is_some_and(|scheduled| scheduled <= until) {
@@ -496,6 +513,7 @@ impl<D> QueueSet<D> {
                 visit(RequestView::new(entry, Some(index), Some(position)));
             }
         }
+
         let executing = self
             .entries
             .iter()

@@ -56,6 +56,7 @@ impl RejectionHistory {
         if self.rejected > 0 {
             self.history.push_back((self.current, self.rejected));
         }
+
         while self
             .history
             .front()
@@ -63,12 +64,14 @@ impl RejectionHistory {
         {
             self.history.pop_front();
         }
+
         self.current = second;
         self.rejected = 1;
         let recent = self
             .history
             .iter()
             .filter(|(past_second, _)| second.saturating_sub(*past_second) <= self.seconds);
+
         let rejected: u64 = recent.map(|(_, count)| count).sum();
         let cooled_down = self
             .last_raised
@@ -97,6 +100,7 @@ mod tests {
         }
         assert!(values.is_sorted(), "the value never decreases during a flood");
         assert_eq!((values[0], values.last().copied()), (1, Some(32)));
+
         // Occasional rejections.
         let after: Vec<u32> = (1..60).map(|i| retry.record_rejection((100 + i * 40) * SECOND)).collect();
         assert!(after.is_sorted_by(|a, b| a >= b), "{after:?}");

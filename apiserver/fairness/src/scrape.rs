@@ -34,6 +34,7 @@ fn record_flow_gauges<D>(fairness: &Fairness<D>) {
     for flow in fairness.flows() {
         flows.entry(flow.metrics.labels.clone()).or_default();
     }
+
     for level in fairness.levels() {
         level.set.lock().for_each_request(|request| {
             let gauges = flows.entry(request.detail.flow.metrics.labels.clone()).or_default();
@@ -47,6 +48,7 @@ fn record_flow_gauges<D>(fairness: &Fairness<D>) {
             }
         });
     }
+
     for (labels, gauges) in &flows {
         for (name, value) in [
             ("apiserver_flowcontrol_current_inqueue_requests", gauges.requests_waiting),
@@ -65,6 +67,7 @@ fn record_level_gauges<D>(fairness: &Fairness<D>) {
             let set = level.set.lock();
             (set.seats_max(), set.progress().as_f64())
         };
+
         let LevelMetrics { limits, demand, target } = level.metrics();
         for (name, value) in [
             ("apiserver_flowcontrol_nominal_limit_seats", f64::from(limits.nominal)),

@@ -42,6 +42,7 @@ pub fn compute_limits(seats: u32, levels: &[&PriorityLevel]) -> Vec<Limits> {
                     .max(1.0),
                 _ => 0.0,
             };
+
             Limits {
                 nominal: nominal as u32,
                 // A level with seats keeps at least one. Otherwise its first request would wait for the next
@@ -70,6 +71,7 @@ impl Demand {
         if !stats.has_elapsed {
             return;
         }
+
         self.average = stats.average;
         self.deviation = stats.deviation;
         let envelope = stats.average + stats.deviation;
@@ -139,6 +141,7 @@ pub fn adjust(claims: &[Claim]) -> Adjustment {
     } else {
         0.0
     };
+
     let fair_fraction = if enough { fair_fraction(remaining, &limited) } else { 0.0 };
     let limit = |claim: &Claim| {
         let min = f64::from(claim.limits.min);
@@ -149,6 +152,7 @@ pub fn adjust(claims: &[Claim]) -> Adjustment {
         };
         seats.round() as u32
     };
+
     Adjustment {
         limits: claims.iter().map(limit).collect(),
         targets: claims.iter().map(Claim::target).collect(),
@@ -165,6 +169,7 @@ fn fair_fraction(seats: f64, claims: &[&Claim]) -> f64 {
         .flat_map(|claim| [claim.floor() / claim.target(), f64::from(claim.limits.max) / claim.target()])
         .collect();
     breakpoints.sort_by(f64::total_cmp);
+
     let mut fraction = 0.0;
     for breakpoint in breakpoints {
         let low = total(fraction);
@@ -223,6 +228,7 @@ mod tests {
             borrowing_limit_percent: borrowing,
             response: LimitResponse::Reject,
         };
+
         let limits_of = |seats, levels: &[PriorityLevel]| -> Vec<(u32, u32, u32)> {
             let limits = compute_limits(seats, &levels.iter().collect::<Vec<_>>());
             limits.iter().map(|l| (l.nominal, l.min, l.max)).collect()
@@ -260,6 +266,7 @@ mod tests {
         assert_eq!(limits(&[claim((50, 50, 150), 0.0, false), claim((50, 50, 150), 0.0, false)]), [50, 50]);
         // The busy level borrows the idle level's lendable seats.
         assert_eq!(limits(&[claim((50, 10, 150), 0.0, false), claim((50, 40, 150), 300.0, false)]), [10, 90]);
+
         // The borrowing limit caps this.
         assert_eq!(limits(&[claim((50, 10, 150), 0.0, false), claim((50, 40, 60), 300.0, false)])[1], 60);
         // Two busy levels each get their nominal seats.
@@ -275,6 +282,7 @@ mod tests {
         let stats = |average| DemandStats { average, deviation: 0.0, max: average, has_elapsed: true };
         demand.observe(stats(100.0));
         assert_eq!(demand.smoothed, 100.0);
+
         for _ in 0..30 {
             demand.observe(stats(0.0));
         }

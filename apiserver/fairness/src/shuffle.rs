@@ -47,6 +47,7 @@ impl Dealer {
             let remaining = u64::from(self.deck - dealt);
             let mut card = (hash % remaining) as u32;
             hash /= remaining;
+
             // Convert the position among the remaining cards to a deck index by skipping smaller cards that were
             // already dealt.
             let mut position = 0;
@@ -54,6 +55,7 @@ impl Dealer {
                 card += 1;
                 position += 1;
             }
+
             sorted.insert(position, card);
             hand.push(card);
         }

@@ -72,12 +72,14 @@ impl FlowSchema {
             .priority_level_configuration()
             .present()
             .ok_or("priorityLevelConfiguration is missing")?;
+
         let distinguisher = match spec.distinguisher_method().present().map(v1::FlowDistinguisherMethod::r#type) {
             None => None,
             Some("ByUser") => Some(Distinguisher::ByUser),
             Some("ByNamespace") => Some(Distinguisher::ByNamespace),
             Some(other) => return Err(format!("unknown distinguisherMethod type {other:?}")),
         };
+
         Ok(FlowSchema {
             name: schema.metadata().name().to_owned(),
             uid: schema.metadata().uid().to_owned(),
@@ -106,6 +108,7 @@ impl PriorityLevel {
         if (spec.r#type() == "Exempt") != (name == EXEMPT) {
             return Err(format!("type must be Exempt if and only if the name is {EXEMPT:?}"));
         }
+
         let uid = level.metadata().uid().to_owned();
         match (spec.r#type(), spec.limited().present(), spec.exempt().present()) {
             ("Exempt", None, _) => Ok(PriorityLevel {
@@ -178,6 +181,7 @@ mod tests {
             let level = PriorityLevel::from_json(&json!({"metadata": {"name": name}, "spec": spec}));
             assert_eq!(level.is_ok(), ok, "{name} {spec}: {level:?}");
         }
+
         let level = json!({"metadata": {"name": "a"}, "spec": limited(queuing(10_000_000, 2))});
         let level = PriorityLevel::from_json(&level).unwrap();
         assert_eq!((level.shares, level.has_flows()), (30, true));

@@ -82,11 +82,13 @@ impl ListStats {
             Some(0) => OBJECT_BYTES_MAX,
             Some(bytes) => bytes,
         };
+
         let limited = if self.limit > 0 {
             self.limit.min(self.objects)
         } else {
             self.objects
         };
+
         let objects = match (self.single, self.from_store, self.has_selector) {
             (true, ..) => 1,
             (false, true, true) => limited.max(self.objects / 2),
@@ -96,6 +98,7 @@ impl ListStats {
         if !self.from_store {
             bytes = bytes.min(STREAMED_BYTES_MAX);
         }
+
         let seats = u32::try_from(bytes.div_ceil(BYTES_PER_SEAT)).unwrap_or(u32::MAX);
         Work::seats(seats.min(effective_limit(level_seats_max, LIST_SEATS_MAX)))
     }
@@ -107,6 +110,7 @@ pub fn write_work(watchers: u64, level_seats_max: u32) -> Work {
     if watchers < WATCHERS_PER_SEAT {
         return Work::ONE;
     }
+
     let seats_needed = watchers.div_ceil(WATCHERS_PER_SEAT);
     let work = SeatSeconds::new(seats_needed, EVENT_TIME);
     let seats_max = effective_limit(level_seats_max, WRITE_SEATS_MAX);
@@ -135,6 +139,7 @@ mod tests {
         let stats = |objects, bytes| ListStats { objects, bytes, ..Default::default() };
         let from_store = |list: ListStats| ListStats { from_store: true, ..list };
         let limit = |limit, list: ListStats| ListStats { limit, ..list };
+
         for (case, list, level_max, seats) in [
             ("nothing stored", stats(0, 0), 0, 1),
             ("100 KB", stats(10, 100_000), 0, 1),

@@ -35,16 +35,19 @@ pub fn validate(conditions: Items<&Condition>, path: &Path, features: Features, 
             };
             errors.push(FieldError::duplicate(field, &kind.into()));
         }
+
         if reports_required && kind.is_empty() {
             errors.push(FieldError::required(path.child(Condition::TYPE), "is required"));
         } else {
             validate_label_name(kind, &path.child(Condition::TYPE), errors);
         }
+
         if reports_required {
             required_one_of(condition, Condition::STATUS, &STATUSES, &path, errors);
         } else {
             one_of(condition, Condition::STATUS, &STATUSES, &path, errors);
         }
+
         let generation = condition.observed_generation();
         if generation < 0 {
             let detail = "must be greater than or equal to zero";
@@ -53,6 +56,7 @@ pub fn validate(conditions: Items<&Condition>, path: &Path, features: Features, 
         if condition.last_transition_time().is_empty() {
             errors.push(FieldError::required(path.child(Condition::LAST_TRANSITION_TIME), ""));
         }
+
         validate_reason(condition.reason(), &path.child(Condition::REASON), errors);
         if condition.message().len() > MESSAGE_MAX {
             errors.push(FieldError::too_long(path.child(Condition::MESSAGE), MESSAGE_MAX));
@@ -65,6 +69,7 @@ fn validate_reason(reason: &str, path: &Path, errors: &mut Errors) {
         errors.push(FieldError::required(path, ""));
         return;
     }
+
     validate_reason_format(reason, *path, errors);
     if reason.len() > REASON_MAX {
         errors.push(FieldError::too_long(path, REASON_MAX));
@@ -109,6 +114,7 @@ mod tests {
             validate(Items::of(&json!([condition])), &Path::new("c"), Features::default(), &mut errors);
             assert_eq!(errors.iter().map(|e| e.field.as_str()).collect::<Vec<_>>(), fields, "{change}");
         }
+
         let mut errors = Errors::new();
         validate(Items::of(&json!([good, good])), &Path::new("c"), Features::default(), &mut errors);
         assert_eq!(

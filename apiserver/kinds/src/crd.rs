@@ -77,6 +77,7 @@ impl Crd {
             structure: OnceLock::new(),
             validators: Releasable::empty(),
         };
+
         Arc::new(Crd {
             text: Mutex::new(text),
             group: intern(crd.spec().group()),
@@ -194,6 +195,7 @@ fn without_pruning(schema: &Props) -> Value {
         if !schema.is_object() {
             return;
         }
+
         let schema = Props::of_mut(schema);
         schema.x_kubernetes_preserve_unknown_fields_mut().set(true);
         schema.nullable_mut().set(true);
@@ -206,6 +208,7 @@ fn without_pruning(schema: &Props) -> Value {
         schema.items_mut().raw().into_iter().for_each(keep_everything);
         schema.additional_properties_mut().raw().into_iter().for_each(keep_everything);
     }
+
     let mut schema = Value::Object(schema.as_object().cloned().unwrap_or_default());
     keep_everything(&mut schema);
     schema

@@ -40,10 +40,12 @@ pub fn build_kinds(crd: &Value, text: Bytes, previous: Option<Arc<Crd>>) -> Vec<
         }
         None => Crd::new(crd, text),
     };
+
     let versions = crd.spec().versions();
     let Some(storage) = versions.iter().position(|version| version.storage()) else {
         return Vec::new();
     };
+
     let stored = Arc::new(build_kind(crd, &compiled_crd, storage, None));
     let others = (0..versions.len()).filter(|index| *index != storage);
     let others = others.map(|index| Arc::new(build_kind(crd, &compiled_crd, index, Some(stored.clone()))));
@@ -91,6 +93,7 @@ fn build_kind(
         deprecation: Some(intern(&deprecation_warning(crd, version))).filter(|text| !text.is_empty()),
         ..ResourceDescriptor::NAMESPACED
     };
+
     let schema = version.schema().open_apiv3_schema();
     let revised = crd.metadata().generation() != 1;
     let fields = version.selectable_fields().iter().map(|field| field.json_path());
@@ -118,6 +121,7 @@ fn build_kind(
             .filter_map(|path| SelectableField::parse(path, schema, revised))
             .collect(),
     };
+
     Kind {
         custom: Some(Box::new(custom)),
         ..Kind::with_schema(descriptor, ObjectSchema::Custom(compiled_crd.clone(), index))
@@ -132,6 +136,7 @@ fn deprecation_warning(crd: &CustomResourceDefinition, version: &CustomResourceD
     if let Some(custom_warning) = version.deprecation_warning() {
         return custom_warning.to_owned();
     }
+
     let group = crd.spec().group();
     let kind = crd.spec().names().kind();
     let name = version.name();
@@ -143,6 +148,7 @@ fn deprecation_warning(crd: &CustomResourceDefinition, version: &CustomResourceD
         .map(|other| other.name())
         .filter(|other| compare_versions(other, name).is_lt())
         .min_by(|a, b| compare_versions(a, b));
+
     let advice = replacement
         .map(|replacement| format!("; use {group}/{replacement} {kind}"))
         .unwrap_or_default();

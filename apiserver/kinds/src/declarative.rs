@@ -144,11 +144,13 @@ impl Validator<'_> {
         if members.is_empty() || set.len() == 1 || old.is_some_and(|old| set_in(old) == set) {
             return;
         }
+
         let all = members
             .iter()
             .map(|field| format!("`{}`", field.name()))
             .collect::<Vec<_>>()
             .join(", ");
+
         let (value, quantifier) = if set.is_empty() {
             (String::new(), "one")
         } else {
@@ -163,6 +165,7 @@ impl Validator<'_> {
         if self.errors.is_full() || old.is_some_and(|old| equal_member(parent, new, old, field.name())) {
             return;
         }
+
         let rules = self.rules(parent, field);
         let subject = Subject {
             field,
@@ -171,6 +174,7 @@ impl Validator<'_> {
             old: old.map(|old| &old[field.name()]),
             path,
         };
+
         // All preconditions are reported, and any of them ends the validation of the field.
         let is_final = rules
             .iter()
@@ -178,6 +182,7 @@ impl Validator<'_> {
         if is_final || (field.pointer() && subject.new.is_null()) {
             return;
         }
+
         rules.iter().for_each(|rule| self.value(rule, &subject));
         match field.schema().node() {
             Node::Object(_) => {
@@ -208,6 +213,7 @@ impl Validator<'_> {
         {
             by_identity.entry(identity(item, keys)).or_insert(item);
         }
+
         for (index, item) in Items::<&Value>::of(list.new).iter().enumerate() {
             let old = list.keys().and_then(|keys| by_identity.get(&identity(item, keys)).copied());
             if !old.is_some_and(|old| equal_values(schema, item, old)) {
@@ -260,6 +266,7 @@ impl Validator<'_> {
             }
             _ => Vec::new(),
         };
+
         let is_made = !errors.is_empty();
         self.errors.extend(errors);
         is_made

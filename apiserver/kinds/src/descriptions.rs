@@ -18,6 +18,7 @@ static TEXTS: LazyLock<HashMap<(&'static str, &'static str), String>> = LazyLock
         .iter()
         .flat_map(|gv| gv.kinds)
         .filter_map(|descriptor| descriptor.hooks.table);
+
     let columns = printers
         .chain([table::DEFAULT, scale::TABLE])
         .flat_map(|printer| printer.columns);
@@ -29,6 +30,7 @@ static TEXTS: LazyLock<HashMap<(&'static str, &'static str), String>> = LazyLock
         .collect();
     fields.sort_unstable();
     fields.dedup();
+
     let texts = openapi::field_descriptions(&fields);
     let plain = |text: String| text.split(ENUM_LIST).next().unwrap_or("").to_owned();
     fields

@@ -249,6 +249,7 @@ impl ResourceDescriptor {
         for (_, change) in self.changes.iter().filter(|(since, _)| *since <= features.release()) {
             change(&mut self);
         }
+
         self.deprecation = self.deprecation.filter(|_| self.deprecated_since <= features.release());
         self.release = features.release();
         self.defaults_image_volumes = features.enabled(Gate::ImageVolume);

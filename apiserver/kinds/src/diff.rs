@@ -21,16 +21,19 @@ pub fn unified(before: &str, after: &str) -> String {
     let b: Vec<&str> = after.lines().collect();
     let edits = edits(&a, &b);
     let mut out = String::new();
+
     for hunk in hunks(&edits) {
         let (Some(first), Some(last)) = (hunk.first(), hunk.last()) else {
             continue;
         };
+
         let _ = writeln!(
             out,
             "@@ -{} +{} @@",
             format_range(first.old.0, last.old.1),
             format_range(first.new.0, last.new.1)
         );
+
         for edit in &hunk {
             let old = a.get(edit.old.0..edit.old.1);
             let new = b.get(edit.new.0..edit.new.1);
@@ -40,6 +43,7 @@ pub fn unified(before: &str, after: &str) -> String {
                 }
                 continue;
             }
+
             for line in old.into_iter().flatten() {
                 let _ = writeln!(out, "-{line}");
             }
@@ -95,6 +99,7 @@ fn hunks(edits: &[Edit]) -> Vec<Vec<Edit>> {
         }
         hunk.push(edit);
     }
+
     hunks.push(hunk);
     hunks.retain(|hunk| hunk.iter().any(|edit| !edit.equal));
     hunks
@@ -105,10 +110,12 @@ fn edits(a: &[&str], b: &[&str]) -> Vec<Edit> {
     let mut edits = Vec::new();
     let mut i = 0;
     let mut j = 0;
+
     for (at_a, at_b, length) in matching_runs(a, b) {
         if at_a > i || at_b > j {
             edits.push(Edit { equal: false, old: (i, at_a), new: (j, at_b) });
         }
+
         i = at_a + length;
         j = at_b + length;
         if length > 0 {
@@ -137,6 +144,7 @@ fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
         let positions = line_positions(b);
         let mut ranges = vec![(0, a.len(), 0, b.len())];
         let mut steps = 0;
+
         while steps <= STEPS_PER_LINE_MAX * a.len().max(b.len())
             && let Some((a_from, a_to, b_from, b_to)) = ranges.pop()
         {
@@ -144,6 +152,7 @@ fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
                 .iter()
                 .map(|line| 1 + positions.get(line).map_or(0, Vec::len))
                 .sum::<usize>();
+
             let (i, j, length) = longest_match(a, b, &positions, (a_from, a_to), (b_from, b_to));
             if length > 0 {
                 runs.push((i, j, length));
@@ -157,6 +166,7 @@ fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
         }
         runs.sort_unstable();
     }
+
     let mut merged: Vec<(usize, usize, usize)> = Vec::new();
     for (i, j, length) in runs.into_iter().filter(|run| run.2 > 0) {
         match merged.last_mut() {
@@ -164,6 +174,7 @@ fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
             _ => merged.push((i, j, length)),
         }
     }
+
     merged.push((a.len(), b.len(), 0));
     merged
 }
@@ -192,6 +203,7 @@ fn longest_match(
     let mut best = (a_from, b_from, 0);
     // Lengths of the common runs that end at the previous line, keyed by their end in `b`.
     let mut ending: HashMap<usize, usize> = HashMap::new();
+
     for (i, line) in a.iter().enumerate().take(a_to).skip(a_from) {
         let mut now: HashMap<usize, usize> = HashMap::new();
         for &j in positions.get(line).into_iter().flatten() {
@@ -201,6 +213,7 @@ fn longest_match(
             if j >= b_to {
                 break;
             }
+
             let length = j.checked_sub(1).and_then(|before| ending.get(&before)).copied().unwrap_or(0) + 1;
             now.insert(j, length);
             if length > best.2 {
@@ -209,6 +222,7 @@ fn longest_match(
         }
         ending = now;
     }
+
     // Popular lines can extend a run but not start one.
     while best.0 > a_from && best.1 > b_from && a[best.0 - 1] == b[best.1 - 1] {
         best = (best.0 - 1, best.1 - 1, best.2 + 1);

@@ -54,6 +54,7 @@ pub(crate) fn equal_values(schema: &Schema, a: &Value, b: &Value) -> bool {
     if a.is_shared_with(b) {
         return true;
     }
+
     match schema.node() {
         Node::Object(_) => {
             let only_in_b = keys(b).filter(|key| a.get(*key).is_none());
@@ -148,6 +149,7 @@ mod tests {
         let registry = Registry::builtin().unwrap();
         let claims = registry.resource("", "v1", "persistentvolumeclaims").unwrap();
         let sets = registry.resource("apps", "v1", "statefulsets").unwrap();
+
         for (size, rejected, generation) in [("1Gi", false, 3), ("1073741824", false, 3), ("2Gi", true, 4)] {
             let claim = |size: &str| {
                 json!({"metadata": {"name": "c", "namespace": "n"},
@@ -155,6 +157,7 @@ mod tests {
             };
             let errors = claims.validate_update(&claim(size), &claim("1Gi"), &Context::default());
             assert_eq!(!errors.is_empty(), rejected, "{size}: {errors:?}");
+
             let set = |size: &str| json!({"metadata": {"name": "s", "generation": 3}, "spec": {"volumeClaimTemplates": [claim(size)]}});
             let mut old = set("1Gi");
             let mut new = set(size);

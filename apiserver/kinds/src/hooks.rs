@@ -210,6 +210,7 @@ impl Hooks {
         if let Some(default) = self.default {
             default(object);
         }
+
         for (field, hook) in [(self.spec_field, self.default_spec), (name::STATUS, self.default_status)] {
             if let Some(default) = hook
                 && !object[field].is_stored()

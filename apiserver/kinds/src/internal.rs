@@ -191,6 +191,7 @@ impl Printer {
                 }
                 _ => {}
             }
+
             let value = match field.wire.split_at_checked(1) {
                 Some(("^", key)) => &parent[key],
                 Some(("?", form)) => select_form(form, object),
@@ -199,6 +200,7 @@ impl Printer {
             if field.omit_empty && !object[&field.wire].is_set() {
                 continue;
             }
+
             self.write_key(field.go_name, first);
             self.write_value(&field.kind, value, object);
         }
@@ -271,9 +273,11 @@ fn parse_field(text: &'static str) -> GoField {
     if text == "@metadata" {
         return embedded(GoType::Metadata);
     }
+
     if let Some(name) = text.strip_prefix("...") {
         return embedded(GoType::Struct(name));
     }
+
     let (name, kind) = text.split_once(' ').unwrap_or((text, "any"));
     let (go_name, wire) = match name.split_once('=') {
         Some((go_name, wire)) => (go_name, wire.to_owned()),
@@ -284,6 +288,7 @@ fn parse_field(text: &'static str) -> GoField {
         Some(kind) => (true, kind),
         None => (false, kind),
     };
+
     GoField {
         go_name,
         wire,
@@ -303,6 +308,7 @@ fn parse_type(text: &'static str) -> GoType {
     if let Some(inner) = text.strip_prefix("{}") {
         return GoType::MapOf(Box::new(parse_type(inner)));
     }
+
     match text {
         "string" => GoType::Text,
         "int" => GoType::Integer,
@@ -358,6 +364,7 @@ mod tests {
             "{\"LabelSelector\":{\"matchExpressions\":[{\"key\":\"a\",\"operator\":\"Exists\"}]},\"Namespaces\":null,\
              \"TopologyKey\":\"\\u003cz\\u003e\",\"NamespaceSelector\":null,\"MatchLabelKeys\":null,\"MismatchLabelKeys\":null}"
         );
+
         let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {}});
         assert!(
             render("PodTemplateSpec", &template).starts_with("{\"labels\":{\"a\":\"b\"},\"Spec\":{\"Volumes\":null")
@@ -388,6 +395,7 @@ mod tests {
             "items": {"type": "string"}, "enum": [null, 1], "properties": {"a": {"additionalProperties": true}},
         });
         let rendered = render("JSONSchemaProps", &schema);
+
         for part in [
             "{\"ID\":\"\",\"Schema\":\"\",\"Ref\":null,\"Description\":\"\",",
             "\"Enum\":[null,1],",
@@ -410,6 +418,7 @@ mod tests {
                 _ => None,
             }
         }
+
         for (name, go_struct) in TYPES.iter() {
             for field in &go_struct.fields {
                 if let Some(inner) = named(&field.kind) {
@@ -438,13 +447,16 @@ mod tests {
                 _ => None,
             }
         }
+
         fn walk(name: &'static str, schema: &Schema, seen: &mut Vec<&'static str>, missing: &mut Vec<String>) {
             if seen.contains(&name) {
                 return;
             }
+
             seen.push(name);
             let items = schema.as_list().map(|list| list.items().clone());
             let schema = items.as_deref().unwrap_or(schema);
+
             for field in schema.as_object().into_iter().flat_map(|object| object.fields()) {
                 match find(name, field.name()) {
                     Some(kind) => {
@@ -460,6 +472,7 @@ mod tests {
                 }
             }
         }
+
         let mut missing = Vec::new();
         let mut seen = Vec::new();
         for (name, definition) in [
@@ -470,6 +483,7 @@ mod tests {
         ] {
             walk(name, &catalog().definition(definition).expect(definition), &mut seen, &mut missing);
         }
+
         missing.sort();
         let elsewhere = [
             // Only a volume's source is rendered.

@@ -132,6 +132,7 @@ impl Kind {
         if self.descriptor.declarative {
             declarative::apply_defaults(&self.schema, object);
         }
+
         self.descriptor.hooks.apply_defaults(object);
         if let Some(path) = self.template_path().filter(|_| self.descriptor.defaults_image_volumes)
             && let Some(spec) = pod_template::changed_spec(object, path)
@@ -156,6 +157,7 @@ impl Kind {
         if self.descriptor.has_status() && !self.descriptor.hooks.keeps_status {
             object.set_member(STATUS, Value::Null);
         }
+
         self.drop_disabled(object, None, context.features);
         if self.descriptor.declarative {
             declarative::apply_defaults(&self.schema, object);
@@ -174,6 +176,7 @@ impl Kind {
         if self.custom.is_some() {
             return crd_version::prepare_update(&self.descriptor, new, old, context);
         }
+
         let hooks = &self.descriptor.hooks;
         metadata::prepare_update(new, old);
         match context.subresource {
@@ -181,6 +184,7 @@ impl Kind {
             "" if self.descriptor.has_status() && !hooks.updates_status => new.set_member(STATUS, old[STATUS].clone()),
             _ => {}
         }
+
         let is_ungated = self.descriptor.ungated_status && context.subresource == "status";
         if !hooks.dropped_fields_bump_generation && !is_ungated {
             self.drop_disabled(new, Some(old), context.features);
@@ -188,6 +192,7 @@ impl Kind {
         if let Some(prepare) = hooks.prepare_update {
             prepare(new, old, context);
         }
+
         self.default(new);
         // Neither binding a pod to a node, nor an annotation that is written with a status, changes the desired state.
         if self.descriptor.generation && !matches!(context.subresource, "binding" | "status") {
@@ -199,6 +204,7 @@ impl Kind {
                 metadata::bump_generation(new, old);
             }
         }
+
         if hooks.dropped_fields_bump_generation {
             self.drop_disabled(new, Some(old), context.features);
         }
@@ -218,6 +224,7 @@ impl Kind {
         if let Some(version) = &self.custom {
             return version.validate_create(self, object, context);
         }
+
         let hooks = &self.descriptor.hooks;
         let namespaced = self.descriptor.scope == Scope::Namespaced;
         let mut errors = hooks
@@ -227,12 +234,14 @@ impl Kind {
         if hooks.validates_create_metadata {
             self.validate_metadata(object, context.features, &mut errors);
         }
+
         if let Some(validate) = hooks.validate_create {
             errors.append(&mut validate(object, context));
         }
         if self.descriptor.declarative {
             declarative::validate(&self.schema, object, None, context.features, &mut errors);
         }
+
         match (errors.is_empty(), hooks.validates_create_metadata) {
             (true, true) => metadata::validate_generic_names(object, &mut errors),
             (true, false) => metadata::validate_generic(object, namespaced, context.features, &mut errors),
@@ -246,6 +255,7 @@ impl Kind {
         if let Some(version) = &self.custom {
             return version.validate_update(self, new, old, context);
         }
+
         let hooks = &self.descriptor.hooks;
         let mut errors = Errors::new();
         let namespaced = self.descriptor.scope == Scope::Namespaced;
@@ -254,6 +264,7 @@ impl Kind {
         if let Some(validate) = hooks.validate_first {
             errors.append(&mut validate(new, Some(old), context));
         }
+
         // The kind's own passes repeat the metadata errors, as upstream does, and kubectl prints them all.
         let passes = match context.subresource {
             "status" | "finalize" | "binding" => hooks.status_passes,
@@ -264,6 +275,7 @@ impl Kind {
         } else {
             &[Pass::ObjectUpdate]
         };
+
         let repeats = context.subresource.is_empty()
             && hooks.validates_twice_until.is_some_and(|change| !context.features.has(change));
         let first: &[Pass] = if repeats {
@@ -271,6 +283,7 @@ impl Kind {
         } else {
             &[]
         };
+
         for pass in first.iter().chain(passes).chain(last) {
             match pass {
                 Pass::MetadataCreate => self.validate_metadata(new, context.features, &mut errors),
@@ -287,6 +300,7 @@ impl Kind {
                 }
             }
         }
+
         if self.descriptor.declarative {
             declarative::validate(&self.schema, new, Some(old), context.features, &mut errors);
         }
@@ -332,11 +346,13 @@ impl Kind {
             warnings.extend(status_hook.into_iter().flat_map(|hook| hook(new)));
             return warnings;
         }
+
         if old.is_none()
             && let Some(usage) = self.descriptor.hooks.name_used_in
         {
             warnings.extend(pod_template::warnings::for_name(new, usage));
         }
+
         let revision = self
             .descriptor
             .hooks
@@ -348,6 +364,7 @@ impl Kind {
             let path = template.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(".");
             warnings.extend(pod_template::warnings::for_template(pod_template::at(new, template), &Path::new(&path)));
         }
+
         if let Some(hook) = self.descriptor.hooks.warnings {
             warnings.extend(hook(new, old));
         }
@@ -362,6 +379,7 @@ impl Kind {
         if let Some(convert) = self.descriptor.hooks.from_storage {
             convert(object);
         }
+
         if self.custom.is_none() && self.descriptor.storage.is_some() {
             PartialObjectMetadata::of_mut(object)
                 .api_version_mut()
@@ -385,6 +403,7 @@ impl Kind {
         if let Some(convert) = self.descriptor.hooks.to_storage {
             convert(object);
         }
+
         if let (None, Some((group, version, _))) = (&self.custom, self.descriptor.storage) {
             let api_version = if group.is_empty() {
                 version.to_owned()
@@ -442,6 +461,7 @@ fn keep_all_but_status(new: &mut Value, old: &Value) {
     let (Some(new), Some(old)) = (new.as_object_mut(), old.as_object()) else {
         return;
     };
+
     let is_writable = |key: &Key| [API_VERSION, KIND, METADATA, STATUS].iter().any(|name| key == name);
     new.retain(|key, _| is_writable(key));
     for (key, value) in old {
@@ -477,6 +497,7 @@ mod tests {
         let registry = Registry::builtin().unwrap();
         let old = json!({"metadata": {"name": "a", "namespace": "n"}});
         let new = json!({"metadata": {"name": "a", "namespace": "n", "labels": {"no key": ""}}});
+
         for (group, resource, subresource, count) in [
             ("apps", "deployments", "", 3),
             ("apps", "replicasets", "", 3),

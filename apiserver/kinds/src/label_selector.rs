@@ -15,10 +15,12 @@ pub fn to_string(selector: &LabelSelector) -> String {
         .iter()
         .map(|(key, value)| (key, format!("{key}={value}")))
         .collect();
+
     for expression in selector.match_expressions() {
         let key = expression.key();
         let mut values: Vec<&str> = expression.values().iter().collect();
         values.sort_unstable();
+
         let rendered = match expression.operator() {
             "In" => format!("{key} in ({})", values.join(",")),
             "NotIn" => format!("{key} notin ({})", values.join(",")),
@@ -27,6 +29,7 @@ pub fn to_string(selector: &LabelSelector) -> String {
         };
         parts.push((key, rendered));
     }
+
     parts.sort_by(|a, b| a.0.cmp(b.0));
     let mut out = String::new();
     for (i, (_, part)) in parts.iter().enumerate() {
@@ -95,6 +98,7 @@ pub fn validate_with(selector: &LabelSelector, any_value: bool, field: &Path, er
                 "not a valid selector operator",
             ));
         }
+
         if any_value {
             crate::metadata::validate_label_name(
                 expression.key(),

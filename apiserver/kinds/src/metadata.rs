@@ -110,6 +110,7 @@ pub fn validate_at(
     } else if !namespace.is_empty() {
         errors.push(FieldError::forbidden(field.child(ObjectMeta::NAMESPACE), "not allowed on this type"));
     }
+
     if meta.generation() < 0 {
         let rendered = &meta.generation().into();
         errors.push(FieldError::invalid(
@@ -118,6 +119,7 @@ pub fn validate_at(
             "must be greater than or equal to 0",
         ));
     }
+
     validate_labels(meta.labels().raw(), &field.child(ObjectMeta::LABELS), errors);
     validate_annotations(meta.annotations().raw(), &field.child(ObjectMeta::ANNOTATIONS), errors);
     validate_owner_references(meta.owner_references(), &field.child(ObjectMeta::OWNER_REFERENCES), features, errors);
@@ -131,6 +133,7 @@ fn validate_names(meta: &ObjectMeta, field: &Path, rule: NameRule, errors: &mut 
     if !prefix.is_empty() {
         invalid_each(field.child(ObjectMeta::GENERATE_NAME), prefix, rule(prefix, true), errors);
     }
+
     if name.is_empty() {
         errors.push(FieldError::required(field.child(ObjectMeta::NAME), "name or generateName is required"));
     } else {
@@ -180,6 +183,7 @@ pub fn validate_update(new: &Value, old: &Value, features: Features, errors: &mu
         let rendered = new.generation().into();
         errors.push(FieldError::invalid("metadata.generation", &rendered, "must not be decremented"));
     }
+
     for key in [
         ObjectMeta::NAME,
         ObjectMeta::NAMESPACE,
@@ -199,6 +203,7 @@ pub fn validate_update(new: &Value, old: &Value, features: Features, errors: &mu
             errors.push(invalid(format!("metadata.{key}"), new, "field is immutable"));
         }
     }
+
     validate_labels(new.labels().raw(), &Path::new("metadata.labels"), errors);
     validate_annotations(new.annotations().raw(), &Path::new("metadata.annotations"), errors);
     validate_owner_references(new.owner_references(), &Path::new("metadata.ownerReferences"), features, errors);
@@ -237,6 +242,7 @@ pub fn validate_annotations(annotations: &Value, field: &Path, errors: &mut Erro
         }
         bytes += key.len() + value.as_str().map_or(0, str::len);
     }
+
     if bytes > ANNOTATIONS_BYTES_MAX {
         errors.push(FieldError::too_long(field, ANNOTATIONS_BYTES_MAX));
     }
@@ -257,6 +263,7 @@ fn validate_owner_references(owners: Items<&OwnerReference>, field: &Path, featu
             features,
             errors,
         );
+
         if owner.controller() == Some(true) {
             let this = format!("{}/{}", owner.kind(), owner.name());
             match &controller {
@@ -281,12 +288,14 @@ fn validate_owner(owner: &OwnerReference, field: &Path, features: Features, erro
         true => FieldError::required(field.child(key), "must not be empty"),
         false => FieldError::invalid(field.child(key), &"".into(), "must not be empty"),
     };
+
     let api_version = owner.api_version();
     let (group, version) = match api_version.split_once('/') {
         Some((_, version)) if version.contains('/') => ("", ""),
         Some((group, version)) => (group, version),
         None => ("", api_version),
     };
+
     if reports_required && api_version.is_empty() {
         errors.push(empty("apiVersion"));
     } else if version.is_empty() {
@@ -297,11 +306,13 @@ fn validate_owner(owner: &OwnerReference, field: &Path, features: Features, erro
         };
         errors.push(FieldError::invalid(field.child(OwnerReference::API_VERSION), &api_version.into(), detail));
     }
+
     for (key, value) in [("kind", owner.kind()), ("name", owner.name()), ("uid", owner.uid())] {
         if value.is_empty() {
             errors.push(empty(key));
         }
     }
+
     if (group, version, owner.kind()) == ("", "v1", "Event") {
         let detail = "/v1, Kind=Event is disallowed from being an owner";
         errors.push(FieldError::invalid_rendered(field, &struct_as_json(owner), detail));
@@ -315,6 +326,7 @@ fn validate_finalizers(finalizers: Items<&str>, field: &Path, errors: &mut Error
             errors.push(FieldError::invalid(field, &name.into(), &msg));
         }
     }
+
     if finalizers.contains("orphan") && finalizers.contains("foregroundDeletion") {
         let detail = "finalizer orphan and foregroundDeletion cannot be both set";
         errors.push(FieldError::invalid(field, finalizers.raw(), detail));
@@ -331,6 +343,7 @@ pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
         .collect();
     names.retain(|name| !name.contains('/') && !STANDARD_FINALIZERS.contains(name));
     names.sort_unstable();
+
     let warning = |name: &str| {
         let missing = if name.contains('.') { " including a path (/)" } else { "" };
         format!(
@@ -368,6 +381,7 @@ fn validate_managed_fields(entries: Items<&ManagedFieldsEntry>, field: &Path, fe
             let detail = "must be `Apply` or `Update`";
             errors.push(FieldError::invalid(field.child(ManagedFieldsEntry::OPERATION), &operation.into(), detail));
         }
+
         let kind = entry.fields_type();
         if !matches!(kind, "" | "FieldsV1") {
             errors.push(FieldError::invalid(
@@ -376,10 +390,12 @@ fn validate_managed_fields(entries: Items<&ManagedFieldsEntry>, field: &Path, fe
                 "must be `FieldsV1`",
             ));
         }
+
         let manager = entry.manager();
         if manager.len() > MANAGER_BYTES_MAX {
             errors.push(FieldError::too_long(field.child(ManagedFieldsEntry::MANAGER), MANAGER_BYTES_MAX));
         }
+
         errors.extend(manager.char_indices().filter(|(_, c)| c.is_control()).map(|(offset, c)| {
             let detail = format!("invalid character U+{:04X} (at position {offset})", c as u32);
             FieldError::invalid(field.child(ManagedFieldsEntry::MANAGER), &manager.into(), &detail)
@@ -415,6 +431,7 @@ pub fn prepare_update(new: &mut Value, old: &Value) {
     if meta.uid().is_empty() {
         meta.uid_mut().copy_from(before);
     }
+
     if before.deletion_timestamp().is_some() {
         meta.deletion_timestamp_mut().copy_from(before);
     }
@@ -460,6 +477,7 @@ pub fn dedup_owner_references(object: &mut Value) -> Option<String> {
     if object_meta(object).owner_references().len() < 2 {
         return None;
     }
+
     let mut repeated = Vec::new();
     let mut seen: HashSet<Value> = HashSet::new();
     object_meta_mut(object).owner_references_mut().retain(|owner| {

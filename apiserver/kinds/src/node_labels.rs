@@ -40,6 +40,7 @@ pub fn term_warnings(term: &NodeSelectorTerm, check_values: bool, path: &Path, w
         if let Some(message) = deprecation_message(key) {
             warnings.push(format!("{}: {key} is {message}", field_path.child(NodeSelectorRequirement::KEY)));
         }
+
         for (j, value) in expression.values().iter().enumerate().filter(|_| check_values) {
             for msg in kuorum_schema::names::validate_label_value(value) {
                 warnings.push(format!(

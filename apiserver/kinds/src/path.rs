@@ -76,6 +76,7 @@ impl fmt::Display for Path<'_> {
         if let Some(parent) = self.parent {
             parent.fmt(f)?;
         }
+
         match self.segment {
             Segment::Field(name) if self.parent.is_some() => write!(f, ".{}", abbreviate(name)),
             Segment::Field(name) => f.write_str(&abbreviate(name)),

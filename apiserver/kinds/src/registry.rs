@@ -106,12 +106,15 @@ impl Registry {
                 let kinds = if is_served(descriptor) { &mut served } else { &mut disabled };
                 kinds.push(Arc::new(Kind::new(descriptor.under(features), schema)));
             }
+
             if served.is_empty() {
                 continue;
             }
+
             if groups.last().is_none_or(|last| last.name != gv.group) {
                 groups.push(Group::new(gv.group, gv.group_priority, false));
             }
+
             if let Some(group) = groups.last_mut() {
                 group.versions.push(GroupVersion {
                     version: gv.version.to_owned(),
@@ -121,6 +124,7 @@ impl Registry {
                 group.kinds.append(&mut served);
             }
         }
+
         let backs_served_version = |stored: &&Arc<Kind>| {
             let mut served = groups.iter().flat_map(|group| &group.kinds);
             is_storage_version(stored) && served.any(|kind| kind.storage_prefix == stored.storage_prefix)
@@ -151,6 +155,7 @@ impl Registry {
                 Some(kinds) => groups.extend(group.with_custom(kinds).map(Arc::new)),
             }
         }
+
         let new = |(name, kinds)| Group::new(name, GROUP_PRIORITY, true).with_custom(kinds).map(Arc::new);
         groups.extend(changed.into_iter().filter_map(new));
         let custom = groups.iter().position(|group| group.custom).unwrap_or(groups.len());
@@ -284,6 +289,7 @@ impl Group {
             .collect();
         let (mut served, unserved): (Vec<_>, Vec<_>) = custom.into_iter().partition(|kind| kind.is_served());
         served.sort_by(|a, b| resource_key(a).cmp(&resource_key(b)));
+
         let mut seen_versions: HashSet<String> = group.versions.iter().map(|version| version.version.clone()).collect();
         for kind in &served {
             if seen_versions.insert(kind.descriptor.version.to_owned()) {
@@ -294,6 +300,7 @@ impl Group {
                 });
             }
         }
+
         // Sort by descending priority, then by version stability.
         let order = |a: &GroupVersion, b: &GroupVersion| {
             b.priority
@@ -303,6 +310,7 @@ impl Group {
         if !served.is_empty() {
             group.versions.sort_by(order);
         }
+
         group.kinds.append(&mut served);
         group.unserved = unserved;
         (!group.kinds.is_empty() || !group.unserved.is_empty()).then(|| group.indexed())

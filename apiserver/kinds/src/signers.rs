@@ -26,14 +26,17 @@ pub fn validate_signer_name(signer: &str, path: Path, errors: &mut Errors) {
         errors.push(FieldError::invalid(path, &signer.into(), detail));
         return;
     };
+
     if domain.len() > DOMAIN_BYTES_MAX {
         errors.push(FieldError::too_long(path, DOMAIN_BYTES_MAX));
     }
+
     validate_labels(domain, names::validate_dns1123_label, path, errors);
     if !domain.contains('.') {
         let detail = "should be a domain with at least two segments separated by dots";
         errors.push(FieldError::invalid(path, &domain.into(), detail));
     }
+
     validate_labels(rest, names::validate_dns1123_subdomain, path, errors);
     if signer.len() > NAME_BYTES_MAX {
         errors.push(FieldError::too_long(path, NAME_BYTES_MAX));
@@ -78,12 +81,14 @@ pub fn validate_user_annotations(annotations: &Value, path: &Path, errors: &mut 
             errors.push(FieldError::required(path, ""));
             continue;
         }
+
         let mut messages = names::validate_label_key(&key);
         if messages.is_empty() && !key.contains('/') {
             messages.push(r#"must be a domain-prefixed key (such as "acme.io/foo")"#.to_owned());
         }
         invalid_each(*path, &key, messages, errors);
     }
+
     if annotations.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > ANNOTATIONS_BYTES_MAX {
         errors.push(FieldError::too_long(path, ANNOTATIONS_BYTES_MAX));
     }

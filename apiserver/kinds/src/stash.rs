@@ -66,6 +66,7 @@ pub fn restore(object: &mut Value, paths: &[FieldPath]) {
     else {
         return;
     };
+
     remove_annotation(object_meta_mut(object), ANNOTATION);
     for path in paths {
         if let Some(value) = fields.as_ref().ok().and_then(|fields| fields.get(key(path).as_str())) {

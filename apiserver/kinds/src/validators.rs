@@ -165,6 +165,7 @@ pub fn int_or_percent_value(value: &Value) -> i64 {
     let Some(text) = value.as_str() else {
         return value.as_i64().unwrap_or(0);
     };
+
     let number = if names::validate_percent(text).is_empty() {
         text.trim_end_matches('%')
     } else {

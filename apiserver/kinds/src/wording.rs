@@ -77,15 +77,18 @@ pub fn reword_errors(errors: &mut Errors, group: &str, release: Release) {
             .flat_map(|error| with_format_error(error, group))
             .collect();
     }
+
     for (at, &(since, scope, _, earlier, reason)) in ERRORS.iter().enumerate() {
         if release.minor() >= since || !["*", group].contains(&scope) {
             continue;
         }
+
         for error in errors.iter_mut() {
             let text = error.full_message();
             if !PATTERNS[at].is_match(&text) {
                 continue;
             }
+
             let text = PATTERNS[at].replace_all(&text, earlier);
             // A map key in the field may contain the separator.
             let separator = text.match_indices(": ").nth(error.field.matches(": ").count());
@@ -109,6 +112,7 @@ fn with_format_error(error: FieldError, group: &str) -> Vec<FieldError> {
         }
         _ => false,
     };
+
     let details = if is_driver && error.kind == Required {
         names::validate_dns1123_subdomain("")
     } else {

@@ -170,6 +170,7 @@ impl Output<'_> {
         if let Some(version) = converted.source_version {
             *counts.versions.entry(version).or_default() += 1;
         }
+
         converted
             .dropped_fields
             .into_iter()
@@ -194,6 +195,7 @@ impl Output<'_> {
         if !self.report.resources.is_empty() || !self.report.unreadable.is_empty() {
             return Ok(self.report);
         }
+
         let Report { other_clusters, kept, .. } = self.report;
         let directories: Vec<&str> = kept.iter().map(|group| group.directory.as_str()).take(20).collect();
         let hint = match (Vec::from_iter(other_clusters).join(", "), directories.join(", ")) {

@@ -31,6 +31,7 @@ pub fn export(source: &dyn Source, options: Options, sink: &mut dyn Sink) -> Res
     {
         return Err(Error::Incomplete(options.prefix));
     }
+
     let clusters = find_clusters(source, &options.prefix)?;
     let superseded = find_superseded(source, &options.prefix)?;
     let versions = EarlierVersions::new(find_release(source, &options.prefix)?);
@@ -38,6 +39,7 @@ pub fn export(source: &dyn Source, options: Options, sink: &mut dyn Sink) -> Res
     let mut report = Report::new(&options.prefix, source.revision());
     let others = converter.clusters.iter().filter(|prefix| **prefix != options.prefix);
     report.other_clusters = others.map(Prefix::to_string).collect();
+
     let mut output = Output { options: &options, sink, report };
     convert_in_order(source.records(b""), |record| converter.convert(record), |outcome| output.accept(outcome))?;
     output.finish()
@@ -71,6 +73,7 @@ fn find_superseded(source: &dyn Source, prefix: &Prefix) -> Result<BTreeSet<Byte
             let Some(object) = keys::path(prefix, &key).and_then(ObjectKey::from_etcd) else {
                 continue;
             };
+
             let own = keys::store_key(prefix, &object.registry_key());
             if source.records(&own).next().transpose()?.is_some_and(|record| record.key == own) {
                 superseded.insert(key);
@@ -97,6 +100,7 @@ impl Converter<'_> {
         let Some(path) = keys::path(prefix, &key) else {
             return Outcome::Kept { key, record, reason: Reason::Foreign };
         };
+
         if let Some(original) = path.strip_prefix(keys::FOREIGN.as_bytes()) {
             record.key = prefix.key(original);
             return Outcome::Kept {
@@ -105,6 +109,7 @@ impl Converter<'_> {
                 reason: Reason::UnknownResource,
             };
         }
+
         if path.starts_with(keys::INTERNAL.as_bytes()) {
             return Outcome::LeftOut { key, reason: Reason::Internal };
         }
@@ -114,6 +119,7 @@ impl Converter<'_> {
         if !keys::is_reserved(path) {
             return Outcome::Kept { key, record, reason: Reason::UnknownResource };
         }
+
         self.convert_object(path, &record)
             .map_or_else(|cause| Outcome::Failed { key: key.clone(), cause }, Outcome::Converted)
     }

@@ -51,6 +51,7 @@ impl Import<'_> {
         for resource in Resource::built_in().chain(custom_resources) {
             self.adopt_dek_source(&mut options, &resource)?;
         }
+
         let sources = || std::iter::once(self.source).chain(self.overrides.iter().map(|other| other.source));
         let revision = sources().map(Source::revision).max().unwrap_or_default();
         let mut output = Output {
@@ -58,6 +59,7 @@ impl Import<'_> {
             sink,
             report: Report::new(&options.prefix, revision),
         };
+
         let mut allocations = Allocations::default();
         for (index, source) in sources().enumerate() {
             let converter = Converter {
@@ -66,6 +68,7 @@ impl Import<'_> {
                 homes: self.homes(),
                 index,
             };
+
             let consume = |(outcome, service): (Outcome, Option<Value>)| {
                 match &outcome {
                     Outcome::Converted(converted) => allocations.observe(converted, service),
@@ -76,6 +79,7 @@ impl Import<'_> {
             };
             convert_in_order(source.records(b""), |record| converter.convert(record), consume)?;
         }
+
         allocations.write(&decoder, &mut output)?;
         self.release_evidence(&options, &mut decoder)?.write(&mut output)?;
         output.finish()
@@ -125,6 +129,7 @@ impl Import<'_> {
                 decoder.add_crd(crd);
             },
         )?;
+
         self.read_ahead(options, decoder, ("", "services"), "default/kubernetes", |decoder, service| {
             if object_meta(service).name() == "kubernetes" {
                 decoder.set_primary_ip_family(service);
@@ -145,6 +150,7 @@ impl Import<'_> {
         let Some(resource) = Resource::named(group, plural) else {
             return Ok(());
         };
+
         for record in self.source_of(&resource).records(&resource.etcd_key(&options.prefix, name)) {
             let Record { key, value, .. } = record?;
             let plaintext = match options.encryption.decrypt(&resource.store_prefix, &key, &value) {
@@ -164,6 +170,7 @@ impl Import<'_> {
         if !options.encryption.needs_dek_source(&resource.store_prefix) {
             return Ok(());
         }
+
         for record in self.source_of(resource).records(&resource.etcd_key(&options.prefix, "")) {
             let Record { key, value, .. } = record?;
             options
@@ -200,6 +207,7 @@ impl Converter<'_> {
         let Some(object_key) = object_key else {
             return (self.keep(record), None);
         };
+
         let resource = &object_key.resource;
         match self.convert_object(&object_key, &record) {
             Ok((converted, object)) => (Outcome::Converted(converted), resource.is("", "services").then_some(object)),
@@ -228,6 +236,7 @@ impl Converter<'_> {
             .and_then(|object| self.homes.get(&object.resource.name))
             .copied()
             .unwrap_or(0);
+
         let server_state = || {
             SERVER_STATE
                 .iter()
@@ -251,6 +260,7 @@ impl Converter<'_> {
             .decoder
             .decode(&resource.group, &resource.plural, &plaintext)
             .map_err(unreadable)?;
+
         let value =
             encryption.encrypt(&resource.store_prefix, registry_key.as_bytes(), decoded.value, &record.value)?;
         let converted = Converted {

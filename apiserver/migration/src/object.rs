@@ -127,6 +127,7 @@ impl Decoded {
         if let Some(metadata) = existing(&mut object, "metadata") {
             remove(metadata, "resourceVersion");
         }
+
         let mut json = Vec::with_capacity(4096);
         let offset = codec::encode_stored(&object, schema, &mut json);
         Decoded {

@@ -35,15 +35,18 @@ pub fn convert_in_order<T: Send>(
             (batches, results)
         };
         let workers: Vec<_> = (0..worker_count).map(spawn_worker).collect();
+
         // The channels fail only if a worker has panicked, which the scope passes on.
         let mut consume_next =
             |results: &mpsc::Receiver<Vec<T>>| results.recv().into_iter().flatten().try_for_each(&mut consume);
         let mut in_flight = VecDeque::new();
+
         for (batches, results) in workers.iter().cycle() {
             let batch = next_batch(&mut records)?;
             if batch.is_empty() || batches.send(batch).is_err() {
                 break;
             }
+
             in_flight.push_back(results);
             if in_flight.len() >= worker_count * BATCHES_PER_WORKER {
                 in_flight.pop_front().map_or(Ok(()), &mut consume_next)?;
@@ -77,6 +80,7 @@ mod tests {
         let records = (0..50_000)
             .inspect(|n| read.set(*n))
             .map(|version| Ok(Record { version, ..Record::default() }));
+
         let consume = |version: u64| {
             assert_eq!(version, consumed);
             assert!(read.get() - version <= (WORKERS_MAX * BATCHES_PER_WORKER * BATCH_RECORDS_MAX) as u64);

@@ -121,6 +121,7 @@ impl KeyGroups {
         if self.0.len() >= GROUPS_MAX && !self.0.contains_key(&id) {
             id.1 = ELSEWHERE.to_owned();
         }
+
         let new = |(_, directory): &(Reason, String)| KeyGroup {
             directory: directory.clone(),
             reason,

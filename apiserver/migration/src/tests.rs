@@ -152,6 +152,7 @@ fn objects_keep_their_prefix_revisions_and_ttl() {
     let (store, report) = etcd.imported(options("a//b/")).unwrap();
     assert_eq!(store.keys(), ["/a/b/core/events/default/e", "/a/b/core/nodes/n"]);
     assert_eq!((report.revision, report.resources["nodes"].objects), (3, 1));
+
     let (back, _) = store.exported(options("/a/b")).unwrap();
     assert_eq!(back.keys(), etcd.keys());
     for event in [store.get("/a/b/core/events/default/e"), back.get("/a/b/events/default/e")] {
@@ -166,6 +167,7 @@ fn a_kind_that_the_oldest_release_lacks_in_v1_is_exported_as_beta() {
         "signerName": "a.io/b", "podName": "p", "podUID": "1", "serviceAccountName": "s", "serviceAccountUID": "2",
         "nodeName": "n", "nodeUID": "3", "maxExpirationSeconds": 3600, "stubPKCS10Request": "YQ==",
     });
+
     let bundle = json!({"trustBundle": "a"});
     let migration = json!({"resource": {"group": "apps", "resource": "a"}});
     // The versions that etcd may hold start with the one that is exported.
@@ -183,6 +185,7 @@ fn a_kind_that_the_oldest_release_lacks_in_v1_is_exported_as_beta() {
             let stored = store.object(&format!("/registry/{group}.k8s.io/{path}"));
             assert_eq!(stored["apiVersion"], format!("{group}.k8s.io/v1").as_str());
             assert_eq!(stored["spec"], spec, "{version}");
+
             let (back, _) = store.exported(options("/registry")).unwrap();
             let exported: Value = serde_json::from_slice(&back.get(&etcd_key).value).unwrap();
             assert_eq!(exported["apiVersion"], versions[0].as_str());
@@ -202,6 +205,7 @@ fn an_object_takes_the_place_of_a_key_that_an_earlier_import_kept() {
         .with(&key("ab"), bundle)
         .imported(options("/registry"))
         .unwrap();
+
     let (etcd, report) = store
         .with(&key("a"), "old")
         .with(&key("ab"), "old")
@@ -223,6 +227,7 @@ fn an_import_keeps_the_fields_of_every_release_and_adds_no_gated_default() {
         .with("/registry/statefulsets/default/a", set);
     let (store, _) = etcd.imported(options("/registry")).unwrap();
     assert_eq!(store.object("/registry/resource.k8s.io/resourceslices/a")["spec"], spec);
+
     let set = store.object("/registry/apps/statefulsets/default/a");
     assert_eq!(set["spec"]["updateStrategy"]["rollingUpdate"], json!({"partition": 0}));
 }
@@ -241,6 +246,7 @@ fn services_keep_their_ports_and_addresses() {
         .with("/registry/services/specs/default/old", service("old", json!({"clusterIP": "10.0.0.2"})))
         .with("/registry/services/specs/default/headless", service("headless", json!({"clusterIP": "None"})))
         .with("/registry/services/specs/default/name", service("name", json!({"type": "ExternalName"})));
+
     let (store, report) = etcd.imported(options("/registry")).unwrap();
     let created: Vec<&str> = store.keys().into_iter().filter(|key| !key.contains("/services/")).collect();
     let address = |name: &str| format!("/registry/networking.k8s.io/ipaddresses/{name}");
@@ -266,6 +272,7 @@ fn foreign_keys_stay_out_of_the_way_and_come_back() {
         "kuorum/foreign/a",
         "kuorum/nodeports/1",
     ];
+
     let left_out = ["/registry/masterleases/10.0.0.1", "/registry/ranges/serviceips", "compact_rev_key"];
     let foreign: Vec<String> = in_place
         .map(str::to_owned)
@@ -323,12 +330,14 @@ fn an_export_leaves_out_other_clusters_and_refuses_a_partial_one() {
             .0
             .0
     };
+
     let store = Store(["/a", "/a/nested", "/b"].into_iter().flat_map(cluster).collect());
     for prefix in ["/a", "/a/nested"] {
         let (etcd, report) = store.exported(options(prefix)).unwrap();
         assert_eq!(etcd.keys(), [format!("{prefix}/minions/n"), format!("{prefix}/namespaces/kube-system")]);
         assert_eq!((examples(&report.left_out, Reason::OtherCluster).len(), report.other_clusters.len()), (4, 2));
     }
+
     let store = store.with(&format!("/b/{}", kuorum_proto::prefix::INCOMPLETE_KEY), "");
     assert!(matches!(store.exported(options("/b")), Err(Error::Incomplete(_))));
 }
@@ -338,10 +347,12 @@ fn overridden_resources_come_from_their_own_source() {
     let main = Store::default()
         .with("/registry/events/a/stale", core("Event", "stale"))
         .with("/registry/minions/n", core("Node", "n"));
+
     let events = Store::default()
         .with("/registry/minions/stale", core("Node", "stale"))
         .with("/registry/events/a/first", core("Event", "first"))
         .with("/registry/events/a/second", core("Event", "second"));
+
     let overrides = vec![Override { resources: vec!["/events".parse().unwrap()], source: &events }];
     let mut store = Store::default();
     let report = Import { source: &main, overrides }
@@ -366,9 +377,11 @@ async fn values_are_encrypted_under_their_new_keys() {
             .unwrap()
             .decrypt(&record.value[GCM_PREFIX.len()..], key.as_bytes())
     };
+
     let (store, report) = etcd.imported(encrypting("/p", "secrets", &aesgcm)).unwrap();
     assert_eq!(decrypt(store.get("/p/core/secrets/a/s"), "/registry/core/secrets/a/s").unwrap()[0], 1);
     assert_eq!(report.resources["secrets"].encrypted, 1);
+
     let (back, _) = store.exported(encrypting("/p", "secrets", &aesgcm)).unwrap();
     assert_eq!(decrypt(back.get(etcd_key), etcd_key).unwrap()[0], b'{');
 
@@ -406,6 +419,7 @@ async fn an_unreadable_value_stops_the_import_or_is_reported() {
     let rule = |resource| encrypting("/registry", resource, &format!("{{aesgcm: {KEYS}}}"));
     let large = object("v1", "Secret", "s", json!({"data": {"a": "AAAA".repeat(5000)}}));
     type Case<'a> = (Vec<u8>, &'a dyn Fn() -> Options, &'a str);
+
     let cases: [Case; 7] = [
         (
             gcm(key, &secret),
@@ -419,10 +433,12 @@ async fn an_unreadable_value_stops_the_import_or_is_reported() {
         (b"k8s\0\xff".into(), &|| options("/registry"), "malformed"),
         (large.into(), &|| options("/registry"), "too large"),
     ];
+
     for (value, options, cause) in cases {
         let etcd = Store::default().with(key, value).with("/registry/minions/n", core("Node", "n"));
         let error = etcd.imported(options()).unwrap_err().to_string();
         assert!(error.contains(key) && error.contains(cause), "{error}");
+
         let (store, report) = etcd
             .imported(Options { on_unreadable: crate::OnUnreadable::Skip, ..options() })
             .unwrap();
@@ -448,6 +464,7 @@ fn the_release_is_the_lower_of_what_the_bootstrap_roles_and_kubeadm_show() {
             let role = object("rbac.authorization.k8s.io/v1", "ClusterRole", "system:aggregate-to-view", rules);
             etcd = etcd.with("/registry/clusterroles/system:aggregate-to-view", role);
         }
+
         if let Some(version) = kubeadm {
             let text = format!("kind: ClusterConfiguration\nkubernetesVersion: {version}\n");
             let config = object("v1", "ConfigMap", "kubeadm-config", json!({"data": {"ClusterConfiguration": text}}));
@@ -455,6 +472,7 @@ fn the_release_is_the_lower_of_what_the_bootstrap_roles_and_kubeadm_show() {
         }
         let (store, report) = etcd.imported(options("/registry")).unwrap();
         assert_eq!(report.kubernetes_version.as_deref(), expected, "{event_group:?} {kubeadm:?}");
+
         if expected.is_some() {
             assert_eq!(store.object("/registry/kuorum/cluster/version")["emulatedVersion"].as_str(), expected);
         }

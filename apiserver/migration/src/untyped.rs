@@ -13,6 +13,7 @@ pub fn get<'a>(object: &'a Value, path: &str) -> &'a Value {
     if !path.as_bytes().contains(&b'.') {
         return object.get(path).unwrap_or(&NULL);
     }
+
     let mut current = object;
     for key in path.split('.') {
         match current {

@@ -26,6 +26,7 @@ impl Config {
     fn choose_advertised_address(&self, source_address: impl Fn(IpAddr) -> Option<IpAddr>) -> IpAddr {
         let advertised = self.advertise_address.map(|address| address.to_canonical());
         let bound = Some(self.bind_address.to_canonical()).filter(|address| !address.is_loopback());
+
         // The other family gives the Service no usable endpoint, but it does tell the front-ends apart.
         let remotes = if self.is_service_ipv6() {
             [REMOTE_IPV6, REMOTE_IPV4]
@@ -43,6 +44,7 @@ impl Config {
         if self.endpoint_reconciler_type == EndpointReconciler::None || self.bind_address.is_loopback() {
             return None;
         }
+
         let address = self.advertised_address();
         let is_ipv6 = self.is_service_ipv6();
         let family = if is_ipv6 { "IPv6" } else { "IPv4" };
@@ -76,6 +78,7 @@ fn source_address(remote: IpAddr) -> Option<IpAddr> {
     };
     let socket = UdpSocket::bind((any, 0)).ok()?;
     socket.connect((remote, 9)).ok()?;
+
     let source = socket.local_addr().ok()?.ip();
     // A router's advertisement gives a default route even to a host that has only a link-local address.
     let is_link_local = matches!(source, IpAddr::V6(source) if source.is_unicast_link_local());

@@ -219,6 +219,7 @@ impl BackendFlags<'_> {
         if self.version != "audit.k8s.io/v1" {
             return invalid(format!("invalid group version {}, the allowed version is audit.k8s.io/v1", self.version));
         }
+
         if mode == Mode::Batch {
             if batch.buffer_size == 0 {
                 return invalid(format!("invalid audit batch {name} buffer size 0, {positive}"));
@@ -226,6 +227,7 @@ impl BackendFlags<'_> {
             if batch.max_size == 0 {
                 return invalid(format!("invalid audit batch {name} max batch size 0, {positive}"));
             }
+
             if let Some((qps, burst)) = batch.throttle.filter(|_| self.throttled) {
                 if qps.is_nan() || qps <= 0.0 {
                     return invalid(format!("invalid audit batch {name} throttle QPS {qps}, {positive}"));
@@ -235,6 +237,7 @@ impl BackendFlags<'_> {
                 }
             }
         }
+
         if truncate.event_bytes_max == 0 {
             return invalid(format!("invalid audit truncate {name} max event size 0, {positive}"));
         }
@@ -263,6 +266,7 @@ mod tests {
             (|o| o.audit_webhook_truncate_max_batch_size = 1, "must be greater than max event size"),
             (|o| o.audit_log_version = "audit.k8s.io/v1beta1".to_owned(), "invalid group version"),
         ];
+
         AuditOptions::default().validate().unwrap();
         for (change, want) in table {
             let mut options = AuditOptions::default();
@@ -270,6 +274,7 @@ mod tests {
             let message = options.validate().unwrap_err().to_string();
             assert!(message.contains(want), "{message}");
         }
+
         // Unused settings are not validated.
         AuditOptions { audit_log_batch_max_size: 0, ..AuditOptions::default() }
             .validate()

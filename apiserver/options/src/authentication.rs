@@ -133,6 +133,7 @@ impl AuthenticationOptions {
         if !self.oidc_issuer_url.is_empty() && self.authentication_config.is_some() {
             return invalid("authentication-config", "cannot be used with --oidc-* flags");
         }
+
         if self
             .oidc_required_claim
             .iter()
@@ -140,12 +141,14 @@ impl AuthenticationOptions {
         {
             return invalid("oidc-required-claim", "must be key=value");
         }
+
         let headers = [
             &self.requestheader_username_headers,
             &self.requestheader_uid_headers,
             &self.requestheader_group_headers,
             &self.requestheader_extra_headers_prefix,
         ];
+
         if headers
             .iter()
             .any(|list| list.iter().any(|h| http::HeaderName::try_from(h.trim()).is_err()))
@@ -155,6 +158,7 @@ impl AuthenticationOptions {
                 "and the other --requestheader-* header flags must be valid header names",
             );
         }
+
         if self.requestheader_client_ca_file.is_some() && self.requestheader_username_headers.is_empty() {
             return invalid("requestheader-username-headers", "is required with --requestheader-client-ca-file");
         }

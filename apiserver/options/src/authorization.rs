@@ -53,6 +53,7 @@ impl AuthorizationOptions {
             let modes = load(path, self.authorization_policy_file.as_deref());
             return modes.map_err(ConfigError::load("authorization-config"));
         }
+
         let default: Vec<String> = DEFAULT_MODES.iter().map(|mode| (*mode).to_owned()).collect();
         let names = if flag.is_empty() { &default } else { flag };
         names.iter().map(|name| self.mode(name)).collect()
@@ -96,16 +97,19 @@ impl AuthorizationOptions {
             }
             return Ok(());
         }
+
         for (i, mode) in modes.iter().enumerate() {
             self.mode(mode)?;
             if modes[..i].contains(mode) {
                 return Err(invalid(FLAG, format!("has mode {mode:?} specified more than once")));
             }
         }
+
         if !matches!(self.authorization_webhook_version.as_str(), "v1" | "v1beta1") {
             let reason = format!("unknown version {:?}", self.authorization_webhook_version);
             return Err(invalid("authorization-webhook-version", reason));
         }
+
         let pairs = [
             ("ABAC", self.authorization_policy_file.is_some(), "authorization-policy-file"),
             ("Webhook", webhook, "authorization-webhook-config-file"),
@@ -167,6 +171,7 @@ mod tests {
             };
             assert_eq!(actual.as_deref(), reason, "{given:?} {modes:?}");
         }
+
         let names: Vec<&str> = options().modes(&[]).unwrap().iter().map(Mode::name).collect();
         assert_eq!(names, DEFAULT_MODES);
     }

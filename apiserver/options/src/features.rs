@@ -45,6 +45,7 @@ impl FeatureGates {
                 .ok_or_else(|| format!("invalid value of {name}={value}: neither true nor false"))?;
             Ok((name.to_owned(), enabled))
         };
+
         let settings = settings
             .iter()
             .map(|setting| setting.trim())
@@ -75,6 +76,7 @@ impl FeatureGates {
             .keys()
             .filter(|name| !is_known(name))
             .map(|name| (name.as_str(), "is unknown".to_owned()));
+
         let known = Gate::all().filter_map(|gate| Some((gate.name(), self.problem(gate, features)?)));
         unknown
             .chain(known)
@@ -97,16 +99,19 @@ impl FeatureGates {
             self.requested(gate, release)
                 .unwrap_or_else(|| Features::defaults(release).enabled(gate))
         };
+
         let is_refused = |name: &str, enabled: bool| {
             let Ok(gate) = name.parse::<Gate>() else {
                 return STAGES.iter().all(|(all, _)| *all != name);
             };
+
             let breaks_dependency = match enabled {
                 true => !gate.requires().iter().all(|required| is_on(*required)),
                 false => Gate::all().any(|other| other.requires().contains(&gate) && is_on(other)),
             };
             breaks_dependency || gate.spec(release).is_none_or(|spec| spec.locked && spec.default != enabled)
         };
+
         let refused = self.0.iter().filter(|(name, enabled)| is_refused(name, **enabled));
         refused
             .map(|(name, enabled)| format!("--feature-gates cannot set {name}={enabled} in Kubernetes {release}"))
@@ -131,6 +136,7 @@ impl FeatureGates {
         if gate.support() == Support::Elsewhere {
             return is_named.then(|| "has no effect: it concerns other components or Go's internals".to_owned());
         }
+
         let enabled = features.enabled(gate);
         if self
             .requested(gate, release)
@@ -139,6 +145,7 @@ impl FeatureGates {
         {
             return None;
         }
+
         Some(match missing_requirement(gate, features) {
             _ if spec.locked => format!("is locked to {enabled} in Kubernetes {release}"),
             Some(required) if gate.support() == Support::Works => format!("is false, because it requires {required}"),
@@ -202,6 +209,7 @@ mod tests {
             let warnings = parse(settings).unwrap().warnings(V1_36);
             assert!(warnings.iter().any(|text| text.contains(warning)), "{settings}: {warnings:?}");
         }
+
         for release in Release::all() {
             let honoured = parse("CBORServingAndStorage=true,CRDValidationRatcheting=true").unwrap();
             assert_eq!(honoured.warnings(release), [""; 0]);

@@ -327,6 +327,7 @@ impl Config {
         {
             return invalid("tls-min-version", format!("unknown version {:?}", self.tls_min_version));
         }
+
         self.authorization.validate(&self.authorization_mode)?;
         ServiceRanges::from_config(self)?;
         let seats = (self.max_requests_inflight, self.max_mutating_requests_inflight);
@@ -334,17 +335,20 @@ impl Config {
             let reason = "and --max-mutating-requests-inflight must add up to a positive number";
             return invalid("max-requests-inflight", reason.into());
         }
+
         self.audit.validate()?;
         self.authentication.validate()?;
         let has_client_ca = self.client_ca_file.is_some() || self.authentication.requestheader_client_ca_file.is_some();
         if self.authentication.client_ca_crl_file.is_some() && !has_client_ca {
             return invalid("client-ca-crl-file", "needs --client-ca-file or --requestheader-client-ca-file".into());
         }
+
         let has_keys = self.service_account_signing_key_file.is_some() || !self.service_account_key_file.is_empty();
         if has_keys && self.authentication.service_account_signing_endpoint.is_some() {
             let reason = "cannot be used with --service-account-signing-key-file and --service-account-key-file";
             return invalid("service-account-signing-endpoint", reason.into());
         }
+
         self.serving.validate()?;
         self.gates()?;
         self.apis()?;
@@ -383,6 +387,7 @@ mod tests {
         .unwrap();
         assert!(cli.config.allow_privileged);
         assert_eq!(cli.config.authorization_mode, ["Node", "RBAC"]);
+
         cli.config.validate().unwrap();
         assert!(Cli::try_parse_from(["kuorum", "--no-such-flag"]).is_err());
     }
@@ -403,6 +408,7 @@ mod tests {
         };
         assert_eq!(urls("localhost:1,[::1]:2", None).unwrap(), "http://localhost:1,http://[::1]:2");
         assert_eq!(urls("a:1,https://b:2", Some("ca")).unwrap(), "https://a:1,https://b:2");
+
         for socket in ["unix://kine.sock", "unixs:///run/kine.sock", "unix:kine.sock"] {
             assert!(urls(socket, None).unwrap_err().contains("Unix sockets"), "{socket}");
         }

@@ -42,6 +42,7 @@ impl IpRange {
         if prefix > if v6 { 128 } else { 32 } {
             return Err(invalid());
         }
+
         let range = IpRange { base: to_number(address), prefix, v6 };
         if range.base & (range.size() - 1) != 0 {
             return Err(format!("{text} has host bits set"));
@@ -164,6 +165,7 @@ impl PortRange {
         } else {
             PortRange { first: port(text)?, last: port(text)? }
         };
+
         if range.first == 0 || range.first > range.last {
             Err(bad())
         } else {
@@ -204,6 +206,7 @@ impl ServiceRanges {
             .iter()
             .map(|text| IpRange::parse_flag(text).map_err(|reason| invalid("service-cluster-ip-range", reason)))
             .collect::<Result<Vec<_>, _>>()?;
+
         let ports = PortRange::parse(&config.service_node_port_range)
             .map_err(|reason| invalid("service-node-port-range", reason))?;
         match addresses.as_slice() {
@@ -227,6 +230,7 @@ mod tests {
         let r = IpRange::parse("10.0.0.0/24").unwrap();
         assert_eq!((r.size(), r.nth(1).to_string()), (256, "10.0.0.1".to_owned()));
         assert!(r.is_allocatable("10.0.0.1".parse().unwrap()));
+
         for excluded in ["10.0.0.0", "10.0.0.255", "10.0.1.1", "fd00::1"] {
             assert!(!r.is_allocatable(excluded.parse().unwrap()), "{excluded}");
         }
@@ -234,6 +238,7 @@ mod tests {
             assert!(IpRange::parse_flag(bad).is_err(), "{bad}");
         }
         assert_eq!(IpRange::parse("fd00:1::/108").unwrap().to_string(), "fd00:1::/108");
+
         let contains = |a: &str, b: &str| IpRange::parse(a).unwrap().contains(&IpRange::parse(b).unwrap());
         assert!(contains("10.0.0.0/16", "10.0.3.0/24") && contains("10.0.0.0/16", "10.0.0.0/16"));
         assert!(!contains("10.0.3.0/24", "10.0.0.0/16") && !contains("10.0.0.0/16", "fd00::/112"));

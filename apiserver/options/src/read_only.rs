@@ -32,6 +32,7 @@ impl Config {
             let reason = "cannot be used with --from, which serves a read-only copy to its own kubeconfig".to_owned();
             return Err(ConfigError::Invalid { flag, reason });
         }
+
         self.observability.process.is_read_only = true;
         self.admission_control = Some(Vec::new());
         self.anonymous_auth = false;

@@ -53,6 +53,7 @@ impl RuntimeConfig {
         let mut config = RuntimeConfig { settings, ..RuntimeConfig::default() };
         // Upstream ignores this key.
         config.settings.remove("api/legacy");
+
         // Clients start their discovery at the core group, and the server's own objects need namespaces.
         if !descriptors().any(|descriptor| descriptor.is_namespace && config.enables(descriptor)) {
             return Err("the server cannot run without namespaces: add api/v1/namespaces=true".to_owned());
@@ -100,6 +101,7 @@ impl RuntimeConfig {
                 }
                 return Some(format!("--runtime-config enables {key}, but {}", problem(key, features)?));
             }
+
             let version = key.rsplit_once('/')?.0;
             (version.contains('/') && is_served(version) && !is_served(key))
                 .then(|| format!("--runtime-config disables {key}, but kuorum serves no such resource"))
@@ -113,6 +115,7 @@ impl RuntimeConfig {
         let mut errors: Vec<_> = unknown
             .map(|key| format!("--runtime-config has no effect for {key}: the group or version is unknown"))
             .collect();
+
         let deciding = [FLOW_CONTROL, GA, ALL]
             .into_iter()
             .find_map(|key| self.settings.get_key_value(key));
@@ -156,6 +159,7 @@ fn parse_setting(setting: &str) -> Result<(String, bool), String> {
     } else {
         key.to_owned()
     };
+
     match key.split('/').count() {
         2 | 3 if key == key.to_lowercase() => Ok((key, enabled)),
         _ => Err(format!("{key} is not of the form group/version or group/version/resource, in lower case")),
@@ -190,6 +194,7 @@ fn problem(key: &str, features: Features) -> Option<String> {
     if covered.iter().any(|descriptor| descriptor.is_available(features)) {
         return None;
     }
+
     Some(match covered.iter().find_map(|descriptor| descriptor.gate) {
         Some(gate) => format!("the feature gate {gate} is off"),
         None => format!("kuorum does not serve it in Kubernetes {release}"),
@@ -245,6 +250,7 @@ mod tests {
     fn keys_that_enable_more_than_is_served_are_named() {
         let warnings = |settings| parse(settings).unwrap().warnings(Features::defaults(Release::new(36))).concat();
         assert_eq!(warnings("api/all,api/alpha,api/ga,apps/v1,resource.k8s.io/v1beta1,batch/v1beta1=false"), "");
+
         for (settings, warning) in [
             ("batch/v1beta1", "enables batch/v1beta1, but kuorum does not serve it in Kubernetes 1.36"),
             ("batch/v1/cronjob=false", "disables batch/v1/cronjob, but kuorum serves no such resource"),

@@ -67,17 +67,20 @@ impl ServingOptions {
         if let Err(reason) = ciphers::select(&self.tls_cipher_suites) {
             return invalid("tls-cipher-suites", reason);
         }
+
         for pair in &self.tls_sni_cert_key {
             if let Err(reason) = sni::SniCertKey::parse(pair) {
                 return invalid("tls-sni-cert-key", reason);
             }
         }
+
         if !(0.0..=GOAWAY_CHANCE_MAX).contains(&self.goaway_chance) {
             return invalid("goaway-chance", format!("can not be less than 0 or greater than {GOAWAY_CHANCE_MAX}"));
         }
         if let Err(reason) = self.strict_transport_security() {
             return invalid("strict-transport-security-directives", reason);
         }
+
         for origin in &self.cors_allowed_origins {
             if let Err(error) = kuorum_schema::pattern::compile(origin) {
                 return invalid("cors-allowed-origins", format!("has an invalid regular expression: {error}"));
@@ -92,6 +95,7 @@ impl ServingOptions {
                 return invalid("cors-allowed-origins", reason);
             }
         }
+
         if self.encryption_provider_config_automatic_reload && self.encryption_provider_config.is_none() {
             let reason = "--encryption-provider-config-automatic-reload must be set with --encryption-provider-config";
             return invalid("encryption-provider-config-automatic-reload", reason.to_owned());
@@ -109,6 +113,7 @@ impl ServingOptions {
                 ));
             }
         }
+
         let directives = &self.strict_transport_security_directives;
         Ok((!directives.is_empty()).then(|| directives.join("; ")))
     }
@@ -131,6 +136,7 @@ mod tests {
             (|o| o.cors_allowed_origins = vec!["example.com$".to_owned()], "pin to start"),
             (|o| o.encryption_provider_config_automatic_reload = true, "must be set with"),
         ];
+
         ServingOptions::default().validate().unwrap();
         for (change, want) in table {
             let mut options = ServingOptions::default();
@@ -138,6 +144,7 @@ mod tests {
             let message = options.validate().unwrap_err().to_string();
             assert!(message.contains(want), "{message}");
         }
+
         let directives = ["max-age=31536000", "includeSubDomains"].map(str::to_owned).to_vec();
         let options = ServingOptions {
             strict_transport_security_directives: directives,

@@ -21,6 +21,7 @@ impl Config {
                 .tolerated_errors(self.enable_priority_and_fairness),
         );
         errors.extend(self.gates().unwrap_or_default().tolerated_errors(features.release()));
+
         let suites = &self.serving.tls_cipher_suites;
         let allows_http2 = suites.is_empty() || suites.iter().any(|suite| HTTP2_SUITES.contains(&suite.as_str()));
         if !allows_http2 && self.tls_min_version != "VersionTLS13" {
@@ -45,6 +46,7 @@ impl Config {
             }
             _ => None,
         };
+
         let given = self.observability.process.given_flags.iter();
         given
             .filter_map(|flag| Some(format!("--{flag} has no effect {}", reason(flag)?)))
@@ -78,9 +80,11 @@ impl Config {
                 errors.push(format!("--service-account-issuer has a colon, but is not a URL: {error}"));
             }
         }
+
         if let Err(error) = Url::parse_relative(&flags.service_account_jwks_uri) {
             errors.push(format!("--service-account-jwks-uri is not a URL: {error}"));
         }
+
         match &flags.service_account_signing_endpoint {
             Some(socket) if socket.strip_prefix('@').is_some_and(|name| !is_abstract_socket_name(name)) => {
                 errors

@@ -109,12 +109,14 @@ impl Client {
             }
             None => None,
         };
+
         let proxies = match &kubeconfig.proxy_url {
             Some(url) => Proxies::from_url(url).map_err(|e| TrustError::BadServer(format!("proxy-url: {e}")))?,
             // A corporate proxy from the environment cannot reach the cluster network.
             None if route.network == Some(Network::Cluster) => Proxies::none(),
             None => Proxies::from_env(),
         };
+
         let credentials = match (&kubeconfig.token, &kubeconfig.basic, &kubeconfig.exec) {
             (Some(Token::Text(token)), ..) => Credentials::Fixed(sensitive_header(format!("Bearer {token}"))?),
             (Some(Token::File(file)), ..) => Credentials::File(file.clone()),
@@ -127,11 +129,13 @@ impl Client {
             }
             (None, None, _) => Credentials::None,
         };
+
         let mut headers = HeaderMap::new();
         for (name, value) in &kubeconfig.impersonation {
             let name = http::HeaderName::try_from(name).map_err(|_| TrustError::BadCredentials)?;
             headers.append(name, HeaderValue::from_str(value).map_err(|_| TrustError::BadCredentials)?);
         }
+
         let transport = Transport::new(source, server_name, proxies, route);
         let base = parse_base_url(&kubeconfig.url())?;
         Ok(Client {
@@ -212,6 +216,7 @@ impl Client {
             let endpoint = endpoint()?;
             client.post_with_retries(&endpoint, body, backoff).await
         });
+
         match task.join_next().await {
             Some(Ok(result)) => Ok(result?),
             _ => Err(Undecided::Unavailable("the call of a webhook was canceled".to_owned()).into()),
@@ -230,6 +235,7 @@ impl Client {
         let attempt = |deadline| timeout_at(deadline, self.post_once(endpoint, body.clone(), Redirects::SameServer));
         let mut deadline = Instant::now() + endpoint.timeout;
         let mut delays = backoff.delays();
+
         for _ in 0..RETRIES_MAX {
             let error = match attempt(deadline).await.map_err(timed_out)? {
                 Err(error) if error.is_retryable() => error,
@@ -343,6 +349,7 @@ impl Client {
             let keeps_body = redirect::keeps_body(response.status());
             let location = redirect_target(&response).filter(|_| keeps_body || redirects != Redirects::KeepingBody);
             let Some(location) = location else { return Ok(response) };
+
             let host = endpoint.host.as_ref().and_then(|host| host.to_str().ok());
             let next = redirect::resolve(&endpoint.url, host, location)?;
             if next.authority() != endpoint.url.authority() {
@@ -352,6 +359,7 @@ impl Client {
                 anonymous = Some(self.without_credentials());
                 headers = HeaderMap::new();
             }
+
             if !keeps_body {
                 method = Method::GET;
                 body = Bytes::new();
@@ -389,9 +397,11 @@ impl Client {
         {
             headers.remove(ACCEPT);
         }
+
         if !body.is_empty() {
             headers.entry(CONTENT_TYPE).or_insert(JSON);
         }
+
         headers.extend(endpoint.headers.clone());
         headers.extend(endpoint.host.clone().map(|host| (HOST, host)));
         headers.insert(USER_AGENT, HeaderValue::from_static(concat!("kuorum/", env!("CARGO_PKG_VERSION"))));
@@ -399,6 +409,7 @@ impl Client {
         *request.method_mut() = method;
         *request.uri_mut() = endpoint.url.clone();
         *request.headers_mut() = headers;
+
         let exchange = async {
             let (parts, body) = self.send_buffered(request).await?.into_parts();
             let body = Limited::new(body, endpoint.response_bytes_max)
@@ -411,6 +422,7 @@ impl Client {
             let body = document::decompress(&parts.headers, body.to_bytes(), endpoint.response_bytes_max)?;
             Ok(Response::from_parts(parts, body))
         };
+
         tokio::time::timeout(endpoint.timeout, exchange)
             .await
             .map_err(|_| CallError::Timeout(endpoint.timeout))?
@@ -455,6 +467,7 @@ impl Client {
                 .authorization(&url)
                 .map(|value| (PROXY_AUTHORIZATION, value)),
         );
+
         let connections = self
             .transport
             .connections(
@@ -463,6 +476,7 @@ impl Client {
                     .and_then(|exec_credentials| exec_credentials.identity.as_ref()),
             )
             .map_err(transport_error)?;
+
         let pool = match () {
             () if headers.contains_key(UPGRADE) => &connections.upgrades,
             () if request.extensions().get::<LongRunning>().is_some() => &connections.dedicated,
@@ -470,6 +484,7 @@ impl Client {
         };
         let response = pool.request(request).await;
         self.record_metrics(&method, response.as_ref().ok().map(Response::status), started.elapsed());
+
         let response = response.map_err(|error| CallError::from_connection_error(&error, &url))?;
         if let (StatusCode::UNAUTHORIZED, Credentials::ExecPlugin(plugin), Some(credentials)) =
             (response.status(), &self.credentials, &exec_credentials)

@@ -63,12 +63,14 @@ impl Service<Uri> for Connector {
             let connecting = self.tcp.call(to);
             return Box::pin(async move { Ok(Stream::new(connecting.await?, false)) });
         };
+
         let proxy_uri = proxy.uri.clone();
         let is_socks = proxy.is_socks();
         if !is_socks && to.scheme_str() == Some("http") {
             let connecting = self.proxy.call(proxy_uri);
             return Box::pin(async move { Ok(Stream::new(connecting.await?, true)) });
         }
+
         let to = with_port(to);
         if is_socks {
             let mut socks = SocksV5::new(proxy_uri, self.tcp.clone());
@@ -77,6 +79,7 @@ impl Service<Uri> for Connector {
             }
             return Box::pin(async move { Ok(Stream::new(socks.call(to?).await?, false)) });
         }
+
         let mut tunnel = Tunnel::new(proxy_uri, self.proxy.clone());
         if let Some(authorization) = proxy.authorization() {
             tunnel = tunnel.with_auth(authorization);
@@ -90,6 +93,7 @@ fn with_port(url: Uri) -> Result<Uri, BoxError> {
     if url.port().is_some() {
         return Ok(url);
     }
+
     let port = if url.scheme_str() == Some("http") { 80 } else { 443 };
     let mut parts = url.into_parts();
     let host = parts.authority.as_ref().map_or("", |authority| authority.host());

@@ -19,6 +19,7 @@ pub fn decompress(headers: &HeaderMap, body: Bytes, bytes_max: usize) -> Result<
     if !is_gzip || body.is_empty() {
         return Ok(body);
     }
+
     let mut plain = Vec::new();
     let read = MultiGzDecoder::new(&*body).take(bytes_max as u64 + 1).read_to_end(&mut plain);
     read.map_err(|error| CallError::BadResponse(format!("gzip: {error}")))?;
@@ -44,6 +45,7 @@ pub fn parse_review(response: &Response<Bytes>) -> Result<Value, CallError> {
             content_type.unwrap_or("application/json")
         )));
     }
+
     if body.trim_ascii_start().starts_with(b"{") {
         return parse_object(body);
     }
@@ -75,6 +77,7 @@ pub fn review_status(review: &Value, mut response: Value) -> Result<Value, CallE
     {
         return Err(CallError::BadResponse(format!("the response is not of kind {kind}")));
     }
+
     let status = response["status"].take();
     // All versions of a review have the same status. The catalog lacks ImageReview, which is alpha.
     let Some(schema) = catalog().kind(group, "v1", kind) else {

@@ -129,10 +129,12 @@ pub(crate) fn parse(text: &[u8]) -> anyhow::Result<Vec<(Network, Tunnel)>> {
     ) {
         bail!("is not an EgressSelectorConfiguration of apiserver.k8s.io/v1beta1");
     }
+
     let selections = &file.value["egressSelections"];
     if !selections.is_null() && !selections.is_array() {
         bail!("egressSelections is not a list");
     }
+
     let mut tunnels = Vec::new();
     for selection in selections.as_array().into_iter().flatten() {
         let name = selection["name"].as_str().unwrap_or_default().to_lowercase();
@@ -147,6 +149,7 @@ pub(crate) fn parse(text: &[u8]) -> anyhow::Result<Vec<(Network, Tunnel)>> {
             None => bail!("{name:?} is not one of controlplane, cluster, etcd"),
         }
     }
+
     for error in tolerated_errors(file) {
         tracing::warn!("kube-apiserver would refuse this egress selector configuration: {error}");
     }
@@ -166,10 +169,12 @@ fn tolerated_errors(file: configuration::File) -> Vec<String> {
     let Ok((document, duplicates)) = file.decode::<Value>() else {
         return Vec::new();
     };
+
     let mut errors: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
     let Ignored { unknown, mistyped } = Ignored::find(&document, &shape());
     errors.extend(unknown.iter().map(|(path, _)| format!("the unknown field {path} is ignored")));
     errors.extend(mistyped.iter().map(|path| format!("{path} has the wrong type, and is ignored")));
+
     let mut networks = Vec::new();
     for selection in document["egressSelections"].as_array().into_iter().flatten() {
         let name = selection["name"].as_str().unwrap_or_default().to_lowercase();

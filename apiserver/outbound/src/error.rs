@@ -99,11 +99,13 @@ impl CallError {
             {
                 return CallError::NotSent("too many open files");
             }
+
             if cause.downcast_ref().is_some_and(is_not_processed)
                 || cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
             {
                 return CallError::NotProcessed(cause.to_string());
             }
+
             let closed = cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message);
             let text = match cause.downcast_ref().map(io::Error::kind) {
                 Some(ErrorKind::ConnectionReset) => return CallError::Reset,
@@ -120,6 +122,7 @@ impl CallError {
             };
             return CallError::Transport(text);
         }
+
         // `io::Error` does not expose its inner error through `source`.
         while let Some(inner) = innermost.downcast_ref().and_then(io::Error::get_ref) {
             innermost = inner;
@@ -141,6 +144,7 @@ impl CallError {
         } else {
             "unknown".into()
         };
+
         let status: Value = serde_json::from_slice(body).unwrap_or_default();
         let text = match status["message"].as_str() {
             Some(message) => message.chars().take(QUOTED_BYTES_MAX).collect(),
@@ -177,6 +181,7 @@ fn certificate_error(error: &(dyn Error + 'static)) -> Option<String> {
     let rustls::Error::InvalidCertificate(failure) = error.downcast_ref()? else {
         return None;
     };
+
     let reason = match failure {
         CertificateError::Other(reason) => &reason.to_string(),
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {

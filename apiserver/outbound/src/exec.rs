@@ -77,6 +77,7 @@ impl ExecConfig {
         if file.command.as_os_str().is_empty() {
             bail!("exec plugin: command must be specified");
         }
+
         match file.interactive_mode.as_str() {
             "Never" | "IfAvailable" => {}
             "" if version == "v1beta1" => {}
@@ -84,12 +85,14 @@ impl ExecConfig {
             "Always" => bail!("exec plugin cannot support interactive mode: there is no terminal"),
             other => bail!("exec plugin: invalid interactiveMode {other:?}"),
         }
+
         if !unknown.is_empty() {
             tracing::warn!(fields = StrictError::join(&unknown), "fields of a kubeconfig's exec section are ignored");
         }
         if file.env.iter().any(|variable| variable.name.is_empty()) {
             tracing::warn!("kube-apiserver would refuse this kubeconfig: a variable in exec.env has no name");
         }
+
         // A bare name is looked up in `PATH`. Anything else is a path relative to the kubeconfig.
         let is_path = file.command.components().count() > 1;
         Ok(ExecConfig {
@@ -107,17 +110,20 @@ impl ExecConfig {
         if let Some(cluster) = &self.cluster {
             request["spec"]["cluster"] = cluster.clone();
         }
+
         let mut command = Command::new(&self.command);
         command
             .args(&self.arguments)
             .envs(self.environment.iter().cloned())
             .env(EXEC_INFO_ENV, request.to_string());
+
         // The plugin's stderr goes to this server's log.
         command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
             .kill_on_drop(true);
+
         let name = self.command.display();
         let output = command
             .output()
@@ -137,6 +143,7 @@ impl ExecConfig {
             let configured = &self.api_version;
             bail!("exec plugin is configured to use API version {configured}, plugin returned {kind} of {version}");
         }
+
         let status = &output.value["status"];
         let text = |key: &str| status[key].as_str().filter(|text| !text.is_empty());
         let identity = match (text("clientCertificateData"), text("clientKeyData")) {
@@ -150,6 +157,7 @@ impl ExecConfig {
             }
             _ => bail!("exec plugin returned only certificate or key, not both"),
         };
+
         let expires = match text("expirationTimestamp") {
             Some(timestamp) => Some(Timestamp::parse(timestamp).context("exec: expirationTimestamp")?.seconds),
             None => None,
@@ -186,6 +194,7 @@ impl Plugin {
         {
             return Ok(valid.clone());
         }
+
         let new = Arc::new(self.exec.run().await?);
         *current = Some(new.clone());
         Ok(new)
@@ -228,6 +237,7 @@ mod tests {
     async fn credentials_are_cached_until_expired_or_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let count = dir.path().join("count");
+
         // The token contains the number of invocations and the server that was passed in.
         let script = r#"echo x >> "$COUNT"; n=$(wc -l < "$COUNT"); server=$(echo "$KUBERNETES_EXEC_INFO" | grep -o 'https://s')
             echo '{"apiVersion":"client.authentication.k8s.io/v1","kind":"ExecCredential","status":{"token":"'$n$server'"'"$MORE"'}}'"#;
@@ -236,6 +246,7 @@ mod tests {
         let first = plugin.credentials().await.unwrap();
         assert_eq!(first.token.as_deref(), Some("1https://s"));
         assert!(Arc::ptr_eq(&first, &plugin.credentials().await.unwrap()));
+
         plugin.invalidate(&first).await;
         assert_eq!(plugin.credentials().await.unwrap().token.as_deref(), Some("2https://s"));
         plugin.invalidate(&first).await;
@@ -258,11 +269,13 @@ mod tests {
             assert!(message.contains(expected), "{message}");
         }
         assert_eq!(exec("", json!({"command": "./bin/x"})).unwrap().command, Path::new("/dir/./bin/x"));
+
         let print_status = |status: &str| {
             format!(
                 r#"echo '{{"apiVersion":"client.authentication.k8s.io/v1","kind":"ExecCredential","status":{status}}}'"#
             )
         };
+
         for (script, expected) in [
             ("exit 3".to_owned(), "failed with exit status: 3"),
             ("echo nonsense".to_owned(), "plugin returned"),
@@ -273,6 +286,7 @@ mod tests {
             let message = with_causes(&exec(&script, json!({})).unwrap().run().await.err().unwrap());
             assert!(message.contains(expected), "{script}: {message}");
         }
+
         let missing = exec("", json!({"command": "/no/such/program"}))
             .unwrap()
             .run()

@@ -36,6 +36,7 @@ pub async fn dial(socket: &str, address: String) -> Result<DuplexStream, BoxErro
             ..Packet::default()
         })
         .await?;
+
     let mut server = ProxyServiceClient::new(crate::unix::channel(socket));
     let mut received = server.proxy(ReceiverStream::new(queued)).await?.into_inner();
     let dialed = received
@@ -46,6 +47,7 @@ pub async fn dial(socket: &str, address: String) -> Result<DuplexStream, BoxErro
     if !dialed.error.is_empty() {
         return Err(dialed.error.into());
     }
+
     let (relay_end, caller_end) = tokio::io::duplex(BUFFER_BYTES);
     tokio::spawn(relay(relay_end, dialed.connection, sender, received));
     Ok(caller_end)
@@ -62,6 +64,7 @@ async fn relay(stream: DuplexStream, connection: i64, sender: mpsc::Sender<Packe
                 .await
                 .ok()?;
         }
+
         sender
             .send(Packet {
                 kind: Kind::Close.into(),
@@ -73,6 +76,7 @@ async fn relay(stream: DuplexStream, connection: i64, sender: mpsc::Sender<Packe
         tokio::time::sleep(CLOSE_TIMEOUT).await;
         Some(())
     };
+
     let incoming = async {
         while let Some(packet) = received.message().await.ok()?.filter(|packet| packet.kind() != Kind::Closed) {
             writer.write_all(&packet.data.unwrap_or_default().bytes).await.ok()?;

@@ -94,6 +94,7 @@ impl Kubeconfig {
             }),
             None => &Value::Null,
         };
+
         let kubeconfig = Self::from_entries(server, cluster, user, directory)?;
         warnings::log(&document, cluster, [user], directory);
         Ok(kubeconfig)
@@ -106,6 +107,7 @@ impl Kubeconfig {
         if !user["auth-provider"].is_null() {
             bail!("user auth-provider is not supported; use exec");
         }
+
         let certificate = pem_field(user, "client-certificate", directory)?;
         let key = pem_field(user, "client-key", directory)?;
         let client_certificate = match (certificate, key) {
@@ -113,12 +115,14 @@ impl Kubeconfig {
             (None, None) => None,
             _ => bail!("client-certificate and client-key must be given together"),
         };
+
         // The token file takes precedence, because it may be rotated.
         let token = match (string_field(user, "token"), string_field(user, "tokenFile")) {
             (_, Some(file)) => Some(Token::File(TokenFile::load(&directory.join(file))?)),
             (Some(token), None) => Some(Token::Text(token.to_owned())),
             (None, None) => None,
         };
+
         let certificate_authority = pem_field(cluster, "certificate-authority", directory)?;
         let exec = match &user["exec"] {
             Value::Null => None,
@@ -126,6 +130,7 @@ impl Kubeconfig {
                 exec_cluster_info(cluster, certificate_authority.as_ref())
             })?),
         };
+
         Ok(Kubeconfig {
             server: server.to_owned(),
             tls_server_name: string_field(cluster, "tls-server-name").map(str::to_owned),
@@ -178,10 +183,12 @@ fn exec_cluster_info(cluster: &Value, ca: Option<&Pem>) -> Value {
             info[key] = cluster[key].clone();
         }
     }
+
     // An unreadable CA file fails startup later, when the client is created.
     if let Some(ca) = ca.and_then(read_pem) {
         info["certificate-authority-data"] = STANDARD.encode(ca).into();
     }
+
     let extensions = cluster["extensions"].as_array().into_iter().flatten();
     if let Some(exec_extension) = extensions.into_iter().find(|extension| extension["name"] == EXEC_EXTENSION) {
         info["config"] = exec_extension["extension"].clone();
@@ -195,6 +202,7 @@ fn impersonation_headers(user: &Value) -> Vec<(String, String)> {
     for (key, header) in [("as", "impersonate-user"), ("as-uid", "impersonate-uid")] {
         headers.extend(string_field(user, key).map(|value| (header.to_owned(), value.to_owned())));
     }
+
     let mut add_each = |header: &str, list: &Value| {
         let values = list.as_array().into_iter().flatten().filter_map(Value::as_str);
         headers.extend(values.map(|value| (header.to_owned(), value.to_owned())));
@@ -254,6 +262,7 @@ impl HostCredentials {
             fallback: context.and_then(|context| string_field(context, "user")).map(str::to_owned),
             ..HostCredentials::default()
         };
+
         for entry in document["users"].as_array().into_iter().flatten() {
             let name = string_field(entry, "name").unwrap_or_default();
             let user = Kubeconfig::from_entries(name, &Value::Null, &entry["user"], directory)?;
@@ -263,6 +272,7 @@ impl HostCredentials {
                 .extend(user.client_certificate.as_ref().and_then(|pair| pair.load().ok()));
             users.by_host.insert(name.to_owned(), user);
         }
+
         let entries = document["users"].as_array().into_iter().flatten();
         warnings::log(&document, &Value::Null, entries.map(|entry| &entry["user"]), directory);
         Ok(users)
@@ -277,6 +287,7 @@ impl HostCredentials {
             names.push(exact.clone());
             names.extend(exact.match_indices('.').map(|(dot, _)| format!("*{}", &exact[dot..])));
         }
+
         names.push("*".to_owned());
         names
             .iter()

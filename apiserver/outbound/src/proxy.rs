@@ -31,6 +31,7 @@ impl Proxy {
         if !matches!(scheme.as_str(), "http" | "https" | "socks5" | "socks5h") {
             return Err(ProxyError::Scheme(scheme));
         }
+
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let (user_info, host) = authority.rsplit_once('@').unwrap_or(("", authority));
         let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
@@ -40,6 +41,7 @@ impl Proxy {
         if scheme.starts_with("socks") && uri.port().is_none() {
             uri = format!("{scheme}://{host}:1080").parse().map_err(|_| ProxyError::Malformed)?;
         }
+
         Ok(Proxy {
             uri,
             credentials: (!user_info.is_empty()).then_some(credentials),

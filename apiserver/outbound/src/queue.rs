@@ -71,6 +71,7 @@ impl CallQueue {
         if pending.owners.get(owner).map_or(0, |own| own.pending) >= PENDING_MAX - pending.total {
             return None;
         }
+
         pending.total += 1;
         let first_call = || Owner {
             pending: 0,
@@ -136,6 +137,7 @@ mod tests {
             slots.push(queue.acquire("a").await.unwrap());
         }
         assert!(matches!(queue.acquire("a").await, Err(CallError::NotSent(_))));
+
         slots.pop();
         assert!(queue.acquire("a").await.is_ok());
     }

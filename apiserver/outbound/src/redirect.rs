@@ -42,6 +42,7 @@ pub fn resolve(from: &Uri, host: Option<&str>, location: &str) -> Result<Uri, Ca
     let next: Uri = text.parse().map_err(|_| not_https())?;
     let default_port = if from.scheme_str() == Some("http") { 80 } else { 443 };
     let server = |name: &Authority| (name.host().to_ascii_lowercase(), name.port_u16().unwrap_or(default_port));
+
     let names = [from.authority().cloned(), host.and_then(|host| host.parse().ok())];
     let is_own_name = names
         .iter()
@@ -52,6 +53,7 @@ pub fn resolve(from: &Uri, host: Option<&str>, location: &str) -> Result<Uri, Ca
         parts.authority = from.authority().cloned();
         return Uri::from_parts(parts).map_err(|_| not_https());
     }
+
     if next.scheme_str() == Some("https") {
         Ok(next)
     } else {

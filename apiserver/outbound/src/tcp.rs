@@ -28,6 +28,7 @@ pub fn tcp_connector(route: Route) -> Tcp {
             Err(std::io::Error::other(CallError::AddressNotAllowed))
         }
     });
+
     let mut tcp = HttpConnector::new_with_resolver(BoxCloneSyncService::new(resolve));
     tcp.enforce_http(false);
     tcp.set_nodelay(true);

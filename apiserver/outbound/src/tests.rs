@@ -114,6 +114,7 @@ async fn self_signed_certificate_is_trusted_when_configured_as_ca() {
     let server = TestServer::start_self_signed(MockResponses::default()).await;
     server.responses.set("/review", 200, json!({"a": 1}));
     assert_eq!(post(&Client::from_kubeconfig(&kubeconfig(&server)).unwrap()).await.unwrap(), json!({"a": 1}));
+
     let other = TestServer::start_self_signed(MockResponses::default()).await;
     let wrong = Kubeconfig {
         certificate_authority: Some(Pem::Text(other.ca_pem.clone().into_bytes())),
@@ -133,6 +134,7 @@ async fn damaged_certificates_beside_the_ca_are_skipped() {
             ..kubeconfig(&server)
         })
     };
+
     let damaged = ["\n!\n", "\nAAAA\n"].map(|line| server.ca_pem.replacen('\n', line, 1)).concat();
     post(&client(format!("{damaged}{}", server.ca_pem)).unwrap()).await.unwrap();
     assert!(client(damaged).is_err());
@@ -171,12 +173,14 @@ async fn requests_go_through_the_configured_proxy() {
     server.responses.set("/review", 200, json!({}));
     let secure = Kubeconfig { proxy_url: Some(url.clone()), ..kubeconfig(&server) };
     post(&Client::from_kubeconfig(&secure).unwrap()).await.unwrap();
+
     let plain = Kubeconfig {
         server: "http://hook.example/x".to_owned(),
         proxy_url: Some(url),
         ..Kubeconfig::default()
     };
     post(&Client::from_kubeconfig(&plain).unwrap()).await.unwrap();
+
     let heads = heads.lock().clone();
     let port = server.url.rsplit(':').next().unwrap();
     assert!(heads[0].starts_with(&format!("connect localhost:{port} http/1.1")), "{heads:?}");
@@ -187,6 +191,7 @@ async fn requests_go_through_the_configured_proxy() {
             .all(|head| head.contains("proxy-authorization: basic dxnlcjpzzwnyzxq=")),
         "{heads:?}"
     );
+
     let unknown = Kubeconfig { proxy_url: Some("ftp://x".to_owned()), ..kubeconfig(&server) };
     assert!(
         Client::from_kubeconfig(&unknown)
@@ -215,6 +220,7 @@ async fn exec_plugin_provides_a_token() {
     });
     let kubeconfig = Kubeconfig::parse(file.to_string().as_bytes(), Path::new("/")).unwrap();
     assert_eq!(kubeconfig.impersonation.len(), 1);
+
     post(&Client::from_kubeconfig(&kubeconfig).unwrap()).await.unwrap();
     assert_eq!(server.responses.requests()[0].authorization, "Bearer abc");
 }
@@ -299,6 +305,7 @@ async fn the_timeout_starts_when_the_call_is_sent() {
     let long = Duration::from_secs(10);
     let short = Duration::from_secs(1);
     tokio::time::pause();
+
     let started = tokio::time::Instant::now();
     let ahead = futures_util::future::join_all((0..128).map(|_| client.get(long)));
     let queued = async {

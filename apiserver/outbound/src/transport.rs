@@ -90,6 +90,7 @@ impl Transport {
         {
             return Ok(current);
         }
+
         let pool = |protocols, idle_max| self.build_pool(&trust, protocols, idle_max);
         let connections = Arc::new(Connections {
             calls: pool(self.route.protocols, IDLE_PER_HOST_MAX)?,
@@ -114,10 +115,12 @@ impl Transport {
         if let Some(name) = &self.server_name {
             builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name.clone()));
         }
+
         let connector = match protocols {
             Protocols::Http1 => builder.enable_http1().wrap_connector(connector),
             Protocols::Any => builder.enable_all_versions().wrap_connector(connector),
         };
+
         Ok(hyper_util::client::legacy::Client::builder(TokioExecutor::new())
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())

@@ -75,6 +75,7 @@ impl Location {
             Some((plural, group)) => (format!("/apis/{}/{version}", escape(group)), plural),
             None => (format!("/api/{version}"), id.resource.as_str()),
         };
+
         let namespace = if id.namespace.is_empty() {
             String::new()
         } else {
@@ -158,6 +159,7 @@ pub(crate) fn concurrently<T: Sync, U: Send>(items: &[T], work: impl Fn(&T) -> U
         let indexes = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         Vec::from_iter(indexes.map_while(|index| Some((index, work(items.get(index)?)))))
     };
+
     let mut results: Vec<(usize, U)> = std::thread::scope(|scope| {
         let threads = Vec::from_iter((0..CONCURRENCY.min(items.len())).map(|_| scope.spawn(worker)));
         threads

@@ -68,6 +68,7 @@ impl Plan {
             .iter()
             .filter_map(|step| Some((uid(&step.object), uid(step.live.as_ref()?))));
         uids.extend(existing.map(|(old, new)| (old.to_owned(), new.to_owned())));
+
         for steps in self.steps.chunk_by(|a, b| a.place.wave == b.place.wave) {
             let wave = Wave::new(api, self.options, &uids, &failed);
             let mut results = concurrently(steps, |step| wave.take(step, false));
@@ -77,9 +78,11 @@ impl Plan {
                     *result = wave.take(step, true);
                 }
             }
+
             if steps.iter().any(|step| step.is_adopted && step.action == Action::Create) {
                 std::thread::sleep(ADOPTION_DELAY);
             }
+
             for (step, outcome) in steps.iter().zip(results) {
                 uids.extend(outcome.uid.clone().map(|new| (uid(&step.object).to_owned(), new)));
                 failed.extend(matches!(outcome.action, Action::Blocked(_)).then_some(&step.id));
@@ -141,6 +144,7 @@ impl<'a> Wave<'a> {
             is_partial: false,
             uid: uid_now,
         };
+
         // An owner that the plan keeps has a new UID if the garbage collector has deleted it since.
         if matches!(step.action, Action::Keep { .. })
             && step
@@ -150,6 +154,7 @@ impl<'a> Wave<'a> {
         {
             outcome.action = Action::Patch;
         }
+
         let location = Location::of(&step.id, &step.object);
         let mut response = match outcome.action {
             Action::Create => self.create(step, may_change_addresses, &mut outcome.warnings)?,
@@ -157,6 +162,7 @@ impl<'a> Wave<'a> {
             Action::Keep { .. } if step.is_unfinished => location.get(self.api)?,
             _ => return Ok(outcome),
         };
+
         if outcome.action == Action::Patch && response.code == StatusCode::NOT_FOUND {
             if let Some(reason) = step.creation.withheld.or(step.is_left_out.then_some(RECREATED)) {
                 return Ok(Outcome { action: Action::Skip(reason), uid: None, ..outcome });
@@ -165,6 +171,7 @@ impl<'a> Wave<'a> {
             outcome.warnings = step.creation.notes.clone();
             response = self.create(step, may_change_addresses, &mut outcome.warnings)?;
         }
+
         if response.failure().is_some_and(|status| status.reason() == "AlreadyExists") {
             // Somebody has created it since the plan was made.
             response = location.get(self.api)?;
@@ -178,15 +185,18 @@ impl<'a> Wave<'a> {
                 false => Action::Keep { differs: false },
             };
         }
+
         if is_terminating(&response.body) {
             return Ok(Outcome::failed("it is being deleted: wait until it is gone, and run this again"));
         }
+
         if outcome.action == Action::Overwrite && response.code.is_success() {
             response = self.overwrite(step, &response.body, &mut outcome.warnings)?;
         }
         if !response.code.is_success() {
             return Ok(Outcome::failed(response.message()));
         }
+
         outcome.uid = Some(uid(&response.body).to_owned());
         self.finish(step, response.body, &mut outcome)?;
         Ok(outcome)
@@ -199,12 +209,14 @@ impl<'a> Wave<'a> {
         if step.id.resource == VOLUMES {
             volumes::bind_to_lost_claim(PersistentVolume::of_mut(&mut object), self.api)?;
         }
+
         loop {
             let response = Location::of(&step.id, &step.object).write(self.api, Method::POST, &object)?;
             let Some(status) = response.failure() else {
                 warnings.extend(admission::changes(step, &object, &response.body));
                 return Ok(response);
             };
+
             let is_early = response.code == StatusCode::NOT_FOUND
                 || ["error looking up service account", "status unknown for quota"]
                     .iter()
@@ -233,6 +245,7 @@ impl<'a> Wave<'a> {
         if step.id.resource == SERVICES {
             warnings.extend(manifest::keep_cluster_ips(Service::of_mut(&mut object), Service::of(live)));
         }
+
         let response = Location::of(&step.id, &step.object).write(self.api, Method::PUT, &object)?;
         if response.code.is_success() {
             warnings.extend(admission::changes(step, &object, &response.body));

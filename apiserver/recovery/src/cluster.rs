@@ -18,6 +18,7 @@ pub fn check_cluster(reader: &Reader, selection: &Selection, api: &dyn Api) -> R
     if live.code.is_success() && uid(&live.body) == source {
         return Ok(());
     }
+
     if live.code.is_success() || live.code == StatusCode::NOT_FOUND {
         let copies = reader.in_all_clusters(&id)?;
         let matching = copies.iter().find(|(_, namespace)| uid(namespace) == uid(&live.body));
@@ -29,12 +30,14 @@ pub fn check_cluster(reader: &Reader, selection: &Selection, api: &dyn Api) -> R
             "the history under {prefix} is of another cluster than the one in the kubeconfig{advice}"
         )));
     }
+
     // The administrator of a namespace may read only that one.
     for (id, item) in selection.items.iter().filter(|(id, _)| id.resource == NAMESPACES) {
         if uid(&Location::new(id, "v1").get(api)?.body) == uid(&item.object) {
             return Ok(());
         }
     }
+
     Err(Error::OtherCluster(format!(
         "the history may be of another cluster than the one in the kubeconfig: {}",
         live.message()

@@ -51,11 +51,13 @@ impl Converter {
         let registry = Registry::builtin().expect("the catalog has every built-in kind");
         let has_discovery = api.call(Method::GET, "/apis", None)?.code.is_success();
         let mut by_resource = HashMap::new();
+
         for resource in BTreeSet::from_iter(items.keys().map(|id| id.resource.as_str())) {
             let is_version = |kind: &&Arc<Kind>| {
                 let stored = registry.storage_of(kind);
                 stored.qualified_resource() == resource && stored.descriptor.group == kind.descriptor.group
             };
+
             let built_in = Vec::from_iter(registry.iter().filter(is_version));
             let crd = ObjectId::new(CRDS, "", resource);
             let versions = if built_in.is_empty() {
@@ -100,6 +102,7 @@ impl Converter {
         let Some(Versions { former, served }) = self.0.get(&id.resource) else {
             return Ok(Conversion::default());
         };
+
         read_as_then(former, object);
         let Some(kind) = choose(served.iter(), object) else {
             return blocked("the cluster serves no version of its resource".to_owned());
@@ -110,6 +113,7 @@ impl Converter {
         if let Err(obstacle) = change_version(kind, object, api)? {
             return blocked(obstacle);
         }
+
         let mut warnings = Vec::from_iter(prune(kind, object));
         warnings.extend(validate(kind, id, object));
         Ok(Conversion { obstacle: None, warnings })
@@ -169,6 +173,7 @@ fn change_version(kind: &Kind, object: &mut Value, api: &dyn Api) -> Result<Resu
         kind.from_storage(object);
         return Ok(Ok(()));
     }
+
     if let Some(webhook) = kind.conversion_webhook().filter(|_| stored != kind.api_version) {
         match webhook::convert(webhook, object, &kind.api_version, api)? {
             Ok(converted) => *object = converted,
@@ -180,6 +185,7 @@ fn change_version(kind: &Kind, object: &mut Value, api: &dyn Api) -> Result<Resu
             }
         }
     }
+
     let type_meta = PartialObjectMetadata::of_mut(object);
     type_meta.api_version_mut().set(kind.api_version.as_str());
     type_meta.kind_mut().set(kind.descriptor.kind);
@@ -194,6 +200,7 @@ fn prune(kind: &Kind, object: &mut Value) -> Option<String> {
         .stored
         .as_deref()
         .filter(|_| kind.conversion_webhook().is_none());
+
     let prune = |object: Value, kind: &Kind| kuorum_schema::custom::prune(&object, &kind.schema).unwrap_or(object);
     let mut whole = object.clone();
     *object = std::iter::once(kind).chain(stored).fold(whole.clone(), prune);
@@ -201,6 +208,7 @@ fn prune(kind: &Kind, object: &mut Value) -> Option<String> {
     if kind.descriptor.has_status() {
         whole.set_member(name::STATUS, Value::Null);
     }
+
     let mut lost = BTreeSet::new();
     collect_lost(&whole, object, "", &mut lost);
     (!lost.is_empty()).then(|| format!("it loses {}, which its CRD no longer has", Vec::from_iter(lost).join(", ")))
@@ -214,6 +222,7 @@ fn collect_lost(whole: &Value, pruned: &Value, path: &str, lost: &mut BTreeSet<S
             None => drop(lost.insert(path)),
         }
     }
+
     for (item, kept) in whole
         .as_array()
         .into_iter()
@@ -232,6 +241,7 @@ fn validate(kind: &Kind, id: &ObjectId, stored: &Value) -> Option<String> {
     object_meta_mut(&mut object).uid_mut().set(uid(stored));
     kind.default(&mut object);
     kind.prepare_create(&mut object, &context);
+
     let errors = kind.validate_create(&object, &context);
     errors
         .first()

@@ -66,6 +66,7 @@ impl View {
         if !self.managed_fields {
             object_meta_mut(&mut shown).managed_fields_mut().remove();
         }
+
         if !self.secrets && Secret::of(object).kind() == "Secret" {
             let secret = Secret::of_mut(&mut shown);
             let other = Secret::of(other.unwrap_or(object));
@@ -106,6 +107,7 @@ mod tests {
             masked.contains("-  password: '*** (before)'\n+  password: '*** (after)'\n   user: '***'\n"),
             "{masked}"
         );
+
         for text in [masked, View::default().diff(None, Some(&old)), View::default().diff(Some(&new), None)] {
             assert!(!["b2xk", "bmV3", "YWRh", "helm"].iter().any(|hidden| text.contains(hidden)), "{text}");
         }

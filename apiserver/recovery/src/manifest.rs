@@ -38,6 +38,7 @@ pub(crate) fn for_update(stored: &Value) -> Value {
             .filter(|name| !matches!(*name, "foregroundDeletion" | "orphan"));
         meta.finalizers_mut().set(kept.collect::<Value>());
     }
+
     SET_BY_THE_SERVER
         .into_iter()
         .for_each(|field| meta.set_member(field, Value::Null));
@@ -63,6 +64,7 @@ pub(crate) fn for_create(id: &ObjectId, stored: &Value) -> Value {
             if object_meta(stored).labels().raw() == object_meta(Job::of(stored).spec().template()).labels().raw() {
                 job.metadata_mut().or_insert().labels_mut().remove();
             }
+
             for label in ["controller-uid", "batch.kubernetes.io/controller-uid"] {
                 job.metadata_mut().or_insert().labels_mut().remove_key(label);
                 object_meta_mut(job.spec_mut().or_insert().template_mut().or_insert())
@@ -113,6 +115,7 @@ pub(crate) fn rewrite_owners(object: &mut Value, uids: &Uids) -> Vec<String> {
     let warnings = lost
         .map(|owner| format!("it returns without its owner {}/{}", owner.kind(), owner.name()))
         .collect();
+
     object_meta_mut(object)
         .owner_references_mut()
         .retain(|owner| uids.contains_key(owner.uid()));
@@ -130,11 +133,13 @@ pub(crate) fn release_address(service: &mut Service, status: &Status) -> Option<
     if status.message().contains("failed to allocate requested HealthCheck NodePort") {
         return Some(format!("health check node port {}", spec.health_check_node_port_mut().remove()?));
     }
+
     let cause = status.details().causes().first()?;
     if cause.field() == "spec.clusterIPs" && cause.message().contains("failed to allocate IP") {
         spec.cluster_ips_mut().remove();
         return Some(format!("cluster IP {}", spec.cluster_ip_mut().remove()?.as_str()?));
     }
+
     let index = cause
         .field()
         .strip_prefix("spec.ports[")?
@@ -155,6 +160,7 @@ pub(crate) fn keep_cluster_ips(service: &mut Service, live: &Service) -> Option<
     if old.is_empty() || new.is_empty() || old == new {
         return None;
     }
+
     let warning = format!("it keeps the cluster IP {new} instead of {old}, since that cannot change");
     let spec = service.spec_mut().or_insert();
     spec.cluster_ip_mut().copy_from(live.spec());
@@ -171,6 +177,7 @@ pub(crate) fn former_managers(stored: &Value, live: &Value, uids: &Uids) -> Opti
     if former.is_empty() || !current.clone().any(is_ours) {
         return None;
     }
+
     let is_former = |entry: &ManagedFieldsEntry| former.iter().any(|other| identity(other) == identity(entry));
     let others = current
         .filter(|entry| !is_ours(entry) && !is_former(entry))

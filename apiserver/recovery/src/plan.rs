@@ -101,6 +101,7 @@ impl Plan {
         let rules = Rules::new(selection, options);
         let places = Vec::from_iter(order::places(items));
         let needed: HashSet<&ObjectId> = places.iter().flat_map(|(_, place)| &place.prerequisites).collect();
+
         let converter = Converter::new(items, options.overwrite, api)?;
         let steps = concurrently(&places, |(id, place)| {
             let item = &items[*id];
@@ -108,6 +109,7 @@ impl Plan {
             if let Some(seen) = previous.get(*id) {
                 step.notes.extend(rules::keep_retain(id, &mut step.object, seen));
             }
+
             // A left-out dependent that the garbage collector has not reached may have to be patched.
             let may_survive = !item.later.was_deleted && owner_uids(&item.object).next().is_some();
             if item.left_out.is_none() {
@@ -116,20 +118,24 @@ impl Plan {
                 converter.relabel(id, &mut step.object);
                 step.look_up(api, options)?;
             }
+
             if let Some(cause) = &item.unreadable {
                 step.action = match step.live.is_some() && (!options.overwrite || item.role.is_prerequisite()) {
                     true => Action::Keep { differs: false },
                     false => Action::Blocked(format!("it cannot be read: {cause}")),
                 };
             }
+
             api.advance();
             Ok(step)
         });
+
         let mut steps = steps.into_iter().collect::<Result<Vec<Step>>>()?;
         steps.sort_by_key(|step| step.place.wave);
         deletions::block_garbage(&mut steps, &selection.resources, api)?;
         withhold(&mut steps, selection, options);
         relations::resolve(&mut steps);
+
         for step in &mut steps {
             match step.action {
                 Action::Create => step.notes.append(&mut step.creation.notes),
@@ -137,6 +143,7 @@ impl Plan {
                 _ => {}
             }
         }
+
         check_claims(&mut steps, api)?;
         surroundings::note_taken_addresses(&mut steps, api)?;
         let mut warnings = selection.warnings.clone();
@@ -145,6 +152,7 @@ impl Plan {
         warnings.extend(surroundings::deleted_outside(selection, api)?);
         warnings.extend(later_objects::warnings(&steps, selection, api)?);
         warnings.extend(deletions::replaced_claims(&steps, api)?);
+
         let endangered = deletions::endangered(&steps, &selection.resources, api)?;
         warnings.extend(endangered.iter().map(Endangered::warning));
         Ok(Self { steps, warnings, endangered, options })
@@ -201,6 +209,7 @@ impl Step {
         if let Some(later) = &item.later.intact {
             notes.extend(rules::respect_later(id, &mut object, later, item.role, options));
         }
+
         Self {
             id: id.clone(),
             action: item.left_out.map_or(Action::Create, Action::Skip),
@@ -228,6 +237,7 @@ impl Step {
         converter.relabel(&self.id, &mut self.object);
         self.has_plain_status = converter.has_plain_status(&self.id, &self.object);
         self.look_up(api, options)?;
+
         if self.action.is_write() {
             self.notes.extend(warnings);
             if let Some(obstacle) = obstacle {
@@ -244,6 +254,7 @@ impl Step {
         let live = &response.body;
         self.is_terminating = response.code.is_success() && is_terminating(live);
         self.live = (response.code.is_success() && !self.is_terminating).then(|| identity_of(live));
+
         if self.is_left_out {
             // The pods of a Job carry its former UID in a label, so the recovered Job would not count them.
             let is_of_job = self.id.resource == PODS && controller(live).is_some_and(|owner| owner.kind() == "Job");
@@ -275,9 +286,11 @@ impl Step {
         };
         self.notes.retain(|note| !notes.contains(note));
         self.notes.extend(notes);
+
         if !(options.overwrite && may_overwrite) {
             self.notes.clear();
         }
+
         match volumes::other_volume(&self.id, &self.object, live) {
             Some(obstacle) if self.action == Action::Overwrite => self.action = Action::Blocked(obstacle),
             obstacle => self.notes.extend(obstacle),
@@ -314,12 +327,14 @@ impl Step {
                 .set(uids.get(reference.uid())?.as_str());
             Some(renewed)
         };
+
         let current = object_meta(live).owner_references();
         let mut owners = Vec::from_iter(
             current
                 .iter()
                 .map(|owner| renewed(owner).unwrap_or_else(|| Value::clone(owner))),
         );
+
         if (self.action.is_write() || self.is_recovered) && !self.place.late_owners.is_empty() {
             let former = object_meta(&self.object).owner_references().iter();
             let allowed = former.filter(|owner| owner.controller() != Some(true) || controller(live).is_none());
@@ -348,6 +363,7 @@ fn withhold(steps: &mut [Step], selection: &Selection, options: Options) {
         {
             step.creation.withheld.get_or_insert(permissions::WITHDRAWN);
         }
+
         if let Some(reason) = step.creation.withheld.filter(|_| !step.is_left_out) {
             step.action = Action::Skip(reason);
         }
@@ -368,6 +384,7 @@ fn check_claims(steps: &mut [Step], api: &dyn Api) -> Result<()> {
         }
         volumes::binding(&step.id, claim, step.live.as_ref().map(uid), api)
     });
+
     for (step, binding) in steps.iter_mut().zip(bindings) {
         match binding? {
             Binding::Fine => {}

@@ -56,6 +56,7 @@ impl Reader<'_> {
         let (kind, name) = parts.ok_or_else(|| Error::NotAnObject(object.to_owned()))?;
         let mut resources = Resources::built_in();
         let mut unreadable = BTreeMap::new();
+
         if resources.find(kind).is_err() {
             self.replay(&self.directories([(CRDS, "")]), &mut |version| {
                 version.readable().into_iter().for_each(|crd| resources.add_crd(crd));
@@ -63,6 +64,7 @@ impl Reader<'_> {
                 Ok(())
             })?;
         }
+
         match (resources.find(kind), unreadable.into_iter().find(|(crd, _)| !resources.is_custom(&crd.name))) {
             (Err(Error::UnknownResource(_)), Some((crd, cause))) => Err(Error::Unreadable {
                 id: crd,
@@ -96,6 +98,7 @@ impl Reader<'_> {
             .iter()
             .find(|range| *range.end() >= revision)
             .map(|range| revision.max(*range.start()));
+
         let is_unchanged = |object: Value| {
             object_meta(&object)
                 .resource_version()
@@ -127,6 +130,7 @@ impl Reader<'_> {
         if keys.single.is_empty() && keys.directories.is_empty() {
             return Ok(());
         }
+
         self.source
             .state(revision, keys, &mut |change| match self.id(&change.key).zip(change.value) {
                 Some((id, value)) => {
@@ -206,6 +210,7 @@ impl Reader<'_> {
                 time_ms,
             })
         };
+
         let mut seen = Seen::default();
         let mut retries = 0;
         loop {
@@ -229,6 +234,7 @@ impl Reader<'_> {
             }
             seen.pass_if_new(change, visit)
         })?;
+
         // These keys were deleted in the gap before this range.
         for key in vanished {
             seen.pass_if_new(
@@ -287,10 +293,12 @@ impl Reader<'_> {
         let (_, json) = kuorum_cache::value::unpack(&plaintext).map_err(|error| error.to_string())?;
         // The parser would replace damaged characters, as it does in a request.
         str::from_utf8(json).map_err(|_| "it is not UTF-8")?;
+
         let mut object = codec::parse(json).map_err(|error| format!("it is not JSON: {error}"))?;
         if api_version(&object).is_empty() || !object["metadata"].is_object() {
             return Err("it is not a Kubernetes object".to_owned());
         }
+
         object_meta_mut(&mut object).resource_version_mut().set(revision.to_string());
         Ok(object)
     }
@@ -317,6 +325,7 @@ impl Seen {
         {
             return Ok(());
         }
+
         // A key that is a slice of a message would keep all of it in memory.
         self.0
             .insert(Bytes::copy_from_slice(&change.key), (change.revision, change.value.is_some()));

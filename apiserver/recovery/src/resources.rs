@@ -79,6 +79,7 @@ impl Resources {
         if self.built_in.iter().any(|resource| resource.stored_as == crd.metadata().name()) {
             return;
         }
+
         let spec = crd.spec();
         let names = crd.spec().names();
         let all_names = [names.plural(), names.singular(), names.kind()]
@@ -92,6 +93,7 @@ impl Resources {
             versions: spec.versions().iter().map(|version| version.name().to_owned()).collect(),
             names: all_names.map(str::to_lowercase).collect(),
         };
+
         if let Some(earlier) = self.custom.remove(&resource.stored_as) {
             resource.versions.extend(earlier.versions);
             resource.names.extend(earlier.names);
@@ -119,6 +121,7 @@ impl Resources {
         if let Some(resource) = self.built_in.iter().find(|resource| resource.is_called(&name, false)) {
             return Ok(resource);
         }
+
         let matching = |exactly| Vec::from_iter(self.custom.values().filter(|custom| custom.is_called(&name, exactly)));
         let found = Some(matching(true))
             .filter(|found| !found.is_empty())

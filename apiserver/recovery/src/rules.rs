@@ -166,6 +166,7 @@ impl<'a> Rules<'a> {
             withheld: self.reason_to_withhold(id, item),
             ..Creation::default()
         };
+
         let object = &item.object;
         let grants_access = permissions::grants_access(id, object);
         if grants_access && item.later.removed_at.is_some() {
@@ -176,9 +177,11 @@ impl<'a> Rules<'a> {
         } else if item.later.removed_at.is_some_and(|at| at <= self.revision) {
             creation.note("it was already being deleted, and returns as it was before that");
         }
+
         jobs::prepare(id, item, &mut creation);
         volumes::prepare(id, item, &mut creation);
         workloads::prepare(id, object, self.pod_owners.contains(uid(object)), &mut creation);
+
         match id.resource.as_str() {
             ACCOUNTS if item.later.removed_at.is_some() => {
                 creation
@@ -205,6 +208,7 @@ impl<'a> Rules<'a> {
         else {
             return false;
         };
+
         match item.role {
             Role::Container => id.resource == NAMESPACES,
             Role::Content => {
@@ -245,6 +249,7 @@ pub(crate) fn keep_retain(id: &ObjectId, object: &mut Value, later: &Value) -> V
         None if id.resource == STATEFUL_SETS => workloads::CLAIM_POLICIES.to_vec(),
         None => return notes,
     };
+
     for policy in policies {
         let pointer = format!("/spec/{policy}");
         let is_retained = later.pointer(&pointer).is_some_and(|value| *value == "Retain");
@@ -276,6 +281,7 @@ pub(crate) fn respect_later(
                 .map(|what| format!("it does not grant what was withdrawn since: {what}; see --restore-permissions")),
         );
     }
+
     if matches!(id.resource.as_str(), JOBS | CRON_JOBS) && role != Role::Target {
         notes.extend(jobs::stay_suspended(object, later));
     } else if id.resource == STATEFUL_SETS {
@@ -306,6 +312,7 @@ pub(crate) fn respect_live(
         }
         _ => {}
     }
+
     notes.extend(respect_later(id, object, live, role, options));
     notes
 }

@@ -26,6 +26,7 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
         selection = before_namespace_deletion(reader, target, selection.revision)?.unwrap_or(selection);
     }
     let mut resources = Resources::built_in();
+
     // Each read of a backup is a pass over its base, so sets of keys are read together where they can be.
     let keys = reader
         .directories([(CRDS, "")])
@@ -41,6 +42,7 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
     let deleted =
         reader.deletions(loader.selection.revision, |id| target.may_own(id) && rules::is_state(&id.resource))?;
     loader.load_dependents(&deleted)?;
+
     // A StatefulSet may be an owner, and its claims have owners of their own.
     loader.load_prerequisites()?;
     loader.load_claims(&deleted)?;
@@ -56,6 +58,7 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
     if selection.deleted_at_ms.is_none() {
         selection.time_ms = reader.time_of(selection.revision)?;
     }
+
     let lifetime = selection.deleted_at_ms.or(selection.time_ms).zip(reader.source.retention());
     selection.expires_at_ms = lifetime.map(|(since_ms, retention)| since_ms + retention.as_millis() as u64);
     Ok(selection)
@@ -71,6 +74,7 @@ fn before_namespace_deletion(reader: &Reader, target: &ObjectId, revision: u64) 
     {
         return Ok(None);
     }
+
     let earlier = choose_moment(reader, &namespace, Some(revision))?;
     let existed = reader
         .get(target, earlier.revision)
@@ -93,6 +97,7 @@ fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> R
     let revision = revision
         .map(|revision| locate_with_contents(reader, target, revision))
         .transpose()?;
+
     if let Some(revision) = revision {
         let object = match reader.get(target, revision) {
             // Loading the target deals with this.
@@ -102,10 +107,12 @@ fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> R
         if !is_terminating(&object) {
             return Ok(Selection { revision, ..selection });
         }
+
         selection
             .warnings
             .push(format!("{target} was being deleted at revision {revision}, so an earlier one is used"));
     }
+
     let mut began = None;
     let mut was_deleted = false;
     let mut was_unreadable = false;
@@ -115,10 +122,12 @@ fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> R
             // A terminating version is better than an unreadable one before it.
             began = Some((version.revision + u64::from(was_unreadable && version.object.is_some()), version.time_ms));
         }
+
         was_deleted = is_deleted;
         was_unreadable = version.unreadable.is_some();
         Ok(())
     })?;
+
     let (began, time_ms) = began.ok_or_else(|| Error::NotDeleted(target.clone()))?;
     let ranges = reader.source.ranges()?;
     selection.deleted_at_ms = Some(time_ms).filter(|time_ms| *time_ms != 0);
@@ -134,6 +143,7 @@ fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> R
             let warning = "the deletion began before the history does, so objects may be missing. An earlier \
                            snapshot or backup may have them";
             selection.warnings.push(warning.to_owned());
+
             let oldest = *ranges.first().ok_or(Error::Compacted)?.start();
             let object = reader.get(target, oldest)?.ok_or(Error::Compacted)?;
             // Otherwise nothing else is deleted until the target is gone.
@@ -198,6 +208,7 @@ impl Loader<'_> {
             let mut containers = BTreeSet::new();
             let mut owners = BTreeSet::new();
             let selected = self.selection.items.iter();
+
             for (id, item) in
                 selected.filter(|(_, item)| item.left_out.is_none() || matches!(item.role, Role::Target | Role::Owner))
             {
@@ -211,6 +222,7 @@ impl Loader<'_> {
                     Some((self.resources.owner(reference, &id.namespace)?, Some(reference.uid().to_owned())))
                 }));
             }
+
             let needed = containers.iter().map(|id| (id.clone(), None)).chain(owners.iter().cloned());
             let missing =
                 needed.filter(|need| !self.selection.items.contains_key(&need.0) && requested.insert(need.clone()));
@@ -223,6 +235,7 @@ impl Loader<'_> {
                 // As for the garbage collector, an object with another UID is not the owner.
                 item.role != Role::Owner || owners.contains(&(id.clone(), Some(uid(&item.object).to_owned())))
             });
+
             if missing.is_empty() {
                 return Ok(());
             }
@@ -252,6 +265,7 @@ impl Item {
             workloads::summarize(id, &object, &mut summary);
             object = summary;
         }
+
         Self {
             role,
             object,

@@ -94,6 +94,7 @@ fn names_resolve_as_in_kubectl_even_after_the_crd_is_deleted() {
     for name in ["deploy/web", "Deployment/web", "deployments.apps/web", "deployment.v1.apps/web"] {
         assert_eq!(resolve(&history, name).unwrap(), id(DEPLOYMENT), "{name}");
     }
+
     for name in ["db/orders", "database.example/orders", "databases.v1.example.com/orders"] {
         assert_eq!(resolve(&history, name).unwrap(), id(DATABASE), "{name}");
     }
@@ -105,6 +106,7 @@ fn names_resolve_as_in_kubectl_even_after_the_crd_is_deleted() {
             .iter()
             .all(|name| matches!(resolve(&history, name), Err(Error::NotAnObject(_))))
     );
+
     history.put([crd("example.com.au")]);
     assert!(matches!(resolve(&history, "db/orders"), Err(Error::AmbiguousResource { .. })));
     assert_eq!(resolve(&history, "db.example.com/orders").unwrap(), id(DATABASE));
@@ -116,11 +118,13 @@ fn namespace_returns_in_order_without_what_controllers_recreate() {
     let api = MockApi::default();
     history.terminate(NAMESPACE);
     history.delete_all("/shop");
+
     let plan = plan(&history, &api, NAMESPACE, None, false);
     assert_eq!(
         names(&plan, Action::is_write),
         ["databases.example.com", "shop", "settings", "orders", "web", "password"]
     );
+
     let skipped = names(&plan, |action| matches!(action, Action::Skip(_)));
     assert_eq!(skipped, ["kube-root-ca.crt", "migrate", "web-1", "web-1-a", "scratch"]);
     assert_eq!(api.writes(), 0, "planning only reads");
@@ -133,6 +137,7 @@ fn namespace_returns_in_order_without_what_controllers_recreate() {
 fn recovery_resumes_after_an_interruption_at_any_write() {
     let mut history = shop();
     history.delete_all("/shop");
+
     // Each of six objects takes a create and a patch of its managed fields.
     for writes in 0..12 {
         let api = MockApi::default();
@@ -142,6 +147,7 @@ fn recovery_resumes_after_an_interruption_at_any_write() {
                 .iter()
                 .any(|outcome| matches!(outcome.action, Action::Blocked(_)))
         );
+
         api.fail_after(usize::MAX);
         assert!(
             recover(&history, &api, NAMESPACE)
@@ -149,6 +155,7 @@ fn recovery_resumes_after_an_interruption_at_any_write() {
                 .all(|outcome| outcome.warnings.is_empty())
         );
         assert_eq!(api.writes(), 12);
+
         let password = api.get(PASSWORD);
         assert_eq!(password["metadata"]["ownerReferences"][0]["uid"], api.get(DATABASE)["metadata"]["uid"]);
         assert_eq!(password["metadata"]["managedFields"], json!([{"manager": "helm"}]));
@@ -167,6 +174,7 @@ fn object_brings_its_dependents_and_prerequisites_only() {
         let plan = plan(&history, &api, target, Some(history.revision_of(CRD) - 1), false);
         assert_eq!(names(&plan, |_| true), ["databases.example.com", "shop", "orders", "password"], "{target}");
     }
+
     let mut history = shop();
     history.delete("core/pods/shop/web-1-a");
     assert_eq!(names(&plan(&history, &api, "core/pods/shop/web-1-a", None, false), Action::is_write), ["shop", "web"]);
@@ -192,6 +200,7 @@ fn object_that_appears_after_the_plan_is_kept_unless_it_is_a_blank_default_accou
     let account = "core/serviceaccounts/shop/default";
     history.put([object(account, "ServiceAccount", json!({"imagePullSecrets": [{"name": "registry"}]}))]);
     history.delete_all("/shop");
+
     let plan = plan(&history, &api, NAMESPACE, None, false);
     api.insert(account, json!({}));
     api.insert(SETTINGS, json!({"data": {"a": "2"}}));
@@ -208,11 +217,13 @@ fn terminating_object_returns_as_it_was_before_its_deletion() {
     settings["metadata"]["finalizers"] = json!(["example.com/a"]);
     history.put([settings]);
     history.terminate(SETTINGS);
+
     let before = history.revision();
     history.terminate(NAMESPACE);
     history.delete(DEPLOYMENT);
     let selection = select(&history.reader(), &id(NAMESPACE), Some(history.revision()), false).unwrap();
     assert_eq!((selection.revision, selection.warnings.len()), (before, 1));
+
     Plan::new(&selection, &api, Options::default()).unwrap().apply(&api);
     assert_eq!(api.get(SETTINGS)["metadata"]["finalizers"], json!(["example.com/a"]));
 
@@ -235,6 +246,7 @@ fn namespace_that_is_still_terminating_blocks_its_contents() {
     let plan = plan(&history, &api, NAMESPACE, None, true);
     assert!(!plan.has_writes());
     assert_eq!(Vec::from_iter(plan.terminating().map(|step| &step.id)), [&id(NAMESPACE)]);
+
     let manifests = plan.manifests();
     let saved = Vec::from_iter(manifests.iter().map(|object| object["metadata"]["name"].as_str().unwrap()));
     assert_eq!(saved, ["shop", "settings", "orders", "web", "password"], "what still exists is about to go");
@@ -261,6 +273,7 @@ fn objects_lose_what_ties_them_to_their_former_uid() {
         set,
     ]);
     history.delete_all("/shop");
+
     let plan = plan(&history, &api, NAMESPACE, None, false);
     assert_eq!(
         names(&plan, Action::is_write)
@@ -269,6 +282,7 @@ fn objects_lose_what_ties_them_to_their_former_uid() {
             .collect::<Vec<_>>(),
         ["db-0", "db"]
     );
+
     plan.apply(&api);
     assert_eq!(Vec::from_iter(owner_uids(&api.get(claim))), ["new statefulsets/db"]);
     assert_eq!(api.get(job)["spec"], json!({"template": {"metadata": {"labels": {"app": "report"}}}}));
@@ -282,6 +296,7 @@ fn cycle_of_owners_is_closed_again() {
     let [a, b] = ["a", "b"].map(|name| object(&format!("core/configmaps/shop/{name}"), "ConfigMap", json!({})));
     history.put([owned(a.clone(), &b), owned(b, &a)]);
     history.delete_all("/shop");
+
     let warnings = Vec::from_iter(
         recover(&history, &api, NAMESPACE)
             .into_iter()
@@ -299,6 +314,7 @@ fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
     history.put([object(SETTINGS, "ConfigMap", json!({"data": {"a": "lost"}}))]);
     history.delete(SETTINGS);
     history.ranges = vec![0..=known, history.revision()..=history.revision()];
+
     let mut operations = Vec::new();
     let mut previous = None;
     let mut visit = |version| {
@@ -308,6 +324,7 @@ fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
     };
     history.reader().versions(&id(SETTINGS), &mut visit).unwrap();
     assert_eq!(operations, ["create", "delete"]);
+
     let selection = select(&history.reader(), &id(SETTINGS), None, false).unwrap();
     assert!(selection.revision == known && selection.is_partial && selection.warnings[0].contains("gap"));
     let in_gap = select(&history.reader(), &id(NAMESPACE), Some(known + 1), false);
@@ -324,6 +341,7 @@ fn errors_tell_a_missing_object_from_one_that_was_not_deleted_or_is_encrypted() 
     assert!(matches!(error(&history, "core/pods/shop/typo", None), Error::NoHistory(_)));
     assert!(matches!(error(&history, SETTINGS, None), Error::NotDeleted(_)));
     assert!(matches!(error(&history, SETTINGS, Some(1)), Error::Absent { .. }));
+
     history.write(PASSWORD, Some("k8s:enc:aescbc:v1:key:...".into()));
     history.delete(NAMESPACE);
     assert!(
@@ -331,6 +349,7 @@ fn errors_tell_a_missing_object_from_one_that_was_not_deleted_or_is_encrypted() 
             .to_string()
             .contains("--encryption-provider-config")
     );
+
     let selection = select(&history.reader(), &id(NAMESPACE), None, true).unwrap();
     assert_eq!((selection.warnings.len(), selection.is_partial), (1, true));
 }

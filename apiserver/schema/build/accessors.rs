@@ -61,6 +61,7 @@ pub fn modules(types: &[Type]) -> String {
         let fields: String = definition.fields.iter().map(|field| accessor(types, field)).collect();
         *modules.entry(module).or_default() += &format!("accessors!({name} {number} {{\n{fields}}});\n");
     }
+
     let attributes = "#[allow(clippy::should_implement_trait, clippy::wrong_self_convention)]";
     modules
         .iter()
@@ -85,6 +86,7 @@ fn accessor(types: &[Type], field: &Field) -> String {
     if field.pointer && matches!(&*write, "str" | "bool" | "i64" | "f64") {
         read = format!("Option<{read}>");
     }
+
     let name = snake_case(field.name);
     let getter = if matches!(&*name, "type" | "ref" | "enum" | "continue") {
         format!("r#{name}")
@@ -102,6 +104,7 @@ fn rust_types(types: &[Type], notation: &str) -> (String, String) {
         let (read_element, write_element) = rust_types(types, element);
         (format!("{read}<'_, {read_element}>"), format!("{write}<{write_element}>"))
     };
+
     match notation.split_at(1) {
         ("*", target) => rust_types(types, target),
         ("[", item) => collection("Items", "ListOf", item),

@@ -11,11 +11,13 @@ pub fn source(table: &str) -> String {
             .and_then(|release| release.split('.').nth(1))
             .expect("a release")
     };
+
     let oldest = minor(0);
     let latest = minor(releases.len() - 1);
     let tags: Vec<String> = releases.iter().map(|release| format!("v{release}")).collect();
     let gates: Vec<Vec<&str>> = lines.collect();
     let variants: String = gates.iter().map(|cells| format!("{},\n", cells[0])).collect();
+
     let rows: String = gates.iter().map(|cells| row(cells)).collect();
     format!(
         "/// A feature gate of any supported release, spelt as upstream does.\n\
@@ -35,6 +37,7 @@ fn row(cells: &[&str]) -> String {
     let [name, support, requires, releases @ ..] = cells else {
         panic!("malformed line of gates: {cells:?}")
     };
+
     let support = match *support {
         "works" => "Works",
         "elsewhere" => "Elsewhere",
@@ -42,6 +45,7 @@ fn row(cells: &[&str]) -> String {
         "always off" => "Always(false)",
         other => panic!("{name}: unknown support {other:?}"),
     };
+
     let requires: String = requires
         .split(',')
         .filter(|gate| *gate != "-")

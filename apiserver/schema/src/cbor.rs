@@ -136,6 +136,7 @@ fn parse(body: &[u8]) -> Result<Cbor, DecodeError> {
         ciborium::de::Error::RecursionLimitExceeded => syntax_error(&format!("cbor: {}", too_deep(DOCUMENT_DEPTH_MAX))),
         other => DecodeError::Syntax(format!("cbor: {other}")),
     })?;
+
     if !rest.is_empty() {
         let extra_bytes = rest.len();
         let offset = body.len() - rest.len();
@@ -265,6 +266,7 @@ mod tests {
             assert_eq!(out.windows(4).any(|bytes| bytes == b"\xd6\x42\x00\xff"), is_tagged, "{value}");
             assert_eq!(decode(&out).unwrap(), value);
         }
+
         let schema = built_in_type(&secret).unwrap();
         assert!(decode_as(b"\xa1\x64data\xa1\x61k\x44AP8=", &schema).is_ok());
         assert!(decode_as(b"\xa1\x64data\xa1\x61k\x64AP8=", &schema).is_err());
@@ -291,6 +293,7 @@ mod tests {
             b"\xf9\x7e\x00",
             b"\x1b\xff\xff\xff\xff\xff\xff\xff\xff",
         ];
+
         for body in rejected {
             assert!(decode(body).is_err(), "{body:x?}");
         }
@@ -307,6 +310,7 @@ mod tests {
                 .prop_map(Value::from),
             ".*".prop_map(Value::from),
         ];
+
         leaf.prop_recursive(4, 32, 8, |inner| {
             prop_oneof![
                 prop::collection::vec(inner.clone(), 0..8).prop_map(Value::from),

@@ -140,6 +140,7 @@ pub fn summarize(body: &[u8]) -> String {
     if body.is_empty() {
         return "<empty>".to_owned();
     }
+
     let excerpt = &body[..body.len().min(SUMMARY_BYTES_MAX)];
     let mut summary = if body[0] == b'{' {
         from_utf8_lossy_like_go(excerpt)
@@ -151,6 +152,7 @@ pub fn summarize(body: &[u8]) -> String {
         }
         hex
     };
+
     if body.len() > SUMMARY_BYTES_MAX {
         summary.push_str(" ...");
     }

@@ -65,6 +65,7 @@ impl File {
                 .collect();
             return Ok(File { value: document.value, duplicates });
         }
+
         let document = yaml::to_json(text)?;
         Ok(File {
             duplicates: document.strict_error().map(StrictError::DuplicateKeys).into_iter().collect(),
@@ -382,6 +383,7 @@ mod tests {
         let empty = "names:\nlabels:\nisOn:\nlimit:\nshare:\nfile:\ntimeout:\ninner:\ninners:\nanything:\n";
         assert_eq!(read(empty), Ok(Settings::default()));
         assert_eq!(read(""), Ok(Settings::default()));
+
         let items = read("names: [a, ~]\nlabels: {a: }\ninner: {name: }\ninners:\n-\n- name: b\n").unwrap();
         assert_eq!(
             (items.names, items.labels),
@@ -395,6 +397,7 @@ mod tests {
         let all =
             read("{names: [a], isOn: yes, limit: 3, share: 1, file: /f, timeout: 1s, anything: {x: [1, {z: ~}]}}")
                 .unwrap();
+
         let expected = Settings {
             names: vec!["a".to_owned()],
             is_on: true,
@@ -431,6 +434,7 @@ mod tests {
         ] {
             assert_eq!(read(text), Err(message.to_owned()), "{text}");
         }
+
         let (settings, errors) = File::parse(b"limit: 1\nx: 1").unwrap().decode::<Settings>().unwrap();
         assert_eq!((settings.limit, errors), (1, vec![StrictError::UnknownField("x".to_owned())]));
     }

@@ -42,6 +42,7 @@ pub fn compile(group: &str, version: &str, kind: &str, open_api_v3_schema: &Valu
         kind: kind.to_owned().into(),
         releases: Releases::ALL,
     }]);
+
     let go_type = Text::Owned(format!("{version}.{kind}"));
     Arc::new(Schema {
         node: Node::Object(object),
@@ -61,12 +62,14 @@ pub fn apply_defaults(value: &mut Value, schema: &Schema) {
                     members.insert(&field.key, default.clone());
                 }
             }
+
             for (name, value) in members.iter_mut() {
                 // A stored value received its defaults when it was written.
                 if let Some(field) = object.field(name).filter(|_| !value.is_stored()) {
                     apply_defaults(value, field.schema());
                 }
             }
+
             if let (Some(schema), Some(metadata)) = (&object.metadata_defaults, members.get_mut("metadata")) {
                 let mut defaulted = metadata.clone();
                 apply_defaults(&mut defaulted, schema);
@@ -134,6 +137,7 @@ pub fn restore_nulls(sent: &Value, decoded: &mut Value, schema: &Schema) {
     if sent.is_stored() {
         return;
     }
+
     match (sent, decoded, &schema.node) {
         (Value::Object(sent), Value::Object(decoded), Node::Object(object)) if object.custom => {
             for (name, value) in sent {
@@ -186,6 +190,7 @@ fn compile_object(json: &Value, resource: bool) -> Object {
             compile_field(name, TypeRef::Inline(compile_value(schema)), schema, required.contains(name.as_str()))
         })
         .collect();
+
     if resource {
         // The types of these fields are fixed. Only their defaults come from the CRD.
         let builtin_field = |name: &str, schema: Arc<Schema>, typed: fn(&Value) -> Option<Value>| Field {
@@ -193,6 +198,7 @@ fn compile_object(json: &Value, resource: bool) -> Object {
             keeps_null: json["properties"][name].is_null(),
             ..compile_field(name, TypeRef::Inline(schema), &Value::Null, false)
         };
+
         let text = |name| builtin_field(name, scalar(ScalarKind::String), |value| value.as_str().map(Value::from));
         fields.extend([text("apiVersion"), text("kind")]);
         fields.extend(
@@ -202,6 +208,7 @@ fn compile_object(json: &Value, resource: bool) -> Object {
         );
         fields.sort_by(|a, b| a.key.cmp(&b.key));
     }
+
     let mut object = Object::new(Text::Borrowed(""), fields.into());
     object.custom = true;
     object.map_type = map_type(json);
@@ -254,6 +261,7 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
             enum_values: Box::default(),
         });
     }
+
     let node = match json["type"].as_str() {
         Some("object") => match &json["additionalProperties"] {
             Value::Object(_) => Node::Map(Map {
@@ -290,6 +298,7 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
         _ if json["properties"].is_object() => Node::Object(compile_object(json, false)),
         _ => return any(),
     };
+
     let enum_values = strings(&json["enum"])
         .map(|value| (value.to_owned().into(), Releases::ALL))
         .collect();
@@ -395,6 +404,7 @@ mod tests {
         let schema = widget();
         let names: Vec<&str> = schema.as_object().unwrap().fields().iter().map(Field::name).collect();
         assert_eq!(names, ["apiVersion", "kind", "metadata", "spec"]);
+
         let size = schema.at_path(&["spec"]).unwrap();
         let size = size.field("size").unwrap();
         assert!(size.required() && size.default() == Some(&json!(3)));
@@ -417,11 +427,14 @@ mod tests {
         let given = text.replace(r#""set":[]"#, r#""set":[],"junk":{"deep":1}"#);
         let decoded = decode_json(given.as_bytes(), &schema).unwrap();
         assert_eq!(decoded.strict_errors, [r#"unknown field "spec.junk""#]);
+
         let mut out = Vec::new();
         encode(&decoded.value, &schema, &mut out);
         assert_eq!(String::from_utf8(out).unwrap(), text);
+
         // Metadata is typed, here as everywhere.
         assert!(decode_json(br#"{"metadata":{"generation":1.0}}"#, &schema).is_ok());
+
         let error = decode_json(br#"{"metadata":{"labels":{"a":1}}}"#, &schema).unwrap_err();
         assert!(
             error
@@ -448,6 +461,7 @@ mod tests {
         let schema = widget();
         let mut decoded = prune(&sent, &schema).unwrap();
         assert_eq!(decoded["spec"], json!({"labels": {"b": "c"}, "free": {"x": null}, "template": {"metadata": {}}}));
+
         restore_nulls(&sent, &mut decoded, &schema);
         let spec = json!({"size": null, "set": null, "labels": {"a": null, "b": "c"}, "free": {"x": null}, "template": {"metadata": {}}});
         assert_eq!(decoded, json!({"metadata": {}, "spec": spec}));

@@ -46,6 +46,7 @@ mod tests {
         assert_eq!(first(&long), Some((SEQUENCE, &[7; 256][..], &[INTEGER, 0][..])));
         assert_eq!(element(&long, INTEGER), None);
         assert_eq!(bits(&[BIT_STRING, 2, 0, 5]), Some(&[5][..]));
+
         for cut in [&[][..], &[SEQUENCE], &[SEQUENCE, 1], &[SEQUENCE, 0x80], &[SEQUENCE, 0x84, 0xff, 0xff, 0xff, 0xff]]
         {
             assert_eq!(first(cut), None, "{cut:?}");

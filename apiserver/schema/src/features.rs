@@ -288,6 +288,7 @@ mod tests {
             assert!(release.tag().starts_with(&format!("v{release}.")));
         }
         assert!("hpaScaleToZero".parse::<Gate>().is_err());
+
         for text in ["1.33", "1.999", "2.36", "1.036", "1.+36", "36", ""] {
             assert!(text.parse::<Release>().is_err(), "{text}");
         }

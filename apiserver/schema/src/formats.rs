@@ -63,6 +63,7 @@ fn is_hostname(text: &str) -> bool {
         let c = r"[0-9\pL\pS]";
         Regex::new(&format!(r"^(?:{c}-?{c}*|(?:{c}(?:-*{c})*\.)+\pL\pL+)$")).expect("the pattern is valid")
     });
+
     text.len() <= HOSTNAME_BYTES_MAX
         && text.split('.').all(|label| label.len() <= LABEL_BYTES_MAX)
         && SHAPE.is_match(text)
@@ -86,6 +87,7 @@ fn uuid_digits(text: &str) -> Option<[u8; 32]> {
     let mut digits = [0; 32];
     let mut count = 0;
     let mut dash_allowed = false;
+
     for byte in text.bytes() {
         if byte == b'-' && dash_allowed {
             dash_allowed = false;
@@ -94,6 +96,7 @@ fn uuid_digits(text: &str) -> Option<[u8; 32]> {
         if !byte.is_ascii_hexdigit() || count == digits.len() {
             return None;
         }
+
         digits[count] = byte;
         count += 1;
         dash_allowed = matches!(count, 8 | 12 | 16 | 20);
@@ -118,6 +121,7 @@ fn is_isbn10(text: &str) -> bool {
         b'X' if at == 9 => Some(10),
         _ => None,
     };
+
     let weighted = |(at, byte)| value((at, byte)).map(|digit| digit * (at as u32 + 1));
     digits.len() == 10
         && digits
@@ -153,6 +157,7 @@ fn is_credit_card(text: &str) -> bool {
     if !is_issued {
         return false;
     }
+
     let sum: u32 = digits
         .iter()
         .rev()
@@ -205,10 +210,12 @@ fn is_date_time(text: &str) -> bool {
     let Some((clock, rest)) = parts.next().and_then(|time| time.split_at_checked(8)) else {
         return false;
     };
+
     let before_offset = || rest.rsplit_once(['+', '-']).filter(|(_, offset)| has_shape(offset, "00:00"));
     let Some(fraction) = rest.strip_suffix(['Z', 'z']).or_else(|| Some(before_offset()?.0)) else {
         return false;
     };
+
     let digits = fraction.strip_prefix(|c| c != '\n').filter(|digits| !digits.is_empty());
     is_date(date)
         && has_shape(clock, "00:00:00")

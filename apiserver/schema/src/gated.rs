@@ -70,6 +70,7 @@ fn find(value: &Value, known: &Value, place: &Place, wanted: Conditions) -> Cond
     if place.within & wanted == 0 || value.is_shared_with(known) {
         return 0;
     }
+
     let mut found = 0;
     match (value, &place.elements) {
         (Value::Array(items), Some(each)) => {
@@ -100,6 +101,7 @@ fn remove(value: &mut Value, place: &Place, refused: Conditions, kept: &[Name]) 
     if find(value, &Value::Null, place, refused) == 0 {
         return;
     }
+
     match (value, &place.elements) {
         (Value::Array(items), Some(each)) => items.iter_mut().for_each(|item| remove(item, each, refused, kept)),
         (Value::Object(entries), Some(each)) => {
@@ -127,6 +129,7 @@ fn report(value: &Value, place: &Place, refused: Conditions, path: &mut String, 
         if value.is_null() || errors.len() >= STRICT_ERRORS_MAX {
             return;
         }
+
         // Writing to a String cannot fail.
         let _ = path.write_fmt(segment);
         if is_refused {
@@ -136,6 +139,7 @@ fn report(value: &Value, place: &Place, refused: Conditions, path: &mut String, 
         }
         path.truncate(len);
     };
+
     match (value, &place.elements) {
         (Value::Array(items), Some(each)) => {
             items

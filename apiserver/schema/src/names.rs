@@ -30,6 +30,7 @@ pub fn validate_dns1123_label(value: &str) -> Vec<String> {
     if value.len() > LABEL_BYTES_MAX {
         errors.push(max_characters_error(LABEL_BYTES_MAX));
     }
+
     if !is_dns1123_label(value) {
         if is_dns1123_subdomain(value) {
             // The value is a valid subdomain, so only the dots can be at fault.
@@ -66,6 +67,7 @@ pub fn validate_dns1123_subdomain_with_underscore(value: &str) -> Vec<String> {
     if value.len() > SUBDOMAIN_BYTES_MAX {
         errors.push(max_characters_error(SUBDOMAIN_BYTES_MAX));
     }
+
     let label = |part: &str| {
         let part = part.strip_prefix('_').unwrap_or(part);
         matches_ends_and_inner(part.as_bytes(), is_lower_alnum, |b| is_lower_alnum(b) || b == b'-' || b == b'_')
@@ -87,6 +89,7 @@ pub fn validate_dns1035_label(value: &str) -> Vec<String> {
     if value.len() > LABEL_BYTES_MAX {
         errors.push(max_characters_error(LABEL_BYTES_MAX));
     }
+
     if !(is_dns1123_label(value) && value.as_bytes()[0].is_ascii_lowercase()) {
         errors.push(regex_error(
             "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic \
@@ -104,6 +107,7 @@ pub fn validate_wildcard_dns1123_subdomain(value: &str) -> Vec<String> {
     if value.len() > SUBDOMAIN_BYTES_MAX {
         errors.push(max_characters_error(SUBDOMAIN_BYTES_MAX));
     }
+
     if !value.strip_prefix("*.").is_some_and(is_dns1123_subdomain) {
         errors.push(regex_error(
             "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist \
@@ -120,6 +124,7 @@ pub fn validate_fully_qualified_name(value: &str) -> Vec<String> {
     if value.is_empty() {
         return vec![String::new()];
     }
+
     let errors = validate_dns1123_subdomain(value);
     if !errors.is_empty() {
         return vec![errors.join(",")];
@@ -141,6 +146,7 @@ pub fn validate_fully_qualified_domain_name(value: &str) -> Option<(&str, String
     if !name.contains('.') {
         return Some((name, "should be a domain with at least two segments separated by dots".to_owned()));
     }
+
     name.split('.')
         .map(|label| (label, validate_dns1123_label(label).join(",")))
         .find(|(_, errors)| !errors.is_empty())
@@ -155,6 +161,7 @@ pub fn validate_domain_prefixed_path(value: &str) -> Vec<(&str, String)> {
     else {
         return vec![(value, r#"must be a domain-prefixed path (such as "acme.io/foo")"#.to_owned())];
     };
+
     let mut errors: Vec<(&str, String)> = validate_dns1123_subdomain(host)
         .into_iter()
         .map(|error| (host, error))
@@ -199,11 +206,13 @@ pub fn validate_label_key(value: &str) -> Vec<String> {
             return errors;
         }
     };
+
     if name.is_empty() {
         errors.push("name part must be non-empty".to_owned());
     } else if name.len() > LABEL_BYTES_MAX {
         errors.push(format!("name part {}", max_bytes_error(LABEL_BYTES_MAX)));
     }
+
     if !is_qualified_name(name) {
         let message = format!("name part {QUALIFIED_NAME_MSG}");
         errors.push(regex_error(&message, QUALIFIED_NAME_FMT, &["MyName", "my.name", "123-abc"]));
@@ -223,6 +232,7 @@ pub fn validate_label_value(value: &str) -> Vec<String> {
     if value.len() > LABEL_BYTES_MAX {
         errors.push(max_bytes_error(LABEL_BYTES_MAX));
     }
+
     if !value.is_empty() && !is_qualified_name(value) {
         errors.push(regex_error(
             "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must \
@@ -261,6 +271,7 @@ pub fn validate_c_identifier(value: &str) -> Vec<String> {
     if valid {
         return Vec::new();
     }
+
     vec![regex_error(
         "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric \
          characters or '_'",
@@ -283,6 +294,7 @@ pub fn validate_env_var_name(value: &str) -> Vec<String> {
             &["my.env-name", "MY_ENV.NAME", "MyEnvName1"],
         ));
     }
+
     errors.extend(chdir_prefix_error(value));
     errors
 }
@@ -305,6 +317,7 @@ pub fn validate_config_map_key(value: &str) -> Vec<String> {
     if value.len() > SUBDOMAIN_BYTES_MAX {
         errors.push(max_characters_error(SUBDOMAIN_BYTES_MAX));
     }
+
     if value.is_empty()
         || !value
             .bytes()
@@ -316,6 +329,7 @@ pub fn validate_config_map_key(value: &str) -> Vec<String> {
             &["key.name", "KEY_NAME", "key-name"],
         ));
     }
+
     errors.extend(chdir_prefix_error(value));
     errors
 }
@@ -325,6 +339,7 @@ pub fn validate_http_header_name(value: &str) -> Vec<String> {
     if !value.is_empty() && value.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') {
         return Vec::new();
     }
+
     vec![regex_error(
         "a valid HTTP header must consist of alphanumeric characters or '-'",
         "[-A-Za-z0-9]+",
@@ -340,6 +355,7 @@ pub fn validate_percent(value: &str) -> Vec<String> {
     if valid {
         return Vec::new();
     }
+
     vec![regex_error(
         "a valid percent string must be a numeric string followed by an ending '%'",
         "[0-9]+%",
@@ -356,6 +372,7 @@ pub fn validate_port_name(value: &str) -> Vec<String> {
     if value.is_empty() || !value.bytes().all(|b| is_lower_alnum(b) || b == b'-') {
         errors.push("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)".to_owned());
     }
+
     if !value.bytes().any(|b| b.is_ascii_lowercase()) {
         errors.push("must contain at least one letter (a-z)".to_owned());
     }

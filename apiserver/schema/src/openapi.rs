@@ -154,6 +154,7 @@ impl Resource {
         } else {
             definition_of(&self.group, &self.version, kind)
         };
+
         built_in.unwrap_or_else(|| {
             let mut parts: Vec<&str> = self.group.split('.').rev().collect();
             parts.extend([self.version.as_str(), kind]);

@@ -78,6 +78,7 @@ pub fn compile_within(pattern: &str, bytes: usize) -> Result<Pattern, PatternErr
     if let Ok(regex) = RegexBuilder::new(&translated).size_limit(bytes.min(REGEX_BYTES_MAX)).build() {
         return Ok(Pattern(Engine::Regex(regex)));
     }
+
     let hir = regex_syntax::ParserBuilder::new()
         .nest_limit(DEPTH_MAX)
         .build()
@@ -185,6 +186,7 @@ mod tests {
     fn the_limits_are_those_of_go() {
         let nested = |depth: usize| "(a|".repeat(depth) + "b" + &")+".repeat(depth);
         assert!(compile(&nested(330)).unwrap().is_match("b"));
+
         for pattern in [format!("(?:{}){{1000}}", "a".repeat(3400)), r"\pL".repeat(30_000)] {
             assert_eq!(check(&pattern), Err(PatternError::TooLarge));
         }

@@ -47,6 +47,7 @@ pub fn decode_envelope(body: &[u8]) -> Result<Envelope<'_>, DecodeError> {
     if message.is_empty() {
         return Err(syntax_error("empty body"));
     }
+
     let mut envelope = Envelope { type_meta: TypeMeta::default(), raw: &[] };
     for field in Reader(message, "Unknown") {
         match field? {
@@ -81,6 +82,7 @@ pub fn decode_update(message: &[u8], schema: &Schema, old: &Value) -> Result<Val
     if codec::depth(&value) <= codec::depth_max(schema) {
         return Ok(value);
     }
+
     // The JSON decoder knows which levels count.
     Ok(codec::decode_value(&value, schema)?.value)
 }
@@ -147,6 +149,7 @@ impl<'a> Iterator for Reader<'a> {
         if self.0.is_empty() {
             return None;
         }
+
         let field = self.read();
         if field.is_err() {
             self.0 = &[];
@@ -164,10 +167,12 @@ impl<'a> Reader<'a> {
         if wire_type == 4 {
             return Err(DecodeError::Syntax(format!("proto: {}: wiretype end group for non-group", self.1)));
         }
+
         let number = u32::try_from(number)
             .ok()
             .filter(|number| *number > 0)
             .ok_or_else(|| DecodeError::Syntax(format!("proto: {}: illegal tag {number} (wire type {key})", self.1)))?;
+
         let content = match wire_type {
             0 => WireValue::Varint(self.varint()?),
             1 => WireValue::Fixed64(u64::from_le_bytes(*self.fixed()?)),
@@ -219,6 +224,7 @@ fn decode_field_value(
     if depth > CUSTOM_DEPTH_MAX {
         return Err(syntax_error(&format!("proto: {}", codec::too_deep(CUSTOM_DEPTH_MAX))));
     }
+
     match schema.node() {
         Node::Object(object) => decode_message(bytes, object, depth, context),
         Node::List(list) => decode_wrapped_list(bytes, list.items(), depth, context),
@@ -278,6 +284,7 @@ fn decode_fields(
         let (number, content) = field?;
         // No known field has a number above 254.
         path.push(u8::try_from(number).unwrap_or(u8::MAX));
+
         if let Some(field) = object.field_by_proto_path(path) {
             add_field(out, field, content, depth, context)?;
         } else if let (WireValue::Bytes(inner), true) =
@@ -335,6 +342,7 @@ fn add_field(
                     _ => {}
                 }
             }
+
             let item = item.unwrap_or_else(|| zero_value(map.values()));
             out.slot(field.key.clone()).0[key] = item;
         }
@@ -355,6 +363,7 @@ fn add_field(
                 WireValue::Bytes(_) => 2,
                 WireValue::Fixed32 => 5,
             };
+
             // Go reports the struct field's name, which is capitalized.
             let mut name = name.to_owned();
             name.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
@@ -440,14 +449,17 @@ fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
                     _ => {}
                 }
             }
+
             // The empty message is the zero time: null in JSON.
             if !set || (seconds == *Timestamp::SECONDS.start() && nanos == 0) {
                 return Ok(Value::Null);
             }
+
             let nanos = u32::try_from(nanos).ok().filter(|n| *n < 1_000_000_000);
             let (Some(nanos), true) = (nanos, Timestamp::SECONDS.contains(&seconds)) else {
                 return Err(syntax_error("Time.MarshalJSON: year outside of range [0,9999]"));
             };
+
             let time = Timestamp { seconds, nanos };
             Ok(Value::from(if kind == ScalarKind::Time {
                 time.to_rfc3339()
@@ -485,6 +497,7 @@ fn decode_raw_json(bytes: &[u8], kind: AnyKind, context: &mut Context<'_>) -> Re
             {
                 return Ok(fields);
             }
+
             let value = codec::parse(json).map_err(|e| DecodeError::Syntax(format!("raw {kind:?}: {e}")))?;
             return Ok(if kind == AnyKind::RawExtension {
                 codec::raw::keep_text(value, json)

@@ -110,12 +110,14 @@ impl Quantity {
         if mantissa == 0 {
             return Ok(Quantity { format, ..Quantity::ZERO });
         }
+
         let fraction_digits = i64::try_from(parts.fraction.len()).map_err(|_| QuantityError::Numeric)?;
         let mut scale = i64::try_from(dropped).map_err(|_| QuantityError::Numeric)? - fraction_digits;
         match radix {
             Radix::Ten => scale += exponent,
             Radix::Two => (mantissa, scale) = shift_left(mantissa, scale, exponent),
         }
+
         let mut quantity = Quantity::normalized(mantissa, clamp_scale(scale), format);
         if format == Format::BinarySi {
             if quantity.cmp(&Quantity::from_i64(i64::MAX, format)) == Ordering::Greater {
@@ -125,6 +127,7 @@ impl Quantity {
                 quantity.format = Format::DecimalSi;
             }
         }
+
         if parts.negative {
             quantity.mantissa = -quantity.mantissa;
         }
@@ -203,6 +206,7 @@ impl Quantity {
             mantissa = rescale(mantissa, scale, NANO).0.unwrap_or(0);
             scale = NANO;
         }
+
         while mantissa % 10 == 0 {
             mantissa /= 10;
             scale += 1;
@@ -269,6 +273,7 @@ impl Ord for Quantity {
         if by_sign != Ordering::Equal || self.mantissa == 0 {
             return by_sign;
         }
+
         // The position of the first digit decides, unless it is the same; then the mantissas align within i128.
         let top = |q: &Quantity| i64::from(q.scale) + i64::from(q.mantissa.unsigned_abs().ilog10());
         let magnitude = top(self).cmp(&top(other)).then_with(|| {
@@ -298,6 +303,7 @@ impl fmt::Display for Quantity {
         if self.mantissa == 0 {
             return f.write_str("0");
         }
+
         if self.format == Format::BinarySi
             && !self.is_below_1024()
             && let (Some(mut value), true) = rescale(self.mantissa, self.scale, 0)
@@ -309,16 +315,19 @@ impl fmt::Display for Quantity {
             }
             return write!(f, "{value}{}", BINARY_SUFFIXES[power]);
         }
+
         // Exponents are multiples of three, so 10^4 prints as 10k.
         let mut exponent = self.scale.div_euclid(3) * 3;
         if self.format != Format::DecimalExponent {
             exponent = exponent.min(18);
         }
+
         let zeros = self.scale - exponent;
         write!(f, "{}", self.mantissa)?;
         for _ in 0..zeros.min(MAX_PRINTED_ZEROS) {
             f.write_str("0")?;
         }
+
         match (self.format, exponent) {
             (_, 0) => Ok(()),
             (Format::DecimalExponent, _) => write!(f, "e{exponent}"),
@@ -354,6 +363,7 @@ impl<'a> QuantityParts<'a> {
         if text.is_empty() {
             return Err(QuantityError::Format);
         }
+
         let negative = text.starts_with('-');
         let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
         let digits = |s: &str| s.bytes().take_while(u8::is_ascii_digit).count();
@@ -362,6 +372,7 @@ impl<'a> QuantityParts<'a> {
             Some(tail) => tail.split_at(digits(tail)),
             None => ("", rest),
         };
+
         let letters = suffix.bytes().take_while(|b| b"eEinumkKMGTP".contains(b)).count();
         let tail = &suffix[letters..];
         let tail = tail.strip_prefix(['-', '+']).unwrap_or(tail);
@@ -379,6 +390,7 @@ fn interpret_suffix(suffix: &str) -> Result<(Radix, i64, Format), QuantityError>
     if let Some(index) = BINARY_SUFFIXES.iter().position(|&known| known == suffix) {
         return Ok((Radix::Two, index as i64 * 10, Format::BinarySi));
     }
+
     let exponent = suffix.strip_prefix(['e', 'E']).ok_or(QuantityError::Suffix)?;
     let exponent: i64 = exponent.parse().map_err(|_| QuantityError::Suffix)?;
     if !(-EXPONENT_MAX..=EXPONENT_MAX).contains(&exponent) {
@@ -393,6 +405,7 @@ fn digits_to_mantissa(whole: &str, fraction: &str) -> Result<(i128, usize), Quan
     let mut significant = 0usize;
     let mut dropped = 0usize;
     let mut inexact = false;
+
     for byte in whole.bytes().chain(fraction.bytes()) {
         if significant == DIGITS_MAX {
             dropped += 1;
@@ -426,11 +439,13 @@ fn rescale(mantissa: i128, from: i32, to: i32) -> (Option<i128>, bool) {
     if mantissa == 0 {
         return (Some(0), true);
     }
+
     let power = i64::from(from) - i64::from(to);
     if power >= 0 {
         let factor = i32::try_from(power).ok().and_then(pow10).and_then(|p| i128::try_from(p).ok());
         return (factor.and_then(|p| mantissa.checked_mul(p)), true);
     }
+
     match i32::try_from(-power).ok().and_then(pow10).and_then(|p| i128::try_from(p).ok()) {
         Some(divisor) => {
             let remainder = mantissa % divisor;
@@ -452,6 +467,7 @@ fn align(left: Quantity, right: Quantity) -> (i128, i128, i32) {
     {
         return (l, r, low);
     }
+
     let high = left.scale.max(right.scale);
     let keep = |q: Quantity| rescale(q.mantissa, q.scale, high).0.unwrap_or(0);
     (keep(left), keep(right), high)

@@ -53,6 +53,7 @@ fn utf16(bytes: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Result<String, Encoding
             Err(_) => return failed(&text, "expected low surrogate area"),
         }
     }
+
     if rest.is_empty() {
         Ok(text)
     } else {

@@ -66,11 +66,13 @@ impl Url {
         if text.is_empty() && !is_reference {
             return Err("empty url".into());
         }
+
         let (scheme, rest) = split_scheme(text).ok_or("missing protocol scheme")?;
         let (rest, query) = rest
             .split_once('?')
             .map_or((rest, None), |(rest, query)| (rest, Some(query.to_owned())));
         let mut url = Url { scheme: scheme.to_ascii_lowercase(), query, ..Url::default() };
+
         if !rest.starts_with('/') {
             if !scheme.is_empty() {
                 return Ok(Url { opaque: rest.to_owned(), ..url });
@@ -82,6 +84,7 @@ impl Url {
                 return Err("first path segment in URL cannot contain colon".into());
             }
         }
+
         let may_have_host = !scheme.is_empty() || (is_reference && !rest.starts_with("///"));
         let path = match rest.strip_prefix("//").filter(|_| may_have_host) {
             Some(rest) => {
@@ -143,6 +146,7 @@ impl fmt::Display for Url {
         if !host.is_empty() || user.is_some() || !(scheme.is_empty() || path.is_empty()) {
             f.write_str("//")?;
         }
+
         user.iter().try_for_each(|user| write!(f, "{user}@"))?;
         write!(f, "{host}{path}")?;
         query.iter().try_for_each(|query| write!(f, "?{query}"))?;
@@ -172,6 +176,7 @@ fn check_host(host: &str, scheme: &str) -> Result<(), String> {
         None if !matches!(scheme, "http" | "https") => host.split_at(host.rfind(':').unwrap_or(host.len())),
         None => host.split_at(host.find(':').unwrap_or(host.len())),
     };
+
     if !(port.is_empty()
         || port
             .strip_prefix(':')
@@ -179,10 +184,12 @@ fn check_host(host: &str, scheme: &str) -> Result<(), String> {
     {
         return Err(format!("invalid port {port:?} after host"));
     }
+
     check_escapes(name, |byte| byte == b'%' || !byte.is_ascii())?;
     if let Some(bad) = name.chars().find(|c| r" #\^`{|}".contains(*c)) {
         return Err(format!("invalid character {:?} in host name", bad.to_string()));
     }
+
     let address = name.split_once("%25").map_or(name, |(address, _zone)| address);
     if host.starts_with('[') && address.parse::<std::net::Ipv6Addr>().is_err() {
         return Err("invalid IP-literal".into());

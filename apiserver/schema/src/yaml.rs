@@ -56,6 +56,7 @@ pub fn split_documents(stream: &str) -> Vec<&str> {
         }
         offset += line.len();
     }
+
     documents.push(&stream[start..]);
     documents
 }
@@ -69,6 +70,7 @@ pub fn to_json(yaml: &[u8]) -> Result<Document, YamlError> {
     if let Some(value) = read_json(&text) {
         return Ok(Document { value, duplicates: Vec::new() });
     }
+
     let mut parser = Parser::new(&text);
     let mut builder = Builder::default();
     loop {
@@ -81,6 +83,7 @@ pub fn to_json(yaml: &[u8]) -> Result<Document, YamlError> {
             _ => builder.handle_event(event, line)?,
         }
     }
+
     // go-yaml decodes after it has parsed, so syntax errors anywhere win over these.
     match builder.failure {
         Some(failure) => Err(failure),
@@ -222,6 +225,7 @@ impl<'t> Builder<'t> {
             self.set_key(KeyState::Merge);
             return;
         }
+
         self.decoded += 1;
         let resolved = scalar::resolve(text, plain, tag).unwrap_or_else(|message| {
             self.fail(YamlError::Decode(message));
@@ -255,12 +259,15 @@ impl<'t> Builder<'t> {
             }
             None => return Err(YamlError::Syntax(format!("unknown anchor '{anchor}' referenced"))),
         };
+
         self.decoded += sized.nodes;
         self.aliased += sized.nodes;
         self.aliased_bytes += sized.bytes;
+
         if self.aliased_bytes > ALIAS_BYTES_MAX || is_excessive_aliasing(self.aliased, self.decoded) {
             return Err(YamlError::Decode("document contains excessive aliasing".to_owned()));
         }
+
         let sized = sized.clone();
         self.finish(sized, None, line);
         Ok(())
@@ -270,6 +277,7 @@ impl<'t> Builder<'t> {
         if self.stack.len() >= DOCUMENT_DEPTH_MAX {
             return self.abandon(too_deep(DOCUMENT_DEPTH_MAX));
         }
+
         if let Some(anchor) = anchor {
             self.anchors.insert(anchor, None);
         }
@@ -299,6 +307,7 @@ impl<'t> Builder<'t> {
         if self.stack.len() + sized.depth > DOCUMENT_DEPTH_MAX {
             return self.abandon(too_deep(DOCUMENT_DEPTH_MAX));
         }
+
         if let Some(anchor) = anchor {
             self.anchored_bytes += sized.bytes;
             if self.anchored_bytes > ANCHOR_BYTES_MAX {
@@ -306,17 +315,21 @@ impl<'t> Builder<'t> {
             }
             self.anchors.insert(anchor, Some(sized.clone()));
         }
+
         let Some(frame) = self.stack.last_mut() else {
             self.root = self.value_of(sized.node);
             return;
         };
+
         frame.nodes += sized.nodes;
         frame.bytes += sized.bytes;
         frame.depth = frame.depth.max(sized.depth + 1);
+
         let key = match &mut frame.kind {
             FrameKind::Sequence(_) => None,
             FrameKind::Mapping { key, .. } => Some(std::mem::replace(key, KeyState::None)),
         };
+
         match key {
             None => {
                 let value = self.value_of(sized.node);
@@ -335,6 +348,7 @@ impl<'t> Builder<'t> {
                 let Some(Frame { kind: FrameKind::Mapping { fields, .. }, .. }) = self.stack.last_mut() else {
                     return;
                 };
+
                 if fields.insert(name, value).is_some() {
                     self.duplicates
                         .push(format!("line {}: key {formatted} already set in map", line + 1));
@@ -395,6 +409,7 @@ impl<'t> Builder<'t> {
                 return;
             }
         };
+
         if let Some(Frame { kind: FrameKind::Mapping { fields, .. }, .. }) = self.stack.last_mut() {
             for mut source in sources {
                 // Move the smaller map; otherwise each level of nested merges would move all entries again.
@@ -402,6 +417,7 @@ impl<'t> Builder<'t> {
                     fields.extend(source);
                     continue;
                 }
+
                 std::mem::swap(fields, &mut source);
                 for (name, value) in source {
                     fields.entry(name).or_insert(value);
@@ -428,9 +444,11 @@ const NODE_BYTES: usize = 64;
 fn is_excessive_aliasing(aliased: usize, decoded: usize) -> bool {
     const SMALL: f64 = 400_000.0;
     const LARGE: f64 = 4_000_000.0;
+
     if aliased <= 100 || decoded <= 1000 {
         return false;
     }
+
     let nodes = decoded as f64;
     let allowed = if nodes <= SMALL {
         0.99

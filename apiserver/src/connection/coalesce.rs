@@ -83,12 +83,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
             let _ = pin!(tokio::task::yield_now()).poll(cx);
             return Poll::Pending;
         }
+
         let pieces = bufs
             .iter()
             .flat_map(|buf| buf.chunks(COPY_BYTES_MAX))
             .take(COPIES_MAX)
             .map(IoSlice::new);
         let pieces: SmallVec<[_; COPIES_MAX]> = pieces.collect();
+
         loop {
             // Encrypts into the TLS buffer, which accepts nothing when it is full.
             let accepted = stream.get_mut().1.writer().write_vectored(&pieces)?;

@@ -103,6 +103,7 @@ impl Connections {
                 while !is_stale() {
                     sleep(STALE_POLL).await;
                 }
+
                 let drained = async {
                     // New watches are refused by now, so none is very short. The front-ends of a zone take turns.
                     sleep(RECONNECT_MIN.mul_f64(rand::random_range(1.0..2.0))).await;
@@ -110,6 +111,7 @@ impl Connections {
                     drain_in_steps(&open, STALE_GRACE_PERIOD).await;
                     sleep(STALE_PAUSE).await;
                 };
+
                 let recovered = async {
                     while is_stale() {
                         sleep(STALE_POLL / 10).await;
@@ -146,6 +148,7 @@ async fn drain_in_steps(open: &Open, grace_period: Duration) {
     if grace_period.is_zero() {
         return drains.iter().for_each(|drain| drain.finish());
     }
+
     let count = u32::try_from(drains.len()).unwrap_or(u32::MAX).max(1);
     // The more clients move, the busier their next front-end is.
     let reconnect = (INTERVAL * count / 4).clamp(RECONNECT_MIN, RECONNECT_MAX).min(grace_period / 2);
@@ -172,6 +175,7 @@ mod tests {
         let mut connections = Connections::default();
         let start = Instant::now();
         let times = Arc::new(Mutex::new(vec![(0, 0); count]));
+
         for index in 0..count {
             let drain = Arc::new(Drain::default());
             let times = times.clone();
@@ -183,6 +187,7 @@ mod tests {
                 times.lock()[index] = (begun, start.elapsed().as_millis());
             });
         }
+
         connections.drain(Duration::from_secs(grace_seconds)).await;
         connections.closed().await;
         assert!(connections.open.lock().is_empty());
@@ -204,6 +209,7 @@ mod tests {
         drains
             .iter()
             .for_each(|drain| connections.spawn(false, drain.clone(), std::future::pending()));
+
         let since = Instant::now() + Duration::from_millis(1);
         let stale = since..since + Duration::from_secs(seconds);
         let draining = connections.drain_while_stale(move || stale.contains(&Instant::now()));

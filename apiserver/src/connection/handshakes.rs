@@ -72,6 +72,7 @@ impl Handshakes {
             }
             class_turn.granted().await;
         }
+
         let mut turn = self.by_address.enqueue(&client, 1, false)?;
         turn.granted().await;
         let this = self.clone();

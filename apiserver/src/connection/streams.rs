@@ -54,6 +54,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Streams {
             counts.started += 1;
             counts.open += 1;
         }
+
         let open = OpenStreamGuard(self.clone());
         // The stream's future is boxed, because an async function holds its argument twice.
         tokio::spawn(kuorum_cache::repolled(Box::pin(resettable(stream))).map(move |()| drop(open)));

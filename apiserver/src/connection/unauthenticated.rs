@@ -57,6 +57,7 @@ impl ConnectionLimit {
         if connections.count >= self.capacity {
             connections.evict();
         }
+
         let (sender, evicted) = oneshot::channel();
         let id = connections.next_id;
         connections.next_id += 1;

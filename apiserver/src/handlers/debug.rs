@@ -25,16 +25,19 @@ pub async fn set_verbosity(request: Request, payload: Payload) -> Result<Handler
     let Some(set) = options.process.set_verbosity.filter(|_| options.profiling) else {
         return Ok(HandlerResponse(respond::page_not_found()));
     };
+
     let reply = |code, text: String| Ok(HandlerResponse(respond::text(code, text + "\n")));
     if request.parts().method != Method::PUT {
         return reply(StatusCode::NOT_ACCEPTABLE, "unsupported http method".to_owned());
     }
+
     let body = request.read_body(payload).await?;
     let text = String::from_utf8_lossy(body.trim_ascii());
     let Ok(verbosity) = text.parse::<u32>() else {
         let text = kuorum_schema::messages::abbreviate(&text);
         return reply(StatusCode::BAD_REQUEST, format!("strconv.ParseUint: parsing {text:?}: invalid syntax"));
     };
+
     set(verbosity);
     tracing::warn!(verbosity, user = ?request.user.name, "log verbosity changed");
     reply(StatusCode::OK, format!("successfully set klog.logging.verbosity to {verbosity}"))

@@ -25,6 +25,7 @@ pub async fn index(request: Request) -> Result<HandlerResponse, ApiError> {
     let served = request.app.kinds.load_full();
     let mut paths: Vec<String> = OTHER_PATHS.iter().map(|&path| path.to_owned()).collect();
     paths.extend(health::paths(&request.app).chain(zpages::paths(&request.app)));
+
     for group in served.registry.groups().iter().filter(|group| !group.versions.is_empty()) {
         let base = if group.name.is_empty() {
             "/api".to_owned()
@@ -34,10 +35,12 @@ pub async fn index(request: Request) -> Result<HandlerResponse, ApiError> {
         paths.extend(group.versions.iter().map(|version| format!("{base}/{}", version.version)));
         paths.extend((!group.name.is_empty()).then_some(base));
     }
+
     for extension in request.app.extensions.all().iter() {
         let (group, version) = extension.group_version();
         paths.extend([format!("/apis/{group}"), format!("/apis/{group}/{version}")]);
     }
+
     paths.sort_unstable();
     paths.dedup();
     // kube-apiserver always indents this document.
@@ -53,6 +56,7 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
         return Err(ApiError::method_not_allowed());
     }
     Accept::check_routable(&request.parts().headers, ["application/json"].into_iter())?;
+
     // Without a store, the cluster's release is unknown, and this front-end's default is reported.
     let _ = wait_loaded(&request).await;
     let release = request.app.features().release();
@@ -60,6 +64,7 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
         Some(reported) if !reported.is_too_new() => (reported.minor, reported.git_version()),
         _ => (release.minor().into(), git_version(release)),
     };
+
     let body = json!({
         "major": "1",
         "minor": minor.to_string(),
@@ -75,6 +80,7 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
         "compiler": "rustc",
         "platform": kuorum_platform::go_platform(),
     });
+
     let mut out = Vec::new();
     kuorum_schema::codec::pretty(&encode(&body), &mut out);
     Ok(HandlerResponse(respond::with_bytes(StatusCode::OK, out, Format::Json.content_type())))
@@ -87,9 +93,11 @@ pub async fn root(request: Request) -> Result<HandlerResponse, ApiError> {
     if path == "/api" && request.parts().method != Method::GET {
         return Err(ApiError::method_not_allowed());
     }
+
     let headers = &request.parts().headers;
     let pretty = request.query().get("pretty");
     custom::wait_for_discovery(&request).await?;
+
     let served = request.app.kinds.load_full();
     let documents = &served.documents;
     let merged = request.app.extensions.merged(&served).filter(|_| path == "/apis");
@@ -99,6 +107,7 @@ pub async fn root(request: Request) -> Result<HandlerResponse, ApiError> {
         let document = merged.map_or_else(|| documents.aggregated(path == "/api"), |merged| &merged.aggregated);
         return Ok(HandlerResponse(aggregated_response(document, headers, &accept)));
     }
+
     let accept = Accept::negotiate(headers, pretty, Offer::DOCUMENT)?;
     let body = match path {
         "/api" => encode(&groups::api_versions(&request.app.external_address)),
@@ -128,10 +137,12 @@ pub async fn group(request: Request) -> Result<HandlerResponse, ApiError> {
             _ => Err(ApiError::no_such_path()),
         };
     };
+
     let is_group = path.strip_prefix("/apis/").is_some_and(|rest| !rest.contains('/'));
     if !is_group && request.parts().method != Method::GET {
         return Err(ApiError::method_not_allowed());
     }
+
     let offer = Offer {
         cbor: !is_group && request.app.features().enabled(Gate::CBORServingAndStorage),
         ..Offer::DOCUMENT

@@ -44,6 +44,7 @@ fn run_all(app: &App, endpoint: &str, checks: Vec<&Check>, query: &Query<'_>) ->
             failed.push(check.name);
         }
     }
+
     let unknown: Vec<String> = excluded
         .iter()
         .filter(|e| !health::is_known(e))
@@ -52,6 +53,7 @@ fn run_all(app: &App, endpoint: &str, checks: Vec<&Check>, query: &Query<'_>) ->
     if !unknown.is_empty() {
         let _ = writeln!(lines, "warn: some health checks cannot be excluded: no matches for {}", unknown.join(","));
     }
+
     if !failed.is_empty() {
         tracing::debug!(endpoint, ?failed, "health check failed");
         let _ = writeln!(lines, "{endpoint} check failed");
@@ -60,6 +62,7 @@ fn run_all(app: &App, endpoint: &str, checks: Vec<&Check>, query: &Query<'_>) ->
     if query.get("verbose").is_none() {
         return respond::text(StatusCode::OK, "ok".to_owned());
     }
+
     let _ = writeln!(lines, "{endpoint} check passed");
     respond::text(StatusCode::OK, lines)
 }

@@ -20,6 +20,7 @@ const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=u
 pub async fn scrape(request: Request) -> HandlerResponse {
     let app = &request.app;
     let store_bytes = app.store.size_bytes().await;
+
     // This runs outside `sample`, because a resource cache that is opened here must register its series in the global
     // recorder.
     let resources = resources(app);
@@ -66,6 +67,7 @@ fn record_release(features: Features) {
     let minor = release.minor().to_string();
     let version = git_version(release);
     gauge!("kubernetes_build_info", "major" => "1", "minor" => minor, "git_version" => version).set(1.0);
+
     for (gate, spec) in Gate::all().filter_map(|gate| Some((gate, gate.spec(release)?))) {
         let stage = match spec.stage {
             Stage::Alpha => "ALPHA",
@@ -88,6 +90,7 @@ fn record_memory(app: &App) {
         gauge!("kuorum_cache_bytes", "part" => part).set(bytes as f64);
         gauge!("kuorum_cache_budget_bytes", "part" => part).set(budget as f64);
     }
+
     gauge!("kuorum_heap_bytes").set(usage.heap as f64);
     gauge!("kuorum_heap_budget_bytes").set(shares.heap_for_growth() as f64);
 
@@ -118,6 +121,7 @@ fn record_objects((kind, resource): (Arc<Kind>, Resource)) {
         };
         gauge!("kuorum_uncached_resource", "resource" => kind.qualified_resource(), "reason" => reason).set(1.0);
     }
+
     if resource.is_uncached() {
         return;
     }

@@ -24,10 +24,12 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
     let Some(encoding) = encoding else {
         return Ok(HandlerResponse(empty(StatusCode::NOT_ACCEPTABLE)));
     };
+
     custom::wait_for_discovery(&request).await?;
     let served = request.app.kinds.load_full();
     let documents = served.documents.openapi.clone();
     let merged = request.app.extensions.merged(&served);
+
     if let Some(requested) = path.strip_prefix("/openapi/v3/")
         && let Some(extension) = request
             .app
@@ -38,6 +40,7 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
     {
         return forward(&request, extension, Bytes::new().into()).await.map(HandlerResponse);
     }
+
     let requested = path.to_owned();
     let compressed = compression::accepts_gzip(headers);
     // Building a document takes milliseconds of CPU, so it runs off the worker threads.
@@ -59,10 +62,12 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
     let Some((body, hash)) = built.await.map_err(ApiError::internal)? else {
         return Ok(HandlerResponse(empty(StatusCode::NOT_FOUND)));
     };
+
     let requested_hash = request.query().get("hash").filter(|_| path.starts_with("/openapi/v3/"));
     if requested_hash.is_some_and(|requested_hash| *requested_hash != *hash) {
         return Ok(HandlerResponse(redirect(path, &hash)));
     }
+
     let mut response = with_etag(headers, &format!("\"{hash}\""), || {
         let mut response = respond::with_bytes(StatusCode::OK, body, content_type(path, encoding));
         if compressed {
@@ -73,6 +78,7 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
         }
         response
     });
+
     if requested_hash.is_some() {
         // The content of a hashed URL never changes.
         let headers = response.headers_mut();
@@ -122,6 +128,7 @@ fn negotiate_encoding(headers: &HeaderMap, path: &str) -> Option<Encoding> {
         .and_then(|v| v.to_str().ok())
         .filter(|t| !t.is_empty())
         .unwrap_or("*/*");
+
     negotiate::clauses(accept).iter().find_map(|clause| {
         if clause.matches_media_type("application/json") {
             return Some(Encoding::Json);
@@ -144,6 +151,7 @@ mod tests {
             headers.insert(ACCEPT, accept.parse().unwrap());
             negotiate_encoding(&headers, path)
         };
+
         let v3 = protobuf_types("/openapi/v3/api/v1");
         assert_eq!(v3.map(|media| negotiated(media, "/openapi/v3/api/v1")), [Some(Encoding::Protobuf); 2]);
         assert_eq!(negotiated(v3[0], "/openapi/v2"), None);

@@ -45,6 +45,7 @@ fn publish(
     if request.parts().method != Method::GET {
         return Err(ApiError::method_not_allowed());
     }
+
     Accept::check_routable(&request.parts().headers, [content_type].into_iter())?;
     let mut response = respond::with_bytes(http::StatusCode::OK, document(issuer, &keys), content_type);
     response.headers_mut().insert(CACHE_CONTROL, CACHE);
@@ -65,6 +66,7 @@ fn configuration(issuer: &str, keys_url: &str, keys: &[PublicKey]) -> String {
     let mut algorithms: Vec<&str> = keys.iter().map(PublicKey::algorithm).collect();
     algorithms.sort_unstable();
     algorithms.dedup();
+
     let document = Configuration {
         issuer,
         jwks_uri: keys_url,

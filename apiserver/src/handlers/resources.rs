@@ -36,6 +36,7 @@ pub async fn serve(
     if !request.info().is_resource() {
         return Ok(HandlerResponse(respond::page_not_found()));
     }
+
     wait_loaded(&request).await?;
     let resolved = custom::resolve_kind(&request, Freshness::AsNeeded).await?;
     let response = match resolved.crd_revision {
@@ -64,6 +65,7 @@ async fn write_custom_resource(
         if latest.is_same(&resolved) || attempts == ATTEMPTS_MAX {
             return Err(error);
         }
+
         // Discard the warnings from the outdated CRD.
         request.warnings.take();
         resolved = latest;
@@ -85,6 +87,7 @@ async fn dispatch(
     if info.verb == Verb::Proxy {
         return Err(ApiError::no_such_path());
     }
+
     let route = match Route::resolve(&kind.descriptor, info) {
         Some(route) if route.serves(&kind.descriptor, &request.parts().method, info) => route,
         route => return respond_unsupported(request, kind, route),
@@ -93,12 +96,14 @@ async fn dispatch(
     if route.connects() {
         return Box::pin(subresources::connect::respond(request, admission, kind, payload)).await;
     }
+
     let offer = Offer {
         views: route.views(kind),
         cbor: app.features().enabled(Gate::CBORServingAndStorage),
     };
     let accept = negotiate(request, route, offer)?;
     validate_name(info.name())?;
+
     let resource_request = &ResourceRequest {
         offer,
         accept,
@@ -106,6 +111,7 @@ async fn dispatch(
         crd_revision: resolved.crd_revision,
         ..ResourceRequest::new(request, kind)
     };
+
     // All but the smallest branch are boxed, because a future is as large as its largest branch.
     match (route, info.verb) {
         (Route::Subresource(subresource), verb) => {
@@ -179,6 +185,7 @@ fn respond_unsupported(request: &Request, kind: &Kind, route: Option<Route>) -> 
     if watches || kind.is_unstructured() {
         warn_of_deprecation(request, kind);
     }
+
     if watches && request.parts().method == Method::GET && descriptor.verbs.contains(&Verb::List) {
         let text = format!("watch is not supported on resources of kind {:?}", descriptor.plural);
         return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", text).with_object(
@@ -187,9 +194,11 @@ fn respond_unsupported(request: &Request, kind: &Kind, route: Option<Route>) -> 
             "",
         ));
     }
+
     if kind.is_unstructured() {
         return custom::respond_unsupported(kind, info);
     }
+
     Err(match (route, &info.target) {
         (Some(_), _) => ApiError::method_not_allowed(),
         (None, Target::Malformed { name: "", subresource }) if !info.legacy_watch => {

@@ -58,6 +58,7 @@ pub async fn statusz(request: Request) -> Result<HandlerResponse, ApiError> {
     if features.enabled(FLAGZ.gate) {
         paths.insert(0, FLAGZ.path);
     }
+
     let text = format!(
         "\nStarted: {start_time}\nUp: {} hr {:02} min {:02} sec\nGo version: rust\nBinary version: {version}\n\
          Emulation version: {release}\nPaths: {}\n",
@@ -66,6 +67,7 @@ pub async fn statusz(request: Request) -> Result<HandlerResponse, ApiError> {
         uptime % 60,
         paths.join(" "),
     );
+
     let fields = json!({
         "startTime": start_time, "uptimeSeconds": uptime, "goVersion": "rust", "binaryVersion": version,
         "emulationVersion": release, "paths": paths,
@@ -96,6 +98,7 @@ fn masked(value: &str) -> String {
         r"|(?<query>\?).+",
     );
     static SECRETS: LazyLock<Regex> = LazyLock::new(|| Regex::new(PATTERN).expect("the pattern is valid"));
+
     SECRETS
         .replace_all(value, "${scheme}${comma}${query}CLASSIFIED${host}${bare_host}")
         .into_owned()
@@ -113,6 +116,7 @@ impl Page {
         if !request.app.features().enabled(self.gate) {
             return Ok(respond::page_not_found());
         }
+
         let name = self.path.trim_start_matches('/');
         let Representation::Object { format, version } = self.negotiate(request)? else {
             let page = format!(
@@ -121,13 +125,16 @@ impl Page {
             );
             return Ok(respond::text(StatusCode::OK, page));
         };
+
         if version == DEPRECATED_VERSION {
             let warning = format!("This version of the {name} endpoint is deprecated. Please use a newer version.");
             request.warnings.add(warning);
         }
+
         fields["kind"] = self.kind.into();
         fields["apiVersion"] = format!("{GROUP}/{version}").into();
         fields["metadata"] = json!({"name": COMPONENT});
+
         let pretty = negotiate::wants_pretty(&request.parts().headers, request.query().get("pretty"));
         let accept = Accept { format, pretty, ..Accept::default() };
         let mut response = respond::json(StatusCode::OK, encode(&fields).to_vec(), &accept);
@@ -149,6 +156,7 @@ impl Page {
         if header.trim().is_empty() {
             return Ok(Representation::Text);
         }
+
         let mut formats = vec![Format::Json, Format::Yaml];
         formats.extend(
             request
@@ -157,6 +165,7 @@ impl Page {
                 .enabled(Gate::CBORServingAndStorage)
                 .then_some(Format::Cbor),
         );
+
         let chosen = negotiate::clauses(header).iter().find_map(|clause| {
             match ["g", "v", "as"].map(|key| clause.parameter(key)) {
                 ["", "", ""] => clause.matches_media_type(TEXT).then_some(Representation::Text),
@@ -170,6 +179,7 @@ impl Page {
                 _ => None,
             }
         });
+
         chosen.ok_or_else(|| {
             let mut types: Vec<_> = formats.iter().map(|format| format.content_type()).collect();
             types.insert(2, TEXT);
@@ -192,6 +202,7 @@ mod tests {
         ] {
             assert_eq!(masked(value), shown);
         }
+
         for value in ["", "/etc/kubernetes/pki/sa.key", "@signer", "email=a@example.com", "https://a:1,https://b:2"] {
             assert_eq!(masked(value), value);
         }

@@ -31,6 +31,7 @@ impl<N: Stage<Request>> Stage<Request> for Audit<N> {
         let Some(record) = begin_record(request, &request.user, request.deadline) else {
             return self.0.run(request, payload).await;
         };
+
         // Move the annotations of authentication to the record now, so that the first event has them.
         drop(AnnotateOnDrop(request, &record));
         let work = async {
@@ -102,6 +103,7 @@ async fn run_audited(
             ApiError::internal("failed to store audit event")
         });
     }
+
     let info = request.info();
     let work = std::panic::AssertUnwindSafe(audit::scope(record.clone(), work)).catch_unwind();
     match work.await {
@@ -130,6 +132,7 @@ async fn record_response(record: Arc<Record>, info: &RequestInfo<'_>, mut respon
             return response;
         }
     }
+
     let wants_object = record.wants_response_object() && !info.is_long_running();
     let attached = response.extensions_mut().remove().map(|CompactJson(json)| json);
     let is_status = attached
@@ -143,6 +146,7 @@ async fn record_response(record: Arc<Record>, info: &RequestInfo<'_>, mut respon
     if let (true, Some(json)) = (wants_object, &json) {
         record.set_response_object(json);
     }
+
     record
         .emit_completed(ResponseStatus::from_response(code, json.as_deref().filter(|_| is_status)))
         .await;
@@ -161,14 +165,17 @@ fn body_as_json(response: &mut Response) -> Option<Vec<u8>> {
         *response.body_mut() = body;
         return None;
     }
+
     while let Some(part) = body.next_ready() {
         parts.push(part);
     }
+
     let bytes = parts.concat();
     *response.body_mut() = match <[Bytes; 1]>::try_from(parts) {
         Ok([one]) => Body::full(one),
         Err(parts) => Body::chunks(parts),
     };
+
     match header_text(response.headers(), CONTENT_TYPE.as_str())
         .split(';')
         .next()
@@ -216,6 +223,7 @@ fn source_ips(headers: &HeaderMap, peer: &Peer) -> Vec<String> {
     {
         ips.push(real);
     }
+
     let remote = peer.address.ip().to_canonical();
     if ips.last() != Some(&remote) {
         ips.push(remote);
@@ -250,6 +258,7 @@ mod tests {
             ("10.0.0.9", "", "10.0.0.9"),
             ("::1", "", "::1 10.0.0.9"),
         ];
+
         for (forwarded, real, want) in table {
             let mut headers = HeaderMap::new();
             headers.insert("x-forwarded-for", HeaderValue::from_static(forwarded));

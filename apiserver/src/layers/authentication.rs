@@ -17,6 +17,7 @@ impl<N: Stage<Request>> Stage<Arc<ReceivedRequest>> for Authentication<N> {
         // If the certificate is revoked already, only a token can authenticate the request.
         let is_revocable =
             request.info().is_long_running() && request.app.authenticator.is_revoked(&request.peer) == Some(false);
+
         match authenticate(request).await {
             Ok(request) => {
                 let mut response = self.0.run(&request, payload).await?;
@@ -49,12 +50,14 @@ async fn authenticate(request: &Arc<ReceivedRequest>) -> Result<Request, ApiErro
     if let Some(warning) = caller.warning {
         request.warnings.add(warning);
     }
+
     if app.auditor.get().is_some() {
         caller
             .annotations
             .iter()
             .for_each(|(key, value)| request.annotations.add(key.to_string(), value));
     }
+
     Ok(Request {
         received: request.clone(),
         user: caller.user.clone(),

@@ -25,6 +25,7 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
         if !response.status().is_informational() && response.extensions().get::<RejectedUpgrade>().is_none() {
             response.headers_mut().entry(CACHE_CONTROL).or_insert(NO_CACHE);
         }
+
         if request.parts().method == Method::HEAD {
             *response.body_mut() = Body::empty();
         }

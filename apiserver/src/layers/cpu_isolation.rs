@@ -35,6 +35,7 @@ fn input_bytes(request: &Request, payload: &Payload) -> Option<usize> {
     if request.parts().uri.query().is_some_and(|query| query.len() > QUERY_BYTES_MAX) {
         return None;
     }
+
     let body_bytes = usize::try_from(payload.0.size_hint().upper()?).ok()?;
     let bytes = body_bytes.max(written_object_bytes(request).unwrap_or(0));
     // The data of these kinds is opaque. In others, a large input may have schemas or expressions to compile.

@@ -43,12 +43,14 @@ impl<N: Stage<Request>> Stage<Request> for Deadline<N> {
             response.extensions_mut().get_or_insert_default::<SendLimits>();
             return Ok(response);
         }
+
         let result = tokio::time::timeout_at(request.deadline, work)
             .await
             .unwrap_or_else(|_| Err(ApiError::deadline_exceeded()));
         if result.is_err() && request.deadline <= Instant::now() {
             request.mark_terminated();
         }
+
         let mut response = result?;
         response.extensions_mut().get_or_insert_default::<SendLimits>().deadline = Some(request.deadline);
         Ok(response)

@@ -76,6 +76,7 @@ impl<N> Edge<N> {
         let Some(origin) = self.allowed_origin(request_headers) else {
             return;
         };
+
         response_headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
         for (name, value) in [
             (ACCESS_CONTROL_ALLOW_METHODS, "POST, GET, OPTIONS, PUT, DELETE, PATCH"),
@@ -105,6 +106,7 @@ fn reject_while_draining(parts: &http::request::Parts) -> Option<Response> {
     if health::is_probe(parts.uri.path()) {
         return None;
     }
+
     let text = "The apiserver is shutting down, please try again later.\n";
     let mut response = respond::text(StatusCode::TOO_MANY_REQUESTS, text);
     response
@@ -135,6 +137,7 @@ mod tests {
             ..Default::default()
         };
         let edge = Edge::new(&options, ());
+
         // origin, whether it is allowed
         let table = [
             (Some("https://example.com"), true),
@@ -143,6 +146,7 @@ mod tests {
             (Some("https://other.org"), false),
             (None, false),
         ];
+
         for (origin, allowed) in table {
             let request = parts("OPTIONS", "/api", origin);
             assert_eq!(edge.preflight(&request).map(|r| r.status().as_u16()), allowed.then_some(204), "{origin:?}");
@@ -152,6 +156,7 @@ mod tests {
             let returned = headers.get(ACCESS_CONTROL_ALLOW_ORIGIN).and_then(|v| v.to_str().ok());
             assert_eq!(returned, origin.filter(|_| allowed));
         }
+
         assert!(
             Edge::new(&ServingOptions::default(), ())
                 .preflight(&parts("OPTIONS", "/api", Some("https://example.com")))

@@ -20,6 +20,7 @@ impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for E
             if let Some(advice) = error.advice() {
                 request.warnings.add(advice);
             }
+
             let headers = &request.parts().headers;
             let pretty = request.query().get("pretty");
             let mut response = respond::from_error(
@@ -31,6 +32,7 @@ impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for E
             }
             response
         });
+
         request.move_response_headers(response.headers_mut());
         warnings::append(response.headers_mut(), &request.warnings.take());
         traces::end(request, response.status());

@@ -32,6 +32,7 @@ impl<N: Stage<Request>> Stage<Request> for Overload<N> {
             .and_then(|fairness| fairness.classify(&request.user, request.info()));
         flow.iter()
             .for_each(|flow| flow.emit_headers(|name, value| request.add_response_header(name, value)));
+
         let result = self.admit_and_execute(request, payload, flow.as_ref()).await;
         request.release_body_memory();
         result.unwrap_or_else(|overloaded| Ok(too_many_requests(request, overloaded, flow.as_ref())))
@@ -48,6 +49,7 @@ impl<N: Stage<Request>> Overload<N> {
         if request.app.overload.cpu.is_short() || needs_node_graph(request) {
             Box::pin(wait_for_cpu(request, flow)).await?;
         }
+
         let transfer = begin_transfer(request, flow);
         // A request whose response is postponed runs a second time.
         loop {
@@ -56,6 +58,7 @@ impl<N: Stage<Request>> Overload<N> {
             let Some(postponed) = request.transfer.get().and_then(Transfer::take_postponed) else {
                 return Ok(result.map(|response| hold_while_sending(request, response, permit, transfer)));
             };
+
             drop(permit);
             let turn = Box::pin(wait_for_turn(request, postponed, flow));
             request
@@ -98,10 +101,12 @@ async fn wait_for_cpu(request: &Request, flow: Option<&Classification>) -> Resul
         let _ = timeout_at(until, request.app.wait_for_node_graph()).await;
         until = queue_deadline(request.deadline);
     }
+
     if request.info().verb == Verb::Watch {
         // A watch needs little of its time to start, and a rejection and its retry cost nearly as much as that.
         until = request.deadline - (until - Instant::now());
     }
+
     let turn = async {
         overload
             .cpu
@@ -138,6 +143,7 @@ async fn wait_for_seats<'a>(request: &'a Request, flow: Option<&Classification>)
         deadline,
         work: &work,
     };
+
     let _wait = request.excluded_time.begin_wait();
     overload
         .wait(|| request.owner(), Cause::Seats, overload.acquire_seats(&asking))
@@ -164,6 +170,7 @@ async fn wait_for_turn(
         }
         _ => Reason::QueueFull,
     };
+
     let backoff = request
         .app
         .overload
@@ -201,6 +208,7 @@ fn too_many_requests(request: &Request, overloaded: Overloaded, flow: Option<&Cl
     } else {
         overloaded.retry_after_seconds
     };
+
     let mut response = respond::text(StatusCode::TOO_MANY_REQUESTS, "Too many requests, please try again later.\n");
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
     response

@@ -110,12 +110,14 @@ impl<N> RequestMetrics<N> {
         if let Some(kind) = completed.kind.filter(|kind| kind.descriptor.deprecation.is_some()) {
             labels.record_deprecated(kind);
         }
+
         let Some(series) = self.series(&labels, completed.info) else {
             return;
         };
         if let Some(running) = &series.running {
             running.increment(1.0);
         }
+
         let CompletedRequest { started, excluded, .. } = *completed;
         body.on_complete(move |bytes| {
             let elapsed = started.elapsed();
@@ -139,6 +141,7 @@ impl<N> RequestMetrics<N> {
         if let Some(series) = handles.by_labels.get(&id).filter(|_| handles.generation == generation) {
             return Some(series.clone());
         }
+
         drop(handles);
         let mut handles = self.series.write();
         if handles.generation != generation {
@@ -147,6 +150,7 @@ impl<N> RequestMetrics<N> {
         if handles.by_labels.len() >= SERIES_MAX {
             return None;
         }
+
         Some(
             handles
                 .by_labels
@@ -164,6 +168,7 @@ impl Series {
         counted.extend([Label::new("dry_run", labels.dry_run), Label::new("system_client", labels.client)]);
         let mut timed = common.clone();
         timed.push(Label::new("dry_run", labels.dry_run));
+
         let reads = matches!(labels.verb, "GET" | "LIST" | "WATCH");
         Series {
             total: metrics::counter!("apiserver_request_total", counted),
@@ -205,6 +210,7 @@ impl<'a> Labels<'a> {
                 .iter()
                 .chain(&["/metrics"])
                 .find(|path| info.path.starts_with(**path));
+
             let verb = if info.is_resource() { "other" } else { method_label(&parts.method) };
             return Labels {
                 verb,
@@ -214,6 +220,7 @@ impl<'a> Labels<'a> {
                 ..Labels::default()
             };
         };
+
         let is_known = |name: &&str| kind.descriptor.subresource(name).is_some();
         Labels {
             verb: verb(parts, info),
@@ -330,6 +337,7 @@ mod tests {
                 .header(header.0, header.1)
                 .body(())
                 .unwrap();
+
             let parts = request.into_parts().0;
             let query = Query::parse(parts.uri.query().unwrap_or(""));
             let info = request_info(&parts.method, parts.uri.path(), &query);
@@ -347,6 +355,7 @@ mod tests {
             let Labels { verb, resource, subresource, scope, dry_run, client, .. } = Labels::new(&completed);
             [verb, resource, subresource, scope, dry_run, client].join(" ")
         };
+
         let none = ("accept", "*/*");
         let table = [
             ("GET", "/api/v1/pods", none, "LIST pods  cluster  "),
@@ -377,6 +386,7 @@ mod tests {
             ("GET", "/readyz/ping", none, "GET  /readyz   "),
             ("GET", "/version", none, "GET     "),
         ];
+
         for (method, uri, header, expected) in table {
             assert_eq!(labels(method, uri, header), expected, "{method} {uri}");
         }

@@ -74,6 +74,7 @@ impl<S: Stage<Arc<ReceivedRequest>, Response> + 'static> HandlerChain for Stack<
             let Some(account) = account.filter(|_| needs_scheduling(&response)) else {
                 return response;
             };
+
             response.map(|body| {
                 let parts = executor.stream(account, body.into_data_stream().map_ok(BodyPart::into_bytes));
                 // A producer returns an empty part when its time slice is used up.

@@ -57,6 +57,7 @@ fn describe(request: &ReceivedRequest) {
     span.set_text("url.path", without_rest(info));
     span.set_text("client.address", &request.peer.address.ip().to_canonical().to_string());
     set_header("audit-id", &request.id);
+
     if let Some(agent) = parts.headers.get(USER_AGENT) {
         set_header("user_agent.original", agent);
     }
@@ -77,6 +78,7 @@ fn span_name(method: &Method, info: &RequestInfo<'_>) -> String {
     if !info.is_resource() {
         return method.to_string();
     }
+
     let prefix = if info.group.is_empty() { "api" } else { "apis" };
     let namespace = if info.namespace.is_empty() { "" } else { "namespaces/{:namespace}" };
     let name = if info.name().is_empty() { "" } else { "{:name}" };

@@ -31,17 +31,20 @@ pub fn files(config: Config) -> Result<(), ServeError> {
     if let Some(path) = &config.backends.egress_selector_config_file {
         kuorum_outbound::egress::check_file(path).map_err(ConfigError::load("egress-selector-config-file"))?;
     }
+
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
     if config.tls_cert_file.is_some() {
         let certificates = Arc::new(load_certificates(&config)?);
         let suites = &config.serving.tls_cipher_suites;
         TlsAcceptors::new(certificates, vec![client_ca.clone()], &config.tls_min_version, suites)?;
     }
+
     // Opening the log would create it.
     audit::setup::open(&AuditOptions { audit_log_path: None, ..config.audit.clone() })?;
     if let Some(path) = &config.serving.encryption_provider_config {
         Reencryptor::load(path).map_err(ConfigError::load("encryption-provider-config"))?;
     }
+
     // A store connects only once it is started.
     let store = Store::connect(kuorum_cache::Config::new(Vec::new(), PlainText));
     let authenticator = auth::setup::authenticators(&config, &store, client_ca)?.authenticator;

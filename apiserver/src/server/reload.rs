@@ -24,15 +24,18 @@ pub fn watch_files(tasks: &Background, certificates: Arc<Certificates>) {
             revocations.watch_file().await;
         }
     });
+
     if let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) {
         tasks.spawn_supervised("signer-keys", signer, |signer| async move { signer.run_key_refresh().await });
     }
+
     if let Some(keys) = app.encryption.get() {
         let store = app.store.clone();
         tasks.spawn_blocking("encryption-keys", keys, Encryption::run);
         tasks
             .spawn_supervised("unreadable-values", keys, move |keys| encryption::retry_unreadable(keys, store.clone()));
     }
+
     tasks.spawn_blocking("authentication-config", app, |app| async move {
         run_reload_loop(&app.config, &app.authenticator).await
     });

@@ -39,6 +39,7 @@ pub async fn wait_for_takeover(app: &App, port: &Port) -> Result<(), Stalled> {
     tracing::info!("another process serves the port; taking it over once this one is ready");
     let mut loaded_bytes = 0;
     let mut progressed = Instant::now();
+
     while port.has_other_listener() && !health::is_ready(app) {
         // Once the objects are loaded, their size only follows the writes.
         let bytes = app.store.memory_usage().objects;
@@ -64,6 +65,7 @@ pub async fn serve(app: &Arc<App>, listener: Listener, handshakes: Arc<Handshake
         connections: Connections::default(),
         is_draining: false,
     };
+
     // Before the initial load there are no watches, and Leases are served.
     let stale = acceptor
         .connections
@@ -90,6 +92,7 @@ async fn announce_shutdown(app: &Arc<App>, listener: &Listener) -> Duration {
     app.shares_port.store(has_successor, Ordering::Release);
     app.stopping.store(true, Ordering::Release);
     app.shutdown.cancel();
+
     let delay = app.config.shutdown_delay_duration;
     if has_successor {
         tracing::info!("front-end is shutting down: another process serves the port");
@@ -99,6 +102,7 @@ async fn announce_shutdown(app: &Arc<App>, listener: &Listener) -> Duration {
         tracing::info!(seconds, "front-end is shutting down: not ready, but serving until the shutdown delay ends");
         sleep(delay).await;
     }
+
     match app.config.serving.shutdown_watch_termination_grace_period {
         Some(period) => period,
         None if has_successor || bootstrap::is_another_ready(app, listener.address().port()).await => GRACE_PERIOD,
@@ -152,6 +156,7 @@ impl Acceptor<'_> {
         if self.is_draining {
             drain.finish();
         }
+
         let connection = connection::serve(
             self.app.clone(),
             socket,

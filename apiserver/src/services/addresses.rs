@@ -39,6 +39,7 @@ fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError>
     let (_, resource) = app.resource_named(GROUP, "v1", "servicecidrs")?;
     let snapshot = resource.snapshot();
     let mut available = Vec::new();
+
     for object in snapshot.iter().filter(|object| !object.deleting()) {
         let cidr = object.value();
         let ready = ServiceCIDR::of(&cidr)
@@ -50,11 +51,13 @@ fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError>
         if ready.is_some_and(|condition| condition.status() != "True") {
             continue;
         }
+
         let ranges = ServiceCIDR::of(&cidr)
             .spec()
             .cidrs()
             .iter()
             .filter_map(|text| IpRange::parse(text).ok());
+
         available.extend(
             ranges
                 .filter(|range| range.family() == family && range.is_usable())
@@ -78,6 +81,7 @@ fn indexes_to_allocate(service: &Value, old: Option<&Value>) -> Range<usize> {
     if is_external(service) || is_headless(service) {
         return 0..0;
     }
+
     match old {
         Some(old) if is_external(old) => 0..families(service),
         Some(old) if !is_headless(old) && families(old) == 1 && families(service) == 2 => 1..2,
@@ -99,11 +103,13 @@ pub fn allocate(
     if indexes.is_empty() {
         return Ok(preconditions);
     }
+
     let (_, allocated) = request.app.resource_named(GROUP, "v1", "ipaddresses")?;
     let is_free = |address: &IpAddr| {
         let name = address.to_string();
         allocated.get("", &name).is_none() && allocated.unreadable("", &name).is_none()
     };
+
     let mut ips: Vec<String> = Service::of(service).spec().cluster_ips().iter().map(str::to_owned).collect();
     ips.resize(ips.len().max(indexes.end), String::new());
     for index in indexes {
@@ -137,6 +143,7 @@ pub fn allocate(
         };
         preconditions = preconditions.expect(range.key.clone(), Expect::ModRevision(range.revision));
     }
+
     let spec = Service::of_mut(service).spec_mut().or_insert();
     spec.cluster_ip_mut().set(ips[0].as_str());
     spec.cluster_ips_mut().set(ips);
@@ -178,6 +185,7 @@ pub async fn claim(request: &ResourceRequest<'_>, service: &Value, old: &Value) 
     if current == before {
         return Ok(txn);
     }
+
     let (kind, resource) = request.app.resource_named(GROUP, "v1", "ipaddresses")?;
     for address in current.iter().filter(|address| !before.contains(address)) {
         let key = resource.key("", &address.to_string());
@@ -202,6 +210,7 @@ async fn release(
         // The IPAddress cache may lag the Service cache.
         fence(request.app, request.deadline).await?;
     }
+
     let Some(object) = resource.get("", &name) else { return Ok(txn) };
     let value = object.value();
     if **IPAddress::of(&value).spec().parent_ref() != parent_ref(service) {

@@ -55,6 +55,7 @@ impl PortAllocator {
         if !self.is_free(port) {
             return Err("provided port is already allocated".to_owned());
         }
+
         self.allocated.insert(port);
         Ok(port)
     }
@@ -63,6 +64,7 @@ impl PortAllocator {
     fn allocate_next(&mut self) -> Result<i64, &'static str> {
         /// Dry-run placeholders start after this port.
         const NO_PORT: i64 = 32768;
+
         let port = if self.dry_run {
             Some(self.allocated.last().copied().unwrap_or(NO_PORT) + 1)
         } else {
@@ -93,6 +95,7 @@ pub fn allocate(
         allocated: BTreeSet::new(),
         dry_run,
     };
+
     if has_external_traffic(service) {
         let spec = Service::of(service).spec();
         let ports = spec.ports();
@@ -104,6 +107,7 @@ pub fn allocate(
                 update_node_ports(ports, allocates, &before, &mut allocator)
             }
         };
+
         let chosen = chosen.map_err(|error| match error {
             AllocationError::Port(i, port, reason) => {
                 invalid(service, &[FieldError::invalid(format!("spec.ports[{i}].nodePort"), &port.into(), &reason)])
@@ -113,12 +117,14 @@ pub fn allocate(
             }
             AllocationError::Full(reason) => ApiError::internal(format!("failed to allocate a nodePort: {reason}")),
         })?;
+
         if let Some(spec) = Service::of_mut(service).spec_mut().existing() {
             for (port, number) in spec.ports_mut().items().zip(chosen).filter(|(_, n)| *n != 0) {
                 port.node_port_mut().set(number);
             }
         }
     }
+
     if needs_health_check_port(service) && !old.is_some_and(needs_health_check_port) {
         let port = match Service::of(service).spec().health_check_node_port() {
             0 => allocator
@@ -157,6 +163,7 @@ fn init_node_ports(
     let requested = ports.iter().rev().filter(|port| port.node_port() != 0);
     let requested: HashMap<i64, i64> = requested.map(|port| (port.port(), port.node_port())).collect();
     let mut chosen = Vec::with_capacity(ports.len());
+
     for (i, port) in ports.iter().enumerate() {
         let number = port.port();
         let current = port.node_port();
@@ -164,11 +171,13 @@ fn init_node_ports(
             chosen.push(0);
             continue;
         }
+
         let mut take = |port| {
             allocator
                 .allocate(port)
                 .map_err(|reason| AllocationError::Port(i, port, reason))
         };
+
         chosen.push(match by_number.get(&number).copied() {
             Some(same) if current == 0 || current == same => same,
             Some(_) => take(current)?,
@@ -204,6 +213,7 @@ fn update_node_ports(
                 .allocate(current)
                 .map_err(|reason| AllocationError::Port(i, current, reason))?,
         };
+
         let protocol = port.protocol();
         if assigned != 0 && !seen.insert((protocol, assigned)) {
             return Err(AllocationError::Duplicate(protocol.to_owned(), assigned));
@@ -225,6 +235,7 @@ pub fn claim(request: &ResourceRequest<'_>, service: &Value, old: &Value) -> Res
         let detail = format!("may not have more than {NODE_PORTS_MAX} node ports");
         return Err(invalid(service, &[FieldError::forbidden("spec.ports", &detail)]));
     }
+
     let resource = resource(request)?;
     let key = |port: &i64| resource.key("", &port.to_string());
     for port in current.difference(&before) {

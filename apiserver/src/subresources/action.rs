@@ -22,6 +22,7 @@ pub async fn decode_body(
         .kind(group, version, kind)
         .ok_or_else(|| ApiError::internal(format!("the catalog has no {kind}")))?;
     let expected = decode::ExpectedKind { group, version, kind, schema: &schema };
+
     let served = request.app.kinds.load();
     let mut object =
         decode::typed(&served.registry, &body, format, expected, options.field_validation, request.warnings)?;
@@ -35,6 +36,7 @@ pub async fn decode_body(
         &schema,
         &managed_fields::manager_name(request.headers, &options),
     );
+
     // Actions are admitted outside a transaction that could compare the admission epoch, so they need a fence.
     fence(request.app, request.deadline).await?;
     Ok((object, options))

@@ -42,12 +42,14 @@ pub async fn bind_object(
     object_meta_mut(&mut object).uid_mut().remove();
     let options = WriteOptions::parse(request.query, WriteOperation::Create)?;
     fence(request.app, request.deadline).await?;
+
     let served = request.app.kinds.load_full();
     let pods = served.registry.resource("", "v1", "pods").ok_or_else(ApiError::no_such_path)?;
     let name = Segment::new(object_meta(&object).name());
     let (Some(name), Some(subresource)) = (name, Segment::new("binding")) else {
         return Err(ApiError::bad_request("Name parameter required."));
     };
+
     let target = Target::Subresource { name, subresource, rest: "" };
     let info = RequestInfo { resource: "pods", target, ..request.info.clone() };
     let review = Review::new(request, Operation::Create, options.dry_run).with_name(info.name());
@@ -76,11 +78,13 @@ async fn assign(
         };
         return Err(ApiError::plain_500(one.clone()));
     }
+
     admission.validate(&review, Some(binding), None).await?;
     let decode = |current: Option<&CurrentObject>| {
         let Some(current) = current else {
             return Err(ApiError::no_such_path());
         };
+
         // The scheduler identifies the pod that it scheduled, so a recreated pod with the same name must not be bound.
         let version = current.object.revision().to_string();
         let requested = binding.metadata();
@@ -92,6 +96,7 @@ async fn assign(
                 return Err(objects.precondition_failed(field, expected, actual, options.dry_run));
             }
         }
+
         let pod = bound_pod(request, &current.value, binding, &node)?;
         let errors = binding::validate_bound_pod(Pod::of(&pod), Pod::of(&current.value), request.app.features());
         if errors.is_empty() {
@@ -100,6 +105,7 @@ async fn assign(
             Err(ApiError::invalid("", "Binding", "", &errors))
         }
     };
+
     Write {
         admission: None,
         ..Write::new(request, admission, options, WriteIntent::Update)
@@ -116,6 +122,7 @@ fn bound_pod(request: &ResourceRequest<'_>, pod: &Value, binding: &Value, node: 
     if object_meta(pod).deletion_timestamp().is_some() {
         return conflict(format!("pod {name} is being deleted, cannot be assigned to a host"));
     }
+
     let before = Pod::of(pod).spec().node_name();
     if !before.is_empty() {
         return conflict(format!("pod {name} is already assigned to node {before:?}"));
@@ -123,17 +130,20 @@ fn bound_pod(request: &ResourceRequest<'_>, pod: &Value, binding: &Value, node: 
     if !Pod::of(pod).spec().scheduling_gates().is_empty() {
         return conflict(format!("pod {name} has non-empty .spec.schedulingGates"));
     }
+
     let mut pod = pod.clone();
     Pod::of_mut(&mut pod).spec_mut().or_insert().node_name_mut().set(node);
     for (key, value) in object_meta(binding).annotations().iter() {
         object_meta_mut(&mut pod).annotations_mut().insert(key, value);
     }
+
     let features = request.app.features();
     if features.enabled(Gate::PodTopologyLabelsAdmission) {
         for (key, value) in object_meta(binding).labels().iter() {
             object_meta_mut(&mut pod).labels_mut().insert(key, value);
         }
     }
+
     let status = Pod::of_mut(&mut pod).status_mut().or_insert();
     // The nominated node is obsolete once the pod is bound.
     if features.enabled(Gate::ClearingNominatedNodeNameAfterBinding) {

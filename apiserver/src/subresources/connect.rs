@@ -41,6 +41,7 @@ pub async fn respond(
     if request.query.get("dryRun").is_some() {
         return Err(ApiError::bad_request("dryRun is not supported"));
     }
+
     let mut options = connect_options(request, options_kind.2)?;
     fence(request.app, request.deadline).await?;
     let mut review = Review::new(request, Operation::Connect, false).with_object_kind("", "v1", options_kind.2);
@@ -49,6 +50,7 @@ pub async fn respond(
     if info.subresource() == "proxy" {
         return proxies::proxy_request(request, PodProxyOptions::of(&options).path(), payload).await;
     }
+
     if info.verb != Verb::Create
         && request
             .app
@@ -66,6 +68,7 @@ fn connect_options(request: &ResourceRequest<'_>, kind: &str) -> Result<Value, A
     let query = request.query;
     let info = request.info;
     let mut options = json!({"apiVersion": "v1", "kind": kind});
+
     match info.subresource() {
         "proxy" => {
             let rest = if info.rest().is_empty() {
@@ -85,6 +88,7 @@ fn connect_options(request: &ResourceRequest<'_>, kind: &str) -> Result<Value, A
             }
         }
     }
+
     let mut options = omit_empty(options);
     if info.subresource() == "exec" {
         options[PodExecOptions::COMMAND] = query.get("command").map(|_| query.all("command").collect::<Value>()).into();

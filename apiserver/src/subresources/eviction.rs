@@ -45,6 +45,7 @@ pub async fn evict(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
     if object_meta(&object).name() != request.info.name() {
         return Err(ApiError::bad_request("name in URL does not match name in Eviction object"));
     }
+
     let delete_options = Eviction::of(&object).delete_options();
     let from_query: Vec<&str> = request.query.all("dryRun").collect();
     let from_body: Vec<&str> = delete_options.dry_run().iter().collect();
@@ -59,6 +60,7 @@ pub async fn evict(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
         let error = FieldError::invalid(format!("deleteOptions.{IGNORE_READ_ERRORS}"), &true.into(), message);
         return Err(ApiError::invalid("policy", "Eviction", request.info.name(), &[error]));
     }
+
     admission.validate(&review, Some(&object), None).await?;
     let objects = ObjectStorage::new(request)?;
     let observed = Observed::cached(&objects, objects.namespace(), request.info.name());
@@ -89,10 +91,12 @@ async fn attempt(
             transaction.set_charge(charge);
         }
     }
+
     // kube-apiserver validates the options after the budget.
     let mut delete_options = DeleteOptions::from_value(delete_options)?;
     delete_options.dry_run |= options.dry_run;
     delete::check_preconditions(request.kind, request.info.name(), &pod, &delete_options)?;
+
     let removal = DeleteAttempt {
         objects,
         observed: &observed,
@@ -102,6 +106,7 @@ async fn attempt(
     };
     let mut disrupted = pod.value.clone();
     mark_disrupted(Pod::of_mut(&mut disrupted));
+
     let decision = decide(request.kind, &disrupted, &delete_options, unix_now());
     let encoded = objects.encode(&disrupted).await?;
     if !delete_options.dry_run && !objects.is_unchanged(&encoded, &pod.object) {
@@ -109,6 +114,7 @@ async fn attempt(
         if charges {
             charged_uid.get_or_init(|| uid.to_owned());
         }
+
         // A pod that is terminating already may get nothing but the condition.
         if decision == DeleteDecision::Pending || decision == DeleteDecision::Mark(disrupted) {
             return Ok(());
@@ -144,6 +150,7 @@ fn budget_charge(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<S
         .conditions()
         .iter()
         .any(|c| c.r#type() == "Ready" && c.status() == "True");
+
     let pod = pod.object.clone();
     let features = request.app.features();
     StatusCharge::new(request, ("policy", "poddisruptionbudgets"), move |budgets| {
@@ -169,6 +176,7 @@ fn covers(budget: &PodDisruptionBudget, labels: kuorum_cache::Labels<'_>) -> boo
     if selector.is_null() {
         return false;
     }
+
     let labels: Value = labels
         .iter()
         .map(|(k, v)| (k.to_owned(), Value::from(v)))
@@ -202,10 +210,12 @@ fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Featur
             error
         })
     };
+
     let observed_generation = budget.status().observed_generation();
     if observed_generation < budget.metadata().generation() {
         return reject(format!("The disruption budget {name} is still being processed by the server."), true);
     }
+
     if budget.status().disrupted_pods().len() > DISRUPTED_PODS_MAX {
         let message = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
         let error = ApiError::forbidden("policy", "poddisruptionbudget", name, message);
@@ -219,14 +229,17 @@ fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Featur
             error
         });
     }
+
     let allowed = budget.status().disruptions_allowed();
     if allowed <= 0 {
         return reject(rejection_cause(budget, features), false);
     }
+
     let mut decremented = budget.to_value();
     let status = PodDisruptionBudget::of_mut(&mut decremented).status_mut().or_insert();
     status.disruptions_allowed_mut().set(allowed - 1);
     status.disrupted_pods_mut().insert(pod, now());
+
     if allowed == 1 {
         let mut condition = object!(Condition {
             TYPE: DISRUPTION_ALLOWED,
@@ -255,6 +268,7 @@ fn rejection_cause(budget: &PodDisruptionBudget, features: Features) -> String {
     let (reason, message) = failing.map_or(("", ""), |c| (c.reason(), c.message()));
     let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
     let is_detailed = features.has(Change::DETAILED_BUDGET_CAUSE);
+
     match () {
         () if reason == "SyncFailed" && is_detailed => format!("{prefix} because it failed sync: {message}"),
         () if healthy <= desired || !is_detailed => {
@@ -295,6 +309,7 @@ mod tests {
             json!({"metadata": {"name": "b"}, "status": status})
         };
         let prefix = "The disruption budget b does not allow evicting pods currently";
+
         for (budget, want) in [
             (budget(1, "False", "SyncFailed", "no"), format!("{prefix} because it failed sync: no")),
             (

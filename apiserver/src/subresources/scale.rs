@@ -67,6 +67,7 @@ pub async fn handle(
         }
         return scale_response(request, &kind, StatusCode::OK, &current.value);
     }
+
     let (body, options) = if verb == Verb::Patch {
         let (patch, options) = patch::read_patch(request, payload).await?;
         (ScaleBody::Patch(patch), options)
@@ -79,6 +80,7 @@ pub async fn handle(
             let served = request.app.kinds.load();
             decode::typed(&served.registry, &body, format, expected, options.field_validation, request.warnings)
         };
+
         let mut scale = scale.map_err(|error| match request.kind.scale_paths() {
             // The scheme for custom resources only knows Scale, so upstream's error differs.
             Some(_) if !decode::is_kind(&body, format, expected) => ApiError::bad_request(KIND_NOT_REGISTERED),
@@ -89,6 +91,7 @@ pub async fn handle(
         dedup_owner_references(request, &mut scale, DUPLICATE_OWNERS);
         (ScaleBody::Scale(scale), options)
     };
+
     let changed = update_replicas(request, admission, &kind, &body, &options).await?;
     let object = kuorum_schema::codec::parse(&changed.json).unwrap_or_default();
     scale_response(request, &kind, StatusCode::OK, &object)
@@ -142,10 +145,12 @@ async fn update_replicas(
         subresource: "",
         ..Write::new(request, admission, options, WriteIntent::Update)
     };
+
     let decode = |current: Option<&CurrentObject>| {
         let Some(current) = current else {
             return Err(ApiError::no_such_path());
         };
+
         let mut scale = body.new_scale(request, kind, &to_managed_scale(request, &current.value), options)?;
         kind.set_type_meta(&mut scale);
         ensure_namespace_matches(request, &mut scale)?;
@@ -181,6 +186,7 @@ fn to_managed_scale(request: &ResourceRequest<'_>, object: &Value) -> Value {
     {
         scale[SPEC][REPLICAS] = ABSENT_REPLICAS.into();
     }
+
     set_managed_fields(&mut scale, with_scale_handler(request, object, |handler| handler.to_scale()));
     scale
 }
@@ -202,11 +208,13 @@ fn to_parent(request: &ResourceRequest<'_>, scale: &Value, current: &Value) -> R
         // The schema of a custom resource validates the replica count.
         Some(_) => {}
     }
+
     let managed_fields = with_scale_handler(request, current, |handler| handler.from_scale(managed_fields_of(scale)));
     let mut object = current.clone();
     set_replicas(request.kind, replicas, &mut object);
     take_managed_fields(&mut object);
     set_managed_fields(&mut object, managed_fields);
+
     // A `resourceVersion` from the client is a precondition. Without one the update is unconditional.
     let version = object_meta(scale).resource_version();
     if !version.is_empty() {
@@ -225,6 +233,7 @@ fn validate(request: &ResourceRequest<'_>, scale: &Value) -> Result<(), ApiError
     if replicas < 0 {
         errors.push(FieldError::invalid("spec.replicas", &replicas.into(), "must be greater than or equal to 0"));
     }
+
     if errors.is_empty() {
         Ok(())
     } else {
@@ -239,6 +248,7 @@ fn check_uid(request: &ResourceRequest<'_>, scale: &Value, object: &Value) -> Re
     if desired.is_empty() || desired == uid {
         return Ok(());
     }
+
     let message = format!("Precondition failed: UID in precondition: {desired}, UID in object meta: {uid}");
     let descriptor = &request.kind.descriptor;
     Err(ApiError::conflict(
@@ -263,6 +273,7 @@ fn to_scale(kind: &Kind, object: &Value) -> Value {
         .map(|field| (field, object_meta(object)[field].clone()))
         .filter(|(_, value)| value.is_set())
         .collect();
+
     let (desired, actual, selector) = match kind.scale_paths() {
         Some(custom) => {
             let number = |path: &custom::FieldPath| path.get(object).and_then(Value::as_i64);
@@ -275,14 +286,17 @@ fn to_scale(kind: &Kind, object: &Value) -> Value {
             (spec[REPLICAS].as_i64(), status[REPLICAS].as_i64(), selector_text(&spec[SELECTOR]))
         }
     };
+
     let mut spec = json!({});
     if let Some(replicas) = desired.filter(|r| *r != 0) {
         ScaleSpec::of_mut(&mut spec).replicas_mut().set(replicas);
     }
+
     let mut status = object!(ScaleStatus { REPLICAS: actual.unwrap_or(0) });
     if !selector.is_empty() {
         ScaleStatus::of_mut(&mut status).selector_mut().set(selector);
     }
+
     object!(Scale {
         API_VERSION: "autoscaling/v1",
         KIND: "Scale",
@@ -322,11 +336,13 @@ fn scale_kind(parent: &Kind) -> Result<Arc<Kind>, ApiError> {
     let schema = kuorum_schema::catalog()
         .kind("autoscaling", "v1", "Scale")
         .ok_or_else(|| ApiError::internal("the catalog has no autoscaling/v1 Scale"))?;
+
     let table = if parent.custom.is_some() {
         kuorum_kinds::scale::CUSTOM_TABLE
     } else {
         kuorum_kinds::scale::TABLE
     };
+
     let hooks = Hooks { table: Some(table), ..Hooks::NONE };
     let descriptor = ResourceDescriptor {
         group: "autoscaling",

@@ -60,6 +60,7 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     set_audiences_and_metadata(request, token_request, &uid, now);
     validate_expiration(token_request)?;
     run_validating_admission(request, admission, token_request, &options).await?;
+
     let bound_to = resolve_bound_object(request, token_request).await?;
     let mut seconds = token_request.spec().expiration_seconds().unwrap_or(EXPIRATION_SECONDS);
     let configured_max = request.app.config.authentication.service_account_max_token_expiration.as_secs();
@@ -71,6 +72,7 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         .ok()
         .filter(|max_seconds| *max_seconds > 0)
         .or(signer_max);
+
     if let Some(max_seconds) = max_seconds.filter(|max_seconds| seconds > *max_seconds) {
         request
             .warnings
@@ -79,12 +81,14 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         token_request.spec_mut().or_insert().expiration_seconds_mut().set(seconds);
     }
     let requested: Vec<String> = token_request.spec().audiences().iter().map(str::to_owned).collect();
+
     // Extend the lifetime of a pod's projected token, for legacy clients that never reload it.
     let api_audiences = audiences(&request.app.config);
     let extended = request.app.config.authentication.service_account_extend_token_expiration
         && matches!(bound_to, BoundTo::Pod(..))
         && seconds == WARN_AFTER_SECONDS
         && requested.iter().all(|a| api_audiences.contains(a));
+
     let spec = TokenSpec {
         namespace: request.info.namespace.to_owned(),
         service_account: Reference { name: name.to_owned(), uid },
@@ -99,11 +103,13 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         warn_after_seconds: extended.then_some(seconds),
         id: uuid::Uuid::new_v4().to_string(),
     };
+
     let token = issuer.token(&spec).await;
     let token = token.map_err(|error| ApiError::plain_500(format!("failed to generate token: {error}")))?;
     request
         .annotations
         .add("authentication.kubernetes.io/issued-credential-id", format!("JTI={}", spec.id));
+
     let expires = Timestamp { seconds: now.saturating_add(seconds), nanos: 0 }.to_rfc3339();
     token_request
         .status_mut()
@@ -116,6 +122,7 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
 fn set_defaults(object: &mut Value) {
     let token_request = TokenRequest::of_mut(object);
     token_request.status_mut().remove();
+
     // An explicit zero is not defaulted; validation rejects it.
     token_request
         .spec_mut()
@@ -129,11 +136,13 @@ fn check_uid(request: &ResourceRequest<'_>, requested: &str, name: &str, uid: &s
     if requested.is_empty() || requested == uid {
         return Ok(());
     }
+
     let mismatch =
         format!("the UID in the token request ({requested}) does not match the UID of the service account ({uid})");
     if request.app.features().enabled(Gate::TokenRequestServiceAccountUIDValidation) {
         return Err(ApiError::conflict(GROUP, KIND, name, mismatch));
     }
+
     request
         .annotations
         .add("authentication.k8s.io/token-request-uid-mismatch", mismatch);
@@ -148,6 +157,7 @@ fn set_audiences_and_metadata(request: &ResourceRequest<'_>, token_request: &mut
             .audiences_mut()
             .set(json!(audiences(&request.app.config)));
     }
+
     let meta = token_request.metadata_mut().or_insert();
     meta.name_mut().set(request.info.name());
     meta.namespace_mut().set(request.info.namespace);
@@ -167,6 +177,7 @@ fn validate_expiration(token_request: &TokenRequest) -> Result<(), ApiError> {
     if seconds > EXPIRATION_SECONDS_MAX {
         reject("may not specify a duration larger than 2^32 seconds");
     }
+
     if errors.is_empty() {
         Ok(())
     } else {
@@ -215,6 +226,7 @@ async fn resolve_bound_object(
     if requested.is_null() {
         return Ok(BoundTo::Nothing);
     }
+
     let kind = requested.kind();
     let name = requested.name();
     let (group, version) = match requested.api_version() {
@@ -225,6 +237,7 @@ async fn resolve_bound_object(
         name: name.to_owned(),
         uid: object_meta(object).uid().to_owned(),
     };
+
     let namespace = request.info.namespace;
     let bound_to = match (group, kind) {
         ("", "Pod") => {
@@ -236,6 +249,7 @@ async fn resolve_bound_object(
                 );
                 return Err(ApiError::bad_request(text));
             }
+
             let node = match Pod::of(&pod).spec().node_name() {
                 "" => None,
                 node => {
@@ -257,6 +271,7 @@ async fn resolve_bound_object(
     let (BoundTo::Pod(bound, _) | BoundTo::Node(bound) | BoundTo::Secret(bound)) = &bound_to else {
         return Ok(bound_to);
     };
+
     match requested.uid() {
         "" => Ok(bound_to),
         uid if uid == bound.uid => Ok(bound_to),

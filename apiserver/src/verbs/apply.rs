@@ -96,6 +96,7 @@ impl ApplyConfiguration {
             .filter(|_| request.kind.descriptor.allocates)
             .and_then(|live| with_unused_traffic_policy(live, &self.object));
         let mut object = self.apply(request, &field_manager, service.as_ref().or(live), options)?;
+
         if request.kind.is_unstructured() {
             // A mutating policy may rely on these to add a label or an annotation.
             for name in empty_metadata_maps(&self.object) {
@@ -104,6 +105,7 @@ impl ApplyConfiguration {
                 }
             }
         }
+
         let uid = object_meta(&object).uid();
         if current.is_none() && !uid.is_empty() {
             let descriptor = &request.kind.descriptor;

@@ -23,6 +23,7 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         dedup_owner_references(request, &mut object, DUPLICATE_OWNERS);
         Ok(object)
     };
+
     let written = Write {
         manager: Some(&manager),
         ..Write::new(request, admission, &options, WriteIntent::Create)

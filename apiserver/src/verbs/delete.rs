@@ -30,6 +30,7 @@ pub async fn delete(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     if options.ignore_read_errors {
         return unreadable::delete(request, options.dry_run).await;
     }
+
     let objects = ObjectStorage::new(request)?;
     let removed = delete_one(&objects, admission, objects.namespace(), request.info.name(), &options).await?;
     // Like kube-apiserver, respond with 202 if `orphanDependents=false` was set and the object still exists.
@@ -62,10 +63,12 @@ pub async fn delete_one(
     if let Some(warning) = request.kind.descriptor.default_delete_warning.filter(|_| by_default) {
         request.warnings.add(warning);
     }
+
     retry(Observed::cached(objects, namespace, name), |observed| async move {
         let current = &observed.existing().await?;
         check_preconditions(request.kind, name, current, options)?;
         let decision = decide(request.kind, &current.value, options, unix_now());
+
         // Admission sees the effective grace period, except in a deletecollection.
         let effective = decision
             .grace_period(request.kind)
@@ -75,6 +78,7 @@ pub async fn delete_one(
         if decision != DeleteDecision::Pending {
             run_admission(request, admission, &current.value, options).await?;
         }
+
         let transaction = observed.transaction(objects.key_in(namespace, name));
         DeleteAttempt {
             objects,
@@ -150,6 +154,7 @@ impl DeleteAttempt<'_> {
                 if !still_exists && !self.options.dry_run {
                     revision = self.delete_marked(&marked, revision).await?;
                 }
+
                 Some(
                     objects
                         .response_json(&marked, &encoded, revision)
@@ -158,6 +163,7 @@ impl DeleteAttempt<'_> {
                 )
             }
         };
+
         Ok(DeleteResult {
             object,
             uid: object_meta(&current.value).uid().to_owned(),
@@ -244,6 +250,7 @@ pub fn check_preconditions(
         let Some(expected) = expected.as_deref().filter(|expected| *expected != actual) else {
             continue;
         };
+
         return Err(if descriptor.is_namespace {
             let reason =
                 format!("Precondition failed: {field} in precondition: {expected}, {field} in object meta: {actual}");

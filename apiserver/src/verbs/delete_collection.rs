@@ -32,22 +32,26 @@ pub async fn delete_collection(
         let error = FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), detail);
         return Err(ApiError::invalid("meta.k8s.io", "DeleteOptions", "", &[error]));
     }
+
     list::check_list_view(request)?;
     if list_options.resource_version_match.is_empty() && !matches!(list_options.resource_version.as_str(), "" | "0") {
         // kube-apiserver paginates this list, which makes it read exactly this version.
         list_options.resource_version_match = "Exact".to_owned();
     }
+
     let first = list::read_page(request, &resource, &selection, &list_options).await?;
     delete_page(&objects, admission, &first, &options).await?;
     if !first.is_cut(&list_options) {
         return list::respond_with_deleted(request, first);
     }
+
     let mut next = first.next.clone();
     while let Some(token) = next {
         let page = list::read_next_page(request, &selection, &token).await?;
         delete_page(&objects, admission, &page, &options).await?;
         next = page.next;
     }
+
     // The deleted objects do not fit into memory, so the response reads them again.
     list::respond_in_pages(request, selection, first)
 }

@@ -24,6 +24,7 @@ pub async fn find(objects: &ObjectStorage<'_>) -> Result<Arc<Object>, ApiError> 
         "0" => {}
         text => version::wait_for_revision(request, version::parse(text)?).await?,
     }
+
     let name = request.info.name();
     let object = objects.get(name).await?.ok_or_else(|| objects.not_found(name))?;
     conversion::reconvert(request, &object).await?;
@@ -35,6 +36,7 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
         let message = "the export parameter, deprecated since v1.14, is no longer supported";
         return Err(ApiError::bad_request(message));
     }
+
     let objects = ObjectStorage::new(request)?;
     let mut reservation = Reservation::Empty;
     reservation
@@ -58,6 +60,7 @@ fn render(objects: &ObjectStorage<'_>, object: Arc<Object>) -> Result<Response, 
         // The object was encoded when it was written, so all readers share the same bytes.
         return Ok(respond::with_bytes(StatusCode::OK, object.json_line(), Format::Json.content_type()));
     }
+
     if accept.format == Format::Protobuf && accept.view != View::PartialObjectMetadataList {
         let mut out = Vec::with_capacity(object.json_len() + 64);
         Renderer::for_request(request)?.write_single(&object, true, 0, &mut out);
@@ -68,6 +71,7 @@ fn render(objects: &ObjectStorage<'_>, object: Arc<Object>) -> Result<Response, 
         Renderer::for_request(request)?.write_single(&object, true, clock::unix_now(), &mut out);
         return Ok(respond::json(StatusCode::OK, out, accept));
     }
+
     let current = objects.decode(object)?;
     api_response::object(request, StatusCode::OK, objects.current_response_json(&current))
 }

@@ -40,18 +40,21 @@ pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let resource = request.app.resource(request.kind)?;
     let selection = Selection::parse(request, &resource, &options)?;
     check_list_view(request)?;
+
     let renderer = Renderer::for_request(request)?;
     let page = read_page(request, &resource, &selection, &options).await?;
     page.admit(request, &options)?;
     if page.is_cut(&options) {
         return respond_in_pages(request, selection, page);
     }
+
     let meta = page.meta();
     if !is_compact_json(request)
         && page.is_larger_than(ENCODED_ON_WORKER_BYTES_MAX, |object| renderer.encoding_work(object))
     {
         cpu_isolation::offload().await;
     }
+
     let response = list_response(request, ListEncoder::new(renderer, page.items, meta));
     Ok(with_memory(request, page.pinned, page.reservation, response))
 }
@@ -120,6 +123,7 @@ fn with_memory(
     let converted = conversion::take_held(request);
     let limits = response.extensions_mut().get_or_insert_default::<SendLimits>();
     limits.eviction = pinned.as_ref().map(Pinned::eviction).unwrap_or_default();
+
     // Only the cache and other requests can have further references. What they share is not this client's cost.
     let unshared = converted.iter().filter(|json| Arc::strong_count(json) == 1);
     limits.held_bytes += unshared.map(|json| json.len()).sum::<usize>();
@@ -132,6 +136,7 @@ pub fn check_list_view(request: &ResourceRequest<'_>) -> Result<(), ApiError> {
     if request.accept.view != View::PartialObjectMetadata {
         return Ok(());
     }
+
     let descriptor = &request.kind.descriptor;
     Err(ApiError::not_acceptable(format!(
         "you requested PartialObjectMetadata, but the requested object is a list (*{}.{})",
@@ -161,6 +166,7 @@ fn list_response(request: &ResourceRequest<'_>, list: ListEncoder) -> Response {
         Format::Yaml => (list.held_bytes(), list.into_items().into_yaml()),
         Format::Cbor => (list.held_bytes(), list.into_items().into_cbor()),
     };
+
     let mut response = respond::with_body(StatusCode::OK, body, accept.format.content_type());
     response
         .extensions_mut()
@@ -238,6 +244,7 @@ async fn read_page_into(
     } else {
         String::new()
     };
+
     // A list of a single object has one page.
     let paginates = selection.scope.key(resource.spec().namespaced).is_none();
     let token = (!options.continue_token.is_empty())
@@ -247,12 +254,14 @@ async fn read_page_into(
     if token.is_some() && !matches!(options.resource_version.as_str(), "" | "0") {
         return Err(ApiError::bad_request("specifying resource version is not allowed when using continue"));
     }
+
     let revision = token.as_ref().map_or(options.version()?, |token| token.revision);
     match revision {
         None if request.fenced => {}
         None => drop(fence(request.app, request.deadline).await?),
         Some(revision) => version::wait_for_revision(request, revision).await?,
     }
+
     let is_exact = token.is_some()
         || options.resource_version_match == "Exact"
         || (options.resource_version_match.is_empty() && paginates && options.limit > 0);
@@ -260,6 +269,7 @@ async fn read_page_into(
         .as_ref()
         .map(|token| format!("{prefix}{}", token.start))
         .unwrap_or_default();
+
     let has_limit = options.limit > 0;
     let limit = page_limit(resource, options);
     let scan = Scan {
@@ -271,12 +281,14 @@ async fn read_page_into(
         has_limit,
         reservation: &mut reservation,
     };
+
     let scanned = scan.run(revision.filter(|revision| is_exact && *revision > 0)).await;
     let Scanned { revision, mut items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
     let mut remaining = rest
         .as_ref()
         .and_then(|(_, unscanned)| *unscanned)
         .filter(|_| selection.everything);
+
     let next = rest
         .map(|(last, _)| ContinueToken::after(last.key().strip_prefix(&prefix).unwrap_or(last.key()), Some(revision)));
     if selection.needs_conversion(request) {

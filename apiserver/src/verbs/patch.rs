@@ -59,6 +59,7 @@ fn patch_type(request: &ResourceRequest<'_>) -> Result<PatchType, ApiError> {
         .get(http::header::CONTENT_TYPE)
         .and_then(|v| v.to_str().ok())
         .unwrap_or("");
+
     let custom = request.kind.is_unstructured();
     match text.split(';').next().unwrap_or("").trim() {
         "application/json-patch+json" => Ok(PatchType::Json),
@@ -85,6 +86,7 @@ pub async fn patch(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
             ..Write::new(request, admission, &options, WriteIntent::Update)
         },
     };
+
     let decode = |current: Option<&CurrentObject>| {
         let mut object = match (&patch, current) {
             (PatchBody::Apply(config), current) => {
@@ -112,6 +114,7 @@ fn check_convertible(
     let Err(mut message) = request.kind.check_convertible(new, old) else {
         return Ok(());
     };
+
     if let PatchBody::Apply(config) = patch {
         let meta = object_meta(&config.object);
         let kind = request.kind;
@@ -130,6 +133,7 @@ pub async fn read_patch(
     let kind = patch_type(request)?;
     let body = request.base.read_body(payload).await?;
     audit::record_request_body(&body);
+
     let operation = if matches!(kind, PatchType::Apply(_)) {
         WriteOperation::Apply
     } else {
@@ -143,6 +147,7 @@ pub async fn read_patch(
         }
         patch_error(error)
     };
+
     let patch = match kind {
         PatchType::Json => PatchBody::Patch(Patch::Json(JsonPatch::decode(&body).map_err(rejection)?, body.clone())),
         PatchType::Merge => PatchBody::Patch(Patch::Merge(MergePatch::decode(&body).map_err(rejection)?)),
@@ -181,6 +186,7 @@ pub fn apply(
         Patch::Merge(p) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
         Patch::Strategic(p) => (p.apply(object.clone(), schema).map_err(patch_error)?, p.strict_errors.clone()),
     };
+
     let decode_json = |patched: &Value, json: Vec<u8>| {
         let decode = |json: &[u8]| decode::patched(&request.app.kinds.load().registry, patched, json, kind, old);
         // Which error comes first depends on the order of the keys in upstream's text.
@@ -192,14 +198,17 @@ pub fn apply(
         Patch::Json(p, _) => decode_json(&patched, p.print(&patched)),
         Patch::Merge(p) => decode_json(&patched, p.print(&patched)),
     };
+
     let invalid = |message: &str| {
         let error = FieldError::invalid("patch", &patch.format(&object, kind).into(), message);
         ApiError::invalid("", "", "", &[error])
     };
+
     let release = request.app.features().release();
     let mut decoded = decoded.map_err(|message| invalid(&reword_decoding_error(&message, release)))?;
     strict_errors.append(&mut decoded.strict_errors);
     strict_errors.extend(gated::unknown_fields(&decoded.value, schema, old, release));
+
     match options.field_validation {
         FieldValidation::Ignore => {}
         FieldValidation::Warn => strict_errors.into_iter().for_each(|e| request.warnings.add(e)),
@@ -208,6 +217,7 @@ pub fn apply(
             return Err(invalid(&format!("strict decoding error: {}", strict_errors.join(", "))));
         }
     }
+
     let mut object = if decoded.value.is_object() {
         decoded.value
     } else {

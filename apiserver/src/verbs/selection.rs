@@ -43,10 +43,12 @@ impl Selection {
         for term in fields.terms() {
             request.kind.check_selectable(&term.field).map_err(ApiError::bad_request)?;
         }
+
         let name = request.info.name();
         if !name.is_empty() && !fields.is_everything() && fields.requires_exact_match("metadata.name") != Some(name) {
             return Err(ApiError::bad_request("fieldSelector metadata.name doesn't match requested name"));
         }
+
         let mut scope = Scope::default();
         let namespaced = resource.spec().namespaced;
         if namespaced && !request.info.namespace.is_empty() {
@@ -55,6 +57,7 @@ impl Selection {
         if !name.is_empty() {
             scope.name = Some(name.to_owned());
         }
+
         let mut rest: BTreeMap<&str, FieldCondition> = BTreeMap::new();
         for term in fields.terms() {
             let indexed = term.equal && index_term(&mut scope, resource, namespaced, &term.field, &term.value);
@@ -68,6 +71,7 @@ impl Selection {
                 values.insert(term.value.clone());
             }
         }
+
         let rest: Vec<FieldCondition> = rest.into_values().collect();
         let everything = labels.is_everything() && fields.is_everything();
         let reads_served_fields = rest.iter().any(|condition| matches!(condition.field, FieldSource::Served(_)));
@@ -77,6 +81,7 @@ impl Selection {
             .filter_map(|key| Some((key, labels.requires_exact_match(key)?)));
         let exact: Vec<(&str, &str)> = exact.collect();
         let required_labels = exact.iter().copied().collect();
+
         // A long value, such as the name of a node or an instance, tends to select the fewest objects.
         let rarest = exact.into_iter().max_by_key(|(_, value)| value.len());
         let required_label = rarest.map(|(key, value)| Box::new((key.to_owned(), value.to_owned())));
@@ -90,6 +95,7 @@ impl Selection {
             });
             Filter { accepts, reads_bodies: reads_served_fields, required_label }
         });
+
         Ok(Selection {
             scope,
             filter,
@@ -131,6 +137,7 @@ fn index_term(scope: &mut Scope, resource: &Resource, namespaced: bool, field: &
             return true;
         }
     };
+
     match slot {
         Some(already) => already == value,
         None => {
@@ -183,6 +190,7 @@ impl FieldSource {
                     .iter()
                     .find(|candidate| candidate.name == field)
                     .map(|candidate| candidate.value);
+
                 let custom = kind
                     .crd_selectable_fields()
                     .iter()

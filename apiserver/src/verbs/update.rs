@@ -22,6 +22,7 @@ pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     ensure_namespace_matches(request, &mut object)?;
     check_name(request, &object)?;
     dedup_owner_references(request, &mut object, DUPLICATE_OWNERS);
+
     let uid = uid_of(&object).map(str::to_owned);
     let manager = managed_fields::manager_name(request.headers, &options);
     let intent = if request.kind.descriptor.create_on_update {
@@ -29,6 +30,7 @@ pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     } else {
         WriteIntent::Update
     };
+
     let write = Write {
         uid: uid.as_deref(),
         manager: Some(&manager),

@@ -54,10 +54,12 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     if request.app.store.is_stale() {
         return Err(stale_error());
     }
+
     let start = match starting_point(request, &options).await {
         Err(error) if ![StatusCode::GATEWAY_TIMEOUT, StatusCode::GONE].contains(&error.code()) => return Err(error),
         start => start,
     };
+
     let renderer = Renderer::for_request(request)?;
     let format = renderer.format();
     let content_type = request.accept.stream(request.offer)?;
@@ -73,12 +75,14 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
         },
         Err(error) => Err(Some(error)),
     };
+
     let mut limits = SendLimits::until(deadline);
     let mut response = match started {
         Ok(watcher) => {
             let transfer = admit_initial_events(request, &watcher)?;
             let encoder = EventEncoder::new(renderer);
             let end = Instant::now() + watch_timeout(&options, request.app.config.min_request_timeout);
+
             // A client that is behind gets the events that are already queued. Its progress shows only when a part of the
             // socket's buffer has drained, which can take many seconds.
             let idle_timeout = request.app.config.request_timeout / 2;
@@ -87,6 +91,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
                 idle_timeout,
                 ..SendLimits::until(end + GRACE_AFTER_TIMEOUT)
             };
+
             let events = EventStream {
                 store: request.app.store.clone(),
                 watcher,
@@ -110,6 +115,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
         // An expired or unreachable `resourceVersion` is reported as an ERROR event, where clients expect it.
         Err(error) => Response::new(Body::full(error.map(|error| error_event(&error, format)).unwrap_or_default())),
     };
+
     response.extensions_mut().insert(limits);
     *response.status_mut() = StatusCode::OK;
     response
@@ -156,6 +162,7 @@ async fn starting_point(request: &ResourceRequest<'_>, options: &ListOptions) ->
             revision => version::wait_for_revision(request, revision).await?,
         },
     }
+
     if options.send_initial_events == Some(false) {
         return Ok(WatchStart::After(request.app.store.revision()));
     }
@@ -232,9 +239,11 @@ impl Stream for EventStream {
             // task takes that place (the LIFO slot), and moves the connection behind its other watches.
             tokio::spawn(async {});
         }
+
         if this.ended || this.is_overdue() {
             return Poll::Ready(None);
         }
+
         loop {
             let format = this.encoder.format();
             let limits = this.encoder.limits();
@@ -242,11 +251,13 @@ impl Stream for EventStream {
                 Some(converting) => converting.poll_chunk(cx, &mut this.watcher, format, limits),
                 None => this.watcher.poll_chunk(cx, format, limits).map_err(final_error),
             };
+
             match next {
                 Poll::Ready(Ok(chunk)) => {
                     if let Some(transfer) = this.transfer.take_if(|_| chunk.initial_end.is_some()) {
                         transfer.release();
                     }
+
                     if let Some(bytes) = this.with_bookmark(chunk) {
                         return Poll::Ready(Some(bytes));
                     }
@@ -263,6 +274,7 @@ impl Stream for EventStream {
                 }
                 Poll::Pending => {}
             }
+
             if this.drain.as_mut().poll(cx).is_ready() {
                 this.ended = true;
                 // With a last bookmark, the next front-end need not read up to a minute of history for this client.
@@ -272,6 +284,7 @@ impl Stream for EventStream {
                 this.ended = true;
                 return Poll::Ready(None);
             }
+
             ready!(this.bookmarks.as_mut().map_or(Poll::Pending, |timer| timer.poll_tick(cx)));
             if let Some(bookmark) = this.bookmark() {
                 return Poll::Ready(Some(bookmark));
@@ -305,6 +318,7 @@ impl EventStream {
         let Some(revision) = chunk.initial_end.filter(|_| self.initial_bookmark) else {
             return Some(chunk.bytes).filter(|bytes| !bytes.is_empty());
         };
+
         self.initial_bookmark = false;
         let mut bytes = Vec::from(chunk.bytes);
         bytes.extend_from_slice(&self.encoder.bookmark(revision, true));
@@ -400,6 +414,7 @@ fn write_event(kind: &str, format: negotiate::Format, out: &mut Vec<u8>, write: 
             return cbor::encode(&kuorum_schema::codec::parse(&json).unwrap_or_default(), out);
         }
     }
+
     for part in ["{\"type\":\"", kind, "\",\"object\":"] {
         out.extend_from_slice(part.as_bytes());
     }

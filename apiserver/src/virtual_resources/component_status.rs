@@ -36,11 +36,13 @@ pub async fn respond(request: &ResourceRequest<'_>, verb: Verb) -> Result<Respon
             .ok_or_else(|| ApiError::not_found("", "componentstatus", name))?;
         return api_response::object(request, StatusCode::OK, encode(request, &status));
     }
+
     list::check_list_view(request)?;
     let options = ListOptions::parse(request.query)?;
     let labels = Selector::parse(&options.label_selector).map_err(|e| ApiError::bad_request(e.to_string()))?;
     let fields = FieldSelector::parse(&options.field_selector).map_err(|e| ApiError::bad_request(e.to_string()))?;
     options.validate()?;
+
     let is_selected = |name: &&str| {
         labels.matches(&Value::Null) && fields.matches(|field| if field == "metadata.name" { name } else { "" })
     };
@@ -48,6 +50,7 @@ pub async fn respond(request: &ResourceRequest<'_>, verb: Verb) -> Result<Respon
     let statuses = futures_util::future::join_all(names.map(|name| probe_component(request, name))).await;
     let objects: Vec<Value> = statuses.into_iter().flatten().collect();
     let mut out = Vec::new();
+
     match request.accept.view {
         View::Table => {
             let include = table::IncludeObject::parse(request.query.text("includeObject"))?;
@@ -56,6 +59,7 @@ pub async fn respond(request: &ResourceRequest<'_>, verb: Verb) -> Result<Respon
                 if index > 0 {
                     out.push(b',');
                 }
+
                 table::write_row(
                     request.kind,
                     &encode(request, object),
@@ -88,6 +92,7 @@ async fn probe_component(request: &ResourceRequest<'_>, name: &str) -> Option<Va
         let (_, url) = COMPONENTS.iter().find(|(component, _)| *component == name)?;
         probe(url).await.map_err(|error| format!("Get {url:?}: {error}"))
     };
+
     let healthy = if result.is_ok() { "True" } else { "False" };
     let (Ok(message) | Err(message)) = result;
     Some(object!(ComponentStatus {

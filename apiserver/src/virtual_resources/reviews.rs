@@ -35,11 +35,13 @@ pub async fn create(
         "SelfSubjectRulesReview" => rules::status(request, &review)?,
         other => return Err(ApiError::internal(format!("{other} is not a supported review kind"))),
     };
+
     if request.kind.descriptor.kind == "SelfSubjectRulesReview" {
         // kube-apiserver responds to this review with a new object.
         review[METADATA] = json!({});
         review[SPEC] = json!({});
     }
+
     review[STATUS] = status;
     let mut out = Vec::with_capacity(512);
     codec::encode(&review, &request.kind.schema, &mut out);

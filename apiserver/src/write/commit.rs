@@ -34,6 +34,7 @@ impl<'a> Draft<'a> {
         if meta.deletion_timestamp().is_none() || !meta.finalizers().is_empty() {
             return None;
         }
+
         let waits = match self.write.request.kind.descriptor.deletion {
             Deletion::AfterContents => !Namespace::of(&self.object).spec().finalizers().is_empty(),
             // An object in its grace period is deleted by its kubelet.
@@ -93,6 +94,7 @@ impl<'a> Draft<'a> {
         if !self.write.options.dry_run {
             object_meta_mut(&mut self.object).self_link_mut().remove();
         }
+
         let mut encoded = self.encode().await?;
         // A no-op update is not written, so the `resourceVersion` does not change.
         let unchanged = self
@@ -103,6 +105,7 @@ impl<'a> Draft<'a> {
         } else {
             self.store(observed, &mut encoded, transaction).await
         };
+
         match revision {
             // Another request generated the same name. The next attempt generates a new one.
             Err(AttemptError::Conflict { reason: PreconditionReason::Object, .. }) if self.generated_name => {
@@ -124,6 +127,7 @@ impl<'a> Draft<'a> {
         if !kind.is_unstructured() {
             return Ok(());
         }
+
         for name in empty_metadata_maps(&self.object) {
             object_meta_mut(&mut self.object).set_member(name, Value::Null);
         }
@@ -155,6 +159,7 @@ impl<'a> Draft<'a> {
                 .enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none())
                 .await?;
             transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
+
             let current = match transaction.commit(request).await {
                 Err(AttemptError::Conflict { reason: Address | Crd | Namespace, current })
                     if rebuilds < REBUILDS_MAX =>
@@ -166,6 +171,7 @@ impl<'a> Draft<'a> {
             rebuilds += 1;
             transaction = Box::pin(self.rebuild_transaction(observed, encoded, current.as_deref())).await?;
         };
+
         let descriptor = &request.kind.descriptor;
         if let Some(old) = self
             .old
@@ -190,11 +196,13 @@ impl<'a> Draft<'a> {
             Some(current) if request.app.store.wait_for_revision(current.revision(), request.deadline).await => {}
             _ => _ = self.objects.fence().await?,
         }
+
         let mut transaction = observed.transaction(self.key());
         if let Some(requested) = &self.unallocated {
             services::reallocate(request, &mut self.object, requested, old, &mut transaction)?;
             *encoded = self.encode().await?;
         }
+
         self.add_preconditions(&mut transaction)?;
         self.claim_resources(&mut transaction).await?;
         Ok(transaction)
@@ -212,6 +220,7 @@ impl<'a> Draft<'a> {
                 return Err(AttemptError::Conflict { reason: PreconditionReason::Object, current });
             }
         }
+
         custom::add_crd_precondition(self.write.request, &mut Transaction::default())?;
         Ok(observed.revision().unwrap_or(0))
     }
@@ -221,6 +230,7 @@ impl<'a> Draft<'a> {
         let Some(old) = self.old else {
             return self.objects.encode(&self.object).await;
         };
+
         let new_times = managed_fields::keep_old_timestamps(&mut self.object, &old.value);
         let part = if self.write.subresource == "status" { STATUS } else { SPEC };
         let written = self.undefaulted.as_ref().map(|undefaulted| Written { part, undefaulted });
@@ -228,6 +238,7 @@ impl<'a> Draft<'a> {
         if new_times.is_none() || encoded.equals(&old.object) {
             return Ok(encoded);
         }
+
         take_managed_fields(&mut self.object);
         set_managed_fields(&mut self.object, new_times);
         self.objects.encode_update(&self.object, &old.object, written).await
@@ -240,6 +251,7 @@ impl<'a> Draft<'a> {
             .response_json(&self.object, encoded, revision)
             .await
             .map_err(AttemptError::Final)?;
+
         let sent_version = object_meta(&self.object).resource_version();
         if revision == 0 && !sent_version.is_empty() {
             // The dry run of a create repeats whatever version it was sent.
@@ -265,6 +277,7 @@ fn already_exists(request: &ResourceRequest<'_>, object: &Value, existing: Optio
     if existing.is_some_and(Object::deleting) {
         text.insert_str(0, "object is being deleted: ");
     }
+
     let error = ApiError::new(StatusCode::CONFLICT, "AlreadyExists", text).with_object(
         descriptor.group,
         descriptor.plural,

@@ -21,6 +21,7 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
     if request.kind.descriptor.configures_admission {
         return Box::pin(param_access::check(request, object, old)).await;
     }
+
     match (request.kind.descriptor.group, request.kind.descriptor.kind, old) {
         (GROUP, "Role" | "ClusterRole", _) => Box::pin(escalation::check_role(request, object, old)).await,
         (GROUP, "RoleBinding" | "ClusterRoleBinding", _) => {

@@ -76,6 +76,7 @@ impl<'a> Draft<'a> {
         if self.write.intent == WriteIntent::Create {
             self.drop_server_fields();
         }
+
         FieldManager::new(self.write.request, self.write.subresource).update(
             self.old_value(),
             &mut self.object,
@@ -88,16 +89,19 @@ impl<'a> Draft<'a> {
         let Write { request, admission: Some(admission), .. } = *self.write else {
             return Ok(());
         };
+
         let name = self.name().to_owned();
         let old = self.old_value();
         if old.is_none() {
             custom::check_not_terminating(request, &name)?;
         }
+
         let mut review = self.review().with_name(&name);
         if let Some(view) = self.write.subresource_view {
             let old = old.map(|old| (view.to_managed_view)(request, old));
             return admission.admit(&mut review, Some(&mut self.object), old.as_ref()).await;
         }
+
         admission.admit(&mut review, Some(&mut self.object), old).await?;
         self.mutated = review.is_reinvocation();
         if self.mutated {
@@ -107,6 +111,7 @@ impl<'a> Draft<'a> {
                 check_name(request, &self.object)?;
             }
         }
+
         dedup_owner_references(request, &mut self.object, DUPLICATE_OWNERS_AFTER_ADMISSION);
         Ok(())
     }
@@ -125,6 +130,7 @@ impl<'a> Draft<'a> {
         if self.write.intent == WriteIntent::Create {
             return Ok(());
         }
+
         let text = object_meta(&self.object).resource_version();
         let requested = if text.is_empty() {
             0
@@ -132,6 +138,7 @@ impl<'a> Draft<'a> {
             parse_uint(text).map_err(ApiError::plain_500)?
         };
         let Some(old) = self.old else { return Ok(()) };
+
         let descriptor = &self.write.request.kind.descriptor;
         let name = self.name();
         let revision = old.object.revision();
@@ -142,6 +149,7 @@ impl<'a> Draft<'a> {
         if requested != 0 && requested != revision {
             return Err(ApiError::modified(descriptor.group, descriptor.plural, name));
         }
+
         set_resource_version(&mut self.object, revision);
         Ok(())
     }
@@ -184,6 +192,7 @@ impl<'a> Draft<'a> {
             take_managed_fields(&mut self.object);
             return set_managed_fields(&mut self.object, managed_fields);
         }
+
         let meta = object_meta_mut(&mut self.object);
         meta.uid_mut().set(new_uid());
         meta.creation_timestamp_mut().set(time.as_str());
@@ -208,6 +217,7 @@ impl<'a> Draft<'a> {
             None => request.kind.validate_create(object, &self.context(&time)),
             Some(old) => request.kind.validate_update(object, old, &self.context(&time)),
         };
+
         if errors.is_empty() || old.is_some() {
             request
                 .kind
@@ -216,6 +226,7 @@ impl<'a> Draft<'a> {
                 .filter_map(|warning| wording::reword_warning(warning, release))
                 .for_each(|warning| request.warnings.add(warning));
         }
+
         if errors.is_empty() {
             return Ok(());
         }
@@ -280,6 +291,7 @@ impl<'a> Draft<'a> {
         let Some(meta) = PartialObjectMetadata::of_mut(&mut self.object).metadata_mut().existing() else {
             return;
         };
+
         for name in [
             ObjectMeta::UID,
             ObjectMeta::CREATION_TIMESTAMP,
@@ -317,6 +329,7 @@ fn namespace_permits(request: &ResourceRequest<'_>) -> bool {
     let Some(label) = request.kind.descriptor.hooks.namespace_label else {
         return false;
     };
+
     let namespaces = request.app.resource_named("", "v1", "namespaces");
     let cached = namespaces
         .ok()

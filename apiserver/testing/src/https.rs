@@ -68,6 +68,7 @@ impl MockResponses {
             .and_then(|v| v.to_str().ok())
             .unwrap_or_default()
             .to_owned();
+
         let body = serde_json::from_slice(body).unwrap_or_default();
         let mut state = self.0.lock();
         let response = state.handlers.get(&path).map_or((404, String::new()), |handler| handler(&body));
@@ -141,6 +142,7 @@ impl TestServer {
             .with_single_cert(chain, key)
             .unwrap();
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
+
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
@@ -168,6 +170,7 @@ fn certificate(host: &str) -> Certificate {
     let ca_key = rcgen::KeyPair::generate().unwrap();
     let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+
     let ca = params.self_signed(&ca_key).unwrap();
     let issuer = rcgen::Issuer::new(params, ca_key);
     let key = rcgen::KeyPair::generate().unwrap();
@@ -217,6 +220,7 @@ async fn serve_minimally(connection: Connection, responses: MockResponses) -> st
         .find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     connection.read_exact(&mut body).await?;
+
     let request = http::Request::builder()
         .uri(head.split(' ').nth(1).unwrap_or("/"))
         .body(())

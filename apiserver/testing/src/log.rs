@@ -24,6 +24,7 @@ impl Write for ThreadLog {
 pub fn logged<T>(action: impl FnOnce() -> T) -> (T, String) {
     // A subscriber for one thread would miss the events whose call site another test has reached first.
     static SUBSCRIBER: Once = Once::new();
+
     let subscriber = tracing_subscriber::fmt()
         .with_max_level(tracing::Level::WARN)
         .with_ansi(false)

@@ -34,6 +34,7 @@ fn fields_without_effect(shape: &Value, examples: &[&str], load: &dyn Fn(&Value)
         let name = path.iter().rfind(|name| **name != ITEM).expect("a document is an object");
         found.iter().any(|(example, at)| matters(example, at, name, &values, load))
     };
+
     leaves(shape)
         .into_iter()
         .filter(|path| !has_effect(path))
@@ -51,6 +52,7 @@ fn matters(example: &Value, at: &str, name: &str, values: &[&Value], load: &dyn 
         .cloned()
         .chain(neighbors(own))
         .filter(|value| value != own);
+
     let load_with = |value: Value| {
         let mut changed = example.clone();
         *changed.pointer_mut(at)? = value;
@@ -83,6 +85,7 @@ fn leaves(shape: &Value) -> Vec<Vec<&str>> {
     if children.is_empty() {
         return vec![Vec::new()];
     }
+
     let paths = children
         .into_iter()
         .flat_map(|(name, child)| leaves(child).into_iter().map(move |rest| (name, rest)));
@@ -94,6 +97,7 @@ fn pointers(value: &Value, path: &[&str]) -> Vec<String> {
     let Some((name, rest)) = path.split_first() else {
         return vec![String::new()];
     };
+
     let children: Vec<(String, &Value)> = match *name {
         ITEM => value
             .as_array()

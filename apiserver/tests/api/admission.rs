@@ -16,6 +16,7 @@ async fn nothing_is_created_in_an_absent_or_terminating_namespace() {
         .await
         .is(404);
     assert_eq!(missing.message(), r#"namespaces "none" not found"#);
+
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "going"}});
     server.post("/api/v1/namespaces", &namespace).await.is(201);
     server
@@ -24,12 +25,14 @@ async fn nothing_is_created_in_an_absent_or_terminating_namespace() {
         .is(201);
     let marked = server.delete("/api/v1/namespaces/going").await.is(200).json();
     assert_eq!(marked["status"]["phase"], "Terminating");
+
     let rejected = server
         .post("/api/v1/namespaces/going/configmaps", &config_map("b"))
         .await
         .is(403)
         .json();
     assert_eq!(rejected["details"]["causes"][0]["reason"], "NamespaceTerminating");
+
     let unnamed = json!({"metadata": {"generateName": "b-"}});
     let rejected = server
         .post("/api/v1/namespaces/going/configmaps", &unnamed)
@@ -37,6 +40,7 @@ async fn nothing_is_created_in_an_absent_or_terminating_namespace() {
         .is(403)
         .message();
     assert!(rejected.starts_with(r#"configmaps "b-" is forbidden: "#), "{rejected}");
+
     // Existing objects can still be deleted.
     server.delete("/api/v1/namespaces/going/configmaps/a").await.is(200);
 }
@@ -61,6 +65,7 @@ async fn namespace_controller_deletes_contents_and_finalizes() {
             .await
             .is(201);
     }
+
     let controllers = server.run_controllers("namespace-controller");
     server.delete("/api/v1/namespaces/going").await.is(200);
     server.wait_until_gone("/api/v1/namespaces/going").await;
@@ -112,6 +117,7 @@ async fn image_policy_webhook_reviews_images() {
     let requested = webhook.take_requests();
     assert_eq!(requested.len(), 1, "the response is cached");
     assert_eq!(requested[0]["kind"], "ImageReview");
+
     let spec = json!({
         "containers": [{"image": "good"}], "namespace": "default", "annotations": {"a.image-policy.k8s.io/ticket": "7"},
     });
@@ -121,10 +127,12 @@ async fn image_policy_webhook_reviews_images() {
     let rejected = server.post(PODS, &pod("c", "bad")).await.is(403).message();
     let expected = "image policy webhook backend denied one or more images: old";
     assert_eq!(rejected, format!("pods \"c\" is forbidden: {expected}"));
+
     webhook.set_response(json!({"status": {}}));
     let rejected = server.post(PODS, &pod("c", "bad")).await.is(403).message();
     assert!(rejected.ends_with("one or more images rejected by webhook backend"), "{rejected}");
     assert_eq!(webhook.take_requests().len(), 2, "denials are not cached");
+
     // Ephemeral containers are reviewed too.
     let joined = json!({"spec": {"ephemeralContainers": [{"name": "e", "image": "worse"}]}});
     server
@@ -149,6 +157,7 @@ async fn events_are_rate_limited() {
             .await
             .is(201);
     }
+
     // The token bucket may refill during the loop.
     let mut codes = Vec::new();
     for i in 0..10 {

@@ -88,6 +88,7 @@ async fn only_namespace_lifecycle_requires_a_namespace() {
             .message(),
         not_found
     );
+
     let binding = json!({"metadata": {"name": "p"}, "target": {"name": "n"}});
     assert_eq!(
         strict
@@ -108,10 +109,12 @@ async fn resize_is_validated_against_the_spec() {
     let mut bound = pod("p", "3");
     bound["spec"]["nodeName"] = json!("n");
     server.post(PODS, &bound).await.is(201);
+
     let running = json!({"status": {"containerStatuses": bound["spec"]["containers"]}});
     server.patch(&format!("{PODS}/p/status"), MERGE, &running).await.is(200);
     let range = json!({"metadata": {"name": "l"}, "spec": {"limits": [{"type": "Pod", "min": {"cpu": "500m"}}]}});
     server.post("/api/v1/namespaces/default/limitranges", &range).await.is(201);
+
     let resize = async |cpu: &str| {
         server
             .patch(&format!("{PODS}/p/resize"), "application/strategic-merge-patch+json", &pod("p", cpu))
@@ -131,6 +134,7 @@ async fn resize_is_validated_against_the_spec() {
             .message()
             .contains("node didn't have enough allocatable resources: cpu")
     );
+
     // The node has no `kubernetes.io/os` label, and less CPU than the pod still holds.
     resize("1").await.is(200);
     let windows = json!({"metadata": {"labels": {"kubernetes.io/os": "windows"}}});
@@ -158,12 +162,14 @@ async fn unconfirmed_evictions_are_bounded() {
         .post(budgets, &json!({"metadata": {"name": "b"}, "spec": {"selector": {}}}))
         .await
         .is(201);
+
     let disrupted: kuorum_schema::Map = (0..2000).map(|i| (format!("p{i}"), json!("2026-01-01T00:00:00Z"))).collect();
     let status = json!({"observedGeneration": 1, "disruptionsAllowed": 9, "disruptedPods": disrupted});
     server
         .patch(&format!("{budgets}/b/status"), MERGE, &json!({"status": status}))
         .await
         .is(200);
+
     for (name, code) in [("a", 201), ("b", 403)] {
         server.post(PODS, &pod(name, "1")).await.is(201);
         server
@@ -186,6 +192,7 @@ async fn undecryptable_quota_limit_range_or_budget_fails_closed() {
             .await
             .is(201);
         store_unreadable(&server, &format!("{resource}/{namespace}/lost")).await;
+
         let denied = server
             .post(&format!("/api/v1/namespaces/{namespace}/pods"), &pod("p", "1"))
             .await
@@ -193,6 +200,7 @@ async fn undecryptable_quota_limit_range_or_budget_fails_closed() {
             .message();
         assert!(denied.contains(resource), "{denied}");
     }
+
     server.post(PODS, &pod("p", "1")).await.is(201);
     server
         .patch(&format!("{PODS}/p/status"), MERGE, &json!({"status": {"phase": "Running"}}))
@@ -214,6 +222,7 @@ async fn parameters_that_cannot_be_decrypted_are_not_missing() {
         .post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy)
         .await
         .is(201);
+
     let reference = json!({"name": "lost", "parameterNotFoundAction": "Allow"});
     let spec = json!({"policyName": "p", "paramRef": reference, "validationActions": ["Deny"]});
     let binding = json!({"metadata": {"name": "p"}, "spec": spec});
@@ -221,6 +230,7 @@ async fn parameters_that_cannot_be_decrypted_are_not_missing() {
         .post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
         .await
         .is(201);
+
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     store_unreadable(&server, "core/secrets/default/lost").await;
     assert!(
@@ -296,6 +306,7 @@ async fn the_server_manages_the_usage_that_it_charges() {
         .post(quotas, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}}))
         .await
         .is(201);
+
     let status = json!({"status": {"hard": {"pods": "1"}, "used": {"pods": "0"}}});
     server.patch(&format!("{quotas}/q/status"), MERGE, &status).await.is(200);
     server.post(PODS, &pod("p", "1")).await.is(201);

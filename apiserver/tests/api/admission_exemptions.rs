@@ -38,9 +38,11 @@ async fn a_validating_policy_guards_webhook_configurations_against_every_verb() 
         let mut object = server.post(&collection, &named("w")).await.is(201).json();
         deny_everything(&server).await;
         object["metadata"]["labels"] = json!({"a": "b"});
+
         let path = format!("{collection}/w");
         let labels = json!({"name": "w", "labels": {"a": "b"}});
         let applied = json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": labels});
+
         for response in [
             server.post(&collection, &named("other")).await,
             server.put(&path, &object).await,
@@ -62,6 +64,7 @@ async fn a_mutating_policy_changes_webhook_configurations_and_no_policy() {
     let expression = "Object{metadata: Object.metadata{labels: {'seen': 'yes'}}}";
     let mutation = json!({"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}});
     enforce(&server, "mutating", json!({"reinvocationPolicy": "Never", "mutations": [mutation]}), json!({})).await;
+
     for (_, resource) in WEBHOOK_KINDS {
         let created = server
             .post(&format!("{ADMISSION}/{resource}"), &named("w"))
@@ -70,6 +73,7 @@ async fn a_mutating_policy_changes_webhook_configurations_and_no_policy() {
             .json();
         assert_eq!(created["metadata"]["labels"], json!({"seen": "yes"}));
     }
+
     deny_everything(&server).await;
     let policy = server
         .get(&format!("{ADMISSION}/validatingadmissionpolicies/p"))
@@ -106,6 +110,7 @@ async fn concurrent_writes_of_webhook_configurations_all_succeed() {
     for response in join_all(objects.iter().map(|object| server.post(&collection, object))).await {
         response.is(201);
     }
+
     server.delete(&collection).await.is(200);
     assert_eq!(server.get(&collection).await.json()["items"], json!([]));
 }

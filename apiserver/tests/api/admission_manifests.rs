@@ -136,6 +136,7 @@ async fn a_policy_is_in_force_without_being_an_object_in_the_api() {
     let server = directory.serve().await;
     let denial = secret_denial(&server).await;
     assert!(denial.ends_with(&format!("'{NAME}' with binding '{NAME}' denied request: no")), "{denial}");
+
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     server
         .get(&format!("{ADMISSION}/validatingadmissionpolicies/{NAME}"))
@@ -157,6 +158,7 @@ async fn only_a_policy_from_a_file_guards_the_admission_configuration() {
         .patch(&format!("{policies}/api"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
         .await
         .is(200);
+
     for path in [format!("{policies}/api"), policies] {
         assert!(server.delete(&path).await.is(422).message().ends_with("denied request: keep"), "{path}");
     }
@@ -185,6 +187,7 @@ async fn a_mutating_policy_changes_objects_whichever_release_the_cluster_serves(
         let data = async || server.post(&path, &config_map("a")).await.is(201).json()["data"].clone();
         assert_eq!(data().await, json!({"added": "yes", "k": "v"}), "{release}");
         assert_eq!(server.app.features().release(), release);
+
         directory.write(&mutating_policy("again"));
         until_true("the reload", async || data().await["added"] == "again").await;
     }))
@@ -199,6 +202,7 @@ async fn a_validating_webhook_rejects_requests() {
     let server = directory.serve().await;
     // The webhook has rejected the front-end's own ConfigMaps too, which must not prevent its start.
     assert!(server.app.bootstrapped.load(Ordering::Acquire));
+
     let rejected = server.post(CONFIG_MAPS, &config_map("a")).await.is(403);
     assert_eq!(rejected.message(), r#"admission webhook "hook.example.com" denied the request: closed"#);
 }
@@ -214,6 +218,7 @@ async fn mutating_webhooks_from_files_run_before_those_in_the_api() {
     };
     let directory = Directory::new("MutatingAdmissionWebhook", &[moving(NAME, "k", "first")]);
     let server = directory.serve().await;
+
     // By name, this one would come first.
     server
         .post(&format!("{ADMISSION}/mutatingwebhookconfigurations"), &moving("a", "first", "second"))
@@ -227,6 +232,7 @@ async fn a_valid_change_is_loaded_and_an_invalid_one_keeps_the_previous_manifest
     if rerun_in_subprocess() {
         return;
     }
+
     monitoring::start();
     let directory = Directory::new(POLICIES, &no_secrets("first"));
     let server = directory.serve().await;
@@ -259,6 +265,7 @@ async fn invalid_manifests_prevent_the_start() {
         changed["spec"][field] = value;
         vec![changed]
     };
+
     let service = json!({"service": {"namespace": "default", "name": "hook"}});
     let webhook = webhook_configuration("ValidatingWebhookConfiguration", NAME, service);
     for (plugin, documents, expected) in [
@@ -297,6 +304,7 @@ async fn the_gate_allows_manifests_and_reserves_their_names() {
     let directory = Directory::new(POLICIES, &no_secrets("no"));
     let path = format!("{ADMISSION}/validatingadmissionpolicies");
     let [policy, _] = no_secrets("no");
+
     for release in Release::all().filter(|release| *release >= Release::new(36)) {
         let gate = |enabled: bool| vec![format!("ManifestBasedAdmissionControlConfig={enabled}")];
         let error = start_error(Config { feature_gates: gate(false), ..directory.config(release) });
@@ -312,6 +320,7 @@ async fn the_gate_allows_manifests_and_reserves_their_names() {
 
         let on = Server::on_store(Config { feature_gates: gate(true), ..directory.config(release) }, off.store.clone());
         assert!(secret_denial(&on).await.ends_with("denied request: no"));
+
         // An object from before the gate can still be changed and deleted.
         on.patch(&format!("{path}/{NAME}"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
             .await

@@ -15,6 +15,7 @@ async fn null_clears_a_nullable_field_unless_another_manager_owns_a_part() {
     let apply = async |part: Value| server.patch(PATH, APPLY, &widget("w", json!({"part": part}))).await;
     apply(json!({"a": 1})).await.is(201);
     assert_eq!(apply(Value::Null).await.is(200).json()["spec"], json!({"part": null}));
+
     apply(json!({"a": 1})).await.is(200);
     server.patch(PATH, MERGE, &json!({"spec": {"part": {"b": 2}}})).await.is(200);
     assert_eq!(apply(Value::Null).await.is(200).json()["spec"], json!({"part": {"b": 2}}));
@@ -63,6 +64,7 @@ async fn null_empties_a_status_that_is_not_nullable() {
             json!({"type": "object", "nullable": nullable, "properties": {"phase": {"type": "string"}}});
         create_crd(&server, &crd).await;
         server.apply(PATH, "user", &widget("w", json!({}))).await.is(201);
+
         let apply = async |status: Value| {
             let mut object = widget("w", json!({}));
             object["status"] = status;

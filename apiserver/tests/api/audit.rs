@@ -26,6 +26,7 @@ pub async fn audited(policy: &str) -> AuditedServer {
     let policy_file = dir.path().join("policy.yaml");
     let log = dir.path().join("audit.log");
     std::fs::write(&policy_file, format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{policy}")).unwrap();
+
     let options = AuditOptions {
         audit_policy_file: Some(policy_file),
         audit_log_path: Some(log.clone()),
@@ -72,6 +73,7 @@ async fn every_request_has_one_complete_record() {
     assert_eq!(event["requestURI"], CONFIG_MAPS);
     assert_eq!(event["user"]["username"], "admin");
     assert_eq!(event["sourceIPs"], json!(["127.0.0.1"]));
+
     let object = json!({"resource": "configmaps", "namespace": "default", "name": "c", "apiVersion": "v1"});
     assert_eq!(event["objectRef"], object);
     assert_eq!(event["responseStatus"], json!({"metadata": {}, "code": 201}));
@@ -86,9 +88,11 @@ async fn every_request_has_one_complete_record() {
     let event = a.take_one();
     assert_eq!(event["responseStatus"]["code"], 401);
     assert_eq!((&event["stage"], &event["user"]), (&json!("ResponseStarted"), &json!({})));
+
     s.call_with("GET", "/api/v1/namespaces/default/secrets/x", &with("Bearer alice-token"), None::<&str>)
         .await
         .is(403);
+
     let event = a.take_one();
     assert_eq!(
         (&event["responseStatus"]["code"], &event["responseStatus"]["reason"]),
@@ -96,20 +100,24 @@ async fn every_request_has_one_complete_record() {
     );
     assert_eq!(event["annotations"]["authorization.k8s.io/decision"], "forbid");
     assert_eq!(event["user"]["groups"], json!(["dev", "system:authenticated"]));
+
     s.get(&format!("{CONFIG_MAPS}/absent")).await.is(404);
     let status = a.take_one()["responseStatus"].clone();
     assert_eq!(status["message"], "configmaps \"absent\" not found");
     assert_eq!((&status["status"], &status["details"]["name"]), (&json!("Failure"), &json!("absent")));
+
     s.post(CONFIG_MAPS, &config_map("Not Valid")).await.is(422);
     assert_eq!(a.take_one()["responseStatus"]["reason"], "Invalid");
     s.get("/no/such/path").await.is(404);
     let event = a.take_one();
     assert_eq!((&event["verb"], &event["responseStatus"]["code"]), (&json!("get"), &json!(404)));
     assert!(event["objectRef"].is_null());
+
     s.get("/api/v1/pods?timeout=soon").await.is(400);
     assert_eq!(a.take_one()["responseStatus"]["code"], 400);
     s.get("/healthz").await;
     assert_eq!(a.take_one()["requestURI"], "/healthz");
+
     s.delete(&format!("{CONFIG_MAPS}/c")).await.is(200);
     let status = a.take_one()["responseStatus"].clone();
     assert_eq!(
@@ -129,6 +137,7 @@ rules:
 - {level: RequestResponse, resources: [{group: '', resources: [configmaps]}]}",
     )
     .await;
+
     let s = &a.server;
     let secret =
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stringData": {"k": "planted"}});
@@ -138,6 +147,7 @@ rules:
     s.patch(&format!("{secrets}/s"), MERGE, &json!({"stringData": {"k": "planted"}}))
         .await
         .is(200);
+
     let events = a.take();
     assert_eq!(events.len(), 3);
     assert!(!json!(events).to_string().contains("planted") && !json!(events).to_string().contains("cGxhbnRlZA"));
@@ -154,6 +164,7 @@ rules:
     let event = a.take_one();
     assert_eq!(event["responseObject"]["kind"], "ConfigMapList");
     assert!(event["requestObject"].is_null());
+
     // Auditing does not truncate the response.
     let yaml = s
         .call_with("GET", &format!("{CONFIG_MAPS}/c"), &[("accept", "application/yaml")], None::<&str>)
@@ -181,9 +192,11 @@ async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
     const SECRET: &str = "/api/v1/namespaces/default/secrets/o";
     const STRATEGIC: &str = "application/strategic-merge-patch+json";
     const JSON: &str = "application/json";
+
     let a = audited(&format!("{COMPLETE}rules: [{{level: Metadata, users: [admin]}}]")).await;
     let secrets = SECRET.trim_end_matches("/o");
     let config_map = &format!("{CONFIG_MAPS}/o");
+
     // The value is valid base64, so a Secret stores it as it is.
     for collection in [secrets, CONFIG_MAPS] {
         a.server
@@ -191,13 +204,16 @@ async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
             .await
             .is(201);
     }
+
     crate::custom_resources::create_crd(&a.server, &crate::custom_resources::widget_crd(json!({"type": "string"})))
         .await;
     a.take();
+
     let mut requests =
         vec![("POST", "/apis/example.com/v1/namespaces/default/widgets", JSON, r#"{"spec":"31415926"}"#)];
     let strict = format!("{SECRET}?fieldValidation=Strict");
     let applied = format!("{SECRET}?fieldManager=m");
+
     for path in [SECRET, config_map] {
         requests.extend([
             ("PATCH", path, MERGE, r#"{"immutable":"yes"}"#),
@@ -209,6 +225,7 @@ async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
             ("PUT", path, JSON, r#"{"metadata":{"generation":31415926.5}}"#),
         ]);
     }
+
     requests.extend([
         ("PATCH", strict.as_str(), MERGE, r#"{"unknown":1}"#),
         (
@@ -218,6 +235,7 @@ async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
             r#"{"apiVersion":"v1","kind":"Secret","stringData":{"k":31415926}}"#,
         ),
     ]);
+
     for (method, path, content_type, body) in requests {
         let response = a
             .server
@@ -228,10 +246,12 @@ async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
             "{body}: the client gets the whole message: {}",
             response.message()
         );
+
         let status = a.take_one()["responseStatus"].clone();
         assert!(!status.to_string().contains("31415926"), "{body}: {status}");
         assert!(status["code"] == response.code && status["message"].is_string(), "{body}: {status}");
     }
+
     a.server.patch(SECRET, MERGE, &json!({"type": "other"})).await.is(422);
     let status = a.take_one()["responseStatus"].clone();
     assert_eq!(status["message"], r#"Secret "o" is invalid: type: Invalid value"#);
@@ -247,6 +267,7 @@ async fn a_policy_cannot_put_a_secret_into_an_event_without_objects() {
         "matchConstraints": {"resourceRules": [rule]},
         "validations": [{"expression": "false", "messageExpression": "'weak: ' + string(object.data.k)"}],
     });
+
     let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
     for (plural, spec) in [("validatingadmissionpolicies", spec), ("validatingadmissionpolicybindings", binding)] {
         a.server
@@ -254,6 +275,7 @@ async fn a_policy_cannot_put_a_secret_into_an_event_without_objects() {
             .await
             .is(201);
     }
+
     let secret = json!({"metadata": {"name": "s"}, "stringData": {"k": "planted"}});
     assert!(
         a.server
@@ -263,6 +285,7 @@ async fn a_policy_cannot_put_a_secret_into_an_event_without_objects() {
             .message()
             .contains("weak: ")
     );
+
     let status = a.take_one()["responseStatus"].clone();
     assert!(!status.to_string().contains("weak"), "{status}");
     assert!(
@@ -279,9 +302,11 @@ async fn watches_are_recorded_when_they_begin_and_when_they_end() {
     let a = audited(&format!("{COMPLETE}rules: [{{level: RequestResponse}}]")).await;
     let s = &a.server;
     s.get(&format!("{CONFIG_MAPS}?watch=true&timeoutSeconds=1")).await.is(200);
+
     // No request waits for the event that ends a watch.
     let flush = || s.app.auditor.get().unwrap().close();
     flush().await;
+
     let stages: Vec<_> = a
         .take()
         .iter()
@@ -298,6 +323,7 @@ async fn watches_are_recorded_when_they_begin_and_when_they_end() {
     let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
     let mut response = s.app.handle(peer.into(), request).await;
     assert_eq!(a.take().len(), 1, "the watch is still running");
+
     s.post(CONFIG_MAPS, &config_map("seen")).await.is(201);
     assert!(response.body_mut().frame().await.is_some());
     drop(response);
@@ -312,6 +338,7 @@ async fn blocking_strict_mode_fails_requests_that_cannot_be_logged() {
     let dir = tempfile::tempdir().unwrap();
     let policy = dir.path().join("policy.yaml");
     std::fs::write(&policy, "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]").unwrap();
+
     let options = AuditOptions {
         audit_policy_file: Some(policy),
         // Writes to this device always fail with ENOSPC.
@@ -321,6 +348,7 @@ async fn blocking_strict_mode_fails_requests_that_cannot_be_logged() {
     };
     let server = Server::with_config(Config::default()).await;
     assert!(server.app.auditor.set(audit::setup::open(&options).unwrap().unwrap()).is_ok());
+
     let rejected = server.post(CONFIG_MAPS, &config_map("c")).await.is(500);
     assert!(rejected.message().contains("failed to store audit event"));
     let resource = server.app.resource_named("", "v1", "configmaps").unwrap().1;
@@ -337,6 +365,7 @@ async fn a_webhook_gets_batches() {
         format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{COMPLETE}rules: [{{level: Metadata}}]"),
     )
     .unwrap();
+
     let options = AuditOptions {
         audit_policy_file: Some(policy),
         audit_webhook_config_file: Some(kubeconfig),
@@ -346,9 +375,11 @@ async fn a_webhook_gets_batches() {
     let server = Server::with_config(Config::default()).await;
     let auditor = audit::setup::open(&options).unwrap().unwrap();
     assert!(server.app.auditor.set(auditor.clone()).is_ok());
+
     for index in 0..5 {
         server.post(CONFIG_MAPS, &config_map(&format!("c{index}"))).await.is(201);
     }
+
     auditor.close().await;
     let mut names = Vec::new();
     for list in webhook.take_requests() {
@@ -360,6 +391,7 @@ async fn a_webhook_gets_batches() {
                 .map(|event| event["objectRef"]["name"].as_str().unwrap().to_owned()),
         );
     }
+
     names.sort();
     assert_eq!(names, ["c0", "c1", "c2", "c3", "c4"]);
 }
@@ -374,6 +406,7 @@ async fn single_name_lists_and_deprecated_apis_are_marked() {
     let event = a.take_one();
     assert_eq!((&event["verb"], &event["objectRef"]["name"]), (&json!("list"), &json!("s1")));
     assert!(event["annotations"]["k8s.io/deprecated"].is_null());
+
     a.server.get("/api/v1/endpoints").await.is(200);
     assert_eq!(a.take_one()["annotations"]["k8s.io/deprecated"], "true");
 }
@@ -388,11 +421,13 @@ async fn abandoned_request_is_logged_as_timeout_with_annotations() {
     let policy = json!({"metadata": {"name": "p"}, "spec": {
         "matchConstraints": {"resourceRules": rules}, "auditAnnotations": [{"key": "seen", "valueExpression": "'yes'"}],
     }});
+
     let binding = json!({"metadata": {"name": "p"}, "spec": {"policyName": "p", "validationActions": ["Audit"]}});
     let webhook = json!({"metadata": {"name": "w"}, "webhooks": [{
         "name": "w.example.com", "rules": rules, "clientConfig": {"url": url},
         "sideEffects": "None", "admissionReviewVersions": ["v1"],
     }]});
+
     for (resource, object) in [
         ("validatingadmissionpolicies", policy),
         ("validatingadmissionpolicybindings", binding),
@@ -403,6 +438,7 @@ async fn abandoned_request_is_logged_as_timeout_with_annotations() {
             .await
             .is(201);
     }
+
     a.take();
     let object = config_map("c");
     // The request is dropped while the webhook's connection is still open.
@@ -410,6 +446,7 @@ async fn abandoned_request_is_logged_as_timeout_with_annotations() {
         response = a.server.post(CONFIG_MAPS, &object) => panic!("{response:?}"),
         connection = silent.accept() => connection,
     };
+
     // A request that was offloaded to another thread is dropped there, after the poll in progress.
     let logged = async {
         while !std::fs::read_to_string(&a.log).unwrap().ends_with('\n') {
@@ -419,6 +456,7 @@ async fn abandoned_request_is_logged_as_timeout_with_annotations() {
     tokio::time::timeout(TIMEOUT, logged)
         .await
         .expect("the abandoned request is logged");
+
     let event = a.take_one();
     assert_eq!(
         (&event["responseStatus"]["code"], &event["responseStatus"]["reason"]),

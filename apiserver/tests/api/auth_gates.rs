@@ -86,6 +86,7 @@ async fn a_node_reads_service_accounts_only_for_a_feature_that_needs_them() {
         ];
         let server = restricted(Config { feature_gates, ..with_tokens() }).await;
         create_pod(&server, "p", "n1", json!([])).await;
+
         // A consistent read waits until the node graph has the pod.
         server.get("/api/v1/pods").await.is(200);
         as_kubelet(&server, "GET", ACCOUNT, None).await.is(code);
@@ -118,6 +119,7 @@ async fn without_the_uid_header_an_extension_server_gets_no_uid() {
         extension.responses.set(&path, 200, json!({"items": []}));
         register(&server, &extension).await;
         server.wait_until(&path, |response| response["items"].is_array()).await;
+
         let headers = extension
             .responses
             .requests()

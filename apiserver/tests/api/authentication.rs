@@ -76,6 +76,7 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
         .post(secrets, &token_secret("bot-token", bot_annotations.clone()))
         .await
         .is(201);
+
     let path = format!("{secrets}/bot-token");
     let filled = server.wait_until(&path, |secret| secret["data"]["token"].is_string()).await;
     let token = STANDARD.decode(filled["data"]["token"].as_str().unwrap()).unwrap();
@@ -85,6 +86,7 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
 
     // A Secret that its ServiceAccount lists counts as generated. The second request is served from the token cache.
     assert!(!bearer(&server, &token).await.headers.contains_key("warning"));
+
     let listed = json!({"secrets": [{"name": "bot-token"}]});
     server
         .patch("/api/v1/namespaces/default/serviceaccounts/bot", crate::harness::MERGE, &listed)
@@ -95,6 +97,7 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
                        auto-generated secret-based tokens.\"";
         assert_eq!(bearer(&server, &token).await.is(201).headers["warning"], warning);
     }
+
     server.delete(&path).await.is(200);
     bearer(&server, &token).await.is(401);
 
@@ -121,6 +124,7 @@ async fn a_token_works_on_every_front_end_until_its_account_is_deleted() {
     let one = Server::with_config(with_tokens()).await;
     let two = Server::on_store(with_tokens(), one.store.clone());
     create_service_account(&one, "bot").await;
+
     let token = token(&one, "bot", json!({})).await;
     for server in [&one, &two, &one] {
         let user = bearer(server, &token).await.is(201).json()["status"]["userInfo"].clone();
@@ -132,6 +136,7 @@ async fn a_token_works_on_every_front_end_until_its_account_is_deleted() {
                 .starts_with("JTI=")
         );
     }
+
     one.call("DELETE", "/api/v1/namespaces/default/serviceaccounts/bot", None)
         .await
         .is(200);
@@ -139,6 +144,7 @@ async fn a_token_works_on_every_front_end_until_its_account_is_deleted() {
     for server in [&one, &two] {
         bearer(server, &token).await.is(401);
     }
+
     // A recreated ServiceAccount has a new UID.
     create_service_account(&one, "bot").await;
     bearer(&two, &token).await.is(401);
@@ -170,6 +176,7 @@ async fn token_for_another_audience_is_rejected() {
     create_service_account(&server, "bot").await;
     let token = token(&server, "bot", json!({"audiences": ["vault"]})).await;
     bearer(&server, &token).await.is(401);
+
     let review = async |audiences: Value| {
         let spec = json!({"token": token, "audiences": audiences});
         let object = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec});
@@ -182,6 +189,7 @@ async fn token_for_another_audience_is_rejected() {
     };
     let status = review(json!(["x", "vault"])).await;
     assert_eq!((&status["authenticated"], &status["audiences"]), (&json!(true), &json!(["vault"])));
+
     let status = review(json!([])).await;
     assert!(status["authenticated"].is_null());
     assert!(
@@ -202,6 +210,7 @@ async fn pod_token_of_3607_seconds_is_extended() {
         "spec": {"serviceAccountName": "bot", "containers": [{"name": "c", "image": "i"}]},
     });
     server.call("POST", "/api/v1/namespaces/default/pods", Some(&pod)).await.is(201);
+
     let lifetime = async |spec: Value| {
         use base64::Engine;
         let token = token(&server, "bot", spec).await;
@@ -211,6 +220,7 @@ async fn pod_token_of_3607_seconds_is_extended() {
         let warns = !claims["kubernetes.io"]["warnafter"].is_null();
         (claims["exp"].as_i64().unwrap() - claims["iat"].as_i64().unwrap(), warns)
     };
+
     let bound = json!({"kind": "Pod", "apiVersion": "v1", "name": "p"});
     assert_eq!(lifetime(json!({"expirationSeconds": 3607, "boundObjectRef": bound})).await, (365 * 86400, true));
     assert_eq!(lifetime(json!({"expirationSeconds": 3600, "boundObjectRef": bound})).await, (3600, false));
@@ -225,6 +235,7 @@ async fn long_tokens_are_shortened_with_a_warning() {
     create_service_account(&server, "bot").await;
     let response = request_token(&server, "bot", json!({"expirationSeconds": 7200})).await.is(201);
     assert_eq!(response.json()["spec"]["expirationSeconds"], 3600);
+
     let warning = response.headers["warning"].to_str().unwrap();
     assert_eq!(warning, "299 - \"requested expiration of 7200 seconds shortened to 3600 seconds\"");
 }
@@ -239,6 +250,7 @@ async fn empty_values_are_not_taken_as_unset() {
             .message()
             .ends_with("Invalid value: 0: may not specify a duration less than 10 minutes")
     );
+
     let nameless = json!({"boundObjectRef": {"kind": "Pod", "apiVersion": "v1"}});
     let rejected = request_token(&server, "bot", nameless).await.is(400);
     assert_eq!(rejected.message(), "Name parameter required.");
@@ -255,6 +267,7 @@ async fn token_request_with_another_uid_conflicts() {
     let object =
         |uid: &str| json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "metadata": {"uid": uid}});
     server.call("POST", path, Some(&object(&uid))).await.is(201);
+
     let rejected = server.call("POST", path, Some(&object("x"))).await.is(409);
     assert_eq!(
         rejected.message(),
@@ -299,6 +312,7 @@ async fn impersonation_requires_permission() {
     ] {
         whoami(&server, headers).await.is(403);
     }
+
     whoami(&server, &[alice, ("impersonate-group", "system:masters")]).await.is(400);
     // An impersonated request has only the impersonated user's permissions.
     let admin = ("authorization", "Bearer admin-token");
@@ -307,6 +321,7 @@ async fn impersonation_requires_permission() {
         .is(201)
         .json();
     assert_eq!(node["status"]["userInfo"]["groups"], json!(["system:nodes", "system:authenticated"]));
+
     let nobody = [admin, ("impersonate-user", "nobody")];
     server
         .call_with("GET", "/api/v1/secrets", &nobody, None::<String>)

@@ -71,6 +71,7 @@ async fn a_subresource_without_a_name_is_not_the_collection() {
     let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     server.post("/api/v1/namespaces/default/pods", &pod).await.is(201);
     grant(&server, "eve", &[rule(&["*"], "*", &["pods/log", "pods/exec", "deployments/scale", "*/status"])]).await;
+
     for (method, path, code) in [
         ("DELETE", "/api/v1/namespaces/default/pods//log", 405),
         ("DELETE", "/api/v1/namespaces/default/pods//exec", 405),
@@ -90,6 +91,7 @@ async fn watch_paths_serve_no_subresource() {
     server.post("/api/v1/namespaces/default/pods", &pod).await.is(201);
     server.post("/api/v1/nodes", &json!({"metadata": {"name": "n"}})).await.is(201);
     grant(&server, "eve", &[rule(&["list", "watch"], "*", &["*"])]).await;
+
     let paths = ["namespaces/default/pods/p/log", "namespaces/default/pods/p/status", "nodes/n/proxy/pods"];
     for path in paths {
         as_user(&server, "eve", "GET", &format!("/api/v1/{path}"), None).await.is(403);
@@ -107,6 +109,7 @@ async fn constrained_impersonation_uses_the_field_selector_name() {
     one_secret["resourceNames"] = json!(["s1"]);
     grant(&server, "alice", &[rule(&["impersonate:user-info"], "authentication.k8s.io", &["users"]), one_secret]).await;
     grant(&server, "bob", &[rule(&["list"], "", &["secrets"])]).await;
+
     let headers = [("authorization", "Bearer alice-token"), ("impersonate-user", "bob")];
     for (name, code) in [("s1", 200), ("s2", 403)] {
         let path = format!("/api/v1/namespaces/default/secrets?fieldSelector=metadata.name%3D{name}");
@@ -134,12 +137,14 @@ fn all_permissions(server: &Server) -> Vec<Permission> {
         } else {
             format!("/apis/{}", kind.api_version)
         };
+
         let scope = if descriptor.scope == Scope::Namespaced {
             "/namespaces/default"
         } else {
             ""
         };
         let collection = format!("{base}{scope}/{}", descriptor.plural);
+
         for verb in descriptor.verbs.iter().map(|verb| verb.as_str()) {
             let path = match verb {
                 "list" | "create" => collection.clone(),
@@ -155,6 +160,7 @@ fn all_permissions(server: &Server) -> Vec<Permission> {
                 path,
             });
         }
+
         for sub in descriptor.subresources {
             for verb in sub.verbs.iter().map(|verb| verb.as_str()) {
                 let resource = format!("{}/{}", descriptor.plural, sub.name);
@@ -179,6 +185,7 @@ async fn is_denied(server: &Server, user: &str, permission: &Permission) -> bool
         "delete" | "deletecollection" => Method::DELETE,
         _ => Method::GET,
     };
+
     let request = Request::builder()
         .method(method)
         .uri(&permission.path)
@@ -188,11 +195,13 @@ async fn is_denied(server: &Server, user: &str, permission: &Permission) -> bool
         // A DELETE with a body ignores its query parameters.
         .body(Payload::from(bytes::Bytes::from(if permission.verb.starts_with("delete") { "" } else { "{}" })))
         .unwrap();
+
     let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
     let response = server.app.handle(peer.into(), request).await;
     if response.status() != 403 {
         return false;
     }
+
     let body = response.into_body().collect().await.unwrap().to_bytes();
     let status: Value = serde_json::from_slice(&body).unwrap();
     let scope = match permission.path.strip_prefix("/api/v1/namespaces/x") {
@@ -205,6 +214,7 @@ async fn is_denied(server: &Server, user: &str, permission: &Permission) -> bool
         "User \"{user}\" cannot {} resource \"{}\" in API group \"{}\" {scope}",
         permission.verb, permission.resource, permission.group
     );
+
     // A 403 from admission has a different message.
     let message = status["message"].as_str().unwrap();
     assert!(
@@ -223,6 +233,7 @@ async fn every_verb_of_every_resource_needs_exactly_its_permission() {
     let is_open =
         |permission: &Permission| permission.verb == "create" && permission.resource.starts_with("selfsubject");
     assert_eq!(permissions.iter().filter(|permission| is_open(permission)).count(), 3);
+
     for (i, permission) in permissions.iter().enumerate() {
         if is_open(permission) {
             assert!(!is_denied(&server, "nobody", permission).await, "{}", permission.path);
@@ -231,8 +242,10 @@ async fn every_verb_of_every_resource_needs_exactly_its_permission() {
         let case = format!("{} {} ({})", permission.verb, permission.resource, permission.path);
         let user = format!("user-{i}");
         assert!(is_denied(&server, "nobody", permission).await, "{case} is open to everybody");
+
         grant(&server, &user, &[rule(&[permission.verb], &permission.group, &[&permission.resource])]).await;
         assert!(!is_denied(&server, &user, permission).await, "{case} is denied despite the permission");
+
         // The permission must not extend to the next entry of the matrix.
         let next = &permissions[(i + 1) % permissions.len()];
         let same =
@@ -254,6 +267,7 @@ async fn no_write_path_allows_privilege_escalation() {
         rule(&["get"], "", &["pods"]),
     ];
     grant_in(&server, "default", "eve", &held).await;
+
     let roles = format!("{RBAC}/namespaces/default/roles");
     let bindings = format!("{RBAC}/namespaces/default/rolebindings");
     let more = rule(&["get"], "", &["secrets"]);
@@ -271,6 +285,7 @@ async fn no_write_path_allows_privilege_escalation() {
         .await
         .is(403);
     assert!(response.message().ends_with(escalation_error), "{}", response.message());
+
     for (method, path, kind, body) in [
         ("PUT", format!("{roles}/ok"), JSON, role("ok", std::slice::from_ref(&more))),
         // PUT creates a missing Role.
@@ -300,6 +315,7 @@ async fn no_write_path_allows_privilege_escalation() {
         let response = eve(method, &path, kind, &body).await.is(403);
         assert!(response.message().ends_with(escalation_error), "{method} {path} {kind}: {}", response.message());
     }
+
     // A Role with more permissions than the user holds may only have its finalizers changed. The check uses the stored
     // Role, not the request body.
     server.post(&roles, &role("strong", std::slice::from_ref(&more))).await.is(201);
@@ -316,6 +332,7 @@ async fn no_write_path_allows_privilege_escalation() {
         eve("POST", &bindings, JSON, &binding("b", kind, role, "eve")).await.is(403);
     }
     eve("POST", &bindings, JSON, &binding("b", "Role", "none", "eve")).await.is(404);
+
     // Bindings in another namespace or at cluster scope are denied.
     eve(
         "POST",
@@ -328,6 +345,7 @@ async fn no_write_path_allows_privilege_escalation() {
     eve("POST", &format!("{RBAC}/clusterrolebindings"), JSON, &binding("b", "ClusterRole", "view", "eve"))
         .await
         .is(403);
+
     // `escalate` and `bind` apply only to the named roles.
     let named = |verb: &str, resource: &str, name: &str| json!({"verbs": [verb], "apiGroups": ["rbac.authorization.k8s.io"], "resources": [resource], "resourceNames": [name]});
     server.post(&roles, &role("free", &[])).await.is(201);
@@ -337,6 +355,7 @@ async fn no_write_path_allows_privilege_escalation() {
         .post(&bindings, &binding("extra-eve", "Role", "extra", "eve"))
         .await
         .is(201);
+
     eve("PUT", &format!("{roles}/free"), JSON, &role("free", std::slice::from_ref(&more)))
         .await
         .is(200);
@@ -363,11 +382,13 @@ async fn aggregation_rule_requires_cluster_admin() {
         ],
     )
     .await;
+
     let roles = format!("{RBAC}/clusterroles");
     let mut aggregating = role("agg", &[]);
     aggregating["aggregationRule"] = json!({});
     as_user(&server, "eve", "POST", &roles, Some(&aggregating)).await.is(422);
     aggregating["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {"a": "b"}}]});
+
     let text = "clusterroles.rbac.authorization.k8s.io \"agg\" is forbidden: must have cluster-admin privileges to use the aggregationRule";
     assert_eq!(
         as_user(&server, "eve", "POST", &roles, Some(&aggregating))
@@ -376,6 +397,7 @@ async fn aggregation_rule_requires_cluster_admin() {
             .message(),
         text
     );
+
     server.post(&roles, &aggregating).await.is(201);
     let without = json!({"aggregationRule": null});
     assert_eq!(
@@ -391,16 +413,19 @@ async fn aggregation_rule_requires_cluster_admin() {
 async fn namespaced_grants_do_not_apply_at_cluster_scope() {
     let server = Server::start().await;
     grant_in(&server, "default", "eve", &[rule(&["*"], "*", &["*"])]).await;
+
     // A cluster-scoped resource under a namespace path is not found.
     for path in ["nodes", "nodes/x", "persistentvolumes", "namespaces"] {
         as_user(&server, "eve", "GET", &format!("/api/v1/namespaces/default/{path}"), None)
             .await
             .is(404);
     }
+
     for path in ["/api/v1/nodes", "/api/v1/namespaces", "/api/v1/namespaces/kube-system", "/api/v1/secrets", "/metrics"]
     {
         as_user(&server, "eve", "GET", path, None).await.is(403);
     }
+
     as_user(&server, "eve", "GET", "/api/v1/namespaces/default", None).await.is(200);
     as_user(&server, "eve", "GET", "/api/v1/namespaces/default/secrets", None)
         .await
@@ -425,10 +450,12 @@ async fn resource_names_apply_to_single_name_lists() {
     let mut one = rule(&["get", "list", "watch"], "", &["configmaps"]);
     one["resourceNames"] = json!(["mine"]);
     grant_in(&server, "default", "eve", &[one]).await;
+
     let maps = "/api/v1/namespaces/default/configmaps";
     as_user(&server, "eve", "GET", &format!("{maps}?fieldSelector=metadata.name%3Dmine"), None)
         .await
         .is(200);
+
     for path in [
         maps.to_owned(),
         format!("{maps}?fieldSelector=metadata.name%3Dother"),
@@ -459,11 +486,13 @@ async fn reviews_return_reasons_and_rules() {
         status["status"],
         json!({"allowed": true, "reason": "RBAC: allowed by RoleBinding \"eve/default\" of Role \"eve\" to User \"eve\""})
     );
+
     let rules = json!({"spec": {"namespace": "default"}});
     let list = as_user(&server, "eve", "POST", "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews", Some(&rules))
         .await
         .is(201)
         .json();
+
     let held = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]});
     assert!(list["status"]["resourceRules"].as_array().unwrap().contains(&held), "{list}");
     assert_eq!(list["status"]["incomplete"], false);
@@ -484,12 +513,14 @@ async fn bootstrap_policy_is_reconciled_at_startup() {
         .patch(&role("system:discovery"), MERGE, &json!({"rules": []}))
         .await
         .is(200);
+
     let protected =
         json!({"metadata": {"annotations": {"rbac.authorization.kubernetes.io/autoupdate": "false"}}, "rules": []});
     server
         .patch(&role("system:public-info-viewer"), MERGE, &protected)
         .await
         .is(200);
+
     let binding = format!("{RBAC}/clusterrolebindings/system:discovery");
     server
         .patch(
@@ -500,6 +531,7 @@ async fn bootstrap_policy_is_reconciled_at_startup() {
         .await
         .is(200);
     server.delete(&role("system:basic-user")).await.is(200);
+
     let restarted = Server::on_store(Config::default(), server.store.clone());
     kuorum_apiserver_controllers::bootstrap::run(restarted.app.clone(), 6443).await;
     let after = restarted.get(&role("system:discovery")).await.is(200).json();
@@ -509,6 +541,7 @@ async fn bootstrap_policy_is_reconciled_at_startup() {
     };
     assert_eq!(parts(&after), parts(&before));
     assert_eq!(parts(&restarted.get(&role("system:public-info-viewer")).await.is(200).json()), 0);
+
     let subjects = restarted.get(&binding).await.is(200).json()["subjects"].clone();
     assert_eq!(
         subjects
@@ -519,6 +552,7 @@ async fn bootstrap_policy_is_reconciled_at_startup() {
             .collect::<Vec<_>>(),
         ["own", "system:authenticated"]
     );
+
     restarted.get(&role("system:basic-user")).await.is(200);
     let health = restarted.get("/readyz?verbose").await.is(200);
     assert!(String::from_utf8_lossy(&health.body).contains("[+]poststarthook/rbac/bootstrap-roles ok"));
@@ -531,6 +565,7 @@ async fn a_missing_default_inherits_from_the_object_that_it_was_split_from() {
     let [discovery, public] =
         ["discovery", "public-info-viewer"].map(|name| format!("{RBAC}/clusterrolebindings/system:{name}"));
     let own = json!({"kind": "User", "name": "own", "apiGroup": "rbac.authorization.k8s.io"});
+
     for (autoupdate, names) in
         [("false", json!(["own"])), ("true", json!(["own", "system:authenticated", "system:unauthenticated"]))]
     {
@@ -541,6 +576,7 @@ async fn a_missing_default_inherits_from_the_object_that_it_was_split_from() {
             .is(200);
         server.delete(&public).await.is(200);
         kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
+
         let binding = server.get(&public).await.is(200).json();
         let subjects = binding["subjects"]
             .as_array()
@@ -574,12 +610,14 @@ async fn node_permissions_follow_bound_pods() {
         let headers = [("impersonate-user", "system:node:n1"), ("impersonate-group", "system:nodes")];
         server.call_with(method, path, &headers, None::<String>).await.code
     };
+
     let secret = "/api/v1/namespaces/default/secrets/s";
     server
         .post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "s"}}))
         .await
         .is(201);
     assert_eq!(node("GET", secret).await, 403);
+
     let pod = json!({"metadata": {"name": "p"}, "spec": {
         "containers": [{"name": "c", "image": "i"}], "volumes": [{"name": "v", "secret": {"secretName": "s"}}],
         "automountServiceAccountToken": false,
@@ -588,12 +626,14 @@ async fn node_permissions_follow_bound_pods() {
     server.post("/api/v1/namespaces/default/serviceaccounts", &account).await;
     server.post("/api/v1/namespaces/default/pods", &pod).await.is(201);
     assert_eq!(node("GET", secret).await, 403, "the pod is not bound yet");
+
     let bind = json!({"metadata": {"name": "p"}, "target": {"kind": "Node", "name": "n1"}});
     server.post("/api/v1/namespaces/default/pods/p/binding", &bind).await.is(201);
     assert_eq!(node("GET", secret).await, 200);
     assert_eq!(node("GET", "/api/v1/pods?fieldSelector=spec.nodeName%3Dn1").await, 200);
     assert_eq!(node("GET", "/api/v1/pods?fieldSelector=spec.nodeName%3Dn2").await, 403);
     assert_eq!(node("GET", "/api/v1/namespaces/default/pods/p").await, 200);
+
     server
         .delete("/api/v1/namespaces/default/pods/p?gracePeriodSeconds=0")
         .await
@@ -610,6 +650,7 @@ async fn authorization_modes_are_evaluated_in_order() {
     .await;
     let response = as_user(&closed, "eve", "GET", "/api/v1/nodes", None).await.is(403);
     assert!(response.message().ends_with("at the cluster scope: Everything is forbidden."), "{}", response.message());
+
     closed.get("/api/v1/nodes").await.is(200);
     let open = Server::with_config(Config {
         authorization_mode: vec!["RBAC".to_owned(), "AlwaysAllow".to_owned()],
@@ -617,6 +658,7 @@ async fn authorization_modes_are_evaluated_in_order() {
     })
     .await;
     as_user(&open, "eve", "GET", "/api/v1/nodes", None).await.is(200);
+
     // AlwaysAllow disables anonymous authentication.
     let anonymous = [("authorization", "")];
     open.call_with("GET", "/api/v1/nodes", &anonymous, None::<String>).await.is(401);
@@ -648,9 +690,11 @@ async fn updates_and_patches_that_create_need_create() {
     grant_in(&server, "default", "changer", &[change]).await;
     grant_in(&server, "default", "maker", &[rule(&["update", "patch", "create"], "", &["endpoints", "configmaps"])])
         .await;
+
     let endpoints = "/api/v1/namespaces/default/endpoints/e";
     let map = "/api/v1/namespaces/default/configmaps/m?fieldManager=t";
     let applied = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}});
+
     for (user, code) in [("changer", 403), ("maker", 201)] {
         let put = as_user(&server, user, "PUT", endpoints, Some(&json!({"metadata": {"name": "e"}})))
             .await
@@ -663,6 +707,7 @@ async fn updates_and_patches_that_create_need_create() {
             assert!(apply.message().contains("cannot create resource \"configmaps\""), "{}", apply.message());
         }
     }
+
     as_user(&server, "changer", "PUT", endpoints, Some(&json!({"metadata": {"name": "e"}})))
         .await
         .is(200);

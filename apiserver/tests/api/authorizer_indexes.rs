@@ -42,6 +42,7 @@ async fn no_request_is_denied_during_a_reload() {
     for name in ('a'..='z').map(String::from) {
         server.post(PODS, &bound_pod(&name)).await.is(201);
     }
+
     let reloads = Arc::new(Reloads(AtomicUsize::new(0)));
     let resources =
         ["rbac.authorization.k8s.io/clusterroles", "rbac.authorization.k8s.io/clusterrolebindings", "core/pods"]
@@ -49,6 +50,7 @@ async fn no_request_is_denied_during_a_reload() {
     resources
         .iter()
         .for_each(|resource| resource.add_event_handler(reloads.clone()));
+
     let app = server.app.clone();
     let done = Arc::new(AtomicBool::new(false));
     let is_done = done.clone();
@@ -69,6 +71,7 @@ async fn no_request_is_denied_during_a_reload() {
             }
         }
     });
+
     (0..10)
         .flat_map(|_| &resources)
         .for_each(|resource| server.store.memory_backend().unwrap().reload(resource));
@@ -83,6 +86,7 @@ async fn node_loses_access_to_a_claim_that_its_pod_no_longer_references() {
     let mut pod = bound_pod("p");
     pod["spec"]["resourceClaims"] = json!([{"name": "c", "resourceClaimTemplateName": "t"}]);
     server.post(PODS, &pod).await.is(201);
+
     let node = node();
     let claims = Attributes::for_resource(&node, "get", "resource.k8s.io", "resourceclaims");
     let get = Attributes { namespace: "default", name: "generated", ..claims };

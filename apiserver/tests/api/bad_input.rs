@@ -17,6 +17,7 @@ async fn malformed_bodies_are_rejected() {
         (r#"{"apiVersion":"a/b/c","kind":"ConfigMap"}"#, 400, "unexpected GroupVersion string: a/b/c"),
         (r#"{"kind":"ConfigMap","metadata":{"name":5}}"#, 400, "cannot unmarshal number into Go struct field"),
     ];
+
     for (body, code, text) in table {
         let response = server
             .call_with("POST", CONFIG_MAPS, &[], Some(body.to_string()))
@@ -32,12 +33,14 @@ async fn exceeded_limits_return_the_right_status_codes() {
     let large = format!(r#"{{"data":{{"k":"{}"}}}}"#, "x".repeat(3 * 1024 * 1024));
     let response = server.call_with("POST", CONFIG_MAPS, &[], Some(large)).await.is(413);
     assert_eq!(response.message(), "Request entity too large: limit is 3145728");
+
     let deep = format!("{}1{}", r#"{"a":"#.repeat(12_000), "}".repeat(12_000));
     server.call_with("POST", CONFIG_MAPS, &[], Some(deep)).await.is(400);
     server
         .call_with("POST", CONFIG_MAPS, &[("content-type", "text/plain")], Some("{}"))
         .await
         .is(415);
+
     server
         .call_with("PATCH", &format!("{CONFIG_MAPS}/a"), &[], Some("{}"))
         .await
@@ -47,6 +50,7 @@ async fn exceeded_limits_return_the_right_status_codes() {
         .await
         .is(406);
     server.call("FOO", CONFIG_MAPS, None).await.is(405);
+
     // CONNECT has no path and does not open a tunnel.
     server.call("CONNECT", "example.com:443", None).await.is(404);
     let nameless = server.get("/api/v1/watch?a=1&b").await.is(500);
@@ -63,6 +67,7 @@ async fn unknown_fields_cause_a_warning_or_an_error() {
     object["nothing"] = json!(1);
     let warned = server.post(CONFIG_MAPS, &object).await.is(201);
     assert_eq!(warned.headers["warning"], r#"299 - "unknown field \"nothing\"""#);
+
     let strict = format!("{CONFIG_MAPS}?fieldValidation=Strict");
     assert!(
         server

@@ -18,6 +18,7 @@ async fn create_get_update_patch_delete() {
     let changed = server.put(&path, &changed).await.is(200).json();
     assert_ne!(changed["metadata"]["resourceVersion"], created["metadata"]["resourceVersion"]);
     assert_eq!(changed["metadata"]["uid"], created["metadata"]["uid"]);
+
     // The first resourceVersion is now stale.
     assert!(
         server
@@ -27,6 +28,7 @@ async fn create_get_update_patch_delete() {
             .message()
             .contains("the object has been modified")
     );
+
     // A no-op update is not written.
     let same = server.put(&path, &changed).await.is(200).json();
     assert_eq!(same, changed);
@@ -47,6 +49,7 @@ async fn uid_precondition_is_enforced() {
     let created = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
     let mut other = config_map("a");
     other["metadata"]["uid"] = json!("other");
+
     let expected_text = |actual: &str| {
         format!(
             "Operation cannot be fulfilled on configmaps \"a\": StorageError: invalid object, Code: 4, Key: /registry/configmaps/default/a, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: UID in precondition: other, UID in object meta: {actual}"
@@ -55,6 +58,7 @@ async fn uid_precondition_is_enforced() {
     let path = format!("{CONFIG_MAPS}/a");
     let uid = created["metadata"]["uid"].as_str().unwrap();
     assert_eq!(server.put(&path, &other).await.is(409).message(), expected_text(uid));
+
     server.delete(&path).await.is(200);
     server.put(&path, &other).await.is(404);
     server.put(&path, &config_map("a")).await.is(404);
@@ -68,6 +72,7 @@ async fn duplicate_owner_references_are_removed() {
     object["metadata"]["ownerReferences"] = json!([owner, owner]);
     let mut invalid = object.clone();
     invalid["metadata"]["name"] = json!("-bad-");
+
     let rejected = server.post(CONFIG_MAPS, &invalid).await.is(422);
     let created = server.post(CONFIG_MAPS, &object).await.is(201);
     for response in [&rejected, &created] {
@@ -76,6 +81,7 @@ async fn duplicate_owner_references_are_removed() {
         assert!(warning.ends_with("duplicate UID(s) observed: u\""), "{warning}");
     }
     assert_eq!(created.json()["metadata"]["ownerReferences"], json!([owner]));
+
     let patch = json!({"metadata": {"ownerReferences": [owner, owner]}});
     let patched = server.patch(&format!("{CONFIG_MAPS}/a"), MERGE, &patch).await.is(200);
     assert!(
@@ -97,6 +103,7 @@ async fn dry_run_changes_nothing() {
         .is(201)
         .json();
     assert!(rendered["metadata"].get("resourceVersion").is_none());
+
     let service =
         json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": {"ports": [{"port": 1}]}});
     server
@@ -116,6 +123,7 @@ async fn generated_names_are_unique() {
         let name = server.post(CONFIG_MAPS, &object).await.is(201).json()["metadata"]["name"].to_string();
         assert!(names.insert(name));
     }
+
     // The `kubernetes.io/metadata.name` label is also set for a generated name.
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"generateName": "gen-"}});
     let created = server.post("/api/v1/namespaces", &namespace).await.is(201).json();
@@ -127,6 +135,7 @@ async fn discovery_lists_served_resources() {
     let server = Server::start().await;
     let groups = server.get("/apis").await.is(200).json();
     assert!(groups["groups"].as_array().unwrap().iter().any(|g| g["name"] == "apps"));
+
     let resources = server.get("/api/v1").await.is(200).json();
     let names: Vec<&str> = resources["resources"]
         .as_array()
@@ -137,6 +146,7 @@ async fn discovery_lists_served_resources() {
     for name in ["pods", "pods/status", "namespaces/finalize", "configmaps"] {
         assert!(names.contains(&name), "{name}");
     }
+
     server.get("/apis/nothing.example.com").await.is(404);
     let v2 = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
     let get_discovery = |tag: &str| {
@@ -147,6 +157,7 @@ async fn discovery_lists_served_resources() {
             server.call_with("GET", "/apis", &headers, None::<String>).await
         }
     };
+
     let first = get_discovery("none").await.is(200);
     let tag = first.headers["etag"].to_str().unwrap().to_owned();
     assert_eq!(first.json()["kind"], "APIGroupDiscoveryList");
@@ -163,6 +174,7 @@ async fn health_endpoints_reflect_the_server_state() {
     let verbose = server.get("/readyz?verbose&exclude=ping").await.is(200);
     let text = String::from_utf8(verbose.body).unwrap();
     assert!(text.contains("[+]ping excluded: ok\n") && text.ends_with("readyz check passed\n"), "{text}");
+
     server.get("/livez/nothing").await.is(404);
     for endpoint in ["healthz", "livez", "readyz"] {
         server.get(&format!("/{endpoint}/etcd")).await.is(200);
@@ -182,6 +194,7 @@ async fn unprivileged_and_unauthenticated_requests_are_denied() {
         rejected.message(),
         r#"pods is forbidden: User "alice" cannot list resource "pods" in API group "" in the namespace "default""#
     );
+
     server
         .call_with("GET", "/api/v1/pods", &[("authorization", "Bearer wrong")], None::<String>)
         .await
@@ -200,12 +213,14 @@ async fn binding_checks_the_pod_name_and_uid() {
     let uid = server.post(PODS, &pod).await.is(201).json()["metadata"]["uid"].take();
     let nomination = json!({"status": {"nominatedNodeName": "n"}});
     server.patch(&format!("{PODS}/p/status"), MERGE, &nomination).await.is(200);
+
     for (meta, code) in
         [(json!({}), 400), (json!({"name": "p", "uid": "another"}), 409), (json!({"name": "p", "uid": uid}), 201)]
     {
         let binding = json!({"metadata": meta, "target": {"name": "n"}});
         server.post(&format!("{PODS}/p/binding"), &binding).await.is(code);
     }
+
     let bound = server.get(&format!("{PODS}/p")).await.is(200).json();
     assert_eq!(bound["spec"]["nodeName"], "n");
     assert_eq!(bound["status"]["nominatedNodeName"], Value::Null);

@@ -48,6 +48,7 @@ pub fn slice(version: &str, name: &str, mut device: Value) -> Value {
     if version == "v1beta1" {
         device = json!({"basic": device});
     }
+
     device["name"] = "d".into();
     let pool = json!({"name": name, "generation": 1, "resourceSliceCount": 1});
     object(
@@ -77,6 +78,7 @@ async fn an_object_written_in_one_version_is_read_in_all() {
             .post(&slices(written), &slice(written, written, with_model("a")))
             .await
             .is(201);
+
         for read in VERSIONS {
             for (collection, expected) in [
                 (claims(read), claim(read, written, defaults.clone())),
@@ -89,6 +91,7 @@ async fn an_object_written_in_one_version_is_read_in_all() {
                     (&expected["apiVersion"], &expected["spec"]),
                     "{path}"
                 );
+
                 // Writing back what was read changes nothing, not even the resourceVersion.
                 assert_eq!(server.put(&path, &served).await.is(200).json(), served, "{path}");
             }
@@ -102,6 +105,7 @@ async fn selectors_tables_and_warnings_follow_the_version() {
     for name in ["a", "b"] {
         server.post(&slices("v1"), &slice("v1", name, with_model(name))).await.is(201);
     }
+
     let collection = slices("v1beta1");
     for field in ["spec.nodeName", "spec.pool.name"] {
         let listed = server
@@ -112,6 +116,7 @@ async fn selectors_tables_and_warnings_follow_the_version() {
         assert_eq!(listed["items"].as_array().unwrap().len(), 1);
         assert_eq!(listed["items"][0]["spec"], slice("v1beta1", "b", with_model("b"))["spec"]);
     }
+
     let unknown = server.get(&format!("{collection}?fieldSelector=spec.other=b")).await.is(400);
     assert_eq!(
         unknown.message(),
@@ -133,9 +138,11 @@ async fn managers_share_and_conflict_across_versions() {
         server.patch(&path, APPLY, &slice(version, "s", with_model(model))).await
     };
     apply("v1beta1", "a", false).await.is(201);
+
     let shared = apply("v1", "a", false).await.is(200).json();
     assert_eq!(shared["metadata"]["generation"], 1);
     assert_eq!(shared["metadata"]["managedFields"].as_array().unwrap().len(), 2);
+
     let conflict = apply("v1", "b", false).await.is(409).message();
     assert!(conflict.ends_with(r#"conflict with "v1beta1": .spec.devices"#), "{conflict}");
     apply("v1", "b", true).await.is(200);
@@ -179,6 +186,7 @@ async fn every_version_is_charged_to_the_quota() {
     server
         .wait_until(&format!("{QUOTAS}/q"), |quota| quota["status"]["used"].is_object())
         .await;
+
     for version in VERSIONS {
         server
             .post(&claims(version), &claim(version, version, json!({"count": 4})))
@@ -186,6 +194,7 @@ async fn every_version_is_charged_to_the_quota() {
             .is(403);
         server.post(&claims(version), &claim(version, version, json!({}))).await.is(201);
     }
+
     server
         .post(&claims("v1beta1"), &claim("v1beta1", "more", json!({})))
         .await
@@ -219,11 +228,13 @@ async fn a_beta_policy_for_v1_mutates_requests_in_every_version() {
         .post(&format!("{ADMISSION}/v1beta1/mutatingadmissionpolicies"), &policy)
         .await
         .is(201);
+
     let binding = json!({"metadata": {"name": "b"}, "spec": {"policyName": "p"}});
     server
         .post(&format!("{ADMISSION}/v1beta1/mutatingadmissionpolicybindings"), &binding)
         .await
         .is(201);
+
     for version in VERSIONS {
         let created = server
             .post(&claims(version), &claim(version, version, json!({})))
@@ -262,6 +273,7 @@ async fn release_1_36_has_taint_rules_only_in_v1beta2_and_no_pool_selector() {
     let created = server.post(rules, &rule).await.is(201).json();
     assert!(created["spec"]["taint"]["timeAdded"].is_string());
     assert!(created["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:taint"]["f:timeAdded"].is_object());
+
     let condition = json!({"type": "EvictionInProgress", "status": "False", "reason": "Done", "message": "m",
                            "lastTransitionTime": "2026-01-01T00:00:00Z"});
     let patch = json!({"spec": {"taint": {"effect": "NoExecute"}}, "status": {"conditions": [condition]}});
@@ -290,6 +302,7 @@ async fn a_manager_keeps_its_fields_when_its_version_is_turned_off() {
         .patch(&path("v1beta1"), APPLY, &slice("v1beta1", "s", with_model("a")))
         .await
         .is(201);
+
     let after = join(&before, Config::default()).await;
     after.get(&slices("v1beta1")).await.is(404);
     let conflict = after

@@ -45,11 +45,13 @@ async fn nothing_else_is_deleted_while_a_pod_remains() {
         .post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}}))
         .await
         .is(201);
+
     let policies = "/apis/networking.k8s.io/v1/namespaces/going/networkpolicies";
     server
         .post(policies, &json!({"metadata": {"name": "deny"}, "spec": {"podSelector": {}}}))
         .await
         .is(201);
+
     let spec =
         json!({"nodeName": "n", "terminationGracePeriodSeconds": 600, "containers": [{"name": "c", "image": "i"}]});
     server
@@ -77,6 +79,7 @@ async fn a_policy_can_exempt_controllers_by_their_service_accounts() {
         ..without_service_accounts()
     })
     .await;
+
     let expression = "request.userInfo.username == 'system:serviceaccount:kube-system:' + oldObject.metadata.name \
                       && 'system:serviceaccounts:kube-system' in request.userInfo.groups";
     let constraints = json!({"resourceRules": [rule("DELETE", "configmaps")]});
@@ -86,6 +89,7 @@ async fn a_policy_can_exempt_controllers_by_their_service_accounts() {
         .post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy)
         .await
         .is(201);
+
     let binding = json!({"metadata": {"name": "p"}, "spec": {"policyName": "p", "validationActions": ["Deny"]}});
     server
         .post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
@@ -95,6 +99,7 @@ async fn a_policy_can_exempt_controllers_by_their_service_accounts() {
         .post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}}))
         .await
         .is(201);
+
     let config_maps = format!("{NAMESPACE}/configmaps");
     server.post(&config_maps, &config_map("namespace-controller")).await.is(201);
     server.delete(&format!("{config_maps}/namespace-controller")).await.is(422);
@@ -120,9 +125,11 @@ async fn crd_deletion_bypasses_webhooks() {
     other_version["name"] = json!("v2");
     other_version["storage"] = json!(false);
     crd["spec"]["versions"].as_array_mut().unwrap().insert(0, other_version);
+
     let conversion_webhook = json!({"service": {"namespace": "default", "name": "missing"}});
     crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": {"clientConfig": conversion_webhook, "conversionReviewVersions": ["v1"]}});
     create_crd(&server, &crd).await;
+
     let mut held = widget("held", json!({}));
     held["metadata"]["finalizers"] = json!(["example.com/hold"]);
     for object in [widget("plain", json!({})), held] {
@@ -135,6 +142,7 @@ async fn crd_deletion_bypasses_webhooks() {
 
     server.delete(CRD).await.is(200);
     server.wait_until_gone(&format!("{WIDGETS}/plain")).await;
+
     // Finalizers are still honored.
     server
         .wait_until(&format!("{WIDGETS}/held"), |held| held["metadata"]["deletionTimestamp"].is_string())
@@ -164,6 +172,7 @@ async fn a_namespace_waits_for_objects_that_cannot_be_read() {
         .await
         .is(201);
     store_unreadable(&server, "core/secrets/going/lost").await;
+
     let controllers = server.run_controllers("namespace-controller");
     server.delete(NAMESPACE).await.is(200);
     server

@@ -61,6 +61,7 @@ async fn a_union_rule_tests_for_presence_in_both_branches() {
     for valid in [json!({"on": true, "a": "x"}), json!({"on": false})] {
         dry_run(&server, THINGS, &thing(&valid)).await.is(201);
     }
+
     for invalid in [json!({"on": true}), json!({"on": false, "a": "x"})] {
         let message = dry_run(&server, THINGS, &thing(&invalid)).await.is(422).message();
         assert!(message.ends_with(&format!("failed rule: {rule}")), "{message}");
@@ -79,6 +80,7 @@ async fn a_policy_tests_for_presence_in_a_branch() {
         .post(policies, &object("ValidatingAdmissionPolicy", policy))
         .await
         .is(201);
+
     let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
     let bindings = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings";
     server
@@ -107,6 +109,7 @@ async fn rules_on_the_items_of_an_unchanged_list_only_warn() {
             let warnings = warnings(&server.patch(THING, MERGE, &patch).await.is(200));
             assert_eq!(warnings, [r#"299 - "spec.l[0]: Invalid value: \"bad\": failed rule: self != 'bad'""#]);
         }
+
         for changed in [json!(["bad", "b"]), json!(["a", "bad"])] {
             server.patch(THING, MERGE, &json!({"spec": {"l": changed}})).await.is(422);
         }
@@ -118,6 +121,7 @@ async fn a_reordered_list_of_type_map_is_unchanged() {
     let lax = json!({"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"],
         "items": {"type": "object", "required": ["k"], "properties": {"k": {"type": "string"}}}});
     let items = |keys: [&str; 3]| json!(keys.map(|key| json!({"k": key})));
+
     for (keyword, value) in [("maxItems", json!(2)), ("x-kubernetes-validations", json!([{"rule": "self.size() < 3"}]))]
     {
         let mut strict = lax.clone();
@@ -142,6 +146,7 @@ async fn an_embedded_resource_gets_the_defaults_of_its_type_and_metadata() {
     let server = start_with_schema(&json!({"type": "object", "x-kubernetes-embedded-resource": true,
         "properties": {"apiVersion": text("v1"), "kind": text("Pod"), "metadata": metadata}}))
     .await;
+
     for (sent, kind, metadata) in [
         (json!({}), "Pod", json!({"name": "n", "labels": {"a": "b"}})),
         (json!({"kind": "Secret", "metadata": {"name": "m"}}), "Secret", json!({"name": "m", "labels": {"a": "b"}})),

@@ -37,6 +37,7 @@ async fn distant(resource: &str, limit: usize) -> Server {
     add_quota(&server, resource, limit).await;
     tokio::time::pause();
     backend(&server).delay_transactions(COMMIT);
+
     // A front-end learns the latency from any write.
     server
         .post("/api/v1/namespaces/kube-public/configmaps", &config_map("first"))
@@ -123,11 +124,13 @@ async fn each_object_has_its_own_revision_at_every_feature_level() {
         if shares_revisions {
             backend(&server).share_revisions();
         }
+
         let before = backend(&server).transactions();
         let mut versions = HashSet::new();
         let responses = join_all((0..20).map(|index| create(&server, index))).await;
         let transactions = backend(&server).transactions() - before;
         assert!(if shares_revisions { transactions == 20 } else { transactions <= 10 }, "{transactions}");
+
         for (index, response) in responses.into_iter().enumerate() {
             let created = response.is(201).json();
             assert_eq!(created, server.get(&format!("{CONFIG_MAPS}/c{index}")).await.json());
@@ -157,6 +160,7 @@ async fn failed_requests_are_not_charged_and_delay_no_other() {
     );
     assert!(cancelled.is_err() && elapsed < COMMIT * 3 / 2, "{elapsed:?}");
     assert_eq!((count(&existing, 409), count(&twins, 409), dry_run.code, late.code), (10, 9, 201, 504));
+
     // The cancelled request had been sent.
     let stored = backend(&server).keys("/registry/core/configmaps/default/c").len();
     assert_eq!((stored, used(&server, "configmaps").await), (22, 22));
@@ -242,6 +246,7 @@ async fn conflicts_on_shared_keys_do_not_repeat_admission() {
     let label = json!([{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}]);
     fixture.add_mutating_webhook(rule("CREATE", "services"), label).await;
     fixture.serve("/validate", |_| json!({"allowed": true}));
+
     let webhook = json!({
         "name": "validate.example.com", "clientConfig": fixture.client_config("/validate"),
         "rules": [rule("CREATE", "services")], "sideEffects": "None", "admissionReviewVersions": ["v1"],
@@ -251,6 +256,7 @@ async fn conflicts_on_shared_keys_do_not_repeat_admission() {
         .post(&format!("{ADMISSION}/validatingwebhookconfigurations"), &configuration)
         .await
         .is(201);
+
     backend(first).hold_events();
     first
         .patch("/api/v1/namespaces/default", MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
@@ -271,6 +277,7 @@ async fn conflicts_on_shared_keys_do_not_repeat_admission() {
     let identity = |object: &Value| format!("{} {}", object["metadata"]["name"], object["metadata"]["uid"]);
     let validated = fixture.received("/validate");
     assert_eq!((fixture.received("/mutate").len(), validated.len()), (REQUESTS, REQUESTS));
+
     let seen: HashSet<String> = validated.iter().map(|review| identity(&review["object"])).collect();
     assert_eq!(seen, created.iter().map(identity).collect());
     let ports = created.iter().flat_map(|service| service["spec"]["ports"].as_array().unwrap());

@@ -21,6 +21,7 @@ async fn concurrent_patches_are_all_applied() {
     for patch in patches.collect::<Vec<_>>() {
         patch.await.unwrap();
     }
+
     let data = server.get(&format!("{CONFIG_MAPS}/a")).await.is(200).json()["data"].clone();
     assert_eq!(data.as_object().unwrap().len(), 51);
 }
@@ -43,6 +44,7 @@ async fn concurrent_services_get_different_addresses_and_ports() {
             (created["spec"]["clusterIP"].to_string(), created["spec"]["ports"][0]["nodePort"].to_string())
         })
     });
+
     let mut addresses = HashSet::new();
     let mut ports = HashSet::new();
     for create in creates.collect::<Vec<_>>() {
@@ -59,6 +61,7 @@ async fn front_ends_bootstrap_together() {
         kuorum_apiserver_controllers::bootstrap::run(first.app.clone(), 6443),
         kuorum_apiserver_controllers::bootstrap::run(second.app.clone(), 6443),
     );
+
     for path in [
         "/api/v1/namespaces/kube-system",
         "/api/v1/namespaces/default/services/kubernetes",
@@ -75,12 +78,14 @@ async fn front_ends_bootstrap_together() {
 async fn concurrent_evictions_never_exceed_the_budget() {
     const PODS: &str = "/api/v1/namespaces/default/pods";
     const BUDGET: &str = "/apis/policy/v1/namespaces/default/poddisruptionbudgets/web";
+
     let server = Arc::new(Server::start().await);
     let budget = json!({
         "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "web"},
         "spec": {"minAvailable": 7, "selector": {"matchLabels": {"app": "web"}}},
     });
     server.post(BUDGET.trim_end_matches("/web"), &budget).await.is(201);
+
     for i in 0..10 {
         let pod = json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": format!("web-{i}"), "labels": {"app": "web"}},
@@ -90,6 +95,7 @@ async fn concurrent_evictions_never_exceed_the_budget() {
         let status = json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
         server.patch(&format!("{PODS}/web-{i}/status"), MERGE, &status).await.is(200);
     }
+
     let status = json!({"status": {
         "observedGeneration": 1, "disruptionsAllowed": 3, "currentHealthy": 10, "desiredHealthy": 7, "expectedPods": 10,
     }});
@@ -106,13 +112,16 @@ async fn concurrent_evictions_never_exceed_the_budget() {
             evicted.then_some(name)
         })
     });
+
     let mut evicted = HashSet::new();
     for eviction in evictions.collect::<Vec<_>>() {
         evicted.extend(eviction.await.unwrap());
     }
     assert_eq!(evicted.len(), 3);
+
     let budget = server.get(BUDGET).await.is(200).json();
     assert_eq!(budget["status"]["disruptionsAllowed"], 0);
+
     let charged: HashSet<String> = budget["status"]["disruptedPods"]
         .as_object()
         .unwrap()
@@ -120,6 +129,7 @@ async fn concurrent_evictions_never_exceed_the_budget() {
         .map(ToString::to_string)
         .collect();
     assert_eq!(charged, evicted);
+
     for i in 0..10 {
         let pod = server.get(&format!("{PODS}/web-{i}")).await.is(200).json();
         let terminating = pod["metadata"]["deletionTimestamp"].is_string();

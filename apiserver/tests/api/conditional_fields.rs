@@ -120,6 +120,7 @@ fn is_stored(kind: &Kind, sample: &Value, leaf: &Leaf<'_>, value: Value, feature
         kind.prepare_create(&mut object, &context);
         kind.validate_create(&object, &context)
     };
+
     // The errors of resource.k8s.io/v1beta1 have the paths of v1.
     let normalized = |path: &str| path.replace(".[", "[").replace(".exactly.", ".").replace(".basic.", ".");
     let is_named = |field: &str| {
@@ -163,6 +164,7 @@ fn every_new_field_is_validated_or_dropped_by_its_gate() {
             }
         }
     }
+
     unchecked.retain(|(kind, path)| !UNPROBED.iter().any(|(exempt, part)| exempt == kind && path.contains(part)));
     assert!(checked > 100, "only {checked} fields were found");
     assert!(unchecked.is_empty(), "a malformed value is stored in {unchecked:#?}");
@@ -223,6 +225,7 @@ fn every_field_of_a_gate_is_kept_only_while_the_gate_is_on_or_in_use() {
                         gated::drop_disabled(&mut new, &kind.schema, old, features);
                         !leaf.get(&new).is_null()
                     };
+
                     for features in [all, all.with(gate, false)] {
                         let expected = gates.iter().all(|gate| features.enabled(*gate));
                         assert_eq!(is_kept(&Value::Null, features), expected, "{} under {features:?}", leaf.path);
@@ -243,6 +246,7 @@ fn every_new_field_of_a_request_that_is_not_stored_is_dropped() {
         .iter()
         .filter(|kind| !kind.descriptor.is_stored())
         .map(|kind| kind.schema.clone());
+
     let bodies = registry
         .iter()
         .flat_map(|kind| kind.descriptor.subresources)
@@ -280,6 +284,7 @@ async fn a_field_of_a_later_release_is_unknown_to_every_verb_and_a_disabled_one_
     let given = pod("p", volumes(json!({"mode": 448})));
     let path = format!("{PODS}/p");
     let unknown = r#"unknown field "spec.volumes[0].emptyDir.mode""#;
+
     for (minor, is_unknown) in [(36, true), (37, false)] {
         let server = serving(minor, "").await;
         let created = server.post(PODS, &given).await.is(201);
@@ -288,6 +293,7 @@ async fn a_field_of_a_later_release_is_unknown_to_every_verb_and_a_disabled_one_
             .get("warning")
             .map(|warning| warning.to_str().unwrap().replace('\\', ""));
         assert_eq!(warning.is_some_and(|warning| warning.contains(unknown)), is_unknown);
+
         let mut stored = created.json();
         assert_eq!(stored["spec"]["volumes"], volumes(json!({}))["volumes"]);
         stored["spec"]["volumes"] = given["spec"]["volumes"].clone();
@@ -296,6 +302,7 @@ async fn a_field_of_a_later_release_is_unknown_to_every_verb_and_a_disabled_one_
         let collection = format!("{PODS}{strict}");
         let path = format!("{path}{strict}");
         let undeclared = r#".spec.volumes[name="v"].emptyDir.mode: field not declared in schema"#;
+
         for (response, code, message) in [
             (server.post(&collection, &pod("q", given["spec"].clone())).await, 400, unknown),
             (server.put(&path, &stored).await, 400, unknown),
@@ -335,6 +342,7 @@ async fn the_gates_of_a_spec_and_of_a_status_follow_the_flag() {
             .find(|sample| sample.text("kind") == "Deployment")
             .unwrap();
         server.post(&sample.collection, &sample.object).await.is(201);
+
         let path = sample.path() + "/status";
         let status = json!({"status": {"terminatingReplicas": 1}});
         let patched = server.patch(&path, MERGE, &status).await.is(200).json();

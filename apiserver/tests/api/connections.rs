@@ -39,6 +39,7 @@ async fn certificate_request_lists_the_client_cas() {
         let recorder = Arc::new(CaRecorder::default());
         let mut tls = pki.client_config(&[version]);
         tls.client_auth_cert_resolver = recorder.clone();
+
         let socket = tokio::net::TcpStream::connect(running.address).await.unwrap();
         let connector = tokio_rustls::TlsConnector::from(Arc::new(tls));
         connector.connect("localhost".try_into().unwrap(), socket).await.unwrap();
@@ -46,19 +47,23 @@ async fn certificate_request_lists_the_client_cas() {
         assert_eq!(names.len(), 1, "{version:?}");
         assert!(String::from_utf8_lossy(&names[0]).contains("rcgen"), "{names:?}");
     }
+
     running.shutdown.cancel();
     running.task.await.unwrap().unwrap();
+
     // Without a client CA, the server requests no certificate.
     let running = start_with(Config { client_ca_file: None, ..config(&pki) }).await;
     let recorder = Arc::new(CaRecorder::default());
     let mut tls = pki.client_config(TLS12_AND_13);
     tls.client_auth_cert_resolver = recorder.clone();
+
     let socket = tokio::net::TcpStream::connect(running.address).await.unwrap();
     tokio_rustls::TlsConnector::from(Arc::new(tls))
         .connect("localhost".try_into().unwrap(), socket)
         .await
         .unwrap();
     assert_eq!(recorder.0.lock().len(), 0);
+
     running.shutdown.cancel();
     running.task.await.unwrap().unwrap();
 }
@@ -75,9 +80,11 @@ async fn canceled_streams_do_not_close_the_connection() {
     const RESET: u8 = 3;
     const SETTINGS: u8 = 4;
     const GOAWAY: u8 = 7;
+
     let pki = Pki::new();
     let running = start_with(without_http2_dos_mitigation(config(&pki))).await;
     let mut stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"h2").await.unwrap();
+
     // GET https://localhost/, encoded with HPACK's static table.
     let request = [&[0x82, 0x87, 0x84, 0x01, 9][..], b"localhost"].concat();
     let mut burst = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(SETTINGS, 0, 0, &[])].concat();
@@ -87,9 +94,11 @@ async fn canceled_streams_do_not_close_the_connection() {
         burst.extend(frame(RESET, 0, id, &8_u32.to_be_bytes()));
     }
     burst.extend(frame(HEADERS, 5, last, &request));
+
     // Send everything in one write, so that the server receives all frames before it handles any.
     stream.write_all(&burst).await.unwrap();
     stream.flush().await.unwrap();
+
     loop {
         let mut head = [0; 9];
         stream.read_exact(&mut head).await.unwrap();
@@ -97,10 +106,12 @@ async fn canceled_streams_do_not_close_the_connection() {
         let mut payload = vec![0; length];
         stream.read_exact(&mut payload).await.unwrap();
         assert_ne!(head[3], GOAWAY, "{}", String::from_utf8_lossy(&payload));
+
         if head[3] == HEADERS && head[5..] == last.to_be_bytes() {
             break;
         }
     }
+
     drop(stream);
     running.shutdown.cancel();
     running.task.await.unwrap().unwrap();
@@ -114,6 +125,7 @@ async fn watches_end_after_the_min_request_timeout() {
     let path = "/api/v1/namespaces?watch=true&resourceVersion=0";
     let watch = send(&pki, running.address, true, Some(pki.client("root", "system:masters")), path).await;
     assert_eq!(watch.status(), StatusCode::OK);
+
     watch.into_body().collect().await.unwrap();
     assert!(started.elapsed() >= Duration::from_secs(1));
     running.shutdown.cancel();

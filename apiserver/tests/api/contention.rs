@@ -53,10 +53,12 @@ async fn concurrent_patches_each_remove_one_owner() {
         let uid = server.post(CONFIG_MAPS, &config_map(&name)).await.is(201).json()["metadata"]["uid"].clone();
         owners.push(json!({"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid}));
     }
+
     server
         .post(SECRETS, &json!({"metadata": {"name": "a", "ownerReferences": owners}}))
         .await
         .is(201);
+
     let path = format!("{SECRETS}/a");
     let patch = async |server: &Server, index: usize| {
         let removal = json!({"$patch": "delete", "uid": owners[index]["uid"]});
@@ -64,6 +66,7 @@ async fn concurrent_patches_each_remove_one_owner() {
         server.patch(&path, STRATEGIC, &patch).await
     };
     cluster.race(100, 200, patch).await;
+
     let secret = server.get(&path).await.is(200).json();
     assert_eq!(len(&secret["metadata"]["labels"]), 100);
     assert_eq!(secret["metadata"]["ownerReferences"], json!([owners[100]]));
@@ -81,6 +84,7 @@ async fn all_write_verbs_succeed_under_contention() {
         .race(WRITERS, 200, async |server, index| server.put(&path, &with(index)).await)
         .await;
     cluster.0[0].put(&path, &config_map("a")).await.is(200);
+
     let apply = async |server: &Server, index| {
         server
             .patch(&format!("{path}?fieldManager=m{index}"), APPLY, &with(index))
@@ -94,6 +98,7 @@ async fn all_write_verbs_succeed_under_contention() {
     let deployment =
         json!({"metadata": {"name": "a"}, "spec": {"selector": {"matchLabels": labels}, "template": template}});
     cluster.0[0].post(DEPLOYMENTS, &deployment).await.is(201);
+
     for (subresource, part) in [("scale", "spec"), ("status", "status")] {
         let path = format!("{DEPLOYMENTS}/a/{subresource}");
         let patch = async |server: &Server, index: usize| {
@@ -112,11 +117,13 @@ async fn concurrent_evictions_under_one_budget_succeed() {
     let labels = json!({"app": "a"});
     let budget = json!({"metadata": {"name": "b"}, "spec": {"minAvailable": 1, "selector": {"matchLabels": labels}}});
     server.post(BUDGETS, &budget).await.is(201);
+
     let status = json!({"observedGeneration": 1, "disruptionsAllowed": 20, "currentHealthy": 21, "desiredHealthy": 1});
     server
         .patch(&format!("{BUDGETS}/b/status"), MERGE, &json!({"status": status}))
         .await
         .is(200);
+
     for index in 0..20 {
         let spec = json!({"nodeName": "n", "containers": [{"name": "c", "image": "i"}]});
         server
@@ -126,6 +133,7 @@ async fn concurrent_evictions_under_one_budget_succeed() {
         let status = json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
         server.patch(&format!("{PODS}/p{index}/status"), MERGE, &status).await.is(200);
     }
+
     let evict = async |server: &Server, index: usize| {
         let eviction =
             json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": format!("p{index}")}});
@@ -134,6 +142,7 @@ async fn concurrent_evictions_under_one_budget_succeed() {
     let transactions = || server.store.memory_backend().unwrap().transactions();
     let before = transactions();
     cluster.race(20, 201, evict).await;
+
     // Each pod is marked as terminating in a transaction of its own, but the charges are batched.
     assert!(transactions() - before <= 20 + 10, "{} transactions", transactions() - before);
     assert_eq!(server.get(&format!("{BUDGETS}/b")).await.json()["status"]["disruptionsAllowed"], 0);
@@ -152,6 +161,7 @@ async fn writers_that_hang_do_not_block_a_new_one() {
             .await;
         std::future::pending::<()>().await;
     };
+
     let path = format!("{CONFIG_MAPS}/a");
     let patch = json!({"data": {"k": "w"}});
     tokio::select! {

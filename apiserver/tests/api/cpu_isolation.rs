@@ -60,6 +60,7 @@ async fn await_with_probes(server: &Server, heavy: impl Future<Output = TestResp
         server.get("/livez").await.is(200);
         yield_now().await;
     }
+
     drop(release);
     heavy.await
 }
@@ -86,12 +87,14 @@ fn probes_complete_during_large_requests() {
         await_with_probes(&server, server.post("/api/v1/namespaces", &namespace))
             .await
             .is(201);
+
         let large = json!({"metadata": {"name": "large"}, "data": {"k": "v".repeat(400_000)}});
         let path = format!("{CONFIG_MAPS}/large");
         await_with_probes(&server, server.post(CONFIG_MAPS, &large)).await.is(201);
         await_with_probes(&server, server.patch(&path, MERGE, &json!({"data": {"a": "b"}})))
             .await
             .is(200);
+
         for accept in ["application/yaml", "application/vnd.kubernetes.protobuf"] {
             let headers = [("accept", accept), ("accept-encoding", "gzip")];
             await_with_probes(&server, server.call_with("GET", CONFIG_MAPS, &headers, None::<String>))
@@ -131,6 +134,7 @@ async fn watcher_yields_while_its_filter_matches_nothing() {
     };
     let live = watch(WatchStart::After(before)).await;
     populate(&server, 1000).await;
+
     for mut watcher in [live, watch(WatchStart::After(before)).await, watch(WatchStart::State).await] {
         let mut empty_chunks = 0;
         while watcher
@@ -155,6 +159,7 @@ async fn delete_collection_stops_when_the_client_disconnects() {
         assert!(poll!(&mut request).is_pending(), "the request did not yield");
         yield_now().await;
     }
+
     drop(request);
     let mut metrics = String::new();
     while !metrics.contains("apiserver_current_inflight_requests{request_kind=\"mutating\"} 0") {

@@ -75,17 +75,20 @@ async fn crd_is_served_until_it_is_deleted() {
     // Defaulting, pruning and validation.
     let created = server.post(WIDGETS, &widget("a", json!({"other": 1}))).await.is(201).json();
     assert_eq!(created["spec"], json!({"size": 3}));
+
     let rejected = server.post(WIDGETS, &widget("b", json!({"size": 10}))).await.is(422);
     assert!(
         rejected
             .message()
             .contains("spec.size in body should be less than or equal to 9")
     );
+
     // The generation changes with the spec, not with the status.
     let status = json!({"status": {"ready": true}, "spec": {"size": 5}});
     let path = format!("{WIDGETS}/a");
     let patched = server.patch(&format!("{path}/status"), MERGE, &status).await.is(200).json();
     assert_eq!((&patched["metadata"]["generation"], &patched["spec"]["size"]), (&json!(1), &json!(3)));
+
     let patched = server.patch(&path, MERGE, &json!({"spec": {"size": 5}})).await.is(200).json();
     assert_eq!(patched["metadata"]["generation"], 2);
     server.put(&path, &widget("a", json!({}))).await.is(422);
@@ -98,6 +101,7 @@ async fn crd_is_served_until_it_is_deleted() {
     let name = format!("{CRDS}/widgets.example.com");
     let marked = server.delete(&name).await.is(200).json();
     assert_eq!(marked["metadata"]["finalizers"], json!(["customresourcecleanup.apiextensions.k8s.io"]));
+
     poll_until(&server, &name, |code, _| code == 404).await;
     server.get(&path).await.is(404);
     // The CRD's objects were deleted with it.
@@ -112,9 +116,11 @@ async fn every_front_end_serves_an_established_crd() {
     bootstrap::run(first.app.clone(), 6443).await;
     let second = Server::on_store(without_service_accounts(), store.clone());
     create_crd(&first, &widget_crd(json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true}))).await;
+
     // The other front-end serves the CRD immediately.
     second.post(WIDGETS, &widget("a", json!({"any": "thing"}))).await.is(201);
     assert_eq!(first.get(&format!("{WIDGETS}/a")).await.is(200).json()["spec"]["any"], "thing");
+
     // So does a front-end that starts later.
     let third = Server::on_store(without_service_accounts(), store);
     assert_eq!(third.get(&format!("{WIDGETS}/a")).await.is(200).json()["spec"]["any"], "thing");
@@ -143,6 +149,7 @@ async fn crd_update_takes_effect_on_every_front_end_immediately() {
     bootstrap::run(first.app.clone(), 6443).await;
     let second = Server::on_store(without_service_accounts(), store);
     create_crd(&first, &widget_crd(json!({"type": "object"}))).await;
+
     let mut properties = json!({});
     for round in 0..20 {
         let field = format!("f{round}");
@@ -151,17 +158,21 @@ async fn crd_update_takes_effect_on_every_front_end_immediately() {
         update_crd_versions(&first, versions(json!({"type": "object", "properties": properties}))).await;
         let created = second.post(WIDGETS, &widget(&name, json!({field: 7}))).await.is(201).json();
         assert_eq!(created["spec"][&field], 7, "the newest field is kept");
+
         let older = first.get(&format!("{WIDGETS}/w0")).await.is(200).json();
         assert_eq!(older["spec"][&field], if round == 0 { 7 } else { round });
+
         // The OpenAPI documents are updated too.
         let schema = |document: &Value, root: &str| document.pointer(root).unwrap()["com.example.v1.Widget"].clone();
         let v3 = second.get("/openapi/v3/apis/example.com/v1").await.is(200).json();
         assert!(schema(&v3, "/components/schemas")["properties"]["spec"]["properties"][&field].is_object());
+
         if round % 10 == 0 {
             let v2 = first.get("/openapi/v2").await.is(200).json();
             assert!(schema(&v2, "/definitions")["properties"]["spec"]["properties"][&field].is_object());
         }
     }
+
     // Fields that were removed from the schema are pruned on every front-end.
     update_crd_versions(&second, versions(json!({"type": "object"}))).await;
     assert_eq!(first.get(&format!("{WIDGETS}/w0")).await.is(200).json()["spec"], json!({}));
@@ -173,6 +184,7 @@ async fn discovery_lists_every_established_crd() {
     let store = Store::memory();
     let first = Server::on_store(without_service_accounts(), store.clone());
     bootstrap::run(first.app.clone(), 6443).await;
+
     let second = Server::on_store(without_service_accounts(), store);
     for round in 0..30 {
         let plural = format!("things{round}");
@@ -182,6 +194,7 @@ async fn discovery_lists_every_established_crd() {
         crd["spec"]["group"] = group.as_str().into();
         crd["spec"]["names"] = json!({"plural": plural, "kind": format!("Thing{round}")});
         create_crd(&first, &crd).await;
+
         let list = second.get(&format!("/apis/{group}/v1")).await.is(200).json();
         let names: Vec<&str> = list["resources"]
             .as_array()
@@ -190,6 +203,7 @@ async fn discovery_lists_every_established_crd() {
             .filter_map(|r| r["name"].as_str())
             .collect();
         assert!(names.contains(&plural.as_str()), "{names:?}");
+
         let accept = [("accept", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList")];
         let all = second.call_with("GET", "/apis", &accept, None::<String>).await.is(200).json();
         let entry = all["items"]
@@ -230,6 +244,7 @@ async fn reads_use_the_current_schema() {
     let old = json!({"type": "object", "properties": {"a": {"type": "string"}, "gone": {"type": "string"}}});
     create_crd(&server, &widget_crd(old)).await;
     server.post(WIDGETS, &widget("a", json!({"a": "x", "gone": "y"}))).await.is(201);
+
     let new =
         json!({"type": "object", "properties": {"a": {"type": "string"}, "new": {"type": "integer", "default": 7}}});
     update_crd_versions(&server, versions(new)).await;
@@ -247,11 +262,13 @@ async fn defaults_apply_after_a_storage_version_change() {
         version["storage"] = storage.into();
         version
     };
+
     let old = json!({"a": {"type": "string"}});
     let mut crd = widget_crd(json!({}));
     crd["spec"]["versions"] = json!([version("v1", true, old.clone()), version("v2", false, old)]);
     create_crd(&server, &crd).await;
     server.post(WIDGETS, &widget("a", json!({"a": "x"}))).await.is(201);
+
     let new = json!({"a": {"type": "string"}, "size": {"type": "integer", "default": 3}});
     update_crd_versions(&server, json!([version("v1", false, new.clone()), version("v2", true, new)])).await;
     for version in ["v1", "v2"] {
@@ -278,23 +295,28 @@ async fn status_is_defaulted_before_its_first_write() {
     version["additionalPrinterColumns"] =
         json!([{"name": "Accepted", "type": "string", "jsonPath": ".status.conditions[?(@.type=='Accepted')].status"}]);
     create_crd(&server, &crd).await;
+
     let mut sent = widget("a", json!({"a": "1"}));
     sent["status"] = json!({"conditions": []});
     assert_eq!(server.post(WIDGETS, &sent).await.is(201).json()["status"], waiting);
+
     let path = format!("{WIDGETS}/a");
     assert_eq!(server.get(&path).await.is(200).json()["status"], waiting);
     assert_eq!(server.get(WIDGETS).await.is(200).json()["items"][0]["status"], waiting);
     let table = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
     let table = server.call_with("GET", WIDGETS, &table, None::<String>).await.is(200).json();
     assert_eq!(table["rows"][0]["cells"], json!(["a", "Unknown"]));
+
     let applied = server
         .patch(&format!("{WIDGETS}/b?fieldManager=m"), APPLY, &widget("b", json!({})))
         .await
         .is(201)
         .json();
     assert_eq!(applied["status"], waiting);
+
     let changed = server.patch(&path, MERGE, &json!({"spec": {"a": "2"}})).await.is(200).json();
     assert_eq!(changed["status"], waiting);
+
     // The first manager to write the status owns the fields that it wrote.
     let ready = json!({"conditions": [{"type": "Accepted", "status": "True"}]});
     let status = json!({"status": ready});
@@ -304,6 +326,7 @@ async fn status_is_defaulted_before_its_first_write() {
         .is(200)
         .json();
     assert_eq!(written["status"], ready);
+
     let owners = written["metadata"]["managedFields"].as_array().unwrap();
     let owner = owners.iter().find(|owner| owner["manager"] == "controller").unwrap();
     assert_eq!(
@@ -322,11 +345,13 @@ async fn applied_nulls_are_rejected_and_numbers_are_normalized() {
         "in": {"type": "object", "properties": {"deep": text}}, "map": {"type": "object", "additionalProperties": text},
         "maybe": {"type": "string", "nullable": true}, "filled": {"type": "string", "default": "x"}}});
     create_crd(&server, &widget_crd(spec)).await;
+
     let apply = async |spec: Value| {
         server
             .patch(&format!("{WIDGETS}/a?fieldManager=m&force=true"), APPLY, &widget("a", spec))
             .await
     };
+
     for (spec, field, kind) in [
         (json!({"name": null}), "spec.name", "string"),
         (json!({"count": null}), "spec.count", "integer"),
@@ -340,8 +365,10 @@ async fn applied_nulls_are_rejected_and_numbers_are_normalized() {
         let want = format!("{field}: Invalid value: \"null\": {field} in body must be of type {kind}: \"null\"");
         assert!(rejected.contains(&want), "{rejected}");
     }
+
     let created = apply(json!({"maybe": null, "filled": null})).await.is(201).json();
     assert_eq!(created["spec"], json!({"maybe": null, "filled": "x"}));
+
     // Outside server-side apply, nulls are pruned.
     server.post(WIDGETS, &widget("b", json!({"name": null}))).await.is(201);
     let sent = r#"{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":"n"},
@@ -362,6 +389,7 @@ async fn creates_are_rejected_while_the_crd_terminates() {
     held["metadata"]["finalizers"] = json!(["example.com/hold"]);
     server.post(WIDGETS, &held).await.is(201);
     server.delete(&format!("{CRDS}/widgets.example.com")).await.is(200);
+
     let expected =
         r#"widgets.example.com "new" is forbidden: create not allowed while custom resource definition is terminating"#;
     let new = widget("new", json!({}));
@@ -374,6 +402,7 @@ async fn creates_are_rejected_while_the_crd_terminates() {
             .message(),
         expected
     );
+
     let path = format!("{WIDGETS}/held");
     poll_until(&server, &path, |_, held| held["metadata"]["deletionTimestamp"].is_string()).await;
     server
@@ -390,6 +419,7 @@ async fn object_that_outlived_its_crd_is_pruned_and_defaulted_by_a_write() {
     let crd = format!("{CRDS}/widgets.example.com");
     let path = format!("{WIDGETS}/held");
     create_crd(&server, &widget_crd(json!({"type": "object", "properties": {"old": {"type": "integer"}}}))).await;
+
     let mut held = widget("held", json!({"old": 1}));
     held["metadata"]["finalizers"] = json!(["example.com/hold"]);
     server.post(WIDGETS, &held).await.is(201);
@@ -400,6 +430,7 @@ async fn object_that_outlived_its_crd_is_pruned_and_defaulted_by_a_write() {
         .await
         .is(200);
     poll_until(&server, "/apis/example.com", |code, _| code == 404).await;
+
     let spec = json!({"type": "object", "properties": {"size": {"type": "integer", "default": 3}}});
     create_crd(&server, &widget_crd(spec)).await;
     let patched = server
@@ -416,13 +447,16 @@ async fn group_versions_have_api_services() {
     let services = "/apis/apiregistration.k8s.io/v1/apiservices";
     let apps = server.get(&format!("{services}/v1.apps")).await.is(200).json();
     assert_eq!(apps["status"]["conditions"][0]["reason"], "Local");
+
     tokio::spawn(kuorum_apiserver_controllers::api_services::run(server.app.clone()));
     create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
     let api_service = format!("{services}/v1.example.com");
     let service = poll_until(&server, &api_service, |code, _| code == 200).await;
     assert_eq!(service["spec"]["groupPriorityMinimum"], 1000);
+
     server.delete(&format!("{CRDS}/widgets.example.com")).await.is(200);
     poll_until(&server, &api_service, |code, _| code == 404).await;
+
     // An APIService whose extension API server does not exist.
     tokio::spawn(kuorum_apiserver_controllers::extension_servers::run(server.app.clone()));
     let remote = json!({
@@ -431,6 +465,7 @@ async fn group_versions_have_api_services() {
             "insecureSkipTLSVerify": true, "service": {"namespace": "kube-system", "name": "metrics"}},
     });
     server.post(services, &remote).await.is(201);
+
     let path = format!("{services}/v1.metrics.example.com");
     let service = poll_until(&server, &path, |_, service| service["status"]["conditions"].is_array()).await;
     assert_eq!(service["status"]["conditions"][0]["reason"], "ServiceNotFound");

@@ -19,10 +19,12 @@ async fn finalizer_blocks_deletion() {
     let marked = server.delete(&path).await.is(200).json();
     assert_eq!(marked["metadata"]["deletionGracePeriodSeconds"], 0);
     assert!(marked["metadata"]["deletionTimestamp"].is_string());
+
     for path in [CONFIG_MAPS.to_owned(), format!("{CONFIG_MAPS}?dryRun=All")] {
         let rejected = server.post(&path, &config_map("a")).await.is(409).message();
         assert_eq!(rejected, "object is being deleted: configmaps \"a\" already exists");
     }
+
     server
         .patch(&path, MERGE, &json!({"metadata": {"finalizers": ["example.com/g"]}}))
         .await
@@ -44,6 +46,7 @@ async fn preconditions_are_checked() {
         .call("DELETE", &path, Some(&options(json!({"uid": "other"}))))
         .await
         .is(409);
+
     server
         .call("DELETE", &path, Some(&options(json!({"resourceVersion": "1"}))))
         .await
@@ -52,6 +55,7 @@ async fn preconditions_are_checked() {
         .call("DELETE", &path, Some(&options(json!({"uid": created["metadata"]["uid"]}))))
         .await
         .is(200);
+
     let namespace = "/api/v1/namespaces/kube-node-lease";
     let rejected = server
         .call("DELETE", namespace, Some(&options(json!({"uid": "other"}))))
@@ -70,12 +74,14 @@ async fn a_collection_is_deleted_by_selector() {
         object["metadata"]["labels"] = json!({"g": label});
         server.post(CONFIG_MAPS, &object).await.is(201);
     }
+
     let list = server
         .delete(&format!("{CONFIG_MAPS}?labelSelector=g%3D1"))
         .await
         .is(200)
         .json();
     assert_eq!(list["items"].as_array().unwrap().len(), 2);
+
     server.get(&format!("{CONFIG_MAPS}/a")).await.is(404);
     server.get(&format!("{CONFIG_MAPS}/c")).await.is(200);
 }
@@ -185,6 +191,7 @@ async fn pvc_is_protected_while_a_pod_uses_it() {
         });
         server.post(CLAIMS, &claim).await.is(201);
     }
+
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"},
         "spec": {
@@ -195,6 +202,7 @@ async fn pvc_is_protected_while_a_pod_uses_it() {
     server.post(PODS, &pod).await.is(201);
     server.delete(&format!("{CLAIMS}/a-used")).await.is(200);
     server.delete(&format!("{CLAIMS}/free")).await.is(200);
+
     // Once this claim is gone, the controller has also processed the other.
     server.wait_until_gone(&format!("{CLAIMS}/free")).await;
     server.get(&format!("{CLAIMS}/a-used")).await.is(200);

@@ -50,6 +50,7 @@ async fn a_device_gains_fields_only_with_their_gate_and_keeps_them_without() {
             let dropped = off.post(&format!("{path}?dryRun=All"), &sent).await.is(201).json();
             assert_eq!(dropped["spec"], slice(version, version, json!({}))["spec"], "{gate}");
             assert_eq!(on.post(&path, &sent).await.is(201).json()["spec"], sent["spec"], "{gate}");
+
             sent["spec"]["devices"][0]["name"] = "renamed".into();
             let updated = off.put(&format!("{path}/{version}"), &sent).await.is(200).json();
             assert_eq!(updated["spec"], sent["spec"], "{gate}");
@@ -68,6 +69,7 @@ async fn a_request_has_fields_only_with_their_gate() {
             let plain = json!({"allocationMode": "All"});
             let mut full = plain.clone();
             full[field] = value.clone();
+
             for version in VERSIONS {
                 let created = server
                     .post(&claims(version), &claim(version, version, full.clone()))
@@ -86,6 +88,7 @@ async fn a_claim_that_depends_on_a_disabled_gate_is_rejected() {
     let selectors = json!([{"cel": {"expression": "device.allowMultipleAllocations"}}]);
     let selecting = json!({"name": "r", "exactly": {"deviceClassName": "gpu", "selectors": selectors}});
     let distinct = json!({"distinctAttribute": "a.io/b"});
+
     for (gate, devices, field) in [
         (Gate::DRAPrioritizedList, json!({"requests": [alternatives]}), "requests[0]"),
         (Gate::DRAConsumableCapacity, json!({"constraints": [distinct]}), "constraints[0].matchAttribute"),
@@ -121,6 +124,7 @@ async fn a_status_has_fields_only_with_their_gate() {
                 if let Some(devices) = stored["status"].get_mut("devices") {
                     devices[0].as_object_mut().unwrap().remove("conditions");
                 }
+
                 let expected = if enabled { status.clone() } else { allocated(json!({})) };
                 assert_eq!(stored["status"], expected, "{gate}={enabled}");
             }
@@ -163,6 +167,7 @@ async fn devices_count_as_extended_resources_only_with_their_gate() {
         server
             .wait_until(&format!("{QUOTAS}/q"), |quota| quota["status"]["used"].is_object())
             .await;
+
         for version in VERSIONS {
             server
                 .post(&claims(version), &claim(version, version, json!({"count": 2})))

@@ -26,12 +26,14 @@ async fn a_selector_over_the_cost_limit_is_rejected() {
         } else {
             json!({"name": "r", "exactly": request})
         };
+
         let mut objects = vec![("deviceclasses", json!({"selectors": selectors(depth)}))];
         for request in [exact, json!({"name": "r", "firstAvailable": [request]})] {
             let spec = json!({"devices": {"requests": [request]}});
             objects.push(("namespaces/default/resourceclaimtemplates", json!({"spec": spec})));
             objects.push(("namespaces/default/resourceclaims", spec));
         }
+
         for (collection, spec) in objects {
             let path = format!("/apis/resource.k8s.io/{version}/{collection}?dryRun=All");
             let response = server

@@ -120,6 +120,7 @@ fn no_pointer_of_an_immutable_part_can_be_set_or_cleared() {
         pointers.retain(|place| place.is_pointer && place.path.starts_with(part));
         pointers.retain(|place| !MUTABLE_FIELDS.contains(&place.path.as_str()));
         assert!(!pointers.is_empty(), "{name} has no pointer in {part}");
+
         for place in pointers {
             let [with, without] = place.variants(kind, sample);
             let is_immutable =
@@ -146,6 +147,7 @@ fn the_generation_rises_for_a_pointer_and_for_no_other_empty_struct() {
             let mut unchanged = old.clone();
             kind.prepare_update(&mut unchanged, &old, &context(""));
             kind.prepare_update(&mut new, &old, &context(""));
+
             // Gates and defaults remove or set some pointers.
             let is_changed = place.is_pointer && new["spec"] != unchanged["spec"];
             let is_raised = new["metadata"]["generation"] != unchanged["metadata"]["generation"];
@@ -188,6 +190,7 @@ fn conversion_to_the_storage_version_keeps_an_empty_struct() {
 async fn a_patch_cannot_widen_an_affinity_to_all_namespaces() {
     const PODS: &str = "/api/v1/namespaces/default/pods";
     const TERMS: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+
     let server = Server::start().await;
     let affinity = json!({"podAntiAffinity": {TERMS: [{"topologyKey": "zone", "labelSelector": {}}]}});
     let spec = json!({"containers": [{"name": "c", "image": "i"}], "affinity": affinity});
@@ -195,6 +198,7 @@ async fn a_patch_cannot_widen_an_affinity_to_all_namespaces() {
         .post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec}))
         .await
         .is(201);
+
     for (path, code) in [
         (format!("/spec/affinity/podAntiAffinity/{TERMS}/0/namespaceSelector"), 422),
         ("/spec/containers/0/resources".to_owned(), 200),

@@ -49,6 +49,7 @@ async fn start_release(release: Release, providers: &str) -> EncryptedServer {
         encryption_provider_config_automatic_reload: true,
         ..ServingOptions::default()
     };
+
     let store = Store::memory();
     let feature_gates = vec!["AllowUnsafeMalformedObjectDeletion=true".to_owned()];
     let config = Config {
@@ -60,6 +61,7 @@ async fn start_release(release: Release, providers: &str) -> EncryptedServer {
     let transformer = encryption::load(&config, &store).await.unwrap().unwrap();
     let server = Server::on_store(config, store);
     assert!(server.app.encryption.set(transformer.clone()).is_ok());
+
     kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
     EncryptedServer { server, transformer }
 }
@@ -96,15 +98,18 @@ async fn stored_values_are_encrypted_and_responses_are_not() {
     let stored = s.stored("secrets");
     assert!(contains(&stored, "k8s:enc:aesgcm:v1:one:") && !contains(&stored, PLANTED));
     assert!(contains(&s.stored("configmaps"), "\"k\":\"v\""), "other resources are not encrypted");
+
     for path in [format!("{SECRETS}/s"), SECRETS.to_owned(), format!("{SECRETS}?watch=1&timeoutSeconds=1")] {
         let response = s.server.get(&path).await.is(200);
         assert!(contains(&response.body, PLANTED), "{path}");
     }
+
     let patched = s
         .server
         .patch(&format!("{SECRETS}/s"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
         .await;
     assert_eq!(patched.is(200).json()["data"]["k"], PLANTED);
+
     s.server.delete(&format!("{SECRETS}/s")).await.is(200);
     s.server.get(&format!("{SECRETS}/s")).await.is(404);
     assert!(!contains(&s.stored("secrets"), PLANTED), "the history has no plaintext either");
@@ -125,6 +130,7 @@ async fn no_op_update_is_written_when_the_key_is_stale() {
     let first = s.server.put(&path, &same).await.is(200).json();
     assert_ne!(version(&first), version(&same));
     assert!(contains(&s.stored("secrets"), "k8s:enc:aesgcm:v1:one:"));
+
     s.reload(&keys(("two", B), ("one", A))).await;
     let second = s.server.put(&path, &first).await.is(200).json();
     assert_ne!(version(&second), version(&first));
@@ -143,6 +149,7 @@ async fn lost_key_is_an_internal_error_not_a_404() {
         .await
         .is(201);
     s.reload(&key("two", B)).await;
+
     // Reload the cache, as if another front-end had started with the wrong key.
     let spec = s.server.store.resource("/registry/core/secrets/").unwrap().spec().clone();
     s.server.store.unregister("/registry/core/secrets/");
@@ -155,8 +162,10 @@ async fn lost_key_is_an_internal_error_not_a_404() {
         assert_eq!(rejected.message(), expected, "{method} {path}");
         assert_eq!(rejected.json()["reason"], "InternalError");
     }
+
     let patch = s.server.patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await;
     assert_eq!(patch.is(500).message(), expected);
+
     s.server.get(&format!("{SECRETS}?watch=1&timeoutSeconds=1")).await.is(500);
     s.server.post(SECRETS, &secret("s")).await.is(409);
     // Requests that touch no object encrypted with the lost key still work.
@@ -173,6 +182,7 @@ async fn lost_key_is_an_internal_error_not_a_404() {
         .is(422);
     s.server.delete(&format!("{lost}?{unsafe_delete}")).await.is(200);
     s.server.get(lost).await.is(404);
+
     for readable in [format!("{SECRETS}/new?{unsafe_delete}"), format!("{SECRETS}?{unsafe_delete}")] {
         s.server.delete(&readable).await.is(422);
     }
@@ -188,6 +198,7 @@ async fn invalid_config_file_keeps_the_current_keys() {
     assert!(matches!(s.transformer.reload(b"nonsense").await, Err(ReloadError::Invalid(_))));
     s.server.post(SECRETS, &secret("s")).await.is(201);
     assert!(contains(&s.stored("secrets"), "k8s:enc:aesgcm:v1:one:"));
+
     // With automatic reload, the health check exists even without a KMS.
     s.server.get("/healthz/kms-providers").await.is(200);
     let plain = Server::start().await;

@@ -46,6 +46,7 @@ async fn endpoints_track_the_running_front_ends() {
     let mut endpoints = two.get(ENDPOINTS).await.is(200).json();
     endpoints["subsets"] = json!([{"addresses": [{"ip": "192.0.2.1"}], "ports": [{"port": 1}]}]);
     two.put(ENDPOINTS, &endpoints).await.is(200);
+
     let mut service = two.get(SERVICE).await.is(200).json();
     service["spec"]["ports"][0]["port"] = json!(1);
     two.put(SERVICE, &service).await.is(200);
@@ -80,11 +81,13 @@ async fn a_front_end_has_one_lease_that_a_restart_renews() {
     bootstrap::run(one.app.clone(), 6443).await;
     let two = Server::on_store(advertising("10.1.0.2"), one.store.clone());
     bootstrap::run(two.app.clone(), 6443).await;
+
     let restarted = Server::on_store(advertising("10.1.0.1"), one.store.clone());
     bootstrap::run(restarted.app.clone(), 6443).await;
     let leases = one.get(LEASES).await.is(200).json();
     let leases = leases["items"].as_array().unwrap();
     assert_eq!(leases.len(), 2);
+
     for lease in leases {
         assert_eq!(lease["metadata"]["labels"]["apiserver.kubernetes.io/identity"], "kube-apiserver");
         assert_eq!(lease["spec"]["leaseDurationSeconds"], 3600);

@@ -62,6 +62,7 @@ impl FormatCodec for Format {
             }
         };
         assert_eq!((&object["apiVersion"], &object["kind"]), (&json!(api_version), &json!(kind)), "{self:?}");
+
         // Protobuf decodes 1.0 where the other formats decode 1. Re-encoding makes them equal.
         let mut printed = Vec::new();
         codec::encode(&object, &schema, &mut printed);
@@ -126,6 +127,7 @@ impl Client {
             "{method} {path}: {}",
             String::from_utf8_lossy(&response.body)
         );
+
         self.responses += 1;
         response
     }
@@ -157,6 +159,7 @@ impl Client {
             .header("accept", self.format.content_type())
             .body(Payload::from(bytes::Bytes::new()))
             .unwrap();
+
         let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
         let mut body = self.server.app.handle(peer.into(), request).await.into_body();
         self.responses += 1;
@@ -186,19 +189,24 @@ impl Client {
         } else {
             assert_eq!(created, self.get_json(&path, &api_version, &kind).await);
         }
+
         let (created, bytes) = self.object(sample, "GET", &path, media_type, None).await;
         assert_eq!(created, self.get_json(&path, &api_version, &kind).await);
+
         let list_kind = format!("{kind}List");
         let selected =
             format!("{}?fieldSelector=metadata.name={}", sample.collection, path.rsplit('/').next().unwrap());
         let listed = self.request("GET", &selected, media_type, None).await.is(200);
         let listed = self.format.read(&listed.body, &api_version, &list_kind);
         let mut as_json = self.get_json(&selected, &api_version, &list_kind).await;
+
         // The server's own writes may advance the revision between the two lists.
         assert!(listed["metadata"]["resourceVersion"].is_string());
+
         as_json["metadata"]["resourceVersion"] = listed["metadata"]["resourceVersion"].clone();
         assert_eq!(listed, as_json);
         assert_eq!(listed["items"].as_array().unwrap().len(), 1);
+
         if self.format != Format::Yaml {
             let event = self.event(&format!("{selected}&watch=true&resourceVersion=0")).await;
             assert_eq!(self.format.read_event(&event, &api_version, &kind), created);
@@ -211,9 +219,11 @@ impl Client {
             put["metadata"]["resourceVersion"] = created["metadata"]["resourceVersion"].clone();
         }
         assert_eq!(put, created);
+
         let patch = json!({"metadata": {"labels": {"patched": "yes"}}}).to_string().into_bytes();
         let (patched, _) = self.object(sample, "PATCH", &path, MERGE, Some(patch)).await;
         assert_eq!(patched["metadata"]["labels"]["patched"], "yes");
+
         let applied = json!({"apiVersion": api_version, "kind": kind, "metadata": {"labels": {"applied": "yes"}}});
         let apply = format!("{path}?fieldManager=applier");
         let applied = applied.to_string().into_bytes();
@@ -271,6 +281,7 @@ async fn run_lifecycles(release: Release, format: Format) {
         format,
         responses: 0,
     };
+
     let mut samples = samples();
     let served = client.server.app.kinds.load_full();
     samples.retain(|sample| {
@@ -280,6 +291,7 @@ async fn run_lifecycles(release: Release, format: Format) {
         let needs_stub_request = sample.object["spec"]["stubPKCS10Request"].is_set();
         served.registry.iter().any(is_of_kind) && (!needs_stub_request || release >= Release::new(36))
     });
+
     for sample in &samples {
         client.run_lifecycle(sample).await;
     }
@@ -294,6 +306,7 @@ fn every_kind_has_a_sample() {
     let kinds: BTreeSet<_> = creatable
         .map(|kind| (kind.api_version.as_str(), kind.descriptor.kind))
         .collect();
+
     let samples = samples();
     let sampled = samples
         .iter()

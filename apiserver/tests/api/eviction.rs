@@ -65,6 +65,7 @@ async fn pages_are_short_and_consistent() {
         .json();
     let mut found = names(&page);
     assert!(found.len() < OBJECTS && page["metadata"]["remainingItemCount"] == json!(OBJECTS - found.len()));
+
     server.delete(&format!("{CONFIG_MAPS}/c11")).await.is(200);
     while let Some(token) = page["metadata"]["continue"].as_str() {
         page = server
@@ -87,13 +88,16 @@ async fn a_list_without_a_limit_is_complete_in_every_format() {
             .await
             .is(200)
     };
+
     let metadata = "as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
     for accept in ["*/*", &format!("{PROTOBUF}, */*"), &format!("{PROTOBUF};{metadata},application/json;{metadata}")] {
         let list = list("", accept).await.json();
         assert_eq!((names(&list), &list["metadata"]["continue"]), (all_names(), &Value::Null), "{accept}");
     }
+
     let table = list("", "application/json;as=Table;g=meta.k8s.io;v=v1").await.json();
     assert_eq!(table["rows"].as_array().unwrap().len(), OBJECTS);
+
     let protobuf = list("", PROTOBUF).await;
     assert!(protobuf.headers["content-type"] == PROTOBUF && protobuf.body.len() > OBJECTS * OBJECT_BYTES);
     assert_eq!(names(&list("labelSelector=last=true", "*/*").await.json()), ["c11"]);
@@ -121,6 +125,7 @@ async fn a_watch_gets_initial_and_later_events() {
     let selected = server
         .watch(&format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1&labelSelector=x"))
         .await;
+
     server.post(CONFIG_MAPS, &config_map("b")).await.is(201);
     for label in [json!("y"), Value::Null] {
         server
@@ -128,6 +133,7 @@ async fn a_watch_gets_initial_and_later_events() {
             .await
             .is(200);
     }
+
     server.delete(&format!("{CONFIG_MAPS}/b")).await.is(200);
     let (all, selected) = tokio::join!(all, selected);
     assert_eq!(events(&all)[..6], ["ADDED a", "BOOKMARK ", "ADDED b", "MODIFIED a", "MODIFIED a", "DELETED b"]);
@@ -143,6 +149,7 @@ async fn the_largest_resource_leaves_the_cache_without_a_gap_in_its_watches() {
     server.store.evict_until_there_is_room().await;
     assert!(server.store.memory_usage().objects < 1 << 20);
     assert_eq!(events(&watch.await), all_names().iter().map(|name| format!("ADDED {name}")).collect::<Vec<_>>());
+
     server.get(&format!("{CONFIG_MAPS}/c00")).await.is(200);
     assert_eq!(server.get("/ui/state").await.json()["uncached"], json!(["configmaps"]));
 }
@@ -152,6 +159,7 @@ async fn a_resource_that_must_be_cached_stops_growing_and_can_be_deleted() {
     const TEMPLATES: &str = "/api/v1/namespaces/default/podtemplates";
     let server = Server::start().await;
     server.store.set_memory(MemoryShares::of(8 << 20));
+
     let create = async |name: &str| {
         server.store.measure_heap();
         let container = json!({"name": "c", "image": "i", "args": ["x".repeat(400_000)]});
@@ -159,11 +167,13 @@ async fn a_resource_that_must_be_cached_stops_growing_and_can_be_deleted() {
             .post(TEMPLATES, &json!({"metadata": {"name": name}, "template": {"spec": {"containers": [container]}}}))
             .await
     };
+
     let mut count = 0;
     while create(&format!("t{count}")).await.code == 201 {
         count += 1;
         assert!(count < 20);
     }
+
     create("more").await.is(507);
     server
         .post("/apis/coordination.k8s.io/v1/namespaces/default/leases", &json!({"metadata": {"name": "a"}}))
@@ -198,14 +208,17 @@ async fn controllers_count_and_delete_what_is_not_cached() {
         .post("/api/v1/namespaces", &json!({"metadata": {"name": "team"}}))
         .await
         .is(201);
+
     for namespace in ["team", "default", "kube-public"] {
         let path = format!("/apis/example.com/v1/namespaces/{namespace}/widgets");
         server.post(&path, &widget("w", json!({}))).await.is(201);
     }
+
     server
         .post(&format!("{NAMESPACE}/secrets"), &json!({"metadata": {"name": "s"}}))
         .await
         .is(201);
+
     let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"secrets": "5"}}});
     server.post(&format!("{NAMESPACE}/resourcequotas"), &quota).await.is(201);
     server
@@ -297,6 +310,7 @@ async fn a_watch_by_node_gets_the_events_of_an_evicted_custom_resource() {
 async fn controllers_read_no_bodies_that_a_change_does_not_concern() {
     const SECRETS: &str = "/api/v1/namespaces/default/secrets";
     const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
+
     let server = without_caches().await;
     let controllers = server.run_controllers("garbagecollector,serviceaccount-token");
     let owner = server
@@ -307,6 +321,7 @@ async fn controllers_read_no_bodies_that_a_change_does_not_concern() {
     for name in all_names() {
         server.post(SECRETS, &json!({"metadata": {"name": name}})).await.is(201);
     }
+
     server
         .post(CONFIG_MAPS, &crate::garbage_collection::owned("dependent", &[&owner]))
         .await

@@ -39,6 +39,7 @@ async fn a_server_with_only_aggregated_discovery_is_listed() {
     .await;
     register(&server, &extension).await;
     tokio::spawn(extension_servers::run(server.app.clone()));
+
     let api_service = "/apis/apiregistration.k8s.io/v1/apiservices/v1.extension.example.com";
     server
         .wait_until(api_service, |service| service["status"]["conditions"][0]["reason"] == "Passed")

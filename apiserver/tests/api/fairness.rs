@@ -23,6 +23,7 @@ pub async fn server(seats: usize) -> Arc<Server> {
     })
     .await;
     tokio::spawn(flow_control::run(server.app.clone()));
+
     let server = Arc::new(server);
     for schema in kuorum_fairness::bootstrap::flow_schemas() {
         server
@@ -46,6 +47,7 @@ pub async fn level_for_alice(server: &Server, response: Value) {
         }},
     });
     server.post(LEVELS, &level).await.is(201);
+
     let schema = json!({
         "apiVersion": "flowcontrol.apiserver.k8s.io/v1", "kind": "FlowSchema", "metadata": {"name": "alice"},
         "spec": {
@@ -57,6 +59,7 @@ pub async fn level_for_alice(server: &Server, response: Value) {
             }],
         },
     });
+
     server.post(SCHEMAS, &schema).await.is(201);
     server
         .wait_until(&format!("{SCHEMAS}/alice"), |object| condition(object)["status"] == "False")
@@ -94,6 +97,7 @@ async fn bootstrap_objects_are_maintained() {
     let server = server(100).await;
     assert_eq!(server.get(SCHEMAS).await.json()["items"].as_array().map(Vec::len), Some(11));
     assert_eq!(server.get(LEVELS).await.json()["items"].as_array().map(Vec::len), Some(8));
+
     // A deleted mandatory object is recreated.
     let exempt = format!("{SCHEMAS}/exempt");
     let before = server.get(&exempt).await.json();
@@ -105,17 +109,20 @@ async fn bootstrap_objects_are_maintained() {
                 .is_some_and(|uid| before["metadata"]["uid"] != uid)
         })
         .await;
+
     // An object with autoupdate-spec enabled is reset, and one with it disabled is left alone.
     let system = format!("{LEVELS}/system");
     let shares = |object: &Value| object["spec"]["limited"]["nominalConcurrencyShares"].clone();
     let change = json!({"spec": {"limited": {"nominalConcurrencyShares": 99}}});
     server.patch(&system, MERGE, &change).await.is(200);
     server.wait_until(&system, |object| shares(object) == 30).await;
+
     let opt_out = json!({
         "metadata": {"annotations": {"apf.kubernetes.io/autoupdate-spec": "false"}},
         "spec": {"limited": {"nominalConcurrencyShares": 99}},
     });
     server.patch(&system, MERGE, &opt_out).await.is(200);
+
     let node_high = format!("{LEVELS}/node-high");
     server.patch(&node_high, MERGE, &change).await.is(200);
     server.wait_until(&node_high, |object| shares(object) == 40).await;
@@ -130,6 +137,7 @@ async fn schema_without_its_level_is_dangling() {
         "spec": {"priorityLevelConfiguration": {"name": "later"}, "matchingPrecedence": 5000},
     });
     server.post(SCHEMAS, &schema).await.is(201);
+
     let path = format!("{SCHEMAS}/s");
     let dangling = server.wait_until(&path, |object| condition(object)["type"] == "Dangling").await;
     let message =
@@ -138,6 +146,7 @@ async fn schema_without_its_level_is_dangling() {
         (&condition(&dangling)["status"], &condition(&dangling)["reason"], &condition(&dangling)["message"]),
         (&json!("True"), &json!("NotFound"), &json!(message))
     );
+
     let level = json!({
         "apiVersion": "flowcontrol.apiserver.k8s.io/v1", "kind": "PriorityLevelConfiguration",
         "metadata": {"name": "later"}, "spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Reject"}}},
@@ -168,6 +177,7 @@ async fn responses_carry_the_classification_headers() {
         assert_eq!(response.headers["x-kubernetes-pf-flowschema-uid"], schema.as_str());
         assert_eq!(response.headers["x-kubernetes-pf-prioritylevel-uid"], level.as_str());
     }
+
     let rejected = server
         .call_with("GET", CONFIG_MAPS, &[("authorization", "Bearer wrong")], None::<String>)
         .await;
@@ -182,10 +192,12 @@ async fn reject_level_responds_429() {
     alice_gets(&server, "a").await.is(200);
     let held = occupy_seat(&server).await;
     assert_eq!(held.status(), 200);
+
     let rejected = alice_gets(&server, "a").await.is(429);
     assert_eq!(String::from_utf8_lossy(&rejected.body), "Too many requests, please try again later.\n");
     assert_eq!(rejected.headers["retry-after"], "1");
     assert!(rejected.headers.contains_key("x-kubernetes-pf-prioritylevel-uid"));
+
     // The administrator and health probes are exempt.
     server.get(&format!("{CONFIG_MAPS}/a")).await.is(200);
     server.call_with("GET", "/livez", &[ALICE], None::<String>).await.is(200);
@@ -209,15 +221,18 @@ async fn requests_wait_in_queues_and_leave_them() {
     let queuing = json!({"queues": 2, "handSize": 1, "queueLengthLimit": 1});
     level_for_alice(&server, json!({"type": "Queue", "queuing": queuing})).await;
     create_config_maps(&server).await;
+
     let held = occupy_seat(&server).await;
     let waiting = |server: &Arc<Server>| {
         let server = server.clone();
         tokio::spawn(async move { alice_gets(&server, "a").await.code })
     };
+
     let dump = async |table: &str| {
         let response = server.get(&format!("/debug/api_priority_and_fairness/{table}")).await.is(200);
         String::from_utf8(response.body).unwrap()
     };
+
     let row = async |count: &str| {
         until_true(format!("{count} waiting requests"), async || {
             let text = dump("dump_priority_levels").await;
@@ -228,9 +243,11 @@ async fn requests_wait_in_queues_and_leave_them() {
     };
     let first = waiting(&server);
     row("1").await;
+
     let requests = dump("dump_requests?includeRequestDetails=1").await;
     let alice_rows: Vec<&str> = requests.lines().filter(|row| row.starts_with("alice,")).collect();
     assert_eq!(alice_rows.len(), 2, "{requests}");
+
     let cells: Vec<&str> = alice_rows[0].split(',').map(str::trim).collect();
     assert_eq!((cells[1], cells[3], cells[4]), ("alice", "0", "default"), "{requests}");
     assert_eq!(
@@ -247,8 +264,10 @@ async fn requests_wait_in_queues_and_leave_them() {
             ""
         ]
     );
+
     // The queue is full.
     alice_gets(&server, "a").await.is(429);
+
     // A canceled request leaves its queue.
     first.abort();
     row("0").await;
@@ -256,11 +275,13 @@ async fn requests_wait_in_queues_and_leave_them() {
     row("1").await;
     drop(held);
     assert_eq!(second.await.unwrap(), 200);
+
     // A request that times out in the queue is rejected with `Retry-After`.
     let held = occupy_seat(&server).await;
     let path = format!("{CONFIG_MAPS}/a?timeout=100ms");
     let late = server.call_with("GET", &path, &[ALICE], None::<String>).await.is(429);
     assert!(late.headers.contains_key("retry-after"));
+
     drop(held);
     let row = dump("dump_priority_levels").await;
     let row: Vec<&str> = row
@@ -295,16 +316,19 @@ async fn lists_take_seats_by_their_bytes_and_writes_by_their_watchers() {
     let requests = String::from_utf8(requests.body).unwrap();
     let row = requests.lines().find(|row| row.starts_with("global-default,")).unwrap();
     assert_eq!(row.split(',').nth(6).unwrap().trim(), "3", "240 KiB: {requests}");
+
     drop(held);
     let mut watches = Vec::new();
     for _ in 0..20 {
         watches.push(watch(&server).await);
     }
+
     let body = Some(config_map("watched").to_string());
     server
         .call_with("POST", CONFIG_MAPS, &[ALICE, ("content-type", "application/json")], body)
         .await
         .is(201);
+
     let metrics = server.get("/metrics").await.is(200);
     let labels = "flow_schema=\"global-default\",priority_level=\"global-default\"";
     let counted = format!("apiserver_flowcontrol_watch_count_samples_sum{{{labels}}} 20");
@@ -334,6 +358,7 @@ async fn max_in_flight_limits_apply_when_apf_is_disabled() {
     .await;
     let response = alice_gets(&server, "none").await.is(404);
     assert!(response.headers.get("x-kubernetes-pf-flowschema-uid").is_none());
+
     server.get("/debug/api_priority_and_fairness/dump_queues").await.is(404);
     let metrics = server.get("/metrics").await.is(200);
     assert!(

@@ -40,9 +40,11 @@ async fn discovery_in_protobuf() {
     let accept = format!("{PROTOBUF};g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList");
     let response = get_with_headers(&server, "/apis", &[("accept", &accept)]).await.is(200);
     assert_eq!(content_type(&response), accept);
+
     let envelope = protobuf::decode_envelope(&response.body).unwrap();
     let schema = catalog().kind("apidiscovery.k8s.io", "v2", "APIGroupDiscoveryList").unwrap();
     let decoded = protobuf::decode(envelope.raw, &schema).unwrap();
+
     let json = get_with_headers(&server, "/apis", &[("accept", &accept.replace(PROTOBUF, "application/json"))])
         .await
         .is(200);
@@ -76,6 +78,7 @@ async fn long_lists_have_the_same_objects_in_every_format() {
     let server = Server::with_config(without_service_accounts()).await;
     let summary = |pod: &Value| json!([pod["metadata"], pod["spec"]["containers"][0]["env"]]);
     let mut created = Vec::new();
+
     for number in 30..=110 {
         // The cache holds no message of the last Pod, so its lists are encoded while they are sent.
         let value = "v".repeat(if number == 110 { 1000 } else { 1 });
@@ -88,9 +91,11 @@ async fn long_lists_have_the_same_objects_in_every_format() {
         if number < 109 {
             continue;
         }
+
         let json = server.get(PODS).await.is(200).json();
         assert_eq!(Vec::from_iter(json["items"].as_array().unwrap().iter().map(summary)), created);
         assert_eq!(Vec::from_iter(protobuf_pods(&server, PROTOBUF).await.iter().map(summary)), created);
+
         let accept = format!("{PROTOBUF};as=PartialObjectMetadataList;g=meta.k8s.io;v=v1");
         let partial = protobuf_pods(&server, &accept).await;
         assert!(partial.iter().map(|pod| &pod["metadata"]).eq(created.iter().map(|pod| &pod[0])));
@@ -106,11 +111,13 @@ async fn openapi_is_cached_by_its_hash() {
     let address = index["paths"]["apis/apps/v1"]["serverRelativeURL"].as_str().unwrap().to_owned();
     let plain = get_with_headers(&server, &address, &[]).await.is(200);
     assert_eq!(plain.headers["cache-control"], "public, immutable");
+
     let zipped = get_with_headers(&server, &address, &[("accept-encoding", "gzip")])
         .await
         .is(200);
     assert_eq!(zipped.headers[CONTENT_ENCODING], "gzip");
     assert_eq!(unzipped(&zipped), plain.body);
+
     let tag = plain.headers[ETAG].to_str().unwrap();
     assert!(
         get_with_headers(&server, &address, &[("if-none-match", tag)])
@@ -119,6 +126,7 @@ async fn openapi_is_cached_by_its_hash() {
             .body
             .is_empty()
     );
+
     let moved = get_with_headers(&server, "/openapi/v3/apis/apps/v1?hash=old", &[])
         .await
         .is(301);
@@ -149,6 +157,7 @@ async fn cbor_requires_its_feature_gate() {
     let created = server.call_with("POST", CONFIG_MAPS, &headers, Some(body)).await.is(201);
     assert_eq!(content_type(&created), CBOR);
     assert_eq!(cbor::decode(&created.body).unwrap(), server.get(&path).await.is(200).json());
+
     let list = get_with_headers(&server, CONFIG_MAPS, &[("accept", CBOR)]).await.is(200);
     assert_eq!(cbor::decode(&list.body).unwrap()["kind"], "ConfigMapList");
     let resources = get_with_headers(&server, "/apis/batch/v1", &[("accept", CBOR)]).await.is(200);
@@ -197,6 +206,7 @@ async fn a_watch_over_websocket() {
     use tokio::io::AsyncWriteExt;
     let pki = Pki::new();
     std::fs::write(pki.path("tokens.csv"), "secret,admin,admin,system:masters\n").unwrap();
+
     let tokens = Some(pki.path("tokens.csv"));
     let running = start_with(Config { token_auth_file: tokens, ..config(&pki) }).await;
     for (accept, binary) in [("application/json", false), (PROTOBUF, true)] {
@@ -209,9 +219,11 @@ async fn a_watch_over_websocket() {
              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
         );
         stream.write_all(request.as_bytes()).await.unwrap();
+
         let head = read_head(&mut stream).await;
         assert!(head.starts_with("HTTP/1.1 101"), "{head}");
         assert!(head.contains(&derive_accept_key(b"dGhlIHNhbXBsZSBub25jZQ==")), "{head}");
+
         let mut socket = WebSocketStream::from_raw_socket(stream, Role::Client, None).await;
         let mut events = 0;
         // The watch times out and the connection is closed cleanly.
@@ -229,6 +241,7 @@ async fn a_watch_over_websocket() {
         }
         assert!(events >= 4, "{events} namespaces");
     }
+
     running.shutdown.cancel();
     running.task.await.unwrap().unwrap();
 }
@@ -241,6 +254,7 @@ async fn an_empty_table_has_null_rows_if_its_kind_has_no_printer() {
     let ranges = "/api/v1/namespaces/default/limitranges";
     assert_eq!(rows("/api/v1/pods").await, json!([]));
     assert!(rows(ranges).await.is_null());
+
     server.post(ranges, &json!({"metadata": {"name": "a"}})).await.is(201);
     assert_eq!(rows(ranges).await[0]["cells"][0], "a");
 }
@@ -256,6 +270,7 @@ async fn duplicate_yaml_keys_are_one_error_or_several_warnings() {
         message.contains("yaml: unmarshal errors:\n  line 3: key \"name\" already set in map\n  line 4"),
         "{message}"
     );
+
     let created = server.call_with("POST", CONFIG_MAPS, &yaml, Some(body)).await.is(201);
     assert_eq!(created.headers.get_all("warning").iter().count(), 2);
 }

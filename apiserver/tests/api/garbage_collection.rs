@@ -62,11 +62,13 @@ async fn foreground_deletion_waits_for_dependents() {
         create_owner_chain(&server).await;
         let held = json!({"metadata": {"finalizers": ["example.com/held"]}});
         server.patch(&path_of("leaf"), MERGE, &held).await.is(200);
+
         // A deletion requested before the collector starts is still processed.
         server
             .delete(&format!("{}?propagationPolicy=Foreground", path_of("top")))
             .await
             .is(200);
+
         let controllers = server.run_controllers("garbage-collector-controller");
         server
             .wait_until(&path_of("leaf"), |leaf| leaf["metadata"]["deletionTimestamp"].is_string())
@@ -75,6 +77,7 @@ async fn foreground_deletion_waits_for_dependents() {
             let waiting = server.get(&path_of(name)).await.is(200).json();
             assert_eq!(waiting["metadata"]["finalizers"], json!(["foregroundDeletion"]), "{name}");
         }
+
         server
             .patch(&path_of("leaf"), MERGE, &json!({"metadata": {"finalizers": null}}))
             .await
@@ -95,6 +98,7 @@ async fn orphan_deletion_keeps_dependents() {
             .await
             .is(200);
         server.wait_until_gone(&path_of("top")).await;
+
         let orphan = server.get(&path_of("middle")).await.is(200).json();
         assert!(orphan["metadata"].get("ownerReferences").is_none());
         assert!(server.get(&path_of("leaf")).await.is(200).json()["metadata"]["ownerReferences"].is_array());
@@ -111,11 +115,13 @@ async fn dependent_stays_while_any_owner_exists() {
     let map = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
     server.post(CONFIG_MAPS, &owned("both", &[&node, &map])).await.is(201);
     server.delete(&path_of("owner")).await.is(200);
+
     let has_one_owner = |object: &Value| object["metadata"]["ownerReferences"].as_array().map_or(0, Vec::len) == 1;
     assert_eq!(
         server.wait_until(&path_of("both"), has_one_owner).await["metadata"]["ownerReferences"][0]["kind"],
         "Node"
     );
+
     server.delete(&format!("{NODES}/n")).await.is(200);
     server.wait_until_gone(&path_of("both")).await;
     controllers.stop().await;
@@ -131,14 +137,17 @@ async fn dependent_of_a_nonexistent_owner_is_deleted() {
     other["metadata"]["uid"] = json!("00000000-0000-4000-8000-000000000000");
     server.post(CONFIG_MAPS, &owned("stray", &[&other])).await.is(201);
     server.wait_until_gone(&path_of("stray")).await;
+
     // An owner of an unknown kind cannot be verified as absent.
     let mut unknown = map.clone();
     unknown["kind"] = json!("Unheard");
     server.post(CONFIG_MAPS, &owned("kept", &[&unknown])).await.is(201);
+
     // A cluster-scoped object cannot have a namespaced owner, so the reference is not resolved.
     let mut node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}});
     node["metadata"]["ownerReferences"] = owned("x", &[&map])["metadata"]["ownerReferences"].clone();
     server.post(NODES, &node).await.is(201);
+
     // Once another stray has been collected, the two objects above have been processed.
     server.post(CONFIG_MAPS, &owned("stray", &[&other])).await.is(201);
     server.wait_until_gone(&path_of("stray")).await;
@@ -154,6 +163,7 @@ async fn dependent_is_deleted_although_the_crd_of_its_owner_went_first() {
     create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
     let widgets = "/apis/example.com/v1/namespaces/default/widgets";
     let owner = server.post(widgets, &widget("owner", json!({}))).await.is(201).json();
+
     // An owner of an unknown kind delays the decision, as a collector that is behind would.
     let unknown = json!({"apiVersion": "v1", "kind": "Unheard", "metadata": {"name": "x", "uid": "x"}});
     server.post(CONFIG_MAPS, &owned("dependent", &[&owner, &unknown])).await.is(201);
@@ -189,6 +199,7 @@ async fn events_and_dependents_with_unresolvable_references_outlive_their_owner(
         dependent["metadata"]["ownerReferences"][0][field] = value.into();
         server.post(CONFIG_MAPS, &dependent).await.is(201);
     }
+
     let event = json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}});
     server.post(EVENTS, &with_owners(event, &[&owner])).await.is(201);
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -208,6 +219,7 @@ async fn the_dependents_of_a_deleted_event_are_collected() {
         let controllers = server.run_controllers("garbagecollector");
         let event = json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}});
         server.post(EVENTS, &event).await.is(201);
+
         // Validation forbids only an Event of the core group as an owner.
         let grouped = server
             .get("/apis/events.k8s.io/v1/namespaces/default/events/e")
@@ -235,6 +247,7 @@ async fn an_orphaning_owner_protects_a_dependent_whose_other_owner_is_gone() {
         .await
         .is(201)
         .json();
+
     // There are more of them than workers, so `b` is deleted before some have had their turn.
     let names: Vec<_> = (0..80).map(|number| format!("c{number}")).collect();
     for name in &names {
@@ -285,6 +298,7 @@ async fn a_new_dependent_of_a_blocked_owner_stays_until_the_deletion_goes_on() {
         .post(CONFIG_MAPS, &with_finalizer(owned("held", &[&owner]), "example.com/hold"))
         .await
         .is(201);
+
     server
         .delete(&format!("{}?propagationPolicy=Foreground", path_of("owner")))
         .await
@@ -312,6 +326,7 @@ async fn a_dependent_is_orphaned_when_its_crd_serves_a_version_again() {
     let _controllers = server.run_controllers("garbagecollector");
     let mut crd = widget_crd(json!({"type": "object"}));
     create_crd(&server, &crd).await;
+
     let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
     server
         .post(WIDGETS, &with_owners(widget("w", json!({})), &[&owner]))
@@ -325,6 +340,7 @@ async fn a_dependent_is_orphaned_when_its_crd_serves_a_version_again() {
             .wait_until(WIDGETS, |list| (list["kind"] == "WidgetList") == served)
             .await;
     };
+
     set_served(false).await;
     server
         .delete(&format!("{}?propagationPolicy=Orphan", path_of("owner")))
@@ -349,6 +365,7 @@ async fn finished_jobs_are_deleted_after_their_ttl() {
         }}},
     });
     server.post(JOBS, &job).await.is(201);
+
     let time = "2026-01-01T00:00:00Z";
     let condition = |kind: &str| json!({"type": kind, "status": "True", "lastTransitionTime": time});
     let status = json!({"status": {

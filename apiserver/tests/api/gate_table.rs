@@ -18,6 +18,7 @@ fn sources(path: &Path) -> String {
     if let Ok(entries) = fs::read_dir(path) {
         return entries.map(|entry| sources(&entry.unwrap().path())).collect();
     }
+
     let is_source = path
         .extension()
         .is_some_and(|extension| ["rs", "yaml", "tsv"].iter().any(|end| extension == *end));
@@ -60,6 +61,7 @@ async fn storage_version_hashes_and_the_identity_lease_follow_their_gates() {
         let server = Server::with_config(Config { feature_gates, ..without_service_accounts() }).await;
         let discovery = server.get("/apis/apps/v1").await.is(200).json();
         assert_eq!(discovery["resources"][0]["storageVersionHash"].is_set(), enabled);
+
         let leases = "/apis/coordination.k8s.io/v1/leases?labelSelector=apiserver.kubernetes.io/identity";
         assert_eq!(server.get(leases).await.is(200).json()["items"].is_set(), enabled);
     }

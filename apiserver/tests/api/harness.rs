@@ -130,6 +130,7 @@ impl Server {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
+
         let body = body.map(Into::into).unwrap_or_default();
         self.send(request.body(Payload::from(body)).unwrap()).await
     }
@@ -205,6 +206,7 @@ impl Server {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
+
         let outcome = tokio::time::timeout(TIMEOUT, poll).await;
         assert!(outcome.is_ok(), "timed out waiting for {path}; last response: {last}");
         last

@@ -51,15 +51,18 @@ async fn exercise(server: &Server, collection: &str, object: &Value, deep_field:
     server.apply(&path, "first", object).await.is(201);
     let mut read = body(&server.get(&path).await.is(200));
     assert_eq!(read[deep_field], object[deep_field]);
+
     read["metadata"]["labels"]["put"] = json!("1");
     server.put(&path, &read).await.is(200);
     server
         .patch(&path, MERGE, &json!({"metadata": {"labels": {"merge": "1"}}}))
         .await
         .is(200);
+
     let test = json!({"op": "test", "path": format!("/{deep_field}"), "value": object[deep_field]});
     server.patch(&path, JSON_PATCH, &json!([test])).await.is(200);
     server.apply(&path, "second", object).await.is(200);
+
     let yaml = server
         .call_with("GET", &path, &[("accept", "application/yaml")], None::<String>)
         .await
@@ -69,6 +72,7 @@ async fn exercise(server: &Server, collection: &str, object: &Value, deep_field:
         .await
         .is(200);
     assert_eq!(body(&put)[deep_field], object[deep_field]);
+
     for accept in [
         "application/json",
         "application/yaml",
@@ -92,6 +96,7 @@ async fn the_deepest_custom_resource_works_with_every_verb() {
     for levels in [116, 150, CUSTOM_DEPTH_MAX - 1] {
         exercise(&server, TREES, &tree(nested(levels)), "spec").await;
     }
+
     let too_deep = tree(nested(CUSTOM_DEPTH_MAX));
     for response in [server.post(TREES, &too_deep).await, server.apply(&format!("{TREES}/a"), "m", &too_deep).await] {
         assert!(response.is(400).message().ends_with("exceeded max depth of 256"));
@@ -125,6 +130,7 @@ async fn the_deepest_crd_is_served_and_published() {
             .message()
             .contains("must be of type object")
     );
+
     for (path, accept) in [
         ("/openapi/v3/apis/example.org/v1", "application/json"),
         ("/openapi/v3/apis/example.org/v1", "application/com.github.proto-openapi.spec.v3@v1.0+protobuf"),
@@ -136,6 +142,7 @@ async fn the_deepest_crd_is_served_and_published() {
             .is(200);
         assert!(String::from_utf8_lossy(&document.body).contains("color"), "{accept}");
     }
+
     let crd = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/trees.example.org";
     let protobuf = "application/vnd.kubernetes.protobuf";
     let read = server
@@ -161,10 +168,12 @@ async fn the_largest_object_can_be_deleted_one_finalizer_at_a_time() {
     while server.post(TREES, &sized(bytes)).await.code != 201 {
         bytes -= 32;
     }
+
     let path = format!("{TREES}/a");
     server.delete(&path).await.is(200);
     let grown = server.patch(&path, MERGE, &json!({"color": "red"})).await.is(500);
     assert_eq!(grown.message(), "etcdserver: request is too large");
+
     for _ in 0..2 {
         server
             .patch(&path, JSON_PATCH, &json!([{"op": "remove", "path": "/metadata/finalizers/0"}]))
@@ -194,6 +203,7 @@ async fn an_object_with_many_finalizers_is_deleted_and_changed() {
         .post(CONFIG_MAPS, &json!({"metadata": {"name": "a", "finalizers": finalizers}}))
         .await
         .is(201);
+
     let path = format!("{CONFIG_MAPS}/a");
     server.delete(&path).await.is(200);
     let patched = server.patch(&path, MERGE, &json!({"data": {"k": "v"}})).await.is(200).json();
@@ -209,6 +219,7 @@ async fn all_terms_on_one_field_must_hold() {
             .await
             .is(201);
     }
+
     let many: String = (0..4000).map(|n| format!("type!={n},")).collect();
     for (terms, expected) in [
         ("type!=x,type!=y", &["c"][..]),
@@ -275,6 +286,7 @@ async fn repeated_strategic_merges_into_one_item_are_bounded() {
     let server = Server::start().await;
     let env = list(2000, |n| json!({"name": format!("e{n}")}));
     server.post(DEPLOYMENTS, &deployment("a", json!({"env": env}))).await.is(201);
+
     let patch = |times: usize| {
         let containers = list(times, |_| json!({"name": "c", "env": [{"name": "e0", "value": "v"}]}));
         json!({"spec": {"template": {"spec": {"containers": containers}}}})

@@ -62,6 +62,7 @@ async fn a_kubelet_renews_its_lease_at_once_and_resumes_its_watches_later() {
         .await
         .is(201);
     server.get("/readyz/informer-sync").await.is(500);
+
     // Each waits for a quarter of its timeout first.
     for (watch, later, retry_after) in [(&watches[0], 0, "2"), (&watches[1], 60, "30")] {
         tokio::time::advance(Duration::from_secs(later)).await;
@@ -84,11 +85,13 @@ async fn single_objects_are_read_and_written_but_no_collection_looks_empty() {
     for query in ["", "?dryRun=All"] {
         server.post(&format!("{PODS}{query}"), &pod()).await.is(409);
     }
+
     server
         .patch(&path, MERGE, &json!({"metadata": {"labels": {"k": "v"}}}))
         .await
         .is(200);
     assert_eq!(server.get(&path).await.is(200).json()["metadata"]["labels"]["k"], "v");
+
     server.get(PODS).await.is(429);
     server.delete(PODS).await.is(429);
     server.delete(&format!("{path}?gracePeriodSeconds=0")).await.is(200);
@@ -102,6 +105,7 @@ async fn a_token_is_checked_against_the_store() {
     let server = loading("secrets", config).await;
     let token = [("authorization", "Bearer abcdef.0123456789abcdef")];
     server.call_with("GET", "/api", &token, None::<String>).await.is(401);
+
     let secret = json!({
         "metadata": {"name": "bootstrap-token-abcdef"}, "type": "bootstrap.kubernetes.io/token",
         "stringData": {"token-id": "abcdef", "token-secret": "0123456789abcdef", "usage-bootstrap-authentication": "true"},
@@ -115,6 +119,7 @@ async fn a_policy_waits_for_its_parameters_even_if_it_ignores_failures() {
     const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
     let server = loading("configmaps", without_service_accounts()).await;
     server.post(CONFIG_MAPS, &config_map("limits")).await.is(201);
+
     let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]});
     let policy = json!({"metadata": {"name": "p"}, "spec": {
         "failurePolicy": "Ignore", "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
@@ -124,6 +129,7 @@ async fn a_policy_waits_for_its_parameters_even_if_it_ignores_failures() {
         "policyName": "p", "validationActions": ["Deny"],
         "paramRef": {"name": "limits", "namespace": "default", "parameterNotFoundAction": "Allow"},
     }});
+
     server
         .post(&format!("{GROUP}/validatingadmissionpolicies"), &policy)
         .await
@@ -134,6 +140,7 @@ async fn a_policy_waits_for_its_parameters_even_if_it_ignores_failures() {
         .is(201);
     let mut create = pin!(async { server.post(PODS, &pod()).await });
     assert!(timeout(Duration::from_secs(10), &mut create).await.is_err());
+
     finish_loading(&server);
     create.await.is(422);
 }

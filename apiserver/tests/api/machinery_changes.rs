@@ -30,6 +30,7 @@ async fn objects_can_be_updated_after_their_namespace_is_gone() {
         config.disable_admission_plugins.push("NamespaceLifecycle".to_owned());
         let lenient = Server::with_config(config).await;
         lenient.post(path, &config_map("a")).await.is(201);
+
         let server = Server::on_store(emulating(release), lenient.store.clone());
         server.patch(&format!("{path}/a"), MERGE, &json!({"data": null})).await.is(code);
         server
@@ -45,6 +46,7 @@ async fn malformed_patches_have_other_messages() {
     for server in &servers {
         server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     }
+
     let path = format!("{CONFIG_MAPS}/a?fieldManager=m");
     for (content_type, body, expected) in [
         (MERGE, "{", "invalid JSON patch"),
@@ -73,6 +75,7 @@ async fn errors_in_owner_references_have_an_index() {
         r#"metadata.ownerReferences.uid: Invalid value: "": must not be empty"#,
         r#"metadata.ownerReferences.apiVersion: Invalid value: "a/b/c": version must not be empty"#,
     ];
+
     let new = [
         "metadata.ownerReferences[0].uid: Required value: must not be empty",
         r#"metadata.ownerReferences[1].apiVersion: Invalid value: "a/b/c": must be <group>/<version> or <version>"#,
@@ -115,6 +118,7 @@ async fn unsafe_deletion_has_a_dry_run() {
             let path = format!("{CONFIG_MAPS}/{target}ignoreStoreReadErrorWithClusterBreakingPotential=true");
             server.delete(&path).await.is(code);
         }
+
         server.get(&format!("{CONFIG_MAPS}/lost")).await.is(500);
         server.get(&format!("{CONFIG_MAPS}/readable")).await.is(200);
     }
@@ -126,6 +130,7 @@ async fn the_audit_log_has_up_to_fifty_failures_of_policies() {
         "matchConstraints": {"resourceRules": [rule("CREATE", "configmaps")]},
         "validations": vec![json!({"expression": "false"}); 60],
     }});
+
     let binding = json!({"metadata": {"name": "p"}, "spec": {"policyName": "p", "validationActions": ["Audit"]}});
     for (server, count) in old_and_new().await.into_iter().zip([1, 50]) {
         server
@@ -136,12 +141,14 @@ async fn the_audit_log_has_up_to_fifty_failures_of_policies() {
             .post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
             .await
             .is(201);
+
         let directory = tempfile::tempdir().unwrap();
         let rules = directory.path().join("policy.yaml");
         let log = directory.path().join("audit.log");
         let text =
             "{apiVersion: audit.k8s.io/v1, kind: Policy, omitStages: [RequestReceived], rules: [{level: Metadata}]}";
         std::fs::write(&rules, format!("---\n{text}")).unwrap();
+
         let options = AuditOptions {
             audit_policy_file: Some(rules),
             audit_log_path: Some(log.clone()),
@@ -155,6 +162,7 @@ async fn the_audit_log_has_up_to_fifty_failures_of_policies() {
             .as_str()
             .unwrap();
         assert!(failures.starts_with(r#"[{"message":"#), "{failures}");
+
         let failures: Vec<Value> = serde_json::from_str(failures).unwrap();
         let indexes: Vec<i64> = failures
             .iter()
@@ -171,6 +179,7 @@ async fn the_table_of_crds_has_more_columns() {
             create_crd(&server, &widget_crd(json!({"type": "object"}))).await["metadata"]["creationTimestamp"].clone();
         let accept = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
         let table = server.call_with("GET", CRDS, &accept, None::<&str>).await.is(200).json();
+
         let expected = match is_new {
             true => json!([
                 "widgets.example.com",
@@ -197,6 +206,7 @@ async fn a_set_of_objects_gets_a_warning_once() {
         let created = server.post(CRDS, &crd).await.is(201);
         let warning = created.headers.get("warning").map(|text| text.to_str().unwrap());
         assert_eq!(warning.is_some_and(|text| text.contains("not supported by server-side apply")), warns);
+
         let patch = json!({"metadata": {"labels": {"a": "b"}}});
         let patched = server
             .patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch)

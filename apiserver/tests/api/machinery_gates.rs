@@ -25,6 +25,7 @@ async fn api_response_compression() {
             .post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}, "data": {"k": "v".repeat(200_000)}}))
             .await
             .is(201);
+
         let list = server
             .call_with("GET", CONFIG_MAPS, &[("accept-encoding", "gzip")], None::<&str>)
             .await
@@ -47,6 +48,7 @@ async fn watch_list() {
         } else {
             "unless the WatchList feature gate"
         }));
+
         // A watch without a resourceVersion always begins with the existing objects. The gate marks their end.
         let plain = String::from_utf8(plain.is(200).body).unwrap();
         assert!(plain.starts_with(r#"{"type":"ADDED""#), "{plain}");
@@ -60,6 +62,7 @@ async fn exclude_admission_webhook_virtual_resources() {
         let server = Server::with_config(with_gate("ExcludeAdmissionWebhookVirtualResources", enabled)).await;
         unreachable_webhook(&server, phase, rule("*", "*/*"), "true").await;
         server.post(CONFIG_MAPS, &config_map("a")).await.is(500);
+
         let access = json!({"user": "alice", "nonResourceAttributes": {"verb": "get", "path": "/"}});
         for (path, spec) in [
             ("/apis/authentication.k8s.io/v1/tokenreviews", json!({"token": "t"})),
@@ -93,6 +96,7 @@ async fn mutating_admission_policy() {
     on.post(&format!("{ADMISSION}/mutatingadmissionpolicies"), &policy)
         .await
         .is(201);
+
     let binding = json!({"metadata": {"name": "p"}, "spec": {"policyName": "p"}});
     on.post(&format!("{ADMISSION}/mutatingadmissionpolicybindings"), &binding)
         .await

@@ -35,6 +35,7 @@ impl Webhook {
                 );
             }
         });
+
         let kubeconfig = directory.join("webhook.yaml");
         let text = format!(
             "apiVersion: v1

@@ -30,6 +30,7 @@ async fn metrics_include_the_series_used_by_alerts() {
     if rerun_in_subprocess() {
         return;
     }
+
     monitoring::start();
     let server = Server::start().await;
     let pod = json!({"spec": {"containers": [{"name": "a", "image": "b"}]}});
@@ -40,6 +41,7 @@ async fn metrics_include_the_series_used_by_alerts() {
     server.get(TEMPLATES).await.is(200);
     server.get(&format!("{TEMPLATES}/a")).await.is(200);
     server.get(&format!("{TEMPLATES}/b")).await.is(404);
+
     let apply = json!({"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "a", "labels": {"a": "b"}}});
     server
         .patch(&format!("{TEMPLATES}/a?fieldManager=m"), "application/apply-patch+yaml", &apply)
@@ -64,6 +66,7 @@ async fn metrics_include_the_series_used_by_alerts() {
     let with_common_labels =
         |labels: &str| format!("group=\"\",version=\"v1\",resource=\"podtemplates\",component=\"apiserver\",{labels}");
     let kind = "group=\"\",resource=\"podtemplates\"";
+
     // name, labels, value
     let exact = [
         ("apiserver_request_total", with_common_labels(r#"verb="POST",scope="resource",code="201",dry_run="""#), 1.0),
@@ -105,9 +108,11 @@ async fn metrics_include_the_series_used_by_alerts() {
         ("etcd_request_errors_total", format!("{kind},operation=\"create\""), 0.0),
         ("kubernetes_healthcheck", r#"name="etcd",type="readyz""#.to_owned(), 1.0),
     ];
+
     for (name, labels, value) in exact {
         assert_eq!(sum(&text, name, &labels), Some(value), "{name}{{{labels}}}");
     }
+
     let release = format!(r#"major="1",minor="{}""#, server.app.features().release().minor());
     let present = [
         ("apiserver_current_inflight_requests", r#"request_kind="readOnly""#),
@@ -125,9 +130,11 @@ async fn metrics_include_the_series_used_by_alerts() {
         ("process_open_fds", ""),
         ("process_start_time_seconds", ""),
     ];
+
     for (name, labels) in present {
         assert!(sum(&text, name, labels).is_some_and(|value| value >= 0.0), "{name}{{{labels}}} in\n{text}");
     }
+
     for (name, kind) in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')) {
         assert_eq!(text.matches(&format!("# HELP {name} ")).count(), 1, "descriptions of {name}");
         let entry = format!("{name}\t{kind}\t");
@@ -146,6 +153,7 @@ async fn a_deprecated_api_is_reported_with_the_release_that_removes_it() {
     if rerun_in_subprocess() {
         return;
     }
+
     monitoring::start();
     let config = Config {
         runtime_config: vec!["resource.k8s.io/v1beta2=true".to_owned()],
@@ -162,9 +170,11 @@ async fn a_deprecated_api_is_reported_with_the_release_that_removes_it() {
 async fn custom_resource_series_are_removed_with_the_crd() {
     const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     const GADGETS: &str = "/apis/example.com/v1/gadgets";
+
     if rerun_in_subprocess() {
         return;
     }
+
     monitoring::start();
     let server = Server::start().await;
     let version =
@@ -173,6 +183,7 @@ async fn custom_resource_series_are_removed_with_the_crd() {
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "gadgets.example.com"},
         "spec": {"group": "example.com", "scope": "Cluster", "names": {"plural": "gadgets", "kind": "Gadget"}, "versions": [version]},
     });
+
     let scrape = async || String::from_utf8(server.get("/metrics").await.is(200).body).unwrap();
     // A recreated CRD's counters start from zero.
     for _ in 0..2 {
@@ -180,6 +191,7 @@ async fn custom_resource_series_are_removed_with_the_crd() {
         while server.get(GADGETS).await.code == 404 {
             tokio::task::yield_now().await;
         }
+
         let gadget = json!({"apiVersion": "example.com/v1", "kind": "Gadget", "metadata": {"name": "a"}});
         server.post(GADGETS, &gadget).await.is(201);
         let text = scrape().await;
@@ -225,11 +237,13 @@ async fn fetches_of_an_oidc_issuers_keys_are_dated() {
     issuer.responses.set("/.well-known/openid-configuration", 200, discovery);
     let ca = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&ca, &issuer.ca_pem).unwrap();
+
     let mut config = Config::default();
     let options = &mut config.authentication;
     options.oidc_issuer_url = issuer.url.clone();
     options.oidc_client_id = "kuorum".to_owned();
     options.oidc_ca_file = Some(ca.path().to_owned());
+
     let server = Server::with_config(config.clone()).await;
     let oidc = server.app.authenticator.tokens.oidc.load()[0].clone();
     let scrape = async || String::from_utf8(server.get("/metrics").await.is(200).body).unwrap();
@@ -243,6 +257,7 @@ async fn fetches_of_an_oidc_issuers_keys_are_dated() {
     while time(&scrape().await, "failure").is_none() {
         tokio::task::yield_now().await;
     }
+
     retries.abort();
     let mut key_sets = Vec::new();
     for generation in [1, 2] {
@@ -252,6 +267,7 @@ async fn fetches_of_an_oidc_issuers_keys_are_dated() {
         oidc.initialize().await;
         let text = scrape().await;
         assert!(time(&text, "success") > time(&text, "failure"), "{text}");
+
         key_sets.extend(
             text.lines()
                 .filter(|line| line.starts_with(&format!("{PREFIX}_key_set_info")))
@@ -276,9 +292,11 @@ async fn log_lines_of_a_request_carry_its_audit_id() {
     if rerun_in_subprocess() {
         return;
     }
+
     let log = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).map_event_format(WithAuditId);
     subscriber.with_env_filter("warn").with_writer(log.reopen().unwrap()).init();
+
     let server = Server::start().await;
     unreachable_webhook(&server, "validating", rule("CREATE", "configmaps"), "object.metadata.name == 'a'").await;
     for id in ["first", "second"] {
@@ -288,6 +306,7 @@ async fn log_lines_of_a_request_carry_its_audit_id() {
             .await
             .is(500);
     }
+
     let text = std::fs::read_to_string(log.path()).unwrap();
     let lines: Vec<_> = text.lines().filter(|line| line.contains("admission webhook failed")).collect();
     assert_eq!(lines.len(), 2, "{text}");
@@ -301,6 +320,7 @@ pub fn rerun_in_subprocess() -> bool {
     if std::env::args().any(|argument| argument == "--exact") {
         return false;
     }
+
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
     let output = command
         .args(["--exact", std::thread::current().name().unwrap()])

@@ -24,6 +24,7 @@ pub async fn restricted(config: Config) -> Server {
         .post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "bot"}}))
         .await
         .is(201);
+
     for name in ["n1", "n2"] {
         server.post("/api/v1/nodes", &json!({"metadata": {"name": name}})).await.is(201);
     }
@@ -58,10 +59,12 @@ async fn tokens_are_for_audiences_that_a_pod_uses() {
         "metadata": {"name": "disk.example.com"}, "spec": {"tokenRequests": [{"audience": "disk"}]},
     });
     server.post("/apis/storage.k8s.io/v1/csidrivers", &driver).await.is(201);
+
     let volumes = json!([
         {"name": "a", "projected": {"sources": [{"serviceAccountToken": {"audience": "vault", "path": "t"}}]}},
         {"name": "b", "csi": {"driver": "disk.example.com"}},
     ]);
+
     let own_uid = create_pod(&server, "own", "n1", volumes).await;
     let other_uid = create_pod(&server, "other", "n2", json!([])).await;
     let request_token = async |pod: &str, uid: &str, audiences: Value| {
@@ -72,6 +75,7 @@ async fn tokens_are_for_audiences_that_a_pod_uses() {
     for audiences in [json!([]), json!(["vault"]), json!(["disk"])] {
         request_token("own", &own_uid, audiences).await.is(201);
     }
+
     for (pod, uid, audiences, expected) in [
         (
             "own",
@@ -86,9 +90,11 @@ async fn tokens_are_for_audiences_that_a_pod_uses() {
         let rejected = request_token(pod, uid, audiences).await.is(403).message();
         assert!(rejected.contains(expected), "{rejected}");
     }
+
     // An administrator can grant permission for an audience.
     let rule = json!({"verbs": ["request-serviceaccounts-token-audience"], "apiGroups": [""], "resources": ["evil"]});
     const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
+
     let role = json!({"metadata": {"name": "evil"}, "rules": [rule]});
     server.post(&format!("{RBAC}/clusterroles"), &role).await.is(201);
     let binding = json!({
@@ -104,6 +110,7 @@ async fn node_cannot_change_its_owners_taints_or_restricted_labels() {
     let server = server().await;
     // A reference to a missing owner would make the garbage collector delete the Node, including its taints.
     let owner = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "gone", "uid": "gone"}]);
+
     for (change, expected) in [
         (json!({"metadata": {"ownerReferences": owner}}), "is not allowed to modify ownerReferences"),
         (json!({"spec": {"taints": []}}), "is not allowed to modify taints"),
@@ -116,6 +123,7 @@ async fn node_cannot_change_its_owners_taints_or_restricted_labels() {
             .message();
         assert!(rejected.contains(expected), "{rejected}");
     }
+
     let label = json!({"metadata": {"labels": {"kubernetes.io/os": "linux"}}});
     as_kubelet(&server, "PATCH", "/api/v1/nodes/n1", Some(&label)).await.is(200);
     as_kubelet(&server, "PATCH", "/api/v1/nodes/n2", Some(&label)).await.is(403);
@@ -136,6 +144,7 @@ async fn mirror_pod_cannot_reference_api_objects() {
     };
     let message = create_mirror_pod(&json!("other"), json!([])).await.is(403).message();
     assert!(message.contains("node n1 UID mismatch: expected other got "), "{message}");
+
     let settings = json!([{"name": "c", "configMap": {"name": "c"}}]);
     let message = create_mirror_pod(&uid, settings).await.is(403).message();
     assert_eq!(message, "pods \"m\" is forbidden: node \"n1\" can not create pods that reference configmaps");

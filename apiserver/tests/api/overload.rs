@@ -61,6 +61,7 @@ async fn read_objects(response: &mut Response, link: &Mutex<()>) {
             .ok()
             .unwrap()
             .remaining();
+
         let _turn = link.lock().await;
         sleep(Duration::from_micros((part / 2 / concurrent_lists()) as u64)).await;
         bytes += part;
@@ -72,6 +73,7 @@ async fn in_a_flood_of_lists_those_that_start_complete_and_the_rest_get_429() {
     let server = server(1_000_000).await;
     let link = Mutex::new(());
     create_large_objects(&server).await;
+
     // Sharing the link, all of these would take twice their timeout.
     let deadline = Instant::now() + Duration::from_secs(12);
     let agents = join_all((0..10 * concurrent_lists()).map(async |_| {
@@ -83,6 +85,7 @@ async fn in_a_flood_of_lists_those_that_start_complete_and_the_rest_get_429() {
         assert!(Instant::now() < deadline, "a list was admitted, and then timed out");
         1
     }));
+
     let neighbor = async {
         sleep(Duration::from_millis(100)).await;
         open(&server, ["bob", "dev"], &format!("{CONFIG_MAPS}?timeout=1s"))
@@ -120,9 +123,11 @@ async fn a_flow_schema_limits_cached_lists_and_initial_events_until_they_are_sen
     create_large_objects(&server).await;
     let list = open(&server, ALICE, &format!("{CONFIG_MAPS}?resourceVersion=0")).await;
     assert_eq!([list.status(), open(&server, ALICE, CONFIG_MAPS).await.status()], [200, 429]);
+
     drop(list);
     let mut watch = open(&server, ALICE, &format!("{CONFIG_MAPS}?{STREAMED}")).await;
     assert_eq!([watch.status(), open(&server, ALICE, CONFIG_MAPS).await.status()], [200, 429]);
+
     while tokio::time::timeout(Duration::from_millis(10), watch.body_mut().frame())
         .await
         .is_ok()
@@ -153,6 +158,7 @@ async fn slow_downloads_do_not_make_an_idle_server_reject_others() {
             }
         }));
     }
+
     assert_eq!(
         open(&server, ["bob", "dev"], &format!("{CONFIG_MAPS}?timeout=1s"))
             .await
@@ -175,6 +181,7 @@ async fn no_flood_keeps_the_control_plane_from_the_cpu() {
         tokio::task::yield_now().await;
         server.app.overload.cpu.record_delay(Duration::ZERO);
         assert!(server.app.overload.cpu.is_short(), "{flooded} does not take turns");
+
         let others = [MANAGER, NODE, ADMINISTRATOR, ["bob", "dev"]].map(|user| request(user, "/api/v1/nodes"));
         assert!(join_all(others).await.into_iter().all(|status| status.unwrap() == 200));
         assert!(join_all(flood).await.into_iter().all(|status| status.unwrap() != 429), "the flood only waits");
@@ -189,6 +196,7 @@ async fn a_user_fills_only_its_own_share_of_the_memory_for_bodies() {
         let request = http::Request::post(format!("{CONFIG_MAPS}?dryRun=All")).header("authorization", token);
         server.send(request.body(Payload(body)).unwrap()).await
     };
+
     let large = json!({"metadata": {"name": "a"}, "data": {"k": "x".repeat(OBJECT_BYTES)}}).to_string();
     let unfinished =
         futures_util::stream::iter([Ok::<_, std::io::Error>(large.clone())]).chain(futures_util::stream::pending());

@@ -64,6 +64,7 @@ async fn two_hundred_lists_in_progress_are_served_from_memory() {
                 .to_owned(),
         );
     }
+
     overflow_ring(&server, "other").await;
     for (bytes, token) in tokens.iter().enumerate() {
         let page = list(&server, &format!("limit=1&continue={token}")).await;
@@ -79,6 +80,7 @@ async fn a_page_from_the_store_reads_one_more_object_than_it_returns() {
     overflow_ring(&server, "other").await;
     let first = list(&server, &format!("{exact}&limit=1")).await;
     assert_eq!((items(&first).len(), rows_read(&server)), (1, 2));
+
     let second = list(&server, &format!("limit=10&continue={}", first["metadata"]["continue"].as_str().unwrap())).await;
     assert_eq!((items(&second).len(), rows_read(&server)), (10, 11));
     assert_eq!(second["metadata"]["remainingItemCount"], 89);
@@ -96,6 +98,7 @@ async fn pages_of_a_past_revision_ignore_later_changes() {
         for selector in ["", "labelSelector=digit%3D9", "labelSelector=none"] {
             lists.push((selector, items(&list(&server, selector).await)));
         }
+
         for index in (10..30).chain(95..OBJECTS) {
             server.delete(&format!("{CONFIG_MAPS}/c{index:03}")).await.is(200);
         }
@@ -105,6 +108,7 @@ async fn pages_of_a_past_revision_ignore_later_changes() {
         if is_in_store {
             overflow_ring(&server, "other").await;
         }
+
         for (selector, expected) in lists {
             let mut position = Some(format!("resourceVersion={revision}"));
             let mut listed = Vec::new();
@@ -125,10 +129,12 @@ async fn resource_version_0_ignores_the_limit_except_for_events() {
     let server = populated().await;
     assert_eq!(items(&list(&server, "resourceVersion=0&limit=2").await).len(), OBJECTS);
     assert_eq!(items(&list(&server, "resourceVersion=00&limit=2").await).len(), 2);
+
     for name in ["a", "b", "c"] {
         let event = json!({"metadata": {"name": name}, "involvedObject": {"namespace": "default"}});
         server.post("/api/v1/namespaces/default/events", &event).await.is(201);
     }
+
     for api in ["/api/v1", "/apis/events.k8s.io/v1"] {
         let page = server
             .get(&format!("{api}/events?resourceVersion=0&limit=2"))

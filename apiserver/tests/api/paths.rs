@@ -52,9 +52,11 @@ impl Probe {
         if let Some(user) = user {
             request = request.header("impersonate-user", user);
         }
+
         if self.upgrades {
             request = request.header("connection", "Upgrade").header("upgrade", "SPDY/3.1");
         }
+
         let request = request.body(Payload::from(bytes::Bytes::from(body))).unwrap();
         server
             .app
@@ -68,6 +70,7 @@ impl Probe {
             let request = r#"cannot (\w*) resource "([^"/]*)/?([^"]*)" in API group "([^"]*)""#;
             Regex::new(&format!(r#"{request} (?:in the namespace "([^"]*)"|at the cluster scope)$"#)).unwrap()
         });
+
         // A response to HEAD has no body to parse.
         let method = if self.method == Method::HEAD {
             Method::GET
@@ -80,11 +83,13 @@ impl Probe {
                 .await,
         )
         .await;
+
         let captures = DENIED
             .captures(&denial.message)
             .unwrap_or_else(|| panic!("{self:?}: {denial:?}"));
         let part = |index| captures.get(index).map_or("", |part| part.as_str()).to_owned();
         let verb = part(1);
+
         let resource = part(2);
         let subresource = part(3);
         let group = part(4);
@@ -119,12 +124,14 @@ impl AuthorizedAttributes {
         } else {
             format!("/apis/{group}/{version}")
         };
+
         let is_namespace_object = resource == "namespaces" && namespace == name;
         let scope = if namespace.is_empty() || is_namespace_object {
             String::new()
         } else {
             format!("/namespaces/{namespace}")
         };
+
         let collection = format!("{base}{scope}/{resource}");
         let selector = match name.as_str() {
             // A selector without an object name only narrows the request, so keep it as sent.
@@ -136,6 +143,7 @@ impl AuthorizedAttributes {
                 .to_owned(),
             name => format!("fieldSelector=metadata.name%3D{name}"),
         };
+
         let object = format!("{collection}/{name}/{subresource}").trim_end_matches('/').to_owned();
         let (method, uri) = match (verb.as_str(), name.as_str(), subresource.as_str()) {
             ("list", _, "") => (Method::GET, format!("{collection}?{selector}")),
@@ -189,6 +197,7 @@ impl ResponseSummary {
             namespace: text(&object["metadata"]["namespace"]),
             name: text(&object["metadata"]["name"]),
         };
+
         let summarize = |object: &Value| returned(&text(&object["kind"]), object);
         let empty = ResponseSummary {
             code,
@@ -197,6 +206,7 @@ impl ResponseSummary {
             form: "",
             objects: BTreeSet::new(),
         };
+
         match documents.as_deref() {
             Ok(events) if streams => {
                 let changes = events.iter().filter(|event| event["type"] != "BOOKMARK");
@@ -253,6 +263,7 @@ async fn compare_with_canonical(subject: Subject) -> usize {
         .iter()
         .map(|subresource| subresource.name)
         .chain(["", "unknown"]);
+
     let dry_run = |probe: &Probe| {
         if probe.method == Method::GET {
             probe.clone()
@@ -264,11 +275,13 @@ async fn compare_with_canonical(subject: Subject) -> usize {
         .flat_map(|name| subject.probes(name, &METHODS))
         .map(|p| dry_run(&p))
         .collect();
+
     let mut served = Vec::new();
     for (probe, outcome) in probes.iter().zip(outcomes(&subject, None, &probes).await) {
         if outcome.is_unrouted() {
             continue;
         }
+
         let authorized = probe.authorized_as(&subject.server).await;
         // A custom resource reports an unknown subresource as a missing object.
         if outcome.code == 404
@@ -277,13 +290,16 @@ async fn compare_with_canonical(subject: Subject) -> usize {
         {
             continue;
         }
+
         let canonical = authorized.canonical(descriptor.version, probe);
         let canonical = canonical.unwrap_or_else(|| panic!("{probe:?} is authorized as {authorized:?}: {outcome:?}"));
         served.push((probe, outcome, authorized, dry_run(&canonical)));
     }
+
     let mut canonical: Vec<Probe> = served.iter().map(|(.., canonical)| canonical.clone()).collect();
     canonical.sort_by_key(|probe| format!("{probe:?}"));
     canonical.dedup();
+
     let expected: HashMap<_, _> = canonical.iter().zip(outcomes(&subject, None, &canonical).await).collect();
     for (probe, got, authorized, canonical) in &served {
         let want = &expected[canonical];
@@ -291,6 +307,7 @@ async fn compare_with_canonical(subject: Subject) -> usize {
         assert_eq!((got.code, got.form, &got.message), (want.code, want.form, &want.message), "{context}");
         // Selectors that are not part of the attributes may narrow the result further.
         assert!(got.objects.is_subset(&want.objects), "{context}: {got:?}");
+
         for object in &got.objects {
             let in_namespace = ["", &object.namespace].contains(&authorized.namespace.as_str());
             assert!(in_namespace || object.namespace.is_empty(), "{context}: {object:?}");

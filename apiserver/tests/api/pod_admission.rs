@@ -17,6 +17,7 @@ async fn create_quota(server: &Server, hard: Value) {
     let quota =
         json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": hard}});
     server.post(path, &quota).await.is(201);
+
     let used: kuorum_schema::Map = hard
         .as_object()
         .unwrap()
@@ -36,6 +37,7 @@ async fn burst_through_two_front_ends_never_exceeds_a_quota() {
     let one = std::sync::Arc::new(Server::start().await);
     let two = std::sync::Arc::new(Server::on_store(without_service_accounts(), one.store.clone()));
     create_quota(&one, json!({"pods": "7"})).await;
+
     let burst: Vec<_> = (0..40)
         .map(|i| {
             let server = if i % 2 == 0 { one.clone() } else { two.clone() };
@@ -46,6 +48,7 @@ async fn burst_through_two_front_ends_never_exceeds_a_quota() {
     for request in burst {
         codes.push(request.await.unwrap());
     }
+
     let with = |code| codes.iter().filter(|&&c| c == code).count();
     assert_eq!((with(201), with(403)), (7, 33), "{codes:?}");
     assert_eq!(used(&one, "pods").await, "7");
@@ -60,6 +63,7 @@ async fn only_committed_writes_are_charged() {
     server.post(PODS, &pod("a")).await.is(409);
     server.post(&format!("{PODS}?dryRun=All"), &pod("b")).await.is(201);
     assert_eq!(used(&server, "pods").await, "1");
+
     server.post(PODS, &pod("b")).await.is(201);
     let rejected = server.post(PODS, &pod("c")).await.is(403);
     assert_eq!(
@@ -75,6 +79,7 @@ async fn ephemeral_containers_obey_the_pod_security_level() {
     server.post(PODS, &pod("a")).await.is(201);
     let level = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}});
     server.patch("/api/v1/namespaces/default", MERGE, &level).await.is(200);
+
     let debugged = |privileged: bool| json!({"spec": {"ephemeralContainers": [{"name": "debug", "image": "x", "securityContext": {"privileged": privileged}}]}});
     let path = format!("{PODS}/a/ephemeralcontainers");
     let rejected = server.patch(&path, MERGE, &debugged(true)).await.is(403);
@@ -94,6 +99,7 @@ async fn always_pull_images_applies_to_ephemeral_containers() {
     pinned["spec"]["containers"][0]["imagePullPolicy"] = json!("Never");
     let created = server.post(PODS, &pinned).await.is(201).json();
     assert_eq!(created["spec"]["containers"][0]["imagePullPolicy"], "Always");
+
     let debugged = json!({"spec": {"ephemeralContainers": [{"name": "d", "image": "y", "imagePullPolicy": "Never"}]}});
     let created = server
         .patch(&format!("{PODS}/a/ephemeralcontainers"), MERGE, &debugged)
@@ -111,12 +117,14 @@ async fn resize_obeys_quotas_and_limit_ranges() {
     let limits = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "l"},
         "spec": {"limits": [{"type": "Container", "min": {"cpu": "50m"}}]}});
     server.post("/api/v1/namespaces/default/limitranges", &limits).await.is(201);
+
     let resized =
         |cpu: &str| json!([{"op": "replace", "path": "/spec/containers/0/resources/requests/cpu", "value": cpu}]);
     let path = format!("{PODS}/a/resize");
     let kind = "application/json-patch+json";
     let rejected = server.patch(&path, kind, &resized("600m")).await.is(403).message();
     assert!(rejected.contains("exceeded quota: few, requested: requests.cpu=500m"), "{rejected}");
+
     let rejected = server.patch(&path, kind, &resized("20m")).await.is(403).message();
     assert!(rejected.contains("minimum cpu usage per Container is 50m, but request is 20m"), "{rejected}");
     server.patch(&path, kind, &resized("400m")).await.is(200);

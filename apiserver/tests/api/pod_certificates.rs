@@ -62,6 +62,7 @@ fn issued(key: &KeyPair, name: &str, minutes: [i64; 3]) -> Value {
     let mut params = CertificateParams::new([name.to_owned()]).unwrap();
     params.not_before = times[0];
     params.not_after = times[2];
+
     let [start, refresh, end] = times.map(|time| time.format(&Rfc3339).unwrap());
     json!({
         "conditions": conditions(&["Issued"]), "certificateChain": params.self_signed(key).unwrap().pem(),
@@ -76,6 +77,7 @@ async fn a_request_proves_possession_of_a_strong_key() {
     let valid = spec(&key);
     let mut forged = stub(&key);
     *forged.last_mut().unwrap() ^= 1;
+
     for (changes, expected) in [
         (json!({"stubPKCS10Request": null}), "exactly one of (stubPKCS10Request) or"),
         (json!({"stubPKCS10Request": "AAAA"}), "must be a valid PKCS#10 CSR"),
@@ -96,11 +98,14 @@ async fn a_request_proves_possession_of_a_strong_key() {
             .message();
         assert!(message.contains(expected), "{message}");
     }
+
     let annotated = with(&valid, json!({"unverifiedUserAnnotations": {"example.com/a": "b"}}));
     let created = server.post(REQUESTS, &request("a", &annotated)).await.is(201).json();
     assert_eq!(created["spec"]["maxExpirationSeconds"], 86400);
+
     let row = json!(["a", "web", "bot", "n1", "example.com/web", "Pending", "example.com/a=b"]);
     assert_eq!(rows(&server, &format!("{REQUESTS}?fieldSelector=spec.podName%3Dweb")).await, [row]);
+
     let other_pod = json!({"spec": {"podName": "other"}});
     let message = server
         .patch(&format!("{REQUESTS}/a"), MERGE, &other_pod)
@@ -123,6 +128,7 @@ async fn the_key_of_a_beta_request_is_proven_and_survives_v1() {
         let proof = STANDARD.encode(key.sign(uid).unwrap());
         with(&spec(&key), json!({"stubPKCS10Request": null, "pkixPublicKey": public_key, "proofOfPossession": proof}))
     };
+
     let message = server
         .post(BETA_REQUESTS, &request("a", &proving(b"other")))
         .await
@@ -134,6 +140,7 @@ async fn the_key_of_a_beta_request_is_proven_and_survives_v1() {
     let in_v1 = server.get(&format!("{REQUESTS}/a")).await.is(200).json();
     assert_eq!(in_v1["metadata"]["annotations"][KEY_ANNOTATION], public_key.as_str());
     assert_eq!(in_v1["spec"].get("pkixPublicKey"), None);
+
     let status = json!({"status": issued(&key, "web", [0, 30, 60])});
     server.patch(&format!("{REQUESTS}/a/status"), MERGE, &status).await.is(200);
     let in_beta = server.get(&format!("{BETA_REQUESTS}/a")).await.is(200).json();
@@ -158,15 +165,18 @@ async fn the_status_is_written_once_with_a_certificate_for_the_key() {
     let server = Server::start().await;
     let key = KeyPair::generate().unwrap();
     server.post(REQUESTS, &request("a", &spec(&key))).await.is(201);
+
     let write = async |status: &Value| {
         let patch = json!({"metadata": {"labels": {"a": "b"}}, "status": status});
         server.patch(&format!("{REQUESTS}/a/status"), MERGE, &patch).await
     };
+
     let valid = issued(&key, "web", [0, 30, 60]);
     let changed = |changes: Value| with(&valid, changes);
     let followed_by = |text: &str| {
         changed(json!({"certificateChain": format!("{}{text}", valid["certificateChain"].as_str().unwrap())}))
     };
+
     for (status, expected) in [
         (issued(&KeyPair::generate().unwrap(), "web", [0, 30, 60]), "was not issued to the requested public key"),
         (issued(&key, "a..b", [0, 30, 60]), "DNSName should not contain '..'"),
@@ -188,8 +198,10 @@ async fn the_status_is_written_once_with_a_certificate_for_the_key() {
         let message = write(&status).await.is(422).message();
         assert!(message.contains(expected), "{expected}: {message}");
     }
+
     let status = followed_by(&ca());
     assert_eq!(write(&status).await.is(200).json()["metadata"].get("labels"), None);
+
     write(&status).await.is(200);
     let message = write(&valid).await.is(422).message();
     assert!(message.ends_with("immutable after PodCertificateRequest is issued, denied, or failed"), "{message}");
@@ -202,6 +214,7 @@ async fn only_the_signer_writes_the_status() {
         .post(REQUESTS, &request("a", &spec(&KeyPair::generate().unwrap())))
         .await
         .is(201);
+
     let sign = |signer: &str| json!({"verbs": ["sign"], "resources": ["signers"], "resourceNames": [signer]});
     let resources = json!(["podcertificaterequests", "podcertificaterequests/status"]);
     grant(&server, "write", "eve", json!({"verbs": ["patch"], "resources": resources})).await;
@@ -231,6 +244,7 @@ async fn cluster() -> (Server, Value, Value) {
         let object = with(&json!({"metadata": {"name": name}}), fields);
         server.post(path, &object).await.is(201).json()["metadata"]["uid"].clone()
     };
+
     let account = create(&format!("{DEFAULT}/serviceaccounts"), "bot", json!({})).await;
     let on = async |node: &str, pod: &str| {
         let source = json!({"signerName": "example.com/web", "keyType": "ED25519", "credentialBundlePath": "tls.pem"});
@@ -238,6 +252,7 @@ async fn cluster() -> (Server, Value, Value) {
             "nodeName": node, "serviceAccountName": "bot", "containers": [{"name": "c", "image": "i"}],
             "volumes": [{"name": "tls", "projected": {"sources": [{"podCertificate": source}]}}],
         });
+
         let node_uid = create("/api/v1/nodes", node, json!({})).await;
         let pod_uid = create(&format!("{DEFAULT}/pods"), pod, json!({"spec": pod_spec})).await;
         let identities = json!({
@@ -245,6 +260,7 @@ async fn cluster() -> (Server, Value, Value) {
         });
         with(&spec(&KeyPair::generate().unwrap()), identities)
     };
+
     let own = on("n1", "web").await;
     let other = on("n2", "other").await;
     (server, own, other)
@@ -261,6 +277,7 @@ async fn a_kubelet_requests_certificates_only_for_its_pods() {
     let create = async |name: &str, changes: Value| {
         as_kubelet(&server, "POST", REQUESTS, Some(&request(name, &with(&own, changes)))).await
     };
+
     for (changes, code, expected) in [
         (other.clone(), 403, r#"which is not the requesting node "n1""#),
         (json!({"podName": "other", "podUID": other["podUID"]}), 403, r#"is not running on node "n1""#),
@@ -289,6 +306,7 @@ async fn a_kubelet_reads_only_its_requests_and_changes_none() {
     let (server, own, other) = cluster().await;
     server.post(REQUESTS, &request("own", &own)).await.is(201);
     server.post(REQUESTS, &request("other", &other)).await.is(201);
+
     let call = async |method: &str, rest: &str| {
         let body = (method == "PATCH").then(|| json!({"metadata": {"labels": {"a": "b"}}}));
         as_kubelet(&server, method, &format!("{REQUESTS}{rest}"), body.as_ref()).await
@@ -296,6 +314,7 @@ async fn a_kubelet_reads_only_its_requests_and_changes_none() {
     call("GET", "/own").await.is(200);
     let listed = call("GET", "?fieldSelector=spec.nodeName%3Dn1").await.is(200).json();
     assert_eq!(listed["items"].as_array().unwrap().len(), 1);
+
     for rest in ["/other", "", "?fieldSelector=spec.nodeName%3Dn2", "/own/status"] {
         call("GET", rest).await.is(403);
     }
@@ -303,12 +322,14 @@ async fn a_kubelet_reads_only_its_requests_and_changes_none() {
     for (method, rest) in changes {
         call(method, rest).await.is(403);
     }
+
     // NodeRestriction also holds against a role that grants too much.
     grant(&server, "change", "system:node:n1", json!({"verbs": ["patch", "delete"], "resources": ["*"]})).await;
     for (method, rest) in changes {
         let message = call(method, rest).await.is(403).message();
         assert!(message.contains("unexpected operation"), "{message}");
     }
+
     server.delete(&format!("{REQUESTS}/own")).await.is(200);
     call("GET", "/own").await.is(403);
 }
@@ -329,6 +350,7 @@ async fn the_cleaner_deletes_old_requests_in_either_version() {
         let server = Server::with_config(config).await;
         let spec = spec(&KeyPair::generate().unwrap());
         server.post(path, &request("new", &spec)).await.is(201);
+
         // Clients cannot set the creation time, so the old request goes straight into the store.
         let head = r#"{"kind":"PodCertificateRequest","apiVersion":"certificates.k8s.io/v1","metadata":{"#;
         let meta = r#""name":"old","namespace":"default","uid":"1","creationTimestamp":"2020-01-01T00:00:00Z""#;
@@ -372,6 +394,7 @@ async fn a_projection_names_a_signer_a_key_type_and_files() {
             .message();
         assert!(message.contains(expected), "{expected}: {message}");
     }
+
     let nested = with(&valid, json!({"certificateChainPath": "key/chain"}));
     let created = project(&server, json!([{"podCertificate": nested}])).await.is(201);
     let warning = created.headers["warning"].to_str().unwrap();
@@ -385,6 +408,7 @@ async fn a_projection_is_dropped_while_the_gate_is_off() {
         feature_gates: vec!["PodCertificateRequest=false".to_owned()],
         ..without_service_accounts()
     };
+
     for (config, is_kept, v1) in [
         (without_service_accounts(), true, 200),
         (turned_off, false, 404),

@@ -40,9 +40,11 @@ async fn binding_sets_no_annotation_or_label_that_an_update_could_not() {
         .await
         .is(201)
         .json();
+
     let binding = |map: &str, key: &str, value: &str| json!({"metadata": {"name": "p", map: {key: value}}, "target": {"name": "n"}});
     let path = format!("{PODS}/p/binding");
     let large = "x".repeat(256 * 1024);
+
     for (map, key, value, expected) in [
         ("annotations", added.as_str(), "unconfined", "may not add AppArmor annotations"),
         ("annotations", existing.as_str(), "unconfined", "may not remove or update AppArmor annotations"),
@@ -103,6 +105,7 @@ async fn binding_honors_preconditions() {
         {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}, {"type": "Other", "status": "True"},
     ]}});
     server.patch(&format!("{PODS}/p/status"), MERGE, &unschedulable).await.is(200);
+
     let binding = |metadata: Value| json!({"metadata": metadata, "target": {"kind": "Node", "name": "n"}});
     let path = format!("{PODS}/p/binding");
     let message = server
@@ -111,6 +114,7 @@ async fn binding_honors_preconditions() {
         .is(409)
         .message();
     assert!(message.contains("Key: /registry/pods/default/p, ResourceVersion: 0"), "{message}");
+
     let old = &created["metadata"]["resourceVersion"];
     let message = server
         .post(&path, &binding(json!({"name": "p", "resourceVersion": old})))
@@ -118,6 +122,7 @@ async fn binding_honors_preconditions() {
         .is(409)
         .message();
     assert!(message.contains("Precondition failed: ResourceVersion in precondition"), "{message}");
+
     server
         .post(&path, &binding(json!({"name": "p", "uid": created["metadata"]["uid"]})))
         .await
@@ -137,6 +142,7 @@ async fn eviction_sets_the_disruption_target_condition() {
     };
     let elsewhere = json!({"metadata": {"name": "p", "namespace": "other"}});
     server.post(&format!("{PODS}/p/eviction"), &elsewhere).await.is(400);
+
     let mismatched = json!({"metadata": {"name": "p"}, "deleteOptions": {"dryRun": ["Some"]}});
     let rejected = server
         .post(&format!("{PODS}/p/eviction?dryRun=All"), &mismatched)
@@ -144,6 +150,7 @@ async fn eviction_sets_the_disruption_target_condition() {
         .is(500)
         .message();
     assert_eq!(rejected, "Non-matching dry-run options in request and content: [All] and [Some]");
+
     evict(json!({"preconditions": {"uid": "other"}})).await.is(409);
     evict(json!({"propagationPolicy": "Sideways"})).await.is(422);
     evict(json!({"preconditions": {"uid": created["metadata"]["uid"]}}))
@@ -151,6 +158,7 @@ async fn eviction_sets_the_disruption_target_condition() {
         .is(201);
     let terminating = server.get(&format!("{PODS}/p")).await.json();
     assert_eq!(condition(&terminating, "DisruptionTarget")["reason"], "EvictionByEvictionAPI");
+
     // A pod that is already terminating also gets the condition.
     create_pod(&server, "q", "n").await;
     server.delete(&format!("{PODS}/q")).await.is(200);
@@ -182,15 +190,18 @@ async fn streams_need_a_kubelet_and_an_upgrade() {
             .message()
             .ends_with("value out of range")
     );
+
     get("exec").await.is(404);
     server.post(NODES, &json!({"metadata": {"name": "n"}})).await.is(201);
     for path in ["exec", "log"] {
         let message = get(path).await.is(500).message();
         assert_eq!(message, "no preferred addresses found; known addresses: []");
     }
+
     // Bind the port to reserve it, without listening.
     let kubelet = tokio::net::TcpSocket::new_v4().unwrap();
     kubelet.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+
     let addresses = json!({"status": {
         "addresses": [{"type": "ExternalIP", "address": "127.0.0.2"}, {"type": "InternalIP", "address": "127.0.0.1"}],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": kubelet.local_addr().unwrap().port()}},
@@ -199,6 +210,7 @@ async fn streams_need_a_kubelet_and_an_upgrade() {
     for path in ["exec", "attach", "portforward"] {
         assert_eq!(get(path).await.is(400).message(), "Upgrade request required");
     }
+
     let message = format!("dial tcp {}: connect: connection refused", kubelet.local_addr().unwrap());
     assert!(get("log").await.is(500).message().ends_with(&message));
     assert_eq!(server.get(&format!("{NODES}/n/proxy/")).await.is(400).message(), "address not allowed");
@@ -211,6 +223,7 @@ async fn service_proxy_only_targets_pods() {
     let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"name": "web", "port": 80}]}});
     server.post(SERVICES, &service).await.is(201);
     assert_eq!(get("s:81").await.is(503).message(), "no service port 81 found for service \"s\"");
+
     get("s:80").await.is(404);
     let address =
         |pod: &str| json!({"ip": "239.1.1.1", "targetRef": {"kind": "Pod", "namespace": "default", "name": pod}});
@@ -218,10 +231,12 @@ async fn service_proxy_only_targets_pods() {
     let path = "/api/v1/namespaces/default/endpoints/s";
     server.put(path, &endpoints(json!([address("none")]))).await.is(201);
     assert_eq!(get("http:s:80").await.is(503).message(), "no endpoints available for service \"http:s:80\"");
+
     create_pod(&server, "p", "n").await;
     let addresses = json!({"status": {"podIP": "239.1.1.1", "podIPs": [{"ip": "239.1.1.1"}]}});
     server.patch(&format!("{PODS}/p/status"), MERGE, &addresses).await.is(200);
     server.put(path, &endpoints(json!([address("p")]))).await.is(200);
+
     // The pod is found now. Its address is multicast, so nothing is dialed.
     for name in ["s:80", "s:web"] {
         assert_eq!(get(name).await.is(400).message(), "address not allowed");
@@ -248,6 +263,7 @@ async fn an_evicted_pod_has_its_condition_before_it_terminates() {
         .post(&format!("{PODS}/p/eviction"), &json!({"metadata": {"name": "p"}}))
         .await
         .is(201);
+
     let terminating = server.get(&format!("{PODS}/p")).await.json();
     let before = pods_at(&server, revision(&terminating) - 1).await;
     assert_eq!(condition(&before[0], "DisruptionTarget")["status"], "True");

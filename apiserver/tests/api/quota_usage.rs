@@ -16,6 +16,7 @@ async fn with_quota(spec: Value) -> (Server, Controllers) {
     let server = Server::start().await;
     let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": EXPLICIT}});
     server.post("/apis/resource.k8s.io/v1/deviceclasses", &class).await.is(201);
+
     let controllers = server.run_controllers("resourcequota-controller");
     server
         .post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": spec}))
@@ -50,6 +51,7 @@ async fn pod_level_resources_replace_container_resources() {
             .message()
             .contains("must specify requests.cpu for: c")
     );
+
     pod["spec"]["resources"] = json!({"requests": {"cpu": "2"}});
     assert!(server.post(PODS, &pod).await.is(403).message().contains("exceeded quota"));
     pod["spec"]["resources"] = json!({"requests": {"cpu": "300m"}});
@@ -64,6 +66,7 @@ async fn a_pod_that_enters_a_scope_is_charged() {
     for name in ["a", "b"] {
         server.post(PODS, &pod(name, json!({}))).await.is(201);
     }
+
     server.patch(&format!("{PODS}/a"), MERGE, &deadline(60)).await.is(200);
     server.patch(&format!("{PODS}/a"), MERGE, &deadline(30)).await.is(200);
     let denied = server.patch(&format!("{PODS}/b"), MERGE, &deadline(60)).await.is(403).message();
@@ -80,6 +83,7 @@ async fn claims_and_pods_share_the_quota_of_an_extended_resource() {
         server.post(CLAIMS, &claim("a", 2)).await.is(201);
         server.post(PODS, &pod("a", json!({name: "1"}))).await.is(201);
         server.post(CLAIMS, &claim("b", 1)).await.is(403);
+
         // The quota controller also counts both kinds.
         server.delete(&format!("{PODS}/a")).await.is(200);
         server
@@ -100,9 +104,11 @@ async fn pod_charge_covers_one_generated_claim() {
             json!([{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid, "controller": true}]);
         claim
     };
+
     let uid = &created["metadata"]["uid"];
     server.post(CLAIMS, &generated("m", 2, &json!("another-pod"))).await.is(403);
     server.post(CLAIMS, &generated("m", 3, uid)).await.is(403);
+
     let first = generated("m", 2, uid);
     let second = generated("n", 2, uid);
     kuorum_cache_testing::InMemory::memory_backend(&server.store)
@@ -110,6 +116,7 @@ async fn pod_charge_covers_one_generated_claim() {
         .interleave_transactions();
     let (first, second) = tokio::join!(server.post(CLAIMS, &first), server.post(CLAIMS, &second));
     assert_eq!((first.code.min(second.code), first.code.max(second.code)), (201, 403));
+
     for name in ["a", "z"] {
         server.post(CLAIMS, &generated(name, 2, uid)).await.is(403);
     }

@@ -33,6 +33,7 @@ impl WatchStream {
             .uri(format!("{CONFIG_MAPS}?watch=1&{query}"))
             .header("authorization", "Bearer admin-token")
             .header("accept", accept);
+
         let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
         let response = server
             .app
@@ -82,9 +83,11 @@ async fn pages_come_from_one_snapshot() {
     }
     let first = server.get(&format!("{CONFIG_MAPS}?limit=3")).await.is(200).json();
     assert_eq!(first["metadata"]["remainingItemCount"], 4);
+
     // Later pages do not reflect concurrent changes.
     server.delete(&format!("{CONFIG_MAPS}/c4")).await.is(200);
     server.post(CONFIG_MAPS, &config_map("c33")).await.is(201);
+
     let mut seen = names(&first);
     let mut page = first.clone();
     while let Some(token) = page["metadata"]["continue"].as_str() {
@@ -97,6 +100,7 @@ async fn pages_come_from_one_snapshot() {
         seen.extend(names(&page));
     }
     assert_eq!(seen, all);
+
     // With a selector, the remaining count is unknown.
     let selected = server
         .get(&format!("{CONFIG_MAPS}?limit=2&fieldSelector=metadata.name!%3Dc0"))
@@ -114,6 +118,7 @@ async fn scale_table_has_its_own_columns() {
     let controller = json!({"metadata": {"name": "r"}, "spec": {"replicas": 2, "template": template}});
     let path = "/api/v1/namespaces/default/replicationcontrollers";
     server.post(path, &controller).await.is(201);
+
     let scale = server
         .call_with("GET", &format!("{path}/r/scale"), &[("accept", TABLE)], None::<String>)
         .await;
@@ -121,6 +126,7 @@ async fn scale_table_has_its_own_columns() {
     let columns = scale["columnDefinitions"].as_array().expect("columns");
     let columns: Vec<&Value> = columns.iter().map(|column| &column["name"]).collect();
     assert_eq!(columns, ["Name", "Desired", "Available", "Age"]);
+
     let cells = scale["rows"][0]["cells"].as_array().expect("cells");
     assert_eq!(cells[..3], [json!("r"), json!(2), json!(0)]);
     server.get(&format!("{path}/r/scale?resourceVersion=x")).await.is(500);
@@ -130,6 +136,7 @@ async fn scale_table_has_its_own_columns() {
 async fn list_options_are_validated_in_order() {
     let server = Server::start().await;
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+
     // query, status code, message prefix
     for (query, code, expected_text) in [
         // Parse errors come first, then invalid option combinations, then unknown fields.
@@ -143,26 +150,32 @@ async fn list_options_are_validated_in_order() {
         let response = server.get(&format!("{CONFIG_MAPS}?{query}")).await.is(code);
         assert!(response.message().starts_with(expected_text), "{query}: {}", response.message());
     }
+
     server
         .get("/apis/rbac.authorization.k8s.io/v1/clusterroles?fieldSelector=metadata.namespace%3D")
         .await
         .is(200);
+
     let cluster_scoped = server
         .get("/api/v1/nodes?fieldSelector=metadata.namespace%3D")
         .await
         .is(400)
         .message();
     assert_eq!(cluster_scoped, "field label not supported: metadata.namespace");
+
     let other = "/api/v1/watch/namespaces/default/configmaps/a?fieldSelector=metadata.name%3Db";
     assert_eq!(server.get(other).await.is(400).message(), "fieldSelector metadata.name doesn't match requested name");
+
     for method in ["POST", "PUT", "PATCH", "DELETE"] {
         server
             .call(method, "/api/v1/watch/namespaces/default/configmaps/a", Some(&config_map("a")))
             .await
             .is(405);
     }
+
     let unnamed = server.get(&format!("{CONFIG_MAPS}/a%25")).await.is(400).message();
     assert_eq!(unnamed, "Name parameter invalid: \"a%\": may not contain '%'");
+
     let exported = server.get(&format!("{CONFIG_MAPS}/a?export=true")).await.is(400).message();
     assert_eq!(exported, "the export parameter, deprecated since v1.14, is no longer supported");
 }
@@ -175,18 +188,21 @@ async fn expired_list_returns_a_new_continue_token() {
     }
     let first = server.get(&format!("{CONFIG_MAPS}?limit=2")).await.is(200).json();
     let token = first["metadata"]["continue"].as_str().unwrap();
+
     // Compaction expires the token, although the first page's snapshot is still in memory.
     server
         .patch(&format!("{CONFIG_MAPS}/c3"), MERGE, &json!({"data": {"n": "1"}}))
         .await
         .is(200);
     server.store.memory_backend().unwrap().compact(u64::MAX);
+
     let expired = server
         .get(&format!("{CONFIG_MAPS}?limit=2&continue={token}"))
         .await
         .is(410)
         .json();
     assert_eq!(expired["reason"], "Expired");
+
     let token = expired["metadata"]["continue"].as_str().expect("a new continue token");
     let rest = server
         .get(&format!("{CONFIG_MAPS}?limit=9&continue={token}"))
@@ -194,6 +210,7 @@ async fn expired_list_returns_a_new_continue_token() {
         .is(200)
         .json();
     assert_eq!(names(&rest), ["c2", "c3"]);
+
     let version = first["metadata"]["resourceVersion"].as_str().unwrap();
     let exact = format!("{CONFIG_MAPS}?resourceVersion={version}&resourceVersionMatch=Exact");
     assert!(server.get(&exact).await.is(410).message().contains("too old"));
@@ -209,13 +226,16 @@ async fn long_list_is_consistent_across_formats() {
         object["data"]["k"] = json!("x".repeat(if i % 3 == 0 { 10 } else { 1500 }));
         server.post(CONFIG_MAPS, &object).await.is(201);
     }
+
     let list = server.get(CONFIG_MAPS).await.is(200);
     assert!(list.body.ends_with(b"}\n"));
+
     let list = list.json();
     assert_eq!((&list["kind"], names(&list).len()), (&json!("ConfigMapList"), count));
     assert!(list["items"][0]["kind"].is_null());
     let one = server.get(&format!("{CONFIG_MAPS}/c001")).await.is(200).json();
     assert_eq!((&list["items"][1]["data"], &list["items"][1]["metadata"]), (&one["data"], &one["metadata"]));
+
     let as_json = async |accept: &str| {
         server
             .call_with("GET", CONFIG_MAPS, &[("accept", accept)], None::<String>)
@@ -227,6 +247,7 @@ async fn long_list_is_consistent_across_formats() {
     assert_eq!(table["rows"].as_array().unwrap().len(), count);
     assert_eq!(table["rows"][1]["cells"][0], "c001");
     assert_eq!(table["rows"][1]["object"]["metadata"], one["metadata"]);
+
     let partial = as_json(PARTIAL_LIST).await;
     assert_eq!(names(&partial), names(&list));
     let yaml = server
@@ -241,6 +262,7 @@ async fn selector_turns_updates_into_added_and_deleted_events() {
     let server = Server::start().await;
     let mut object = config_map("a");
     object["metadata"]["labels"] = json!({"on": "1"});
+
     let created = server.post(CONFIG_MAPS, &object).await.is(201).json();
     let version = created["metadata"]["resourceVersion"].as_str().unwrap();
     let mut on = WatchStream::start(&server, &format!("resourceVersion={version}&labelSelector=on%3D1"), "*/*").await;
@@ -250,10 +272,12 @@ async fn selector_turns_updates_into_added_and_deleted_events() {
         let change = json!({"metadata": {"labels": {"on": label}}, "data": {"n": created["metadata"]["uid"]}});
         server.patch(&path, MERGE, &change).await.is(200);
     }
+
     let last = server.patch(&path, MERGE, &json!({"data": {"n": "x"}})).await.is(200).json();
     server.delete(&path).await.is(200);
     let seen = on.events(3).await;
     assert_eq!(seen, pairs(&[("DELETED", "a"), ("ADDED", "a"), ("MODIFIED", "a")]));
+
     let deleted = on.next().await.unwrap();
     assert_eq!(deleted["type"], "DELETED");
     let revision = |object: &Value| object["metadata"]["resourceVersion"].as_str().unwrap().parse::<u64>().unwrap();
@@ -269,10 +293,12 @@ async fn initial_events_end_with_a_bookmark() {
     let mut plain = WatchStream::start(&server, query, "*/*").await;
     let mut table = WatchStream::start(&server, query, TABLE).await;
     assert_eq!(plain.events(1).await, pairs(&[("ADDED", "a")]));
+
     let bookmark = plain.next().await.unwrap();
     assert_eq!(bookmark["type"], "BOOKMARK");
     assert_eq!(bookmark["object"]["kind"], "ConfigMap");
     assert_eq!(bookmark["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
+
     // Only the first event of a Table watch has column definitions.
     let first = table.next().await.unwrap();
     let second = table.next().await.unwrap();
@@ -287,12 +313,14 @@ async fn expired_resource_version_is_an_error_event() {
     let server = Server::start().await;
     let created = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
     let version = created["metadata"]["resourceVersion"].as_str().unwrap();
+
     // Write more events than the watch ring holds, then compact the history.
     for i in 0..17_000 {
         let txn = kuorum_cache::Txn::new().put("/registry/core/configmaps/default/a", packed(i));
         let soon = tokio::time::Instant::now() + std::time::Duration::from_secs(30);
         server.store.commit(txn, soon).await.unwrap();
     }
+
     server.store.memory_backend().unwrap().compact(u64::MAX);
     let mut watch = WatchStream::start(&server, &format!("resourceVersion={version}"), "*/*").await;
     let error = watch.next().await.unwrap();
@@ -380,12 +408,14 @@ async fn a_continue_token_combines_with_any_field_selector() {
     for name in ["a", "b"] {
         server.post(CONFIG_MAPS, &config_map(name)).await.is(201);
     }
+
     let first = server.get(&format!("{CONFIG_MAPS}?limit=1")).await.is(200).json();
     let rest = format!("{CONFIG_MAPS}?continue={}", first["metadata"]["continue"].as_str().unwrap());
     for (selector, expected) in [("metadata.name=a", ""), ("metadata.name=b", "b"), ("!=", "b")] {
         let page = server.get(&format!("{rest}&fieldSelector={selector}")).await.is(200).json();
         assert_eq!(names(&page).concat(), expected);
     }
+
     assert!(
         server
             .get(&format!("{rest}&resourceVersion=x"))

@@ -82,6 +82,7 @@ impl Server {
         self.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &crd)
             .await
             .is(201);
+
         for version in versions.as_array().unwrap() {
             let version = version["name"].as_str().unwrap();
             self.wait_until(&format!("/apis/example.org/{version}/{plural}"), |list| list["items"].is_array())

@@ -39,6 +39,7 @@ async fn assert_streamed(server: &Server, [method, path, accept]: [&str; 3], bod
         .method(method)
         .uri(path)
         .header("authorization", "Bearer admin-token");
+
     let payload = Payload::from(bytes::Bytes::from(body.map(|body| body.to_string()).unwrap_or_default()));
     let request = request
         .header("accept", accept)
@@ -52,6 +53,7 @@ async fn assert_streamed(server: &Server, [method, path, accept]: [&str; 3], bod
     let case = format!("{method} {path} as {accept}: {}", response.status());
     assert!(response.status().is_success(), "{case}");
     assert_eq!(http_body::Body::size_hint(response.body()).exact(), None, "{case}: the body was encoded whole");
+
     let mut bytes = 0;
     while let Some(frame) = response.body_mut().frame().await {
         let len = frame.unwrap().into_data().map_or(0, |part| bytes::Buf::remaining(&part));
@@ -67,6 +69,7 @@ async fn every_response_with_a_deep_object_is_sent_in_parts() {
     create_widgets(&server).await;
     let one = format!("{WIDGETS}/a");
     let [created, deleted] = [WIDGETS; 2].map(|path| format!("{path}?dryRun=All"));
+
     for format in [INDENTED, YAML] {
         let double = |mut object: Value| {
             object["spec"]["b"] = object["spec"]["a"].clone();
@@ -77,6 +80,7 @@ async fn every_response_with_a_deep_object_is_sent_in_parts() {
             .await;
         assert_streamed(&server, ["PUT", &one, format], Some(server.get(&one).await.json())).await;
         assert_streamed(&server, ["DELETE", &deleted, format], None).await;
+
         for path in [WIDGETS, &one] {
             assert_streamed(&server, ["GET", path, format], None).await;
             assert_streamed(
@@ -87,6 +91,7 @@ async fn every_response_with_a_deep_object_is_sent_in_parts() {
             .await;
         }
     }
+
     // A watch is never indented.
     let watch = server
         .get(&format!("{WIDGETS}?watch=1&timeoutSeconds=1&pretty=true"))
@@ -114,6 +119,7 @@ async fn lists_have_the_bytes_of_their_whole_encoding() {
     for index in 0..30 {
         server.post(CONFIG_MAPS, &config_map(&format!("c{index}"))).await.is(201);
     }
+
     let page = format!("{CONFIG_MAPS}?limit=1");
     let empty = format!("{CONFIG_MAPS}?labelSelector=none");
     let get = async |path: &str, accept: String| {
@@ -123,17 +129,20 @@ async fn lists_have_the_bytes_of_their_whole_encoding() {
             .is(200)
             .body
     };
+
     // The rows of ClusterRoles have no age, which could change between two requests.
     let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles?limit=3";
     let objects = [WIDGETS, CONFIG_MAPS, &page, &empty]
         .into_iter()
         .flat_map(|path| [(path, ""), (path, METADATA)]);
+
     for (path, view) in objects.chain([(roles, TABLE), (&*empty, TABLE)]) {
         // Pin the revision, which a controller's write could advance.
         let revision = server.get(path).await.json()["metadata"]["resourceVersion"]
             .as_str()
             .unwrap()
             .to_owned();
+
         let separator = if path.contains('?') { '&' } else { '?' };
         let path = format!("{path}{separator}resourceVersion={revision}&resourceVersionMatch=Exact");
         let compact = get(&path, format!("application/json{view}")).await;
@@ -142,6 +151,7 @@ async fn lists_have_the_bytes_of_their_whole_encoding() {
         let mut binary = Vec::new();
         codec::pretty(&compact, &mut indented);
         cbor::encode(&list, &mut binary);
+
         let encodings = [(INDENTED, indented), (YAML, yaml::write(&list).into_bytes()), (CBOR, binary)];
         for (format, whole) in encodings.into_iter().filter(|(format, _)| (*format, view) != (CBOR, TABLE)) {
             assert!(get(&path, format!("{format}{view}")).await == whole, "{path} as {format}{view}");

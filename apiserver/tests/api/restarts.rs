@@ -76,6 +76,7 @@ async fn one_watch_of_a_connection_ends_after_its_goaway_and_before_the_others()
     tokio::time::advance(Duration::from_millis(900)).await;
     let (first, _, others) = select_all(watches.into_iter().map(|body| body.unwrap().collect())).await;
     assert!(watch(connection).await.is_none(), "the client must dial for its next request");
+
     let mut others = FuturesUnordered::from_iter(others);
     assert!(futures_util::poll!(others.next()).is_pending(), "each watch that ends now would dial too");
     tokio::time::resume();
@@ -109,6 +110,7 @@ async fn a_stale_front_end_ends_its_watches_and_refuses_new_ones_until_it_is_cur
         assert!(events.lines().all(|event| event.contains("initial-events-end")), "an error or a bookmark: {events}");
     }
     assert!(watch(connection).await.is_none(), "the client must dial for its next request");
+
     let watch_list = "&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion=1";
     for query in ["", "&resourceVersion=0", "&resourceVersion=1", watch_list] {
         let request = http::Request::get(format!("{WATCH}{query}")).body(Empty::new()).unwrap();
@@ -202,6 +204,7 @@ async fn stalled_handshakes_delay_no_other() {
         stalled.push(socket);
     }
     assert_eq!(get(&pki, running.address, true, None, "/readyz").await.0, 200);
+
     drop(stalled);
     stop(running).await;
 }

@@ -46,6 +46,7 @@ async fn an_object_that_charges_several_quotas() {
         let status = json!({"status": {"hard": hard, "used": {"configmaps": "0"}}});
         server.patch(&format!("{quotas}/{name}/status"), MERGE, &status).await.is(200);
     }
+
     let before = version_of(&server.get(&quotas).await.json());
     let maps = format!("{CORE}/configmaps");
     let created = server.post(&maps, &json!({"metadata": {"name": "a"}})).await.is(201).json();
@@ -67,6 +68,7 @@ async fn a_service_that_takes_and_releases_two_addresses() {
         .json();
     let deleted = server.delete(&format!("{services}/a")).await.is(200).json();
     assert_resumable(&server, ADDRESSES, &before, 4).await;
+
     let events = assert_resumable(&server, &services, &before, 2).await;
     let versions = Vec::from_iter(events.iter().map(|event| version_of(&event["object"])));
     assert_eq!(versions, [version_of(&created), version_of(&deleted)], "responses have the versions of their events");

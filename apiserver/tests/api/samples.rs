@@ -61,6 +61,7 @@ pub fn stored_kinds(features: Features) -> Vec<(Arc<Kind>, Value)> {
             .find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name);
         (kind.clone(), sample.unwrap_or_else(|| panic!("{name:?} has no sample")).object.clone())
     };
+
     registry
         .iter()
         .filter(|kind| kind.descriptor.is_stored())
@@ -82,6 +83,7 @@ pub fn samples() -> Vec<Sample> {
             steps.push(scenario["steps"].as_array().unwrap().iter().find(created).unwrap().clone());
         }
     }
+
     steps.extend(
         yaml::to_json(MORE_SAMPLES.as_bytes())
             .unwrap()
@@ -91,6 +93,7 @@ pub fn samples() -> Vec<Sample> {
             .iter()
             .cloned(),
     );
+
     let concrete =
         |step: Value| -> Value { serde_json::from_str(&step.to_string().replace("{ns}", "default")).unwrap() };
     let sample = |step: Value| Sample {
@@ -111,11 +114,13 @@ fn in_other_versions(samples: &[Sample]) -> Vec<Sample> {
             .iter()
             .find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name)
     };
+
     let convert = |kind: &Arc<Kind>| {
         let mut versions = registry.iter().filter(|other| other.storage_prefix == kind.storage_prefix);
         let (other, sample) = versions.find_map(|other| Some((other, sample_of(other)?)))?;
         let mut object = sample.object.clone();
         kind.convert_for_field_manager(other, &mut object);
+
         // All versions share one namespace of names.
         if let Some(name) = object["metadata"]["name"]
             .as_str()
@@ -123,11 +128,13 @@ fn in_other_versions(samples: &[Sample]) -> Vec<Sample> {
         {
             object["metadata"]["name"] = format!("{name}-{}", kind.descriptor.version).into();
         }
+
         Some(Sample {
             collection: sample.collection.replace(&other.api_version, &kind.api_version),
             object,
         })
     };
+
     registry
         .iter()
         .filter(|kind| sample_of(kind).is_none())

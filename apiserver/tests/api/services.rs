@@ -21,6 +21,7 @@ async fn second_ip_family_can_be_added_on_restart() {
     let first = Server::with_config(with_ranges("10.0.0.0/16")).await;
     let restarted = Server::on_store(with_ranges("10.0.0.0/16,fd00::/112"), first.store.clone());
     kuorum_apiserver_controllers::bootstrap::run(restarted.app.clone(), 6443).await;
+
     let mut dual = service("a", "ClusterIP");
     dual["spec"]["ipFamilyPolicy"] = json!("PreferDualStack");
     assert_eq!(restarted.post(SERVICES, &dual).await.is(201).json()["spec"]["ipFamilies"], json!(["IPv4", "IPv6"]));
@@ -33,6 +34,7 @@ async fn an_external_name_has_no_internal_traffic_policy() {
         |policy: &str| json!({"type": "ExternalName", "externalName": "a.example", "internalTrafficPolicy": policy});
     let service = |policy: &str| json!({"metadata": {"name": "a"}, "spec": spec(policy)});
     server.post(SERVICES, &service("Other")).await.is(422);
+
     let created = server.post(SERVICES, &service("Cluster")).await.is(201).json();
     let patched = server
         .patch(&format!("{SERVICES}/a"), MERGE, &service("Local"))
@@ -50,6 +52,7 @@ async fn ip_address_is_created_and_deleted_with_its_service() {
     assert_eq!(created["spec"]["clusterIPs"], json!([address]));
     let ip = format!("/apis/networking.k8s.io/v1/ipaddresses/{address}");
     assert_eq!(server.get(&ip).await.is(200).json()["spec"]["parentRef"]["name"], "a");
+
     let mut taken = service("b", "ClusterIP");
     taken["spec"]["clusterIP"] = json!(address);
     let rejected = server.post(SERVICES, &taken).await.is(422);
@@ -65,6 +68,7 @@ async fn node_ports_follow_the_type() {
     let created = server.post(SERVICES, &service("a", "NodePort")).await.is(201).json();
     let port = created["spec"]["ports"][0]["nodePort"].as_i64().unwrap();
     assert!((30000..=32767).contains(&port));
+
     let mut taken = service("b", "NodePort");
     taken["spec"]["ports"][0]["nodePort"] = json!(port);
     assert!(
@@ -75,11 +79,13 @@ async fn node_ports_follow_the_type() {
             .message()
             .contains("provided port is already allocated")
     );
+
     let path = format!("{SERVICES}/a");
     // An update that omits the node port keeps it.
     let kept = server.put(&path, &service("a", "NodePort")).await.is(200).json();
     assert_eq!(kept["spec"]["ports"][0]["nodePort"], port);
     assert_eq!(kept["spec"]["clusterIP"], created["spec"]["clusterIP"]);
+
     server
         .patch(&path, MERGE, &json!({"spec": {"type": "ClusterIP"}}))
         .await
@@ -97,12 +103,14 @@ async fn conditions_outlive_the_load_balancer() {
         json!({"type": "Ready", "status": "True", "reason": "R", "message": "", "lastTransitionTime": time});
     let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}, "conditions": [condition]}});
     server.patch(&format!("{path}/status"), MERGE, &status).await.is(200);
+
     let changed = server
         .patch(&path, MERGE, &json!({"spec": {"type": "ClusterIP"}}))
         .await
         .is(200)
         .json();
     assert_eq!(changed["status"], json!({"loadBalancer": {}, "conditions": [condition]}));
+
     let labelled = server
         .patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
         .await
@@ -118,6 +126,7 @@ async fn a_dropped_traffic_policy_can_be_applied_again() {
     service["spec"]["externalName"] = "a.example".into();
     service["spec"]["internalTrafficPolicy"] = "Cluster".into();
     server.post(SERVICES, &service).await.is(201);
+
     let applied = server
         .patch(&format!("{SERVICES}/a?fieldManager=b"), "application/apply-patch+yaml", &service)
         .await;
@@ -134,6 +143,7 @@ async fn the_spellings_of_a_cluster_ip_share_one_allocation() {
         server.post(SERVICES, &service).await
     };
     assert_eq!(create("a", "10.0.0.020").await.is(201).json()["spec"]["clusterIP"], "10.0.0.020");
+
     for address in ["10.0.0.20", "::ffff:10.0.0.20"] {
         assert!(create("b", address).await.is(422).message().ends_with("already allocated"), "{address}");
     }
@@ -158,6 +168,7 @@ async fn full_range_is_reported() {
         ..Config::default()
     };
     let server = Server::with_config(config).await;
+
     // Of eight addresses, the network, broadcast and `kubernetes` Service addresses leave five.
     for i in 0..5 {
         server.post(SERVICES, &service(&format!("s{i}"), "ClusterIP")).await.is(201);
@@ -191,6 +202,7 @@ async fn second_family_follows_the_ip_family_policy() {
     let server = Server::with_config(Config { service_cluster_ip_range: ranges, ..Config::default() }).await;
     let created = server.post(SERVICES, &service("a", "ClusterIP")).await.is(201).json();
     assert_eq!((&created["spec"]["ipFamilies"], allocated_addresses(&server).await.len()), (&json!(["IPv4"]), 2));
+
     let path = format!("{SERVICES}/a");
     let policy = |policy: &str| json!({"spec": {"ipFamilyPolicy": policy}});
     let dual = server.patch(&path, MERGE, &policy("PreferDualStack")).await.is(200).json();
@@ -200,6 +212,7 @@ async fn second_family_follows_the_ip_family_policy() {
             .await
             .contains(&dual["spec"]["clusterIPs"][1].as_str().unwrap().to_owned())
     );
+
     let changed = json!({"spec": {"clusterIPs": [dual["spec"]["clusterIP"], "fd00:9::77"]}});
     assert!(
         server
@@ -209,9 +222,11 @@ async fn second_family_follows_the_ip_family_policy() {
             .message()
             .contains("may not change once set")
     );
+
     let single = server.patch(&path, MERGE, &policy("SingleStack")).await.is(200).json();
     assert_eq!(single["spec"]["clusterIPs"], created["spec"]["clusterIPs"]);
     assert_eq!(allocated_addresses(&server).await.len(), 2);
+
     let external = json!({"spec": {"type": "ExternalName", "externalName": "example.com"}});
     assert!(
         server.patch(&path, MERGE, &external).await.is(200).json()["spec"]
@@ -232,6 +247,7 @@ async fn dry_run_allocates_nothing() {
             .json();
         assert_eq!(dry_run["spec"]["clusterIP"], "10.0.0.0");
     }
+
     server.post(SERVICES, &service("a", "ClusterIP")).await.is(201);
     let held = allocated_addresses(&server).await;
     let node_port = json!({"spec": {"type": "NodePort"}});
@@ -241,8 +257,10 @@ async fn dry_run_allocates_nothing() {
         .is(200)
         .json();
     assert_eq!(dry_run["spec"]["ports"][0]["nodePort"], 32769);
+
     server.delete(&format!("{SERVICES}/a?dryRun=All")).await.is(200);
     assert_eq!(allocated_addresses(&server).await, held);
+
     let mut ports = service("b", "NodePort");
     ports["spec"]["ports"] = json!([
         {"name": "dns", "port": 53, "protocol": "UDP"}, {"name": "dns-tcp", "port": 53, "protocol": "TCP"},
@@ -260,9 +278,11 @@ async fn health_check_node_port_is_allocated_and_released() {
     let created = server.post(SERVICES, &load_balancer).await.is(201).json();
     let port = created["spec"]["healthCheckNodePort"].clone();
     assert!(port.as_i64().is_some() && created["spec"]["ports"][0].get("nodePort").is_none());
+
     let mut other = service("b", "NodePort");
     other["spec"]["ports"][0]["nodePort"] = port.clone();
     server.post(SERVICES, &other).await.is(422);
+
     let path = format!("{SERVICES}/a");
     server
         .patch(&path, MERGE, &json!({"spec": {"healthCheckNodePort": 31999}}))
@@ -285,12 +305,14 @@ async fn another_range_is_used_when_the_first_is_full() {
     for i in 0..5 {
         server.post(SERVICES, &service(&format!("s{i}"), "ClusterIP")).await.is(201);
     }
+
     server.post(SERVICES, &service("more", "ClusterIP")).await.is(500);
     let extra = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "extra"},
         "spec": {"cidrs": ["10.10.0.0/29"]},
     });
     server.post(CIDRS, &extra).await.is(201);
+
     let controllers = server.run_controllers("service-cidr-controller");
     let path = format!("{CIDRS}/extra");
     let condition = |cidr: &Value| {
@@ -310,6 +332,7 @@ async fn another_range_is_used_when_the_first_is_full() {
     inside["spec"]["clusterIP"] = json!("10.10.0.3");
     let rejected = server.post(SERVICES, &inside).await.is(422).message();
     assert!(rejected.contains("the provided network does not match the current range"), "{rejected}");
+
     server.delete(&format!("{SERVICES}/more")).await.is(200);
     server.wait_until_gone(&path).await;
     controllers.stop().await;
@@ -322,6 +345,7 @@ async fn deleted_ip_address_in_use_is_repaired() {
     let created = server.post(SERVICES, &service("a", "ClusterIP")).await.is(201).json();
     let path = format!("{ADDRESSES}/{}", created["spec"]["clusterIP"].as_str().unwrap());
     let uid = server.get(&path).await.is(200).json()["metadata"]["uid"].clone();
+
     // Yield so that the task starts watching the cache.
     tokio::task::yield_now().await;
     server.delete(&path).await.is(200);
@@ -359,6 +383,7 @@ async fn ranges_that_do_not_suit_the_stored_objects_get_events() {
             .wait_until(&path, |events| events["items"].as_array().is_some_and(|items| items.len() == 1))
             .await;
     }
+
     restarted.app.drain.cancel();
     check.await.unwrap();
 }
@@ -369,6 +394,7 @@ async fn stale_ip_addresses_are_deleted_with_an_event() {
     let created = server.post(SERVICES, &service("a", "ClusterIP")).await.is(201).json();
     let used = created["spec"]["clusterIP"].as_str().unwrap();
     server.delete(&format!("{ADDRESSES}/{used}")).await.is(200);
+
     for (name, manager, resource, parent) in [
         ("192.0.2.1", "another", "services", "missing"),
         ("192.0.2.2", "ipallocator.k8s.io", "pods", "a"),
@@ -390,6 +416,7 @@ async fn stale_ip_addresses_are_deleted_with_an_event() {
             .wait_until(&path, |events| events["items"].as_array().is_some_and(|items| items.len() == count))
             .await;
     }
+
     server
         .wait_until(&format!("{ADDRESSES}/{used}"), |address| address["spec"]["parentRef"]["name"] == "a")
         .await;

@@ -63,6 +63,7 @@ async fn only_configured_cipher_suites_are_negotiated() {
     let stream = connect(&pki, running.address, "localhost", TLS12, b"h2").await.unwrap();
     let negotiated = stream.get_ref().1.negotiated_cipher_suite().unwrap().suite();
     assert_eq!(negotiated, rustls::CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256);
+
     // Close the connection, because shutdown waits for connections that have started a request.
     drop(stream);
     let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"h2").await.unwrap();
@@ -89,6 +90,7 @@ async fn aes_128_is_chosen_unless_the_client_prefers_chacha() {
         TLS13_AES_128_GCM_SHA256 as AES_128, TLS13_AES_256_GCM_SHA384 as AES_256,
         TLS13_CHACHA20_POLY1305_SHA256 as CHACHA,
     };
+
     let pki = Pki::new();
     let running = start_with(config(&pki)).await;
     for (cipher_suites, expected) in
@@ -113,18 +115,21 @@ async fn sni_selects_the_certificate() {
     pki.serving("exact", "api.example.com");
     pki.serving("own", "own.example.org");
     pki.serving("wild", "*.example.com");
+
     let pair = |file: &str, names: &str| {
         format!("{},{}{names}", pki.path(&format!("{file}.pem")).display(), pki.path(&format!("{file}.key")).display())
     };
     let pairs = vec![pair("exact", ":api.example.com"), pair("own", ""), pair("wild", ":*.example.com")];
     let options = ServingOptions { tls_sni_cert_key: pairs, ..ServingOptions::default() };
     let running = start_with(serving(&pki, options)).await;
+
     // The client verifies that the certificate matches the name.
     for name in ["localhost", "api.example.com", "own.example.org", "other.example.com"] {
         connect(&pki, running.address, name, TLS12_AND_13, b"h2")
             .await
             .unwrap_or_else(|e| panic!("{name}: {e}"));
     }
+
     for name in ["a.b.example.com", "example.org"] {
         assert!(connect(&pki, running.address, name, TLS12_AND_13, b"h2").await.is_err(), "{name}");
     }
@@ -154,6 +159,7 @@ async fn goaway_chance_closes_connections_gracefully() {
         .unwrap();
     let connection = tokio::spawn(connection);
     let mut served = 0;
+
     // At a 2% chance per request, 10,000 requests without a GOAWAY are practically impossible.
     while served < 10_000 && sender.ready().await.is_ok() {
         let request = http::Request::builder()
@@ -163,10 +169,12 @@ async fn goaway_chance_closes_connections_gracefully() {
         // A request that started before the GOAWAY gets a response. A later one is never started.
         let Ok(response) = sender.send_request(request).await else { break };
         assert_eq!(response.status(), 200);
+
         response.into_body().collect().await.unwrap();
         served += 1;
     }
     assert!((1..10_000).contains(&served), "{served} requests on one connection");
+
     connection.await.unwrap().unwrap();
     stop(running).await;
 }
@@ -202,6 +210,7 @@ async fn the_uri_limit_is_as_documented() {
             .await
             .unwrap();
         stream.flush().await.unwrap();
+
         let mut response = [0; 12];
         stream.read_exact(&mut response).await.unwrap();
         assert_eq!(String::from_utf8_lossy(&response), status, "{length} bytes");
@@ -221,6 +230,7 @@ async fn a_request_may_have_16384_headers() {
         let request = format!("GET /version HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         stream.flush().await.unwrap();
+
         let mut response = [0; 12];
         stream.read_exact(&mut response).await.unwrap();
         assert_eq!(String::from_utf8_lossy(&response), status, "{count} headers");
@@ -240,6 +250,7 @@ async fn headers_beyond_the_limit_are_431() {
             .body(Empty::<bytes::Bytes>::new())
             .unwrap()
     };
+
     let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
         .await
         .unwrap();
@@ -256,6 +267,7 @@ async fn headers_beyond_the_limit_are_431() {
         // The client may enforce the server's advertised limit and not send the request.
         Err(error) => assert!(error.is_user() || error.to_string().contains("http2"), "{error}"),
     }
+
     // The server keeps serving.
     assert_eq!(get(&pki, running.address, true, None, "/version").await.0, 200);
     stop(running).await;
@@ -270,15 +282,18 @@ async fn a_request_may_have_thousands_of_headers() {
         .unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
+
     let mut request = http::Request::builder().uri("/version").header("host", "localhost");
     for group in 0..2000 {
         request = request.header("x-group", group);
     }
+
     let response = sender
         .send_request(request.body(Empty::<bytes::Bytes>::new()).unwrap())
         .await
         .unwrap();
     assert_eq!(response.status(), 200);
+
     drop((response, sender));
     stop(running).await;
 }
@@ -289,6 +304,7 @@ async fn plain_http_gets_a_400_explaining_https() {
     let running = start_with(config(&pki)).await;
     let mut socket = TcpStream::connect(running.address).await.unwrap();
     socket.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+
     let mut response = String::new();
     socket.read_to_string(&mut response).await.unwrap();
     assert!(response.starts_with("HTTP/1.0 400 Bad Request\r\n"), "{response}");
@@ -305,6 +321,7 @@ async fn rejected_request_may_finish_its_body() {
         .await
         .unwrap();
     tokio::spawn(connection);
+
     let post = || {
         let (tx, body) =
             tokio::sync::mpsc::channel::<Result<http_body::Frame<bytes::Bytes>, std::convert::Infallible>>(1);
@@ -318,15 +335,18 @@ async fn rejected_request_may_finish_its_body() {
                 .unwrap(),
         )
     };
+
     let (rest, request) = post();
     let response = sender.send_request(request).await.unwrap();
     assert!(response.status().is_client_error(), "{}", response.status());
+
     response.into_body().collect().await.unwrap();
     // A reset of the first stream would arrive before the response on a second one.
     let (none, request) = post();
     drop(none);
     sender.send_request(request).await.unwrap().into_body().collect().await.unwrap();
     assert!(!rest.is_closed(), "the stream was reset while its client was sending");
+
     drop((rest, sender));
     stop(running).await;
 }
@@ -336,6 +356,7 @@ async fn draining_server_responds_429_with_retry_after() {
     let pki = Pki::new();
     let options = ServingOptions { shutdown_send_retry_after: true, ..ServingOptions::default() };
     let running = start_ready(&pki, serving(&pki, options)).await;
+
     // A request with an unfinished body keeps the server from exiting.
     let path = "/api/v1/namespaces?watch=true";
     let admin = pki.client("root", "system:masters");
@@ -344,6 +365,7 @@ async fn draining_server_responds_429_with_retry_after() {
         .unwrap();
     let (mut open, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
+
     let (tx, body) = tokio::sync::mpsc::channel::<Result<http_body::Frame<bytes::Bytes>, std::convert::Infallible>>(1);
     let body = http_body_util::StreamBody::new(tokio_stream::wrappers::ReceiverStream::new(body));
     let request = http::Request::builder()
@@ -355,14 +377,17 @@ async fn draining_server_responds_429_with_retry_after() {
     let waiting = tokio::spawn(async move { open.send_request(request).await });
     let watch = send(&pki, running.address, true, Some(admin), path).await;
     assert_eq!(watch.status(), 200);
+
     running.shutdown.cancel();
     // Watches end when the drain starts.
     watch.into_body().collect().await.unwrap();
     drop((tx, waiting));
+
     while let Ok(stream) = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await {
         let Ok((mut sender, connection)) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await else {
             break;
         };
+
         tokio::spawn(connection);
         let request = http::Request::builder()
             .uri("/api")

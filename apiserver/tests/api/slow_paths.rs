@@ -24,12 +24,14 @@ async fn an_update_of_a_crd_converts_each_object_once() {
     if rerun_in_subprocess() {
         return;
     }
+
     monitoring::start();
     let server = Server::start().await;
     create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
     for name in ["a", "b", "c"] {
         server.post(WIDGETS, &widget(name, json!({}))).await.is(201);
     }
+
     let spec = json!({"type": "object", "properties": {"size": {"type": "integer", "default": 7}}});
     let patch = json!({"spec": {"versions": widget_crd(spec)["spec"]["versions"]}});
     server
@@ -48,22 +50,26 @@ async fn equal_versions_share_one_conversion_that_precedes_the_first_read() {
     if rerun_in_subprocess() {
         return;
     }
+
     monitoring::start();
     let server = Server::start().await;
     let mut crd = widget_crd(json!({"type": "object"}));
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["action"] = json!({"type": "string"});
     create_crd(&server, &crd).await;
+
     // In the second object, `apiVersion` is not the first member.
     let mut objects = [widget("a", json!({})), widget("b", json!({}))];
     objects[1]["action"] = "go".into();
     for object in &objects {
         server.post(WIDGETS, object).await.is(201);
     }
+
     let stored = server.get(WIDGETS).await.json()["items"].clone();
     tokio::spawn(warm_up::run(server.app.clone()));
     let mut versions = [crd["spec"]["versions"][0].clone(), crd["spec"]["versions"][0].clone()];
     versions[0]["storage"] = false.into();
     versions[1]["name"] = "v2".into();
+
     let patch = json!({"spec": {"versions": versions.to_vec()}});
     server
         .patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch)
@@ -72,6 +78,7 @@ async fn equal_versions_share_one_conversion_that_precedes_the_first_read() {
     while count(&server, SLOW_PATH, "conversion").await < 2 {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
+
     for version in ["v2", "v1", "v2"] {
         let path = WIDGETS.replace("v1", version);
         let list = server.get(&path).await.is(200).json();
@@ -90,6 +97,7 @@ async fn a_recount_of_a_quota_reads_only_the_pods_that_have_changed() {
     if rerun_in_subprocess() {
         return;
     }
+
     monitoring::start();
     let server = Server::with_config(without_service_accounts()).await;
     for cpu in 1..=5 {
@@ -99,16 +107,19 @@ async fn a_recount_of_a_quota_reads_only_the_pods_that_have_changed() {
             .await
             .is(201);
     }
+
     let _controllers = server.run_controllers("resourcequota-controller");
     let quota = format!("{QUOTAS}/q");
     server
         .post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"cpu": "99"}}}))
         .await
         .is(201);
+
     let wait_for_usage = async |name: &str, used: &str| {
         server.wait_until(&quota, |quota| quota["status"]["used"][name] == used).await;
     };
     wait_for_usage("cpu", "15").await;
+
     let before = count(&server, SLOW_PATH, "quota_usage").await;
     server.delete(&format!("{PODS}/p5")).await.is(200);
     wait_for_usage("cpu", "10").await;
@@ -117,6 +128,7 @@ async fn a_recount_of_a_quota_reads_only_the_pods_that_have_changed() {
         .await
         .is(200);
     wait_for_usage("cpu", "6").await;
+
     // The deleted Pod may have been read once more, while it was terminating.
     let read = count(&server, SLOW_PATH, "quota_usage").await - before;
     assert!(before >= 5 && (1..=2).contains(&read), "{before} {read}");
@@ -133,9 +145,11 @@ async fn objects_that_wait_for_finalizers_are_not_deleted_again() {
     if rerun_in_subprocess() {
         return;
     }
+
     monitoring::start();
     let server = Server::start().await;
     create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
+
     let mut held = widget("held", json!({}));
     held["metadata"]["finalizers"] = json!(["example.com/hold"]);
     server.post(WIDGETS, &held).await.is(201);
@@ -143,6 +157,7 @@ async fn objects_that_wait_for_finalizers_are_not_deleted_again() {
     server
         .wait_until(&format!("{WIDGETS}/held"), |held| held["metadata"]["deletionTimestamp"].is_string())
         .await;
+
     let after_two_checks = async || {
         let checks = async || count(&server, "workqueue_adds_total", r#"name="crd""#).await;
         let first = checks().await;
@@ -161,6 +176,7 @@ async fn a_new_crd_rechecks_only_the_dependents_of_unknown_kinds() {
     if rerun_in_subprocess() {
         return;
     }
+
     monitoring::start();
     let server = Server::start().await;
     let _controllers = server.run_controllers("garbagecollector");
@@ -171,6 +187,7 @@ async fn a_new_crd_rechecks_only_the_dependents_of_unknown_kinds() {
             .await
             .is(201);
     }
+
     let absent = |api_version: &str, kind: &str| json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": "absent", "uid": kind}});
     server
         .post(CONFIG_MAPS, &owned("of-widget", &[&absent("example.com/v1", "Widget")]))

@@ -47,6 +47,7 @@ impl Fixture {
         let store = Store::memory();
         let shutdown = CancellationToken::new();
         std::fs::write(pki.path("tokens.csv"), "admin-token,admin,admin,system:masters\n").unwrap();
+
         let config = Config {
             token_auth_file: Some(pki.path("tokens.csv")),
             request_timeout,
@@ -55,6 +56,7 @@ impl Fixture {
         let (address_tx, address_rx) = tokio::sync::oneshot::channel();
         let started = Box::new(move |address| address_tx.send(address).unwrap());
         tokio::spawn(run_embedded(config, store.clone(), shutdown.clone(), started));
+
         let fixture = Fixture {
             pki,
             store,
@@ -82,6 +84,7 @@ impl Fixture {
         socket.set_recv_buffer_size(256 << 10).unwrap();
         let mut tls = self.pki.client_config(TLS12_AND_13);
         tls.alpn_protocols = vec![protocol.to_vec()];
+
         let socket = socket.connect(self.address).await.unwrap();
         tokio_rustls::TlsConnector::from(Arc::new(tls))
             .connect("localhost".try_into().unwrap(), socket)
@@ -157,6 +160,7 @@ async fn timeouts_end_responses_that_are_not_read() {
         server.http1(&format!("GET {watch}"), "", "200").await,
         server.http1(&format!("GET {watch}"), websocket, "101").await,
     ];
+
     let client = server.http2().await;
     let streams =
         [client.open(&list).await, client.open(&watch).await, client.open(&format!("{LIST}/c0?timeout=2s")).await];
@@ -167,6 +171,7 @@ async fn timeouts_end_responses_that_are_not_read() {
     for stream in streams {
         assert!(stream.collect().await.is_err(), "a partial body must not look complete");
     }
+
     // The other streams of the HTTP/2 connection are unaffected.
     assert!(long_watch.frame().await.unwrap().is_ok());
     assert!(client.get(&format!("{LIST}/c0")).await.len() > OBJECT_BYTES);
@@ -184,6 +189,7 @@ async fn a_watch_that_is_behind_at_its_timeout_ends_after_a_whole_event() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
+
     assert!(events.ends_with(b"}\n"));
     assert!(
         serde_json::Deserializer::from_slice(&events)
@@ -205,6 +211,7 @@ async fn an_early_rejection_keeps_an_http1_connection_or_announces_its_end() {
     let mut responses = Vec::new();
     stream.write_all(requests.as_bytes()).await.unwrap();
     stream.flush().await.unwrap();
+
     let _ = stream.read_to_end(&mut responses).await;
     let responses = String::from_utf8(responses).unwrap();
     let closes: Vec<_> = responses
@@ -229,6 +236,7 @@ async fn a_body_that_was_read_in_part_ends_an_http1_connection_with_notice() {
     let mut responses = Vec::new();
     stream.write_all(requests.as_bytes()).await.unwrap();
     stream.flush().await.unwrap();
+
     let _ = stream.read_to_end(&mut responses).await;
     let responses = String::from_utf8(responses).unwrap();
     let ends: Vec<_> = responses
@@ -254,6 +262,7 @@ async fn stalled_lists_and_initial_events_lose_their_snapshots_beyond_the_budget
     let client = server.http2().await;
     let list = server.http1(&format!("GET {LIST}"), "", "200").await;
     server.rewrite().await;
+
     let watch_list = "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
     let initial_events = client.open(&format!("{LIST}?{watch_list}")).await;
     server.rewrite().await;
@@ -282,6 +291,7 @@ async fn a_continue_token_outlives_its_snapshot() {
         page("").await;
     }
     assert_eq!(server.store.pinned().evictions, 1);
+
     let second = page(&format!("&continue={}", first["metadata"]["continue"].as_str().unwrap())).await;
     let revision = |object: &Value| object["metadata"]["resourceVersion"].as_str().unwrap().parse::<u64>().unwrap();
     assert_eq!(second["items"][0]["metadata"]["name"], "c1");

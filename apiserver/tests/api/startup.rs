@@ -27,6 +27,7 @@ async fn a_webhook_that_fails_every_write_can_be_deleted_after_a_restart() {
     let second = restart_with_webhook(&first, json!({"service": {"namespace": "default", "name": "missing"}})).await;
     second.get("/readyz").await.is(500);
     assert!(!bootstrap::run(second.app.clone(), 6443).await);
+
     second.get("/readyz").await.is(200);
     second.delete(&format!("{WEBHOOKS}/all")).await.is(200);
     bootstrap::retry_until_complete(second.app.clone(), 6443).await;
@@ -59,6 +60,7 @@ async fn a_front_end_is_live_and_not_ready_while_it_waits_for_its_token_signer()
     config.authentication.service_account_signing_endpoint = Some(pki.path("signer.sock").display().to_string());
     let running = start_with(config).await;
     assert_eq!(get(&pki, running.address, true, None, "/livez").await.0, 200);
+
     let (code, checks) = get(&pki, running.address, true, None, "/readyz").await;
     assert!(code == 500 && checks.contains("[-]token-signer failed"), "{code} {checks}");
     running.shutdown.cancel();

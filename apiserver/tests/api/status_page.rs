@@ -14,6 +14,7 @@ async fn the_annotations_of_a_lease_stay_text() {
     for key in [ADDRESS_ANNOTATION, READINESS_ANNOTATION] {
         lease["metadata"]["annotations"][key] = MARKUP.into();
     }
+
     server
         .post("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", &lease)
         .await
@@ -27,6 +28,7 @@ async fn the_annotations_of_a_lease_stay_text() {
     assert_eq!([&headers["content-type"], &headers["x-content-type-options"]], ["application/json", "nosniff"]);
     let policy = server.get("/ui/").await.is(200).headers["content-security-policy"].clone();
     assert!(policy.to_str().unwrap().starts_with("default-src 'none'; script-src 'self';"), "{policy:?}");
+
     let script = String::from_utf8(server.get("/ui/page.js").await.is(200).body).unwrap();
     for parser in
         ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "DOMParser", "createContextualFragment"]

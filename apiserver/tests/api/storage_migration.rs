@@ -83,6 +83,7 @@ async fn each_object_is_rewritten_once_with_the_new_key() {
     for index in 0..40 {
         server.post(SECRETS, &secret(&format!("s{index}"))).await.is(201);
     }
+
     let mut before = server.get(&format!("{SECRETS}/s7")).await.is(200).json();
     encrypted.reload(&keys(("two", B), ("one", A))).await;
     for _ in 0..2 {
@@ -90,6 +91,7 @@ async fn each_object_is_rewritten_once_with_the_new_key() {
         assert_eq!(migrate(server, "", "secrets").await.as_deref(), Ok(expected));
         assert_eq!(count_stored(server, "/registry/core/secrets/", "k8s:enc:aesgcm:v1:two:"), 40);
     }
+
     let after = server.get(&format!("{SECRETS}/s7")).await.is(200).json();
     before["metadata"]["resourceVersion"] = after["metadata"]["resourceVersion"].clone();
     assert_eq!(after, before);
@@ -109,6 +111,7 @@ async fn custom_resources_move_to_the_storage_version_and_the_crd_forgets_the_ol
         .post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", json!({})))
         .await
         .is(201);
+
     let set = |index: u8, value: bool| json!({"op": "add", "path": format!("/spec/versions/{index}/storage"), "value": value});
     let path = format!("{CRDS}/widgets.example.com");
     let switched = server
@@ -121,6 +124,7 @@ async fn custom_resources_move_to_the_storage_version_and_the_crd_forgets_the_ol
     let controllers = server.run_controllers(CONTROLLER);
     outcome(&server, &migration).await.unwrap();
     assert_eq!(count_stored(&server, "/registry/example.com/widgets/", r#"{"apiVersion":"example.com/v2","kind""#), 1);
+
     let crd = server.get(&path).await.is(200).json();
     assert_eq!((&crd["status"]["storedVersions"], message(&crd, "StorageMigrating")), (&json!(["v2"]), None));
     controllers.stop().await;
@@ -135,10 +139,12 @@ async fn a_crd_that_changes_during_its_migration_keeps_its_stored_versions() {
         .post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", json!({})))
         .await
         .is(201);
+
     let backend = add_webhook(&server, "widgets").await;
     let migration = create(&server, MIGRATIONS, "example.com", "widgets").await;
     let path = format!("{CRDS}/widgets.example.com");
     server.wait_until(&path, |crd| message(crd, "StorageMigrating").is_some()).await;
+
     let mut second = crd["spec"]["versions"][0].clone();
     second["name"] = "v2".into();
     let patch = json!([
@@ -157,6 +163,7 @@ async fn a_migration_waits_for_a_failing_webhook_and_fails_if_it_rejects() {
     let server = Server::start().await;
     let controllers = server.run_controllers(CONTROLLER);
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+
     let backend = add_webhook(&server, "configmaps").await;
     let waiting = create(&server, MIGRATIONS, "", "configmaps").await;
     let is_retrying =
@@ -196,6 +203,7 @@ async fn the_beta_version_needs_its_gate() {
         .await;
         server.get(MIGRATIONS).await.is(404);
         server.get(BETA_MIGRATIONS).await.is(if enabled { 200 } else { 404 });
+
         if enabled {
             let controllers = server.run_controllers(CONTROLLER);
             outcome(&server, &create(&server, BETA_MIGRATIONS, "", "namespaces").await)

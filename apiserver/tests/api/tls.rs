@@ -27,6 +27,7 @@ impl Pki {
         let dir = tempfile::tempdir().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+
         let key = KeyPair::generate().unwrap();
         let ca = params.self_signed(&key).unwrap();
         std::fs::write(dir.path().join("ca.pem"), ca.pem()).unwrap();
@@ -73,6 +74,7 @@ impl Pki {
         subject.push(DnType::OrganizationName, group);
         params.distinguished_name = subject;
         params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+
         let key = KeyPair::generate().unwrap();
         let cert = params.signed_by(&key, &self.issuer).unwrap();
         (vec![cert.der().clone()], PrivateKeyDer::try_from(key.serialize_der()).unwrap())
@@ -151,6 +153,7 @@ pub async fn dial(
         None => builder.with_no_client_auth(),
     };
     tls.alpn_protocols = vec![if http2 { b"h2".to_vec() } else { b"http/1.1".to_vec() }];
+
     let connector = tokio_rustls::TlsConnector::from(Arc::new(tls));
     let socket = tokio::net::TcpStream::connect(address).await.unwrap();
     connector.connect("localhost".try_into().unwrap(), socket).await.unwrap()
@@ -169,6 +172,7 @@ pub async fn send(
         .header("host", "localhost")
         .body(Empty::<bytes::Bytes>::new())
         .unwrap();
+
     if http2 {
         let (mut send, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
             .await
@@ -187,12 +191,14 @@ async fn client_certificates_authenticate_users() {
     let pki = Pki::new();
     let running = start(&pki).await;
     let namespaces = "/api/v1/namespaces";
+
     for http2 in [true, false] {
         let (code, _) = get(&pki, running.address, http2, Some(pki.client("root", "system:masters")), namespaces).await;
         assert_eq!(code, 200);
         let (code, body) = get(&pki, running.address, http2, Some(pki.client("eve", "dev")), namespaces).await;
         assert_eq!(code, 403);
         assert!(body.contains(r#"User \"eve\" cannot list"#), "{body}");
+
         let (code, body) = get(&pki, running.address, http2, None, namespaces).await;
         assert_eq!(code, 403);
         assert!(body.contains("system:anonymous"), "{body}");
@@ -201,6 +207,7 @@ async fn client_certificates_authenticate_users() {
         let (code, _) = get(&pki, running.address, http2, Some(untrusted), namespaces).await;
         assert_eq!(code, 401);
     }
+
     running.shutdown.cancel();
     running.task.await.unwrap().unwrap();
 }
@@ -215,6 +222,7 @@ async fn replaced_cas_are_trusted_and_published() {
     let mut config = config(&pki);
     config.authentication.requestheader_client_ca_file = Some(pki.path("proxy.pem"));
     config.authentication.requestheader_username_headers = vec!["X-Remote-User".to_owned()];
+
     let running = start_ready(&pki, config).await;
     let read = |pki: &Pki, file| std::fs::read_to_string(pki.path(file)).unwrap();
     let expected = [("client-ca-file", "ca.pem", &next), ("requestheader-client-ca-file", "proxy.pem", &next_proxy)]
@@ -223,6 +231,7 @@ async fn replaced_cas_are_trusted_and_published() {
             std::fs::copy(next.path("ca.pem"), pki.path(file)).unwrap();
             (key, both)
         });
+
     let published = async {
         loop {
             let (_, body) = get(&pki, running.address, true, Some(next.client("root", "system:masters")), PATH).await;
@@ -236,6 +245,7 @@ async fn replaced_cas_are_trusted_and_published() {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     };
+
     tokio::time::timeout(crate::harness::TIMEOUT, published)
         .await
         .expect("the new CAs are in the ConfigMap");
@@ -282,6 +292,7 @@ async fn a_drain_ends_watches_cleanly() {
     assert_eq!(watch.status(), 200);
     let first = watch.body_mut().frame().await.unwrap().unwrap().into_data().unwrap();
     assert!(first.starts_with(b"{\"type\":\"ADDED\""), "{first:?}");
+
     running.shutdown.cancel();
     // The stream must end cleanly. A reset would be an error.
     while let Some(frame) = watch.body_mut().frame().await {

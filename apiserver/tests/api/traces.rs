@@ -33,6 +33,7 @@ async fn start_server(collector: SocketAddr, rate: u32) -> Server {
     std::fs::write(&file, settings.to_string()).unwrap();
     let mut config = without_service_accounts();
     config.observability.tracing_config_file = Some(file.path().to_owned());
+
     // Bootstrapping would be sampled too, and could fill the queue.
     if rate == 0 {
         Server::with_config(config).await
@@ -59,6 +60,7 @@ async fn flush(server: &Server, collector: &Collector) -> Vec<Span> {
     for resource in received.iter().map(|spans| spans.resource.as_ref().unwrap()) {
         assert_eq!(attribute(&resource.attributes, "service.name"), "apiserver");
     }
+
     received
         .into_iter()
         .flat_map(|resource| resource.scope_spans)
@@ -111,6 +113,7 @@ async fn start_webhook(server: &Server) -> TestServer {
         let response = json!({"uid": review["request"]["uid"], "allowed": true});
         (200, json!({"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response}).to_string())
     });
+
     let webhook = json!({
         "name": "check.example.com", "rules": [rule("CREATE", "configmaps")], "sideEffects": "None",
         "clientConfig": client_config(&backend, "/check"), "admissionReviewVersions": ["v1"], "timeoutSeconds": 30,
@@ -138,10 +141,12 @@ async fn one_trace_runs_from_the_client_through_a_webhook_to_the_commit() {
     assert_eq!(hex(&request.parent_span_id), CLIENT_SPAN);
     assert_eq!(attribute(&request.attributes, "http.response.status_code"), "201");
     assert_eq!(attribute(&request.attributes, "audit-id"), created.headers["audit-id"].to_str().unwrap());
+
     for step in ["Authentication", "Authorization", "Mutating admission", "Validating admission", "Raft commit"] {
         let span = named(&spans, step);
         assert_eq!(span.parent_span_id, request.span_id, "{step}");
     }
+
     // An attempt that lost a race with the new webhook configuration may come before the last one.
     let last = |name: &str| spans.iter().rfind(|span| span.name == name).unwrap();
     for phase in ["Mutating", "Validating"] {
@@ -151,8 +156,10 @@ async fn one_trace_runs_from_the_client_through_a_webhook_to_the_commit() {
         assert!(step.start_time_unix_nano <= call.start_time_unix_nano, "{step:?} {call:?}");
         assert!(call.end_time_unix_nano <= step.end_time_unix_nano, "{step:?} {call:?}");
     }
+
     let call = last("Call validating webhook");
     assert_eq!(last_traceparent(&webhook), format!("00-{TRACE}-{}-01", hex(&call.span_id)));
+
     let revision = attribute(&last("Raft commit").attributes, "revision");
     assert_eq!(created.json()["metadata"]["resourceVersion"], revision.as_str());
 }
@@ -167,6 +174,7 @@ async fn a_failed_conversion_fails_its_span_and_that_of_the_request() {
     beta["name"] = "v1beta1".into();
     beta["storage"] = false.into();
     crd["spec"]["versions"].as_array_mut().unwrap().push(beta);
+
     let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": client_config(&backend, "/missing")});
     crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
     create_crd(&server, &crd).await;

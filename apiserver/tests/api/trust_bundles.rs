@@ -34,6 +34,7 @@ pub async fn grant(server: &Server, name: &str, user: &str, mut rule: Value) {
         .post(&format!("{RBAC}/clusterroles"), &json!({"metadata": {"name": name}, "rules": [rule]}))
         .await
         .is(201);
+
     let binding = json!({
         "metadata": {"name": name}, "roleRef": {"kind": "ClusterRole", "name": name},
         "subjects": [{"kind": "User", "name": user}],
@@ -64,6 +65,7 @@ async fn a_bundle_has_distinct_ca_certificates() {
     let server = Server::start().await;
     let one = ca();
     let other = ca();
+
     for (text, expected) in [
         ("no certificate".to_owned(), "at least one trust anchor must be provided"),
         (format!("{one}{}", certificate(IsCa::ExplicitNoCa)), "entry 1 does not have the CA bit set"),
@@ -76,6 +78,7 @@ async fn a_bundle_has_distinct_ca_certificates() {
         let message = server.post(BUNDLES, &bundle("roots", "", &text)).await.is(422).message();
         assert!(message.ends_with(expected), "{message}");
     }
+
     let damaged = one.replacen('\n', "\n!\n", 1);
     server
         .post(BUNDLES, &bundle("roots", "", &format!("# old\n{one}{damaged}\n# new\n{other}")))
@@ -99,11 +102,13 @@ async fn a_bundle_is_named_after_its_signer() {
         let message = server.post(BUNDLES, &bundle(name, signer, &ca)).await.is(422).message();
         assert!(message.contains(expected), "{message}");
     }
+
     server
         .post(BUNDLES, &bundle("example.com:a:roots", "example.com/a", &ca))
         .await
         .is(201);
     server.post(BUNDLES, &bundle("roots", "", &ca)).await.is(201);
+
     let unsigned = json!({"spec": {"signerName": null}});
     let message = server
         .patch(&format!("{BUNDLES}/example.com:a:roots"), MERGE, &unsigned)
@@ -130,6 +135,7 @@ async fn writing_the_bundle_of_a_signer_needs_attest() {
     eve("POST", BUNDLES, &bundle("roots", "", &ca())).await.is(201);
     let message = eve("POST", BUNDLES, &signed("new")).await.is(403).message();
     assert!(message.ends_with(r#"user not permitted to attest for signerName "example.com/a""#), "{message}");
+
     eve("PATCH", &path, &replacement).await.is(403);
     // The garbage collector and the storage version migrator write bundles without changing them.
     eve("PATCH", &path, &json!({"metadata": {"finalizers": ["example.com/keep"]}}))

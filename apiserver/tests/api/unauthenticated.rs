@@ -40,6 +40,7 @@ impl Client {
             .write_all(&frame(HEADERS, END_STREAM | END_HEADERS, id, &block))
             .await?;
         self.stream.flush().await?;
+
         loop {
             let mut head = [0; 9];
             self.stream.read_exact(&mut head).await?;
@@ -95,6 +96,7 @@ async fn credentials_or_the_feature_gate_keep_the_connection() {
             client.get(&fields).await.unwrap();
         }
         assert!(!client.got_goaway);
+
         drop(client);
         stop(running).await;
     }
@@ -107,6 +109,7 @@ async fn accepted_sockets_have_tcp_keepalive() {
     let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
         .await
         .unwrap();
+
     let server = running.address.port();
     let client = stream.get_ref().0.local_addr().unwrap().port();
     // Find the server's socket in the kernel's table. Timer 2 is keepalive, which is only listed while no data is
@@ -118,6 +121,7 @@ async fn accepted_sockets_have_tcp_keepalive() {
             .find(|line| line.contains(&format!(":{server:04X} 0100007F:{client:04X} ")))?;
         Some(line.split_whitespace().nth(5)?.split_once(':')?.0.to_owned())
     };
+
     let armed = async {
         while timer().as_deref() != Some("02") {
             tokio::task::yield_now().await;

@@ -53,6 +53,7 @@ impl Fixture {
         held_loads
             .iter()
             .for_each(|prefix| store.memory_backend().unwrap().hold_load(prefix));
+
         let server = Server::on_store(guard.config(&backend), store);
         bootstrap::run(server.app.clone(), 6443).await;
         let credentials = guard.install(&server, &backend).await;
@@ -86,6 +87,7 @@ async fn outcomes(guard: &Guard, state: State) -> Vec<Outcome> {
         &[]
     };
     let mut fixture = Fixture::start(guard, held_loads).await;
+
     match state {
         State::Healthy => {}
         State::QueueFull => {
@@ -124,6 +126,7 @@ async fn violations(guard: &Guard) -> Vec<String> {
             assert_eq!((outcome.code, outcome.is_marked), guard.example.1, "{}: {outcome:?}", guard.name);
         }
     }
+
     let states = [State::ShortDeadline, State::Starting, State::Loading, State::StoreUnreachable, State::ShuttingDown];
     let states: Vec<_> = states.into_iter().chain(guard.has_queue.then_some(State::QueueFull)).collect();
     let results = join_all(states.iter().map(|state| outcomes(guard, *state))).await;

@@ -16,6 +16,7 @@ fn csr_pem(label: &str) -> &'static str {
         include_str!("../../../proto/certificates/tests/requests/supported.pem"),
         include_str!("../../../proto/certificates/tests/requests/unsupported.pem")
     );
+
     ALL.split("# ")
         .find(|entry| entry.starts_with(label))
         .unwrap()
@@ -39,6 +40,7 @@ async fn a_signing_request_must_prove_possession_of_its_key() {
         .unwrap();
     let name = der.windows(3).position(|part| part == b"\x0c\x01a").unwrap();
     der[name + 2] = b'b';
+
     let forged =
         format!("-----BEGIN CERTIFICATE REQUEST-----\n{}\n-----END CERTIFICATE REQUEST-----\n", STANDARD.encode(der));
     // Go skips a block that does not follow a line feed, so its signers would use the second request.
@@ -60,6 +62,7 @@ async fn a_signing_request_must_prove_possession_of_its_key() {
     };
     let message = issue(&p521.replace(" REQUEST", "")).await.is(422).message();
     assert!(message.ends_with("x509: malformed certificate"), "{message}");
+
     issue(&rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap().cert.pem())
         .await
         .is(200);

@@ -160,6 +160,7 @@ async fn messages_and_deprecations_follow_the_release() {
         let invalid = json!({"metadata": {"name": "a", "labels": {"a/b/c": ""}}});
         let status = server.post(CONFIG_MAPS, &invalid).await.is(422).json();
         assert!(status["message"].as_str().unwrap().contains(message), "{status}");
+
         let classes = server.get("/apis/resource.k8s.io/v1beta1/deviceclasses").await;
         assert_eq!((classes.code, classes.headers.contains_key("warning")), (200, is_deprecated));
         server
@@ -177,6 +178,7 @@ async fn a_pod_status_loses_disabled_fields_and_a_claim_of_1_34_keeps_its_tolera
         .post(pods, &json!({"metadata": {"name": "a"}, "spec": template()["spec"].clone()}))
         .await
         .is(201);
+
     let patch = json!({"status": {"extendedResourceClaimStatus": {"resourceClaimName": "c"}}});
     let pod = server.patch(&format!("{pods}/a/status"), MERGE, &patch).await.is(200).json();
     assert!(pod["status"]["extendedResourceClaimStatus"].is_null());
@@ -200,6 +202,7 @@ async fn openapi_has_unions_and_the_options_of_the_release() {
     assert!(takes(pods("/{name}/exec"), "command") && takes(pods("/{name}/log"), "tailLines"));
     assert!(!takes(&pods("")["get"], "shardSelector"));
     assert_eq!(pods("/{name}/proxy")["head"]["operationId"], "connectCoreV1HeadNamespacedPodProxy");
+
     let profile = &document["components"]["schemas"]["io.k8s.api.core.v1.SeccompProfile"];
     assert_eq!(profile["x-kubernetes-unions"][0]["fields-to-discriminateBy"]["localhostProfile"], "LocalhostProfile");
 }
@@ -215,6 +218,7 @@ async fn after_a_raise_the_older_front_end_keeps_what_the_newer_one_stores() {
             .is_empty()
     };
     assert!(!is_guarded(), "earlier builds of kuorum can serve 1.36");
+
     let epoch = || {
         old.store
             .resource("/registry/kuorum/admission/")?
@@ -249,6 +253,7 @@ async fn a_front_end_stops_if_the_cluster_becomes_one_that_it_cannot_serve() {
     let server = Server::start().await;
     commit(&server.store, Txn::new().delete(VERSION_KEY)).await;
     assert!(exit_reason(&server).await.contains("now holds a cluster of Kubernetes 1.36"));
+
     let with_forgotten_flag = Server::on_store(emulating(V1_37), server.store.clone());
     assert!(
         exit_reason(&with_forgotten_flag)
@@ -256,6 +261,7 @@ async fn a_front_end_stops_if_the_cluster_becomes_one_that_it_cannot_serve() {
             .contains("a restore has rolled the cluster back to Kubernetes 1.36")
     );
     assert_eq!(minor(&join(&server, without_service_accounts()).await).await, "36");
+
     let future = kuorum_cache::value::pack(br#"{"metadata":{"name":"version"},"emulatedVersion":"1.99"}"#, 13);
     commit(&server.store, Txn::new().put(VERSION_KEY, future)).await;
     assert!(exit_reason(&server).await.contains("\"1.99\" is not among the supported"));
@@ -278,10 +284,12 @@ async fn a_group_that_is_off_is_served_nowhere_and_its_objects_stay() {
     {
         without.get(path).await.is(404);
     }
+
     for path in ["/", "/apis", "/openapi/v3"] {
         let document = String::from_utf8(without.get(path).await.is(200).body).unwrap();
         assert!(document.contains("apps") && !document.contains("batch"), "{path}");
     }
+
     let controllers = without.run_controllers("*");
     without.delete("/api/v1/namespaces/work").await.is(200);
     without.wait_until_gone("/api/v1/namespaces/work").await;
@@ -316,6 +324,7 @@ async fn the_server_and_its_controllers_work_with_only_the_core_group() {
         .await;
     let pod = json!({"metadata": {"name": "a"}, "spec": template()["spec"]});
     server.post("/api/v1/namespaces/default/pods", &pod).await.is(201);
+
     let service = json!({"metadata": {"name": "a"}, "spec": {"ports": [{"port": 80}]}});
     assert!(
         server
@@ -353,6 +362,7 @@ async fn a_kind_that_is_served_only_as_beta_is_stored_as_v1() {
         },
     )
     .await;
+
     let sample = crate::samples::samples()
         .into_iter()
         .find(|sample| sample.collection == BETA)
@@ -378,6 +388,7 @@ async fn a_taint_rule_of_1_34_has_no_status_and_shows_no_stashed_fields() {
             .await
             .is(201);
         assert_eq!(server.get(rules).await.json()["items"][0]["status"].is_object(), has_status);
+
         let accept = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
         let table = server.call_with("GET", rules, &accept, None::<String>).await.is(200).json();
         let metadata = &table["rows"][0]["object"]["metadata"];
@@ -399,6 +410,7 @@ async fn under_1_34_the_spec_in_an_applied_status_conflicts_with_another_version
             .post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", 1.into()))
             .await
             .is(201);
+
         let config = json!({"apiVersion": "example.com/v2", "kind": "Widget", "metadata": {"name": "a"}, "spec": 2});
         let status = "/apis/example.com/v2/namespaces/default/widgets/a/status?fieldManager=other";
         server.patch(status, APPLY, &config).await.is(code);

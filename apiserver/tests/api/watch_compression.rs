@@ -63,8 +63,10 @@ async fn the_list_is_compressed_and_later_events_arrive_at_once_in_the_same_stre
     for i in 0..OBJECTS {
         server.post(CONFIG_MAPS, &large(format!("c{i:03}"))).await.is(201);
     }
+
     let (head, body) = watch(&server, STREAMED_LIST, "br, gzip").await.into_parts();
     assert_eq!(head.headers["vary"], "Accept-Encoding");
+
     let mut client = Client { body, decoder: GzDecoder::new(Vec::new()), received_bytes: 0 };
     for i in 0..OBJECTS {
         let event = client.next_event().await;
@@ -72,6 +74,7 @@ async fn the_list_is_compressed_and_later_events_arrive_at_once_in_the_same_stre
         assert_eq!(event["object"]["data"]["k"], text.as_str());
     }
     assert_eq!(client.next_event().await["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
+
     let list_bytes = client.received_bytes;
     assert!(list_bytes < OBJECTS * text.len() / 10, "{list_bytes}");
 

@@ -70,12 +70,14 @@ impl Fixture {
         let mut crd = spec(json!({"replicas": number, "color": text, "note": text}));
         let scale = json!({"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"});
         crd["spec"]["versions"][0]["subresources"]["scale"] = scale;
+
         let mut beta = spec(json!({"size": number, "color": {"type": "string", "default": "red"}, "note": text}));
         let mut beta = beta["spec"]["versions"][0].take();
         beta["name"] = "v1beta1".into();
         beta["storage"] = false.into();
         beta["selectableFields"] = json!([{"jsonPath": ".spec.size"}]);
         crd["spec"]["versions"].as_array_mut().unwrap().push(beta);
+
         let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": self.client_config("/convert")});
         crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
         create_crd(&self.server, &crd).await;
@@ -130,6 +132,7 @@ fn owners(object: &Value) -> Vec<String> {
         let manager = entry["manager"].as_str().unwrap();
         owners.extend(fields.filter_map(|field| Some(format!("{manager} {}", field.strip_prefix("f:")?))));
     }
+
     owners.sort();
     owners
 }
@@ -143,6 +146,7 @@ async fn a_page_with_a_field_selector_converts_only_as_far_as_it_reads() {
         widget["metadata"]["name"] = format!("w{n:03}").into();
         fixture.server.post(&widgets("v1"), &widget).await.is(201);
     }
+
     let list = async |query: &str| {
         let list = fixture
             .server
@@ -152,6 +156,7 @@ async fn a_page_with_a_field_selector_converts_only_as_far_as_it_reads() {
         assert!(items.iter().all(|item| item["spec"]["size"] == 250));
         items.iter().map(|item| item["metadata"]["name"].clone()).collect::<Vec<_>>()
     };
+
     let converted = || -> usize {
         fixture
             .received("/convert")
@@ -179,6 +184,7 @@ async fn managers_keep_their_fields_in_a_version_that_is_no_longer_served() {
             .message()
             .contains(".spec.size")
     );
+
     let patched = fixture.patch("v1", "", json!({"note": "n"})).await.is(200).json();
     assert_eq!(owners(&patched), ["edit note", "old size"]);
     let moved = fixture.apply("v1", "old", json!({"color": "blue"})).await.is(200).json();
@@ -191,6 +197,7 @@ async fn only_an_apply_needs_the_conversion_webhook_for_other_managers() {
     fixture.define_widgets().await;
     fixture.apply("v1beta1", "old", json!({"size": 1, "note": "n"})).await.is(201);
     fixture.backend.responses.set("/convert", 503, Value::Null);
+
     let calls = fixture.received("/convert").len();
     let patched = fixture.patch("v1", "", json!({"note": "x"})).await.is(200).json();
     assert_eq!(owners(&patched), ["edit note", "old size"]);
@@ -220,12 +227,14 @@ async fn the_conversion_webhook_receives_the_defaults_of_the_requested_version()
             .rfind(|r| r["desiredAPIVersion"] == "example.com/v1");
         request.unwrap()["objects"][0]["spec"].take()
     };
+
     fixture
         .server
         .post(&widgets("v1beta1"), &widget("v1beta1", json!({"size": 1})))
         .await
         .is(201);
     assert_eq!(last_stored(), json!({"size": 1, "color": "red"}));
+
     fixture.patch("v1", "", json!({"color": null})).await.is(200);
     fixture.patch("v1beta1", "", json!({"size": 2})).await.is(200);
     assert_eq!(last_stored(), json!({"size": 2, "color": "red"}));
@@ -241,6 +250,7 @@ async fn admission_webhooks_of_a_version_that_is_no_longer_served_are_called() {
     fixture
         .add_mutating_webhook(rule, json!([{"op": "add", "path": "/spec/size", "value": 3}]))
         .await;
+
     let created = fixture
         .server
         .post(&widgets("v1"), &widget("v1", json!({})))
@@ -262,6 +272,7 @@ async fn mutating_webhooks_receive_a_scale_with_its_managers_before_it_is_valida
         .post(&format!("{path}?fieldManager=first"), &object)
         .await
         .is(201);
+
     let patch = json!([{"op": "replace", "path": "/spec/replicas", "value": 3}]);
     fixture.add_mutating_webhook(rule("UPDATE", "*/scale"), patch).await;
     let path = format!("{path}/a/scale?fieldManager=second");
@@ -272,6 +283,7 @@ async fn mutating_webhooks_receive_a_scale_with_its_managers_before_it_is_valida
         .is(200)
         .json();
     assert_eq!(scaled["spec"]["replicas"], 3);
+
     let request = fixture.received("/mutate").pop().unwrap();
     assert_eq!(owners(&request["oldObject"]), ["first replicas"]);
     assert_eq!(owners(&request["object"]), ["second replicas"]);
@@ -295,6 +307,7 @@ async fn the_status_of_a_denial_may_have_nulls_but_no_wrong_types() {
     fixture.serve("/mutate", move |_| json!({"allowed": false, "status": status}));
     let denial = fixture.server.post(CONFIG_MAPS, &config_map("a")).await.is(403).json();
     assert_eq!(denial["details"]["causes"][0]["field"], "f");
+
     fixture.serve("/mutate", |_| json!({"allowed": false, "status": {"code": "403"}}));
     let message = fixture.server.post(CONFIG_MAPS, &config_map("a")).await.is(500).message();
     assert!(message.ends_with("Status.response.status.code of type int32"), "{message}");
@@ -305,6 +318,7 @@ async fn a_minimal_server_converts_and_mutates() {
     let backend = TestServer::start_minimal(MockResponses::default()).await;
     let fixture = Fixture { server: Server::start().await, backend };
     fixture.define_widgets().await;
+
     let patch = json!([{"op": "add", "path": "/spec/note", "value": "seen"}]);
     fixture.add_mutating_webhook(rule("CREATE", "widgets"), patch).await;
     fixture
@@ -325,6 +339,7 @@ async fn a_crd_is_established_once_its_ca_bundle_has_a_certificate() {
     let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": placeholder});
     crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
     fixture.server.post(CRDS, &crd).await.is(201);
+
     let is_established = |crd: &Value, status: &str, reason: &str| {
         let mut conditions = crd["status"]["conditions"].as_array().into_iter().flatten();
         conditions.any(|found| found["type"] == "Established" && found["status"] == status && found["reason"] == reason)
@@ -333,6 +348,7 @@ async fn a_crd_is_established_once_its_ca_bundle_has_a_certificate() {
         .server
         .wait_until(&path, |crd| is_established(crd, "False", "InvalidCABundle"))
         .await;
+
     let injected = json!({"spec": {"conversion": {"webhook": {"clientConfig": fixture.client_config("/convert")}}}});
     fixture.server.patch(&path, MERGE, &injected).await.is(200);
     fixture

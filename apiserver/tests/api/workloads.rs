@@ -36,12 +36,14 @@ async fn binding_copies_labels_and_clears_the_nomination_only_with_the_gates() {
             .post("/api/v1/nodes", &json!({"metadata": {"name": "n", "labels": {(ZONE): "z"}}}))
             .await
             .is(201);
+
         let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
         server.post(PODS, &pod).await.is(201);
         server
             .patch(&format!("{PODS}/p/status"), MERGE, &json!({"status": {"nominatedNodeName": "n"}}))
             .await
             .is(200);
+
         let binding = json!({"metadata": {"name": "p", "labels": {"a": "b"}}, "target": {"kind": "Node", "name": "n"}});
         server.post(&format!("{PODS}/p/binding"), &binding).await.is(201);
         let pod = server.get(&format!("{PODS}/p")).await.json();
@@ -62,6 +64,7 @@ async fn declared_features_are_stored_and_required_only_with_the_gate() {
             .await
             .is(201);
         assert_eq!(node.json()["status"]["declaredFeatures"].is_array(), enabled);
+
         let cpu = |amount: &str| json!([{"name": "i", "image": "i", "resources": {"requests": {"cpu": amount}}}]);
         let spec = json!({"nodeName": "n", "initContainers": cpu("1"), "containers": [{"name": "c", "image": "i"}]});
         let mut pod = server
@@ -89,6 +92,7 @@ async fn status_writes_through_v1_own_the_cpu_utilization() {
         if verb == "put" {
             body = server.get(&format!("{V1}/a")).await.json();
         }
+
         body["status"] = status.clone();
         let written = match verb {
             "put" => server.put(&path, &body).await,
@@ -99,6 +103,7 @@ async fn status_writes_through_v1_own_the_cpu_utilization() {
                     .await
             }
         };
+
         for hpa in [written.is(200).json(), server.get(&format!("{V1}/a")).await.json()] {
             assert_eq!(hpa["status"], status, "{verb}");
             let entries = hpa["metadata"]["managedFields"].as_array().unwrap();
@@ -120,6 +125,7 @@ async fn v1_annotations_count_as_spec_or_status_for_the_generation() {
         .is(201)
         .json();
     assert!(created["metadata"]["generation"] == 1 && created["metadata"]["annotations"].is_null(), "{created}");
+
     let behavior = json!({"ScaleDown": {"Policies": [{"Type": "Pods", "Value": 1, "PeriodSeconds": 60}]}});
     for (path, patch, generation) in [
         ("a/status", annotate(CONDITIONS, &conditions), 1),
@@ -141,11 +147,13 @@ async fn v1_annotations_do_not_smuggle_disabled_fields() {
         .post(V1, &autoscaler(json!({(BEHAVIOR): json!({"ScaleUp": rules}).to_string()})))
         .await
         .is(201);
+
     let conditions = json!([{"type": "AbleToScale", "status": "True", "observedGeneration": 1}]);
     server
         .patch(&format!("{V1}/a/status"), MERGE, &annotate(CONDITIONS, &conditions))
         .await
         .is(200);
+
     let hpa = server.get(&format!("{V2}/a")).await.json();
     let rules = &hpa["spec"]["behavior"]["scaleUp"];
     let condition = &hpa["status"]["conditions"][0];

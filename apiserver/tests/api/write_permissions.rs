@@ -38,6 +38,7 @@ async fn create_claims(server: &Server) {
             .await
             .is(201);
     }
+
     for (name, devices) in [("here", json!([])), ("there", json!([device("net")]))] {
         let status = json!({"status": {"allocation": allocation(name), "devices": devices}});
         server.patch(&format!("{CLAIMS}/{name}/status"), MERGE, &status).await.is(200);
@@ -64,6 +65,7 @@ async fn allocation_and_device_status_need_their_own_permissions() {
         rule["resourceNames"] = json!(["gpu.example.org"]);
         rule
     };
+
     let reservation = json!([{"resource": "pods", "name": "p", "uid": "1"}]);
     let changes = [
         ("allocate", "free", json!({"allocation": allocation("here")}), "status.allocation"),
@@ -75,6 +77,7 @@ async fn allocation_and_device_status_need_their_own_permissions() {
         ("remove another driver's report", "there", json!({"devices": null}), "status.devices"),
         ("change nothing", "there", json!({}), ""),
     ];
+
     let users: [(&str, Value, &[&str]); 6] = [
         ("plain", on("status", "get"), &[]),
         ("scheduler", on("binding", "patch"), &["allocate", "deallocate", "reserve"]),
@@ -83,6 +86,7 @@ async fn allocation_and_device_status_need_their_own_permissions() {
         ("no-service-account", gpu("associated-node:patch"), &[]),
         ("central", gpu("arbitrary-node:patch"), &["report here", "report there"]),
     ];
+
     for (user, extra_rule, allowed) in users {
         grant(&server, user, &[on("status", "patch"), extra_rule]).await;
         for (change, claim, status, field) in &changes {
@@ -91,6 +95,7 @@ async fn allocation_and_device_status_need_their_own_permissions() {
             assert_eq!(invalid_fields(&response).join(","), expected, "{user}: {change}");
         }
     }
+
     // The binding permission only counts if it is granted cluster-wide.
     grant_in(&server, "default", "tenant", &[on("status", "patch"), on("binding", "patch")]).await;
     let denied = patch_status(&server, "tenant", "there", &json!({"allocation": null}))
@@ -108,6 +113,7 @@ async fn owner_references_require_delete_permission_only_on_update() {
     let writes = rule(&["create", "patch"], "", &["configmaps"]);
     grant(&server, "writer", std::slice::from_ref(&writes)).await;
     grant(&server, "finalizer", &[writes, rule(&["update"], "*", &["*/finalizers"])]).await;
+
     let owned = |name: &str, kind: &str, blocks: bool| {
         let owner = json!({"apiVersion": "v1", "kind": kind, "name": "o", "uid": kind, "blockOwnerDeletion": blocks});
         json!({"metadata": {"name": name, "ownerReferences": [owner]}})
@@ -121,6 +127,7 @@ async fn owner_references_require_delete_permission_only_on_update() {
     ] {
         assert_eq!(as_user(&server, user, "POST", CONFIG_MAPS, Some(&object)).await.code, code, "{user} {object}");
     }
+
     let path = format!("{CONFIG_MAPS}/a");
     let denied = as_user_with_type(&server, "writer", "PATCH", &path, MERGE, Some(&owned("a", "Secret", false)))
         .await
@@ -144,10 +151,12 @@ async fn parameters_chosen_by_a_selector_need_permission_to_list() {
         .post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy)
         .await
         .is(201);
+
     for verb in ["get", "list"] {
         grant(&server, verb, &[rule(&["create"], "admissionregistration.k8s.io", &["*"])]).await;
         grant_in(&server, "default", verb, &[rule(&[verb], "", &["secrets"])]).await;
     }
+
     for (user, mut reference, code) in [
         ("get", json!({"namespace": "default", "name": "s"}), 201),
         ("get", json!({"namespace": "default", "selector": {}}), 422),

@@ -30,6 +30,7 @@ async fn statusz_is_text_unless_its_kind_is_requested() {
         .await
         .is(200);
     assert!(response.headers["content-type"] == accept && !response.headers.contains_key("warning"));
+
     let status = response.json();
     assert_eq!(status["apiVersion"], "config.k8s.io/v1beta1");
     assert_eq!(status["emulationVersion"], release.as_str());
@@ -68,6 +69,7 @@ async fn flagz_shows_flags_without_credentials() {
     let server = Server::with_config(config).await;
     let page = text(server.get("/flagz").await.is(200));
     assert!(page.ends_with("\nsecure-port=6443\nstorage-servers=https://CLASSIFIED@store:2379\n"), "{page}");
+
     let object = get_as(&server, "/flagz", "application/json;g=config.k8s.io;v=v1beta1;as=Flagz")
         .await
         .is(200)
@@ -89,6 +91,7 @@ async fn each_page_follows_its_gate() {
         let server = Server::with_config(config).await;
         server.get(off).await.is(404);
         assert!(!text(server.get(on).await.is(200)).contains(off));
+
         let index = text(server.get("/").await.is(200));
         assert!(index.contains(on) && !index.contains(off), "{index}");
         let metrics = text(server.get("/metrics").await.is(200));
@@ -144,6 +147,7 @@ async fn the_verbosity_is_a_number_and_needs_profiling() {
     config.observability.process.set_verbosity = Some(|verbosity| VERBOSITY.store(verbosity, Ordering::Relaxed));
     let server = Server::with_config(config.clone()).await;
     assert_eq!(text(put(&server, "4").await.is(200)), "successfully set klog.logging.verbosity to 4\n");
+
     for body in ["", "-1", "debug"] {
         put(&server, body).await.is(400);
     }

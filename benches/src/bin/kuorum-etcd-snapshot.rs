@@ -41,6 +41,7 @@ fn main() -> Result<()> {
     };
     let mut templates = MIX.into_iter().map(template).collect::<Result<Vec<_>>>()?;
     let mut writer = Writer::create(&args.file)?;
+
     for number in 0..args.objects {
         let (kind, object) = &mut templates[number as usize % MIX.len()];
         // Random names scatter the keys over the file, as in a cluster that has grown over time.
@@ -53,10 +54,12 @@ fn main() -> Result<()> {
         if let Some(data) = object.get_mut("data") {
             data["payload"] = STANDARD.encode(rand::random::<[u8; 768]>()).into();
         }
+
         let mut message = Vec::new();
         let mut value = Vec::new();
         protobuf::encode(object, &kind.schema, &mut message);
         protobuf::wrap_in_envelope("v1", kind.descriptor.kind, &message, &mut value);
+
         let revision = number + 2;
         let ttl_seconds = if kind.descriptor.expires { EVENT_TTL_SECONDS } else { 0 };
         let value = value.into();
@@ -85,6 +88,7 @@ fn template(kind: &Kind) -> Result<Value> {
         _ => json!({"data": {"payload": ""}}),
     };
     kind.default(&mut object);
+
     let fields = field_set(&object);
     object["metadata"]["creationTimestamp"] = TIME.into();
     object["metadata"]["managedFields"] = json!([{

@@ -18,6 +18,7 @@ fn main() -> Result<()> {
     if phases {
         return Ok(());
     }
+
     print!("{}", report.text());
     if let Some(path) = json {
         let text = serde_json::to_string_pretty(&report.json())?;
@@ -26,6 +27,7 @@ fn main() -> Result<()> {
     if let Some(path) = plot_path {
         plot::draw(&report, &path)?;
     }
+
     anyhow::ensure!(report.failed == 0, "{} requests failed", report.failed);
     Ok(())
 }

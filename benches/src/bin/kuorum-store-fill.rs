@@ -50,6 +50,7 @@ async fn main() -> Result<()> {
         let name = format!("pod-{number}-{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>());
         put(&format!("/fill/core/pods/bench/pod-{number:09}"), template.replace("<name>", &name))
     };
+
     let total = args.changes.unwrap_or(args.objects);
     let txn = |first: usize| -> Vec<Op> {
         let puts = PUTS_PER_TXN.min(total - first);
@@ -59,6 +60,7 @@ async fn main() -> Result<()> {
         }
     };
     let mut txns = (0..total).step_by(PUTS_PER_TXN).map(txn).peekable();
+
     while txns.peek().is_some() {
         let client = Client::new(vec![channel.clone()]);
         let commits = stream::iter(txns.by_ref().take(TXNS_PER_CLIENT)).map(|ops| client.commit(Vec::new(), ops));

@@ -14,6 +14,7 @@ fn main() -> Result<()> {
         let text = serde_json::to_string_pretty(&report.json())?;
         std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     }
+
     anyhow::ensure!(report.failed == 0, "{} operations failed", report.failed);
     Ok(())
 }

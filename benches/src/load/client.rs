@@ -96,12 +96,14 @@ impl Client {
         if !body.is_empty() {
             request = request.header("content-type", content_type);
         }
+
         if let Some(authorization) = &self.target.authorization {
             request = request.header("authorization", authorization);
         }
         if let Some(user) = &self.user {
             request = request.header("impersonate-user", user);
         }
+
         if let Some(headers) = request.headers_mut() {
             for (name, value) in &self.headers {
                 headers.insert(name, value.clone());

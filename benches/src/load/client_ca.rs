@@ -26,6 +26,7 @@ impl ClientCa {
         if let Some(group) = group {
             params.distinguished_name.push(DnType::OrganizationName, group);
         }
+
         params.distinguished_name.push(DnType::CommonName, name);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let certificate = params.signed_by(&key, &self.0)?;

@@ -43,6 +43,7 @@ impl Events {
             if let Some(event) = protobuf::take_event(&mut self.received)? {
                 return read(&event).map(Some);
             }
+
             // Most watches are idle, and should hold no buffer.
             if self.received.is_empty() {
                 self.received = BytesMut::new();
@@ -58,6 +59,7 @@ fn read(event: &WatchEvent) -> Result<Event> {
     if event.kind == "ERROR" {
         return Err(protobuf::status(object)?.into());
     }
+
     Ok(Event {
         is_bookmark: event.kind == "BOOKMARK",
         metadata: protobuf::metadata(object)?,

@@ -46,6 +46,7 @@ pub async fn prepare(run: &Run, client: &mut Client) -> Result<()> {
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
         "subjects": subjects,
     });
+
     let path = format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{}/rolebindings", run.args.namespace);
     client
         .expect(Method::POST, &path, Bytes::from(binding.to_string()), &[201])
@@ -68,6 +69,7 @@ pub async fn run(run: &Arc<Run>, target: &Target) -> Result<FairnessResult> {
     let flooded = run_victim(run, victim).await;
     flood.stop.store(true, Ordering::Relaxed);
     thread.join().map_err(|_| anyhow!("the flood panicked"))??;
+
     let flooded = flooded?;
     let notes = vec![
         format!("victim, quiet:       {}", format_latency(&quiet.counters.latency_us)),
@@ -110,6 +112,7 @@ async fn run_victim(run: &Arc<Run>, client: Client) -> Result<VictimStats> {
             (ticket.due.elapsed(), response)
         }));
     }
+
     let mut stats = VictimStats { counters: Counters::default(), rejected: 0 };
     for request in requests {
         let (latency, response) = request.await?;

@@ -67,10 +67,12 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
             })
         })
         .collect();
+
     let mut created: u64 = 0;
     for creator in creators {
         created += creator.await??;
     }
+
     total.send_replace(created);
     let mut counters = Counters::default();
     for watch in watches {
@@ -111,11 +113,13 @@ async fn follow(
             watch = resumed;
             continue;
         };
+
         if let Some(started) = lock(&sent).get(&added.name) {
             run.progress.inc(1);
             counters.count(started.elapsed(), Ok(added.bytes));
         }
     }
+
     let expected = *expected.borrow();
     if expected != u64::MAX && counters.done < expected {
         counters.failed += expected - counters.done;

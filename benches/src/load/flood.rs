@@ -29,6 +29,7 @@ pub async fn prepare(args: &Args, client: &mut Client) -> Result<()> {
     if args.flood != FloodKind::Cel {
         return Ok(());
     }
+
     let rules: Vec<_> = (1..=12)
         .map(|n| json!({"rule": format!("self.all(a, self.all(b, a + b != -{n}))")}))
         .collect();
@@ -44,6 +45,7 @@ pub async fn prepare(args: &Args, client: &mut Client) -> Result<()> {
             "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
         },
     });
+
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     client
         .expect(Method::POST, path, Bytes::from(crd.to_string()), &[201, 409])
@@ -69,6 +71,7 @@ impl Flood {
             for _ in 0..args.connections.min(args.concurrency) {
                 clients.push(with_headers(Client::connect(target).await?, args.flood));
             }
+
             let mut users = users(args).into_iter().cycle();
             let mut flows = Vec::new();
             for client in clients.iter().cycle().take(args.concurrency as usize) {
@@ -112,6 +115,7 @@ fn request(run: &Run, flow: u64) -> (Method, String, &'static str, Bytes) {
         let terms: String = (0..2500).map(|number| format!("metadata.name!={number},")).collect();
         format!("{collection}?{query}fieldSelector={terms}metadata.namespace!={}", run.args.namespace)
     };
+
     let bodiless = |method, path| (method, path, "", Bytes::new());
     match run.args.flood {
         FloodKind::Tables | FloodKind::Lists | FloodKind::Protobuf | FloodKind::Yaml | FloodKind::Gzip => {

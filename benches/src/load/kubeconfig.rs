@@ -57,6 +57,7 @@ pub fn read(path: &Path) -> Result<Target> {
     if uri.scheme_str() != Some("https") {
         bail!("server {server:?}: only https is supported");
     }
+
     let host = uri
         .host()
         .ok_or_else(|| anyhow!("server {server:?} has no host"))?
@@ -73,6 +74,7 @@ pub fn read(path: &Path) -> Result<Target> {
             roots.add(cert?)?;
         }
     }
+
     let identity = match (read_pem(user, "client-certificate", base)?, read_pem(user, "client-key", base)?) {
         (Some(cert), Some(key)) => {
             let chain = CertificateDer::pem_slice_iter(&cert).collect::<Result<Vec<_>, _>>()?;
@@ -80,6 +82,7 @@ pub fn read(path: &Path) -> Result<Target> {
         }
         _ => None,
     };
+
     let roots = Arc::new(roots);
     let tls = tls_config(roots.clone(), identity)?;
     let authorization = user["token"].as_str().map(bearer).transpose()?;
@@ -107,6 +110,7 @@ fn tls_config(roots: Arc<RootCertStore>, identity: Option<Identity>) -> Result<C
         None => builder.with_no_client_auth(),
     };
     tls.alpn_protocols = vec![b"h2".to_vec()];
+
     // client-go has no session cache.
     tls.resumption = Resumption::disabled();
     Ok(tls)
@@ -129,6 +133,7 @@ fn read_pem(entry: &Value, key: &str, base: &Path) -> Result<Option<Vec<u8>>> {
                 .with_context(|| format!("{key}-data"))?,
         ));
     }
+
     match entry[key].as_str() {
         Some(file) => {
             let path = base.join(file);

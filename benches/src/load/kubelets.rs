@@ -75,6 +75,7 @@ pub async fn run(
         statistics: statistics.clone(),
     };
     users.grant_permissions(client, &cluster).await?;
+
     let agent = if run.args.phases {
         Some(users.agent(client, &cluster).await?)
     } else {
@@ -88,6 +89,7 @@ pub async fn run(
     let watches = kubelets.iter().map(|kubelet| kubelet.informers.len()).sum::<usize>() + CONTROLLERS.len();
     statistics.begin_load();
     meter.restart()?;
+
     let spacing = heartbeat::INTERVAL / run.args.nodes;
     let mut tasks: JoinSet<()> = (0..).zip(heartbeats).map(|(n, heartbeat)| heartbeat.run(spacing * n)).collect();
     let schedule = Arc::new(Schedule { cluster, kubelets, user: users.own(Role::User) });
@@ -102,6 +104,7 @@ pub async fn run(
     } else {
         sleep(Duration::try_from_secs_f64(run.args.seconds)?).await;
     }
+
     let phase = statistics.end_phase();
     notes.extend(phase.lines());
     Ok(phase.into_writes())
@@ -114,6 +117,7 @@ async fn start_control_plane(client: &Client, cluster: &Cluster, users: &Users) 
         Thread::spawn(administrator::run(rest, cluster.namespace(0), Operation::Administer))?,
         Thread::spawn(administrator::run(by_name, cluster.namespace(0), Operation::AdministerByName))?,
     ];
+
     let client = &mut client.clone().with_header("accept", MEDIA_TYPE);
     for name in CONTROLLERS {
         let lease = Lease::create(client, "kube-system", &cluster.name(name)).await?;
@@ -134,6 +138,7 @@ async fn start_kubelets(run: &Run, cluster: &Arc<Cluster>, users: &Users) -> Res
             .kube_proxy
             .then(|| users.named(Role::KubeProxy, "system:kube-proxy", None))
             .transpose()?;
+
         let proxy = proxy.map(|proxy| Rest {
             transport: proxy.transport.new_process_on(rest.transport.machine),
         });
@@ -144,6 +149,7 @@ async fn start_kubelets(run: &Run, cluster: &Arc<Cluster>, users: &Users) -> Res
         run.progress.inc(1);
         result.flatten().with_context(|| format!("{name} did not start"))
     };
+
     stream::iter(0..cluster.nodes)
         .map(start)
         .buffered(STARTS_MAX)

@@ -53,6 +53,7 @@ impl Lease {
             .context("Lease is not built in")?;
         let mut lease = decode(decode_envelope(&self.latest)?.raw, &schema)?;
         lease["spec"]["renewTime"] = now().to_rfc3339_micro().into();
+
         let mut message = Vec::new();
         let mut body = Vec::new();
         encode(&lease, &schema, &mut message);

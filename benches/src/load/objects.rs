@@ -20,6 +20,7 @@ impl Objects {
             ObjectKind::Configmap => "configmaps",
             ObjectKind::Pod => "pods",
         };
+
         let payload = &"0123456789abcdef".repeat(args.size.div_ceil(16))[..args.size];
         let template = manifest(args.kind, "<name>", payload);
         let template = String::from_utf8_lossy(&template);

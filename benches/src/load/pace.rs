@@ -51,10 +51,12 @@ impl Pace {
         if self.requests_max > 0 && number >= self.requests_max {
             return None;
         }
+
         let due = self.schedule(number);
         if self.until.is_some_and(|until| due >= until) {
             return None;
         }
+
         let delay = due.saturating_duration_since(Instant::now());
         if delay.is_zero() {
             return Some(Ticket { number, due });
@@ -64,6 +66,7 @@ impl Pace {
             tokio::task::spawn_blocking(move || std::thread::sleep(delay)).await.ok()?;
             return Some(Ticket { number, due: Instant::now() });
         }
+
         tokio::time::sleep_until(due.into()).await;
         Some(Ticket { number, due })
     }

@@ -22,6 +22,7 @@ pub fn draw(report: &Report, path: &Path) -> Result<()> {
     let root = SVGBackend::new(path, (900, 480)).into_drawing_area();
     let failed = |e| anyhow!("cannot draw {}: {e}", path.display());
     root.fill(&WHITE).map_err(|e| failed(e.to_string()))?;
+
     let mut chart = ChartBuilder::on(&root)
         .caption(title, ("sans-serif", 22))
         .margin(12)
@@ -29,6 +30,7 @@ pub fn draw(report: &Report, path: &Path) -> Result<()> {
         .y_label_area_size(64)
         .build_cartesian_2d(0.0..4.0, 0.0..top)
         .map_err(|e| failed(e.to_string()))?;
+
     chart
         .configure_mesh()
         .x_labels(5)

@@ -102,6 +102,7 @@ pub fn take_event(received: &mut BytesMut) -> Result<Option<WatchEvent>> {
     let Some((length, rest)) = received.split_first_chunk() else {
         return Ok(None);
     };
+
     let length = u32::from_be_bytes(*length) as usize;
     if rest.len() < length {
         return Ok(None);

@@ -78,14 +78,17 @@ impl Report {
             self.conflicts,
         );
         out += "latency:";
+
         for p in PERCENTILES {
             out += &format!("  p{p} {:.3} ms", self.latency_us.value_at_percentile(p) as f64 / 1000.0);
         }
+
         out.push('\n');
         if let (Some(usage), Some(each)) = (&self.usage, self.cpu_us_each()) {
             let peaks: Vec<String> = usage.peak_kib.iter().map(|k| format!("{:.1}", *k as f64 / 1024.0)).collect();
             out += &format!("servers: {each:.1} µs CPU each, peak memory {} MiB\n", peaks.join(" + "));
         }
+
         for note in &self.notes {
             out += &format!("{note}\n");
         }

@@ -89,6 +89,7 @@ impl Row {
             }
             _ => client,
         };
+
         match self {
             Row::ListTable => client.with_header("accept", TABLE),
             Row::ListMetadata => client.with_header("accept", METADATA),

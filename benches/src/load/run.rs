@@ -45,6 +45,7 @@ impl Run {
             }
             anyhow::Ok(())
         };
+
         try_join_all(clients.iter().cycle().take(POPULATE_CONCURRENCY).cloned().map(worker))
             .await
             .map(drop)
@@ -100,6 +101,7 @@ pub async fn drive(
             })
         })
         .collect();
+
     let mut total = Counters::default();
     for worker in workers {
         total.merge(worker.await?);

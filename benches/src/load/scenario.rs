@@ -36,6 +36,7 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
         !args.poisson || (args.scenario == Scenario::Traffic && args.rate > 0.0),
         "--poisson needs traffic at a --rate"
     );
+
     let mut clients = Vec::new();
     let concurrency = if args.scenario == Scenario::CreateOneAtATime {
         1
@@ -45,12 +46,14 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
     for _ in 0..args.connections.min(concurrency) {
         clients.push(Client::connect(&target).await?);
     }
+
     let progress = if args.quiet {
         ProgressBar::hidden()
     } else {
         ProgressBar::new_spinner()
     };
     progress.set_style(ProgressStyle::with_template("{spinner} {msg} {pos} ({per_sec}) {elapsed}")?);
+
     let tag = format!("{:08x}", rand::rng().random::<u32>());
     let run = Arc::new(Run { objects: Objects::new(&args), args, tag, progress });
     prepare(&run, &mut clients).await?;
@@ -72,11 +75,13 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
     };
     let measured = meter.stop()?;
     run.progress.finish_and_clear();
+
     let args = &run.args;
     let settings = json!({
         "concurrency": concurrency, "connections": clients.len(), "rate": args.rate, "kind": format!("{:?}", args.kind),
         "size": args.size, "objects": args.objects, "limit": args.limit, "watchers": args.watchers,
     });
+
     let unit = if args.scenario == Scenario::WatchFanOut {
         "events"
     } else {
@@ -100,6 +105,7 @@ async fn prepare(run: &Arc<Run>, clients: &mut [Client]) -> Result<()> {
     if run.args.scenario == Scenario::Fairness {
         fairness::prepare(run, &mut clients[0]).await?;
     }
+
     run.populate("objects", clients, needed, async |client, n| {
         let body = run.objects.manifest(&seed_name(n));
         client

@@ -38,6 +38,7 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     let fixtures = Fixtures::new(&run.args);
     let administrator = &mut clients[0].clone();
     fixtures.prepare(run, clients, row).await?;
+
     let senders = Senders::new(&run.args, row, target, administrator).await?;
     let watchers = watchers::start(&senders, administrator, &fixtures, row, count).await?;
     let clients = try_join_all(clients.iter().map(|_| senders.controller())).await?;
@@ -45,10 +46,12 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     for node in (0..NODES).filter(|_| row.is_from_node()) {
         nodes.extend(senders.node(&fixtures.node(node)).await?);
     }
+
     let leases = match row {
         Row::RenewLease | Row::GetLease => create_leases(run, &senders, &clients[0]).await?,
         _ => VecDeque::new(),
     };
+
     let token_requests = if row == Row::RequestToken {
         fixtures.token_requests(administrator).await?
     } else {
@@ -101,6 +104,7 @@ impl Requests for Traffic {
         let client = own.as_mut().unwrap_or(client);
         let change = self.salt.wrapping_add(n as u32);
         let tag = format!("{change:08x}");
+
         match self.row {
             Row::CreatePod => fixtures.create_pod(client, n).await,
             Row::PatchStatus | Row::PatchStatusWatched | Row::PatchStatusWatchedByNode => {

@@ -44,6 +44,7 @@ pub fn read(pids: &[u32]) -> Result<Usage> {
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks: u32 = [11, 12].iter().filter_map(|i| fields.get(*i)?.parse::<u32>().ok()).sum();
         usage.cpu += TICK * ticks;
+
         let threads =
             std::fs::read_dir(format!("/proc/{pid}/task"))?.filter_map(|entry| thread_cpu(entry.ok()?.path()));
         usage.threads.extend(threads);

@@ -78,6 +78,7 @@ pub fn make_replica(pod: &mut Value, template: u64) {
     pod["metadata"]["ownerReferences"] = json!([
         {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": owner, "uid": uid, "controller": true, "blockOwnerDeletion": true},
     ]);
+
     for container in pod["spec"]["containers"].as_array_mut().into_iter().flatten() {
         for (number, variable) in container["env"].as_array_mut().into_iter().flatten().enumerate() {
             *variable = json!({"name": format!("OPTION_{template}_{number}"), "value": format!("{hash}-{number}")});
@@ -137,6 +138,7 @@ pub fn custom_resource_definition() -> Value {
         },
         "x-kubernetes-validations": [{"rule": "self.port < 65536 && !self.address.endsWith('.')"}],
     });
+
     let backends = json!({
         "type": "array", "items": backend, "maxItems": 50,
         "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"],

@@ -27,6 +27,7 @@ pub async fn start(args: &Args) -> Result<Handle> {
             leader = Some(channel);
         }
     }
+
     let leader = leader.ok_or_else(|| anyhow!("none of the endpoints is the leader"))?;
     let (handle, mut requests) = mpsc::channel::<Request>(4096);
     tokio::spawn(async move {
@@ -50,6 +51,7 @@ async fn execute(mut client: KvClient<Channel>, request: &Request) -> Result<()>
                 key: request.key.clone(),
                 target_union: Some(pb::compare::TargetUnion::ModRevision(0)),
             };
+
             let put = pb::PutRequest {
                 key: request.key.clone(),
                 value: request.value.clone(),

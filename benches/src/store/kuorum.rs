@@ -18,6 +18,7 @@ pub async fn start(args: &Args) -> Result<Handle> {
     let (Some(ca), Some(cert), Some(key)) = (args.cacert.clone(), args.cert.clone(), args.key.clone()) else {
         bail!("kuorum's store needs --cacert, --cert and --key (a front-end's certificate)");
     };
+
     let store = Store::connect(Config::new(args.endpoints.clone(), TlsFiles::new(ca, cert, key)));
     let resource = store.register(ResourceSpec {
         prefix: PREFIX.to_owned(),
@@ -28,6 +29,7 @@ pub async fn start(args: &Args) -> Result<Handle> {
     tokio::time::timeout(super::TIMEOUT, store.wait_ready())
         .await
         .map_err(|_| anyhow!("timed out connecting to the store"))?;
+
     let (handle, mut requests) = mpsc::channel::<Request>(4096);
     let shared = Arc::new((store, resource));
     tokio::spawn(async move {
@@ -49,6 +51,7 @@ async fn execute(store: &Store, resource: &Resource, request: &Request) -> Resul
             let name = request.key.rsplit(|b| *b == b'/').next().unwrap_or_default();
             let name = std::str::from_utf8(name)?;
             let payload = std::str::from_utf8(&request.value)?;
+
             // Wrap the same payload as etcd's in an object, because the cache parses its metadata.
             let head = format!("{{\"metadata\":{{\"name\":\"{name}\",");
             let json = format!("{head}\"namespace\":\"bench\"}},\"data\":{{\"v\":\"{payload}\"}}}}");

@@ -79,16 +79,19 @@ impl ApiClient {
             response_bytes_max: RESPONSE_BYTES_MAX,
             ..Endpoint::new(url, TIMEOUT)
         };
+
         let mut delays = RETRY_DELAYS_MS.into_iter().map(Duration::from_millis);
         loop {
             if let Some(failure) = self.failure.get() {
                 return Err(Error::Api(failure.clone()));
             }
+
             let result = self.send(&method, &endpoint, body.clone());
             // Every request may be repeated: a second create is harmless, and an update has a precondition.
             let is_transient = result
                 .as_ref()
                 .map_or(true, |response| matches!(response.code.as_u16(), 429 | 502..=504));
+
             match (result, delays.next().filter(|_| is_transient)) {
                 (_, Some(delay)) => std::thread::sleep(delay),
                 (Ok(response), None) if response.code == StatusCode::UNAUTHORIZED => {
@@ -121,6 +124,7 @@ impl Api for ApiClient {
             certificate_authority,
             ..Kubeconfig::default()
         };
+
         let url = url.parse().map_err(|_| anyhow!("{url:?} is not a URL"))?;
         let endpoint = Endpoint {
             response_bytes_max: RESPONSE_BYTES_MAX,
@@ -142,9 +146,11 @@ fn encode(method: &Method, body: &Value) -> (HeaderMap, Bytes) {
     let typed = |content_type, bytes: Vec<u8>| {
         (HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]), bytes.into())
     };
+
     let json = body.to_string().into_bytes();
     let object = PartialObjectMetadata::of(body);
     let (group, version) = object.api_version().split_once('/').unwrap_or(("", object.api_version()));
+
     match catalog().kind(group, version, object.kind()) {
         _ if method == Method::PATCH => typed("application/merge-patch+json", json),
         Some(schema) if json.len() > REQUEST_BYTES_MAX => {

@@ -109,6 +109,7 @@ fn list(backup: &Backup, out: Output) {
         let ranges: Vec<Value> = backup.ranges().iter().map(range_json).collect();
         return print_json(&json!({"ranges": ranges, "size_bytes": backup.size_bytes()}));
     }
+
     let mut table = Table::new([
         "FROM",
         "TO",
@@ -120,6 +121,7 @@ fn list(backup: &Backup, out: Output) {
         "HISTORY",
         "GAP BEFORE",
     ]);
+
     for Range { first, last, bases, chain, identity, gap, .. } in backup.ranges() {
         table.row([
             format_time(first.time_ms),
@@ -133,6 +135,7 @@ fn list(backup: &Backup, out: Output) {
             gap.clone().unwrap_or_default(),
         ]);
     }
+
     println!("{table}The backup takes {}.", format_bytes(backup.size_bytes()));
     for range in backup.ranges() {
         if let Err(error) = range.check_complete() {
@@ -145,6 +148,7 @@ async fn verify(backup: &Backup, out: Output) -> Result<()> {
     let mut table = Table::new(["FROM", "TO", "BASES", "KEYS IN BASES", "CHANGES", "CHAIN", "CLUSTER", "RESULT"]);
     let mut ranges = Vec::new();
     let mut all_problems = Vec::new();
+
     for range in backup.ranges() {
         let verified = backup.verify(range, progress_bar()?).await;
         let problems: Vec<String> = verified.problems.iter().map(ToString::to_string).collect();
@@ -158,16 +162,19 @@ async fn verify(backup: &Backup, out: Output) -> Result<()> {
             range.identity.cluster.to_string(),
             if problems.is_empty() { "ok" } else { "FAILED" }.to_owned(),
         ]);
+
         let mut json = range_json(range);
         (json["keys"], json["changes"], json["problems"]) =
             (verified.keys.into(), verified.changes.into(), json!(problems));
         ranges.push(json);
         all_problems.extend(problems);
     }
+
     match out {
         Output::Table => print!("{table}{}", all_problems.iter().map(|line| format!("{line}\n")).collect::<String>()),
         Output::Json => print_json(&json!({"ok": all_problems.is_empty(), "ranges": ranges})),
     }
+
     ensure!(
         all_problems.is_empty(),
         "the backup is not intact. If its last range has failed, restart `kuorum ctl backup run` with --new-base"

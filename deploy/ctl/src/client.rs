@@ -80,6 +80,7 @@ impl Client {
             .http2_keep_alive_interval(self.timeout)
             .keep_alive_timeout(self.timeout)
             .keep_alive_while_idle(true);
+
         if let Some(timeout) = timeout {
             transport = transport.timeout(timeout);
         }
@@ -120,6 +121,7 @@ impl Client {
         let Some(error) = error.downcast_ref::<MemberError>().filter(|error| error.is_retryable) else {
             return false;
         };
+
         let has_others = self
             .target
             .endpoints
@@ -149,15 +151,18 @@ impl Client {
             .iter()
             .filter(|endpoint| !self.has_failed(endpoint))
             .peekable();
+
         let mut asked = FuturesUnordered::new();
         let mut failures = Vec::new();
         let mut leaderless = None;
+
         loop {
             asked.extend(
                 untried
                     .next()
                     .map(|endpoint| async move { (endpoint, self.status(endpoint).await) }),
             );
+
             let (endpoint, response) = tokio::select! {
                 biased;
                 Some(response) = asked.next() => response,
@@ -204,6 +209,7 @@ impl Client {
                     .filter_map(|member| member.client_urls.into_iter().next()),
             );
         }
+
         // Right after a restore, the members have not published their client URLs yet.
         Ok(if urls.is_empty() { self.target.endpoints.clone() } else { urls })
     }
@@ -225,6 +231,7 @@ impl Client {
                      If they are lost for good, run `kuorum ctl snapshot save` and restore every member from that file"
                 );
             }
+
             if is_last {
                 return Err(error);
             }
@@ -256,6 +263,7 @@ impl Client {
         if status.member.as_ref().is_some_and(|member| member.id == status.leader_id) {
             return Ok((endpoint, connection));
         }
+
         let leader = self.members().await?.into_iter().find(|member| member.id == status.leader_id);
         let Some(url) = leader.and_then(|member| member.client_urls.into_iter().next()) else {
             bail!("the leader {:x} has no client URL", status.leader_id);

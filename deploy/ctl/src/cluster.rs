@@ -28,6 +28,7 @@ pub async fn health(client: &Client, whole_cluster: bool, out: Output) -> Result
         problems.extend(conflict.as_ref().map(ToString::to_string));
         rows.push((endpoint, problems.is_empty(), problems.join(", ")));
     }
+
     rows.extend(failures.drain(..).map(|(endpoint, error)| (endpoint, false, error)));
     match out {
         Output::Table => {
@@ -44,6 +45,7 @@ pub async fn health(client: &Client, whole_cluster: bool, out: Output) -> Result
                 .collect(),
         ),
     }
+
     if rows.iter().any(|(_, healthy, _)| !healthy) {
         bail!("unhealthy");
     }
@@ -64,6 +66,7 @@ pub async fn hashkv(client: &Client, whole_cluster: bool, revision: u64, out: Ou
         Ok(response.map_err(|status| rpc_error(endpoint, status))?.into_inner())
     };
     let (responses, failures) = ask_all(client, whole_cluster, hash).await?;
+
     match out {
         Output::Table if responses.is_empty() => {}
         Output::Table => {
@@ -90,6 +93,7 @@ pub async fn hashkv(client: &Client, whole_cluster: bool, revision: u64, out: Ou
                 .collect(),
         ),
     }
+
     check_failures(failures)?;
     // Hashes are comparable only at the same revision and compact revision.
     let differ = responses.windows(2).any(|pair| {
@@ -118,6 +122,7 @@ pub async fn move_leader(client: &Client, member: &str, out: Output) -> Result<(
         .map_err(|status| rpc_error(&endpoint, status))?;
     let elected = moved.into_inner().leader_id;
     ensure!(elected == id, "{member} did not take over: the transfer ended in an election, which {elected:x} has won");
+
     match out {
         Output::Table => println!("Leadership transferred from {before:x} to {id:x}"),
         Output::Json => print_json(&json!({"from": before, "to": id})),
@@ -151,6 +156,7 @@ pub async fn alarms(client: &Client, disarm: bool, out: Output) -> Result<()> {
         .map_err(|status| rpc_error(&endpoint, status))?
         .into_inner()
         .alarms;
+
     match out {
         Output::Table => {
             for alarm in &alarms {

@@ -20,6 +20,7 @@ impl Confirmation {
         }
         ensure!(stdin().is_terminal(), "this {effect}: confirm it with --yes");
         eprint!("This {effect}. Continue? [y/N] ");
+
         // Not one of the runtime's threads, for which the process would wait after a signal.
         let (sender, line) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || sender.send(stdin().lines().next()));

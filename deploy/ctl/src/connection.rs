@@ -52,6 +52,7 @@ impl ConnectionArgs {
         if let Some(directory) = self.local_directory(None)? {
             return local::open(&directory);
         }
+
         let url = |endpoint: &String| {
             let endpoint = endpoint.trim_end_matches('/');
             if endpoint.contains("://") {
@@ -60,6 +61,7 @@ impl ConnectionArgs {
                 format!("https://{endpoint}")
             }
         };
+
         let endpoints = if self.endpoints.is_empty() {
             vec![DEFAULT_ENDPOINT.to_owned()]
         } else {

@@ -58,6 +58,7 @@ fn print_table(level: u64, statuses: &[StatusResponse]) {
         let supported = reported(status.supported_feature_level).to_string();
         table.row(["member", name(status), &status.version, &supported, ""].map(str::to_owned));
     }
+
     for status in statuses {
         for front_end in &status.front_ends {
             let supported = front_end.supported_feature_level.to_string();
@@ -96,6 +97,7 @@ async fn raise(client: &Client, out: Output) -> Result<()> {
         }
         Err(status) => return Err(rpc_error(&endpoint, status)),
     };
+
     let previous = raised.previous_level;
     let level = raised.level;
     match out {

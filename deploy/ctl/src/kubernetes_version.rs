@@ -87,6 +87,7 @@ async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
     } else {
         Vec::new()
     };
+
     match out {
         Output::Json => print_json(&json!({
             "kubernetesVersion": version.to_string(), "latestKubernetesVersion": latest.to_string(), "obstacles": obstacles,
@@ -112,6 +113,7 @@ async fn raise(cluster: &Cluster, target: &mut Option<Release>, client: &Client,
     let is_implicit = target.is_none();
     let version = *target.get_or_insert(previous.next());
     ensure!(version >= previous, "the cluster serves Kubernetes {previous}, and cannot be lowered to {version}");
+
     if version > previous {
         let refusal = |why: String| anyhow!("cannot raise the cluster from Kubernetes {previous} to {version}: {why}");
         if let Some(warning) = stored.check_step(version).map_err(refusal)? {
@@ -119,6 +121,7 @@ async fn raise(cluster: &Cluster, target: &mut Option<Release>, client: &Client,
         }
         let obstacles = cluster.obstacles(client, previous, version).await?.join("; ");
         ensure!(obstacles.is_empty(), refusal(obstacles));
+
         // Stopped front-ends are no obstacle, so a repeated command would raise again and again.
         let may_be_repeated = is_implicit && mod_revision != 0 && !stored.is_inferred;
         if may_be_repeated && !cluster.has_front_end_run_since(mod_revision).await? {
@@ -126,6 +129,7 @@ async fn raise(cluster: &Cluster, target: &mut Option<Release>, client: &Client,
         }
         cluster.write(version, mod_revision).await?;
     }
+
     match out {
         Output::Json => print_json(
             &json!({"previousKubernetesVersion": previous.to_string(), "kubernetesVersion": version.to_string()}),
@@ -174,6 +178,7 @@ impl Cluster {
             .await
             .map_err(error)?
             .into_inner();
+
         Ok(self
             .timeout
             .next(&mut responses)

@@ -193,10 +193,12 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
         CtlCommand::Reencrypt(reencrypt) => return reencrypt::run(reencrypt, &args.connection, out).await,
         command => command,
     };
+
     let client = client::Client::new(&args.connection)?;
     if matches!(&command, CtlCommand::Member(command) if !matches!(command, MemberCommand::List)) {
         client.target.check_has_peers()?;
     }
+
     match command {
         CtlCommand::Status(members) => status::status(&client, members.cluster, out).await,
         CtlCommand::Health(members) => cluster::health(&client, members.cluster, out).await,

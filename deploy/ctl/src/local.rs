@@ -29,6 +29,7 @@ pub(super) fn find(kubeconfig: Option<&Path>) -> Result<Option<PathBuf>> {
     let kubeconfig = kubeconfig
         .map(Path::to_path_buf)
         .or_else(|| env::var_os("KUBECONFIG").map(PathBuf::from));
+
     // A relative path keeps the address of a Unix socket within its 107 bytes.
     let relative = |path: PathBuf| match env::current_dir().map(|current| path.strip_prefix(current)) {
         Ok(Ok(relative)) => relative.to_path_buf(),
@@ -42,6 +43,7 @@ fn choose(named: Option<PathBuf>, defaults: &[PathBuf]) -> Result<Option<PathBuf
     if let Some(named) = named.filter(|directory| describe(directory).is_some()) {
         return Ok(Some(named));
     }
+
     let found = defaults.iter().filter_map(|directory| Some((directory, describe(directory)?)));
     let (running, stopped): (Vec<_>, Vec<_>) = found.partition(|(_, target)| is_running(target));
     match (&running[..], &stopped[..]) {
@@ -94,6 +96,7 @@ fn describe(directory: &Path) -> Option<Target> {
             transport: Transport::Dev(socket),
         });
     }
+
     let operator = directory.join("operator");
     if operator.join("operator.crt").is_file() {
         let endpoints = COMPOSE_MEMBERS.map(|name| format!("https://{name}:2379")).into();
@@ -102,6 +105,7 @@ fn describe(directory: &Path) -> Option<Target> {
             transport: Transport::Sockets(Credentials::in_directory(&operator), operator.join("sockets")),
         });
     }
+
     let store = directory.join("pki/store");
     let listed = fs::read_to_string(directory.join(ENDPOINTS_FILE))
         .ok()
@@ -166,6 +170,7 @@ mod tests {
         );
         assert_eq!(open(processes).unwrap().endpoints, [endpoint]);
         assert!(open(root.path()).is_err());
+
         fs::set_permissions(processes, fs::Permissions::from_mode(0o1777)).unwrap();
         assert!(open(processes).err().unwrap().to_string().contains("every user can write"));
     }

@@ -23,6 +23,7 @@ async fn change(
         if is_done(&members) {
             return Ok(members);
         }
+
         Ok(send(&mut leader)
             .await
             .map_err(|status| rpc_error(&endpoint, status))?
@@ -55,12 +56,14 @@ pub async fn add(client: &Client, request: MemberAddRequest, out: Output) -> Res
             .inspect(|_| eprintln!("Warning: {name} was added before, and --learner stays as it was then."))
             .is_some()
     };
+
     let members = change(client, is_done, async |leader| leader.member_add(request.clone()).await).await?;
     if out == Output::Table {
         let id = members.iter().find(|member| member.name == *name).map_or(0, |member| member.id);
         println!("Member {id:16x} added to the cluster. Start it with:\n");
         print_flags(&join_flags(name, &members));
     }
+
     print_members(&members, out);
     Ok(())
 }
@@ -77,6 +80,7 @@ pub async fn update(client: &Client, member: &str, peer_urls: Vec<String>, out: 
     if out == Output::Table {
         println!("Member {:16x} updated", moved.id);
     }
+
     print_members(&members, out);
     Ok(())
 }
@@ -89,6 +93,7 @@ pub async fn remove(client: &Client, member: &str, out: Output) -> Result<()> {
     if out == Output::Table {
         println!("Member {id:16x} removed from the cluster");
     }
+
     print_members(&members, out);
     Ok(())
 }
@@ -104,6 +109,7 @@ pub async fn replace(client: &Client, member: &str, out: Output) -> Result<()> {
             bail!("{} is running at {url}: stop it first, or remove it with `ctl member remove`", old.name);
         }
     }
+
     // A further ID would lock out the replacement if it is just starting.
     let is_replacement = |member: &Member| member.id != old.id || is_unclaimed(member);
     let is_done = |members: &[Member]| members.iter().any(|member| member.name == old.name && is_replacement(member));
@@ -115,12 +121,14 @@ pub async fn replace(client: &Client, member: &str, out: Output) -> Result<()> {
         .cloned()
         .unwrap_or_default();
     let flags = join_flags(&new.name, &members);
+
     match out {
         Output::Table => {
             match new.id == old.id {
                 true => print!("Member {:x} has not started yet, and keeps its ID. ", old.id),
                 false => print!("Member {:x} is replaced by {:x}. ", old.id, new.id),
             }
+
             println!("Start {} with an empty data directory,\nwith the flags that it had, or with:\n", new.name);
             print_flags(&flags);
             println!("It gets its vote by itself when it has caught up.");
@@ -142,6 +150,7 @@ pub async fn promote(client: &Client, member: &str, out: Output) -> Result<()> {
     if out == Output::Table {
         println!("Member {id:16x} promoted");
     }
+
     print_members(&members, out);
     Ok(())
 }

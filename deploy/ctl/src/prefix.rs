@@ -120,6 +120,7 @@ async fn list(client: &Client, out: Output) -> Result<()> {
     let statuses = member_statuses(client).await?;
     let mut table = Table::new(["PREFIX", "KEYS", "SIZE", "FRONT-ENDS", "STATE", "QUOTA"]);
     let mut entries = Vec::new();
+
     for PrefixUsage { prefix, keys, bytes, incomplete, quota, .. } in clusters {
         let front_ends = front_ends(&statuses, &prefix.parse::<Prefix>().map_err(anyhow::Error::msg)?).len();
         let state = if incomplete { "incomplete" } else { "complete" };
@@ -132,6 +133,7 @@ async fn list(client: &Client, out: Output) -> Result<()> {
             let [objects, limit, history] = [object_bytes, limit_bytes, history_bytes].map(format_bytes);
             quota_text = format!("{objects} of {limit}, history {history}");
         }
+
         entries.push(entry);
         table.row([
             prefix,
@@ -142,6 +144,7 @@ async fn list(client: &Client, out: Output) -> Result<()> {
             quota_text,
         ]);
     }
+
     match out {
         Output::Table => print!("{table}"),
         Output::Json => print_json(&json!(entries)),

@@ -71,6 +71,7 @@ pub(super) async fn run(args: ReencryptArgs, connection: &ConnectionArgs, out: O
         };
         check_front_ends()?;
         reencrypt_all(&migrator, &targets, out)?;
+
         // A front-end may have started with the old file meanwhile.
         check_front_ends()
     };
@@ -87,6 +88,7 @@ fn select(resources: Vec<StoredResource>, keys: &Reencryptor, names: &[String]) 
     {
         bail!("{name} is not a stored resource that the encryption configuration covers");
     }
+
     targets.retain(|target| names.is_empty() || names.contains(&target.resource.name()));
     ensure!(!targets.is_empty(), "the encryption configuration covers no resource that the cluster serves");
     Ok(targets)
@@ -101,6 +103,7 @@ fn reencrypt_all(migrator: &Migrator<'_>, targets: &[Target], out: Output) -> Re
         let provider = &target.provider;
         let outcome = reencrypt(migrator, target)?;
         failed += usize::from(outcome.is_err());
+
         match (out, outcome) {
             (Output::Table, Ok(objects)) => println!("{name}: {objects} objects are stored with {provider}"),
             (Output::Table, Err(error)) => println!("{name}: failed: {}", printable(&error)),
@@ -110,9 +113,11 @@ fn reencrypt_all(migrator: &Migrator<'_>, targets: &[Target], out: Output) -> Re
             (Output::Json, Err(error)) => rows.push(json!({"resource": name, "provider": provider, "error": error})),
         }
     }
+
     if out == Output::Json {
         print_json(&json!({"resources": Value::Array(rows)}));
     }
+
     ensure!(
         failed == 0,
         "{failed} resources were not re-encrypted. Keep the old key, remove the cause, and run this again"
@@ -134,6 +139,7 @@ fn reencrypt(migrator: &Migrator<'_>, Target { resource, provider }: &Target) ->
         if succeeded.provider == provider.as_str() {
             return Ok(Ok(succeeded.total));
         }
+
         ensure!(
             attempt < ATTEMPTS,
             "the front-end stores {} with {}, but the file says {provider}. Keep the old key, give every front-end \

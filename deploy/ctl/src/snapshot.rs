@@ -79,6 +79,7 @@ fn status(file: &Path, out: Output) -> Result<()> {
         print_info(&snapshot::status(file)?, out);
         return Ok(());
     }
+
     let reader = Reader::open(file)?;
     let revision = reader.revision();
     let keys = reader.key_count();
@@ -88,9 +89,11 @@ fn status(file: &Path, out: Output) -> Result<()> {
     } else {
         "etcd database"
     };
+
     if !reader.is_hash_verified() {
         eprintln!("Warning: {} {}", file.display(), etcd::NO_HASH);
     }
+
     match out {
         Output::Table => {
             let mut table = Table::new(["FORMAT", "REVISION", "TOTAL KEYS", "TOTAL SIZE"]);

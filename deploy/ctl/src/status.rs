@@ -23,6 +23,7 @@ pub async fn status(client: &Client, whole_cluster: bool, out: Output) -> Result
                 .collect(),
         ),
     }
+
     super::history::check_same(&responses)?;
     check_failures(failures)
 }
@@ -47,6 +48,7 @@ fn print_table(responses: &[(String, StatusResponse)]) {
         "BEHIND",
         "ERRORS",
     ]);
+
     for (endpoint, status) in responses {
         let member = status.member.clone().unwrap_or_default();
         table.row([
@@ -75,6 +77,7 @@ fn print_table(responses: &[(String, StatusResponse)]) {
                 .join(", "),
         ]);
     }
+
     print!("{table}");
     for (_, leader) in responses {
         let name = leader.member.as_ref().map_or("", |member| &member.name);
@@ -82,6 +85,7 @@ fn print_table(responses: &[(String, StatusResponse)]) {
             println!("replication from {name} to {} is stalled: {}", follower.name, follower.error);
         }
     }
+
     for warning in responses.iter().flat_map(|(_, status)| status.clock_warnings()) {
         println!("{warning}");
     }
@@ -96,6 +100,7 @@ fn format_lag(status: &StatusResponse) -> String {
         } else {
             ("receiving", "from")
         };
+
         let done = format_bytes(transfer.bytes_done);
         let total = format_bytes(transfer.bytes_total);
         let error = if transfer.error.is_empty() {
@@ -105,6 +110,7 @@ fn format_lag(status: &StatusResponse) -> String {
         };
         format!("{verb} {done} of {total} {preposition} {}{error}", transfer.name)
     };
+
     entries
         .into_iter()
         .chain(status.transfers.iter().map(transfer))
@@ -120,6 +126,7 @@ fn status_json(endpoint: &str, status: &StatusResponse) -> Value {
             "error": transfer.error,
         })
     };
+
     let transfers: Vec<Value> = status.transfers.iter().map(transfer).collect();
     let followers: Vec<Value> = status
         .followers
@@ -131,6 +138,7 @@ fn status_json(endpoint: &str, status: &StatusResponse) -> Value {
             })
         })
         .collect();
+
     json!({"Endpoint": endpoint, "Status": {
         "member": status.member.as_ref().map(member_json),
         "version": status.version,
@@ -168,6 +176,7 @@ pub fn format_bytes(size: u64) -> String {
         value /= 1000.0;
         unit += 1;
     }
+
     if unit > 0 && value < 10.0 {
         format!("{value:.1} {}", UNITS[unit])
     } else {

@@ -57,6 +57,7 @@ struct MomentArgs {
 fn parse_past_time(text: &str) -> Result<u64, String> {
     /// Allows for a time that was read from another machine's clock.
     const CLOCK_SKEW_MS: u64 = 60_000;
+
     let time_ms = kuorum_backup::parse_time(text)?;
     let now_ms = kuorum_backup::now_ms();
     if time_ms > now_ms + CLOCK_SKEW_MS {
@@ -111,6 +112,7 @@ impl SourceArgs {
             .with_finish(ProgressFinish::AndClear);
         spinner.enable_steady_tick(SPINNER_INTERVAL);
         ensure!(self.chain.chain.is_none() || self.backup.is_some(), "--chain needs --backup");
+
         let positioned = match &self.backup {
             None => Positioned::in_store(connection, moment, &spinner).await?,
             Some(location) => match SnapshotSource::open(location.as_ref(), &spinner)? {
@@ -121,6 +123,7 @@ impl SourceArgs {
                 None => Positioned::in_backup(location, self.chain, moment, &spinner).await?,
             },
         };
+
         Ok(OpenSource {
             positioned,
             prefix: self.etcd_prefix,
@@ -179,6 +182,7 @@ impl OpenSource {
             spinner,
             is_backup,
         } = self;
+
         let work = move || work(&Reader { source: &*source, prefix, encryption }, revision, &spinner);
         let advice = if is_backup {
             "The backup may not reach back far enough"

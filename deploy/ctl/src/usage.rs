@@ -41,6 +41,7 @@ pub(super) async fn run(args: &UsageArgs, client: &Client, out: Output) -> Resul
         limit: args.top,
         recursive: args.recursive,
     };
+
     let scanning = async {
         let mut responses = inspect.usage(request).await?.into_inner();
         loop {
@@ -52,10 +53,12 @@ pub(super) async fn run(args: &UsageArgs, client: &Client, out: Output) -> Resul
             }
         }
     };
+
     let report = scanning.await.map_err(|status| match status.code() {
         Code::Unimplemented => anyhow!("{endpoint}: upgrade this member, or name an upgraded one in --endpoints"),
         _ => rpc_error(&endpoint, status),
     })?;
+
     drop(bar);
     ensure!(!args.recursive || report.nested.is_some(), "{endpoint}: upgrade this member for --recursive");
     match out {
@@ -71,11 +74,13 @@ fn print_tables(report: &UsageReport, prefix: &Prefix, quota_bytes: u64) {
             .writes_per_minute(row)
             .map_or_else(|| "-".to_owned(), |rate| rate.to_string())
     };
+
     let total = report.total.clone().unwrap_or_default();
     let [used, quota, bytes, history] =
         [report.store_bytes, quota_bytes, total.bytes, total.history_bytes].map(format_bytes);
     println!("The store uses {used} of its quota of {quota}.");
     println!("{prefix} has {} objects in {bytes}, and {history} of history.", total.objects);
+
     if let Some(nested) = report.nested.as_ref().filter(|nested| nested.count != 0) {
         let names = name_some(&nested.prefixes, nested.count);
         match nested.included {
@@ -83,10 +88,12 @@ fn print_tables(report: &UsageReport, prefix: &Prefix, quota_bytes: u64) {
             false => println!("The nested clusters {names} are left out: --recursive includes them."),
         }
     }
+
     let others = report.store_bytes.saturating_sub(total.bytes + total.history_bytes);
     if others != 0 {
         println!("Other prefixes take {}: see `kuorum ctl prefix list`, and --etcd-prefix.", format_bytes(others));
     }
+
     for (title, rows) in [("RESOURCE", &report.resources), ("NAMESPACE", &report.namespaces)] {
         let mut table = Table::new([title, "OBJECTS", "SIZE", "HISTORY", "WRITES/MIN"]);
         for row in rows {
@@ -101,6 +108,7 @@ fn print_tables(report: &UsageReport, prefix: &Prefix, quota_bytes: u64) {
         }
         print!("\n{table}");
     }
+
     for (title, rows) in [("LARGEST OBJECT", &report.largest), ("MOST WRITTEN OBJECT", &report.most_written)] {
         let mut table = Table::new([title, "NAMESPACE", "SIZE", "HISTORY", "WRITES/MIN"]);
         for row in rows {
@@ -131,6 +139,7 @@ fn to_json(report: &UsageReport, prefix: &Prefix, quota_bytes: u64) -> Value {
         }
         entry
     };
+
     let entries = |rows: &[UsageRow]| rows.iter().map(entry).collect::<Value>();
     json!({
         "prefix": prefix.to_string(),

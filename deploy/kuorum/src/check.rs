@@ -113,6 +113,7 @@ fn read_servers(args: &CheckArgs, report: &mut Report) -> Result<Vec<Server>> {
     for path in &args.paths {
         servers.extend(input::read(path, report)?);
     }
+
     for pid in &args.pids {
         servers.extend(input::from_process(*pid)?);
     }

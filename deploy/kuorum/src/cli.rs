@@ -101,6 +101,7 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         command = program.adapt(command, env);
         arguments.splice(..1, ["kuorum", program.subcommand()].map(OsString::from));
     }
+
     let mut warnings = Vec::new();
     let merged = match find_server(&command, &arguments) {
         Some((server, position)) => {
@@ -108,6 +109,7 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         }
         None => settings::merge_sources(command.clone(), arguments, |name| env.get(name).cloned()),
     };
+
     let matches = command
         .try_get_matches_from_mut(merged.map_err(ParseError::Settings)?)
         .map_err(ParseError::Usage)?;
@@ -116,6 +118,7 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
             warnings.extend(unsupported::warnings(table, server).map_err(ParseError::Settings)?);
         }
     }
+
     let flags = flag_values(&command, &matches).unwrap_or_default();
     let given_flags = given_flags(&command, &matches).unwrap_or_default();
     let process = Process {
@@ -125,6 +128,7 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         heap_bytes: Some(crate::heap::heap_bytes),
         ..Process::default()
     };
+
     let mut command = Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command;
     match &mut command {
         Command::Dev(args) => args.config.observability.process = Process { has_member: true, ..process },
@@ -302,6 +306,7 @@ mod tests {
             }
             command.get_subcommands_mut().for_each(walk);
         }
+
         let mut command = command();
         command.build();
         walk(&mut command);
@@ -330,6 +335,7 @@ mod tests {
         else {
             panic!("not a front-end");
         };
+
         let flags = args.config.observability.process.flags;
         let values = ["storage-servers", "secure-port", "tls-cert-file"].map(|name| flags[name].as_str());
         assert_eq!(values, ["a:1,b:2", "6443", ""]);

@@ -88,6 +88,7 @@ pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
         .data_dir
         .canonicalize()
         .with_context(|| format!("open {}", args.data_dir.display()))?;
+
     // The process has one metrics recorder. It is the front-end's, because only its `/metrics` is reachable.
     kuorum_apiserver_core::monitoring::start();
     let data_dir = dir.join("store");
@@ -97,12 +98,14 @@ pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
         keeps_expired_keys: copy.is_some(),
         ..MemberConfig::defaults()
     };
+
     // Start the store first: it locks the directory, so two processes cannot both generate certificates.
     let store = Embedded::with_config(member).await?;
     // The path as given is the shorter one, and a socket's must have at most 107 bytes.
     let socket = StoreSocket::bind(&args.data_dir, store.connector()).inspect_err(
         |error| tracing::warn!(%error, "cannot create {STORE_SOCKET}, so `kuorum ctl` cannot reach the store"),
     );
+
     let result = serve(&dir, args.config, &store, shutdown, start).await;
     drop(socket);
     store.shutdown().await;
@@ -113,6 +116,7 @@ async fn restore_copy(args: &DevArgs, dir: &Path, store: &Path) -> Result<Option
     let Some(source) = args.from.clone() else {
         return StoreCopy::check_absent(dir).map(|()| None);
     };
+
     let data = ClusterData {
         source,
         etcd_prefix: args.config.etcd_prefix.clone(),
@@ -151,6 +155,7 @@ async fn serve(
     let mut server = server::run_embedded(config, cache, shutdown.clone(), Box::new(started));
     let announced = announce(dir, &layout, address, start);
     let mut announced = std::pin::pin!(announced);
+
     let mut is_announced = false;
     let mut renewals = tokio::time::interval_at(tokio::time::Instant::now() + RENEW_INTERVAL, RENEW_INTERVAL);
     let failure = loop {
@@ -173,6 +178,7 @@ async fn serve(
         }
     };
     shutdown.cancel();
+
     // Let in-flight requests finish. The server's result is irrelevant after the failure.
     let _ = server.await;
     Err(failure)
@@ -191,6 +197,7 @@ fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
     if !config.external_hostname.is_empty() {
         sans.push(config.external_hostname.clone());
     }
+
     let spec = pki::PkiSpec {
         sans,
         members: Vec::new(),
@@ -200,6 +207,7 @@ fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
     for path in pki::renew::renew_invalid_cas(layout)? {
         tracing::warn!(path = %path.display(), "CA had expired or was not yet valid; renewed it");
     }
+
     pki::init(layout, &spec, false)?;
     renew(layout, &[])?;
     pki::ensure_serving_names(layout, &spec)?;
@@ -223,6 +231,7 @@ async fn announce(dir: &Path, layout: &Layout, address: oneshot::Receiver<Socket
     let Ok(address) = address.await else {
         return std::future::pending().await;
     };
+
     let endpoint = format!("https://{}", reachable(address));
     let path = dir.join("kubeconfig");
     let ca = std::fs::read_to_string(layout.ca().cert).context("read the CA certificate")?;
@@ -230,6 +239,7 @@ async fn announce(dir: &Path, layout: &Layout, address: oneshot::Receiver<Socket
     while !is_ready(&endpoint).await {
         tokio::time::sleep(READY_INTERVAL).await;
     }
+
     println!("kuorum {} is ready ({} ms)", env!("CARGO_PKG_VERSION"), start.elapsed().as_millis());
     println!("  endpoint:    {endpoint}");
     println!("  kubeconfig:  {}", path.display());

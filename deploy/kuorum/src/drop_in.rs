@@ -96,6 +96,7 @@ pub fn server_arguments(
     if is_etcd {
         variables = etcd::variables(server, env, warnings)?;
     }
+
     let file = env
         .get(&settings::env_variable(etcd::CONFIG_FILE))
         .map(|path| path.to_string_lossy().into_owned());
@@ -105,6 +106,7 @@ pub fn server_arguments(
             .map(|(arg, value)| Flag { arg, value }),
     );
     apply_config_file(server, &mut line, &mut variables, warnings)?;
+
     let variable = |name: &str| {
         let of_etcd = || variables.iter().find(|flag| settings::env_variable(flag.name()) == name);
         let own = env.get(name).filter(|value| !value.is_empty());
@@ -114,6 +116,7 @@ pub fn server_arguments(
             .or_else(|| Some(of_etcd()?.value.clone().into()))
     };
     warnings.extend(tolerated::warnings(&line));
+
     let merged = settings::merge_sources(command.clone(), [prefix, &line.into_arguments()].concat(), variable)?;
     // The added settings may use Go's spellings too.
     let mut line = CommandLine::parse(server, &merged[prefix.len()..]);
@@ -122,6 +125,7 @@ pub fn server_arguments(
         .filter(|text| !warnings.contains(text))
         .collect();
     warnings.extend(added);
+
     if program.is_some() {
         adjust::apply(server, &mut line, warnings);
     }
@@ -162,6 +166,7 @@ fn apply_config_file<'a>(
     if let Some(name) = others.iter().map(|flag| flag.name()).find(is_lost) {
         bail!("--config-file replaces all flags and variables, so {name} would not be enforced: set it in the file");
     }
+
     if !others.is_empty() {
         let names: Vec<_> = others.iter().map(|flag| flag.name()).collect();
         warnings.push(format!("--config-file is set, so these flags and variables are ignored: {}", names.join(", ")));

@@ -15,6 +15,7 @@ pub fn write_keeping_access(path: &Path, content: &[u8], mode: u32) -> io::Resul
     let Ok(old) = fs::metadata(path) else {
         return write_atomic(path, content, mode);
     };
+
     let mut file = AtomicFile::create(path, mode)?;
     match fchown(file.as_file(), Some(old.uid()), Some(old.gid())) {
         Ok(()) => file
@@ -24,6 +25,7 @@ pub fn write_keeping_access(path: &Path, content: &[u8], mode: u32) -> io::Resul
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
         Err(error) => return Err(error),
     }
+
     file.write_all(content)?;
     file.commit()
 }
@@ -40,6 +42,7 @@ fn numbered_copy(path: &Path, dir: &Path) -> io::Result<PathBuf> {
     let content = fs::read(path)?;
     let mut number = 0_u64;
     create_private_dir(dir)?;
+
     loop {
         number += 1;
         let copy = dir.join(format!("{}.{number}", path.file_name().unwrap_or_default().display()));

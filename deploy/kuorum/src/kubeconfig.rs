@@ -69,6 +69,7 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
         Some(user) => issue(&layout, user, args.group.as_deref().unwrap_or_default(), args.days)?,
         None => admin(&layout, &args.name)?,
     };
+
     let info = inspect(&client.cert_pem).context("read the client certificate")?;
     let user = &info.leaf.common_name;
     let date = info.not_after.date();
@@ -78,9 +79,11 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
         layout.admin().cert.display(),
         args.pki_dir.display()
     );
+
     if info.is_not_yet_valid() {
         eprintln!("Warning: the certificate is not yet valid: check the clock, or renew it with `kuorum pki rotate`.");
     }
+
     let config = build(&args.name, &args.server, &ca_pem, &client);
     if args.merge {
         let path = match args.output {
@@ -97,6 +100,7 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
     } else {
         print!("{}", yaml::write(&config));
     }
+
     eprintln!("the certificate of {user:?} expires on {date}; `kuorum pki rotate --kubeconfig FILE` renews it");
     Ok(())
 }
@@ -109,6 +113,7 @@ pub fn issue(layout: &Layout, user: &str, group: &str, days: u32) -> Result<Clie
     if let Err(error) = lock(layout).and_then(|_lock| record(layout.dir(), &[&issued.cert_pem])) {
         eprintln!("Warning: the certificate is not recorded, so keep a copy to revoke it with: {error:#}");
     }
+
     Ok(ClientCredentials {
         name: user.to_owned(),
         cert_pem: issued.cert_pem,
@@ -151,6 +156,7 @@ pub fn write(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
         .ok()
         .and_then(|text| crate::settings::parse_yaml(&text).ok())
         .unwrap_or_default();
+
     let cas = Bundle::parse(ca_pem);
     let remaining = users(config);
     let is_lost = |User { credentials: old, .. }: &User| {
@@ -188,6 +194,7 @@ fn merge(existing: Value, added: &Value) -> Result<Value> {
     let Value::Object(mut existing) = existing else {
         bail!("it is not a map")
     };
+
     for list in ["clusters", "users", "contexts"] {
         let entries = entries(&mut existing, list)?;
         for entry in added[list].as_array().into_iter().flatten() {
@@ -197,6 +204,7 @@ fn merge(existing: Value, added: &Value) -> Result<Value> {
             }
         }
     }
+
     for key in ["apiVersion", "kind"] {
         existing.entry(key).or_insert_with(|| added[key].clone());
     }
@@ -242,6 +250,7 @@ mod tests {
         merge_into(&path, &config("one", "https://a:1"), "ca").unwrap();
         merge_into(&path, &config("two", "https://b:2"), "ca").unwrap();
         merge_into(&path, &config("one", "https://c:3"), "ca").unwrap();
+
         let merged = crate::settings::parse_yaml(&fs::read(&path).unwrap()).unwrap();
         assert_eq!(merged["current-context"], "one");
         assert_eq!(merged["clusters"].as_array().unwrap().len(), 2);
@@ -264,6 +273,7 @@ mod tests {
             fs::read_dir(dir.path()).unwrap().count()
         };
         assert_eq!([add(&first, "a"), add(&first, "a"), add(&second, "b")], [1; 3]);
+
         let before = read(&path).unwrap();
         assert_eq!(add(&second, "a"), 2);
         assert_eq!(read(&dir.path().join("config.1")).unwrap(), before);

@@ -41,6 +41,7 @@ pub fn run() -> ExitCode {
         }
         Err(cli::ParseError::Settings(error)) => return fail(&error),
     };
+
     match cli::run(invocation) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&error),

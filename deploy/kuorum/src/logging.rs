@@ -122,12 +122,14 @@ pub fn init(level: &str, format: Format, warnings: &[String]) -> Result<()> {
         "dpanic" | "panic" | "fatal" => "error",
         other => other,
     };
+
     let filter = EnvFilter::try_new(directives).with_context(|| format!("--log-level {level:?}"))?;
     let filtered = tracing_subscriber::registry().with(Filter(filter)).with(QuietShutdown);
     let writer = stderr::Queued::start(std::io::stderr()).context("start the thread that writes the log")?;
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)
         .with_ansi(std::io::stderr().is_terminal());
+
     match format {
         Format::Text => filtered.with(lines.map_event_format(WithAuditId)).init(),
         Format::Json => filtered
@@ -140,6 +142,7 @@ pub fn init(level: &str, format: Format, warnings: &[String]) -> Result<()> {
             )
             .init(),
     }
+
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(())
 }

@@ -221,6 +221,7 @@ impl FromStr for MemberHosts {
         if ["ca", "front-end", "operator"].contains(&name) {
             return Err(format!("member name {name:?} is reserved for another certificate"));
         }
+
         Ok(Self {
             name: name.to_owned(),
             hosts: hosts.split(',').filter(|host| !host.is_empty()).map(str::to_owned).collect(),
@@ -306,6 +307,7 @@ pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<Path
         (&store, layout.front_end(), client_leaf("front-end", ROLE_FRONT_END)),
         (&store, layout.operator(), client_leaf("operator", ROLE_OPERATOR)),
     ];
+
     // A member may have had that name before there were backups.
     if spec
         .members
@@ -314,6 +316,7 @@ pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<Path
     {
         leaves.push((&store, layout.backup(), client_leaf("backup", ROLE_BACKUP)));
     }
+
     for member in &spec.members {
         let hosts = with_loopback(member.hosts.iter().map(String::as_str));
         let leaf = Leaf {
@@ -324,11 +327,13 @@ pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<Path
         };
         leaves.push((&store, layout.member(&member.name), leaf));
     }
+
     for (ca, pair, leaf) in leaves {
         if overwrite || !pair_exists(&pair)? {
             write_leaf(&pair, &ca.issue(&leaf, spec.days)?, ca, &mut written)?;
         }
     }
+
     let tokens = Signer::ServiceAccountKey.paths(layout);
     if overwrite || !tokens.key.exists() {
         write_signer(&tokens, &Signer::ServiceAccountKey.create()?, &mut written)?;
@@ -345,6 +350,7 @@ fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
         .map_or_else(|| args.name.parse(), Ok)
         .map_err(anyhow::Error::msg)?;
     ensure!(prefix.as_str() != "/", "the prefix / contains all others, and confines nothing");
+
     let layout = Layout::new(&args.dir);
     let _lock = lock(&layout)?;
     let pair = layout.confined_front_end(&args.name);
@@ -370,6 +376,7 @@ pub fn ensure_serving_names(layout: &Layout, spec: &PkiSpec) -> Result<bool> {
     if leaf.hosts.iter().all(|host| existing.contains(host)) {
         return Ok(false);
     }
+
     let added = info
         .leaf
         .hosts
@@ -378,6 +385,7 @@ pub fn ensure_serving_names(layout: &Layout, spec: &PkiSpec) -> Result<bool> {
         .cloned()
         .collect::<Vec<_>>();
     leaf.hosts.extend(added);
+
     let ca = load_ca(&layout.ca())?;
     write_leaf(&pair, &ca.issue(&leaf, spec.days)?, &ca, &mut Vec::new())?;
     Ok(true)
@@ -392,6 +400,7 @@ fn serving_leaf(spec: &PkiSpec) -> Result<Leaf> {
             hosts.push(first);
         }
     }
+
     Ok(Leaf {
         common_name: "kube-apiserver".to_owned(),
         organization: None,

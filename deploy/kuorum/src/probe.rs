@@ -59,6 +59,7 @@ pub fn run(args: &ProbeArgs) -> Result<()> {
         .build()
         .context("start the runtime")?;
     let response = runtime.block_on(get(&args.url, &trust, Duration::from_secs(args.timeout)));
+
     // A name lookup that has timed out must not keep the process alive.
     runtime.shutdown_background();
     let response = response?;
@@ -99,6 +100,7 @@ impl Target {
             Some("http") => (false, 80),
             _ => bail!("{url:?} is not an http:// or https:// URL"),
         };
+
         let host = uri.host().unwrap_or_default();
         let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
         let port = uri.port_u16().or((authority == host).then_some(default_port));
@@ -152,6 +154,7 @@ mod tests {
         let target = Target::parse("https://[::1]:6443/readyz?verbose").unwrap();
         assert_eq!((target.secure, target.host.as_str(), target.port), (true, "::1", 6443));
         assert_eq!(target.path, "/readyz?verbose");
+
         let target = Target::parse("http://localhost").unwrap();
         assert_eq!((target.secure, target.port, target.path.as_str()), (false, 80, "/"));
         for bad in ["localhost:1", "ftp://x/", "http://x:y/", "http:///x", "http://x/a b"] {

@@ -21,6 +21,7 @@ fn flags_page(root: &Command) -> String {
     let mut page = format!("{GENERATED}\n# Commands and flags\n\n{}\n\n", escape(&about));
     page += "`kuorum ctl` has [its own page](ctl.md).\n";
     page += &argument_tables(root.get_arguments());
+
     for command in root.get_subcommands().filter(|command| command.get_name() != "ctl") {
         page += &match command.get_name() {
             "dev" => derived_section(root, command, &["apiserver"]),
@@ -41,6 +42,7 @@ fn derived_section(root: &Command, command: &Command, servers: &[&str]) -> Strin
         .iter()
         .flat_map(|name| root.find_subcommand(name).unwrap().get_arguments())
         .collect();
+
     let is_missing = |long: &&str| command.get_arguments().all(|arg| arg.get_long() != Some(*long));
     let missing = theirs.iter().filter_map(|arg| arg.get_long()).filter(is_missing);
     let is_inherited = |arg: &Arg| theirs.iter().any(|other| table_row(other) == table_row(arg));
@@ -96,6 +98,7 @@ fn argument_tables<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
             None => groups.push((arg.get_help_heading(), vec![arg])),
         }
     }
+
     let mut text = String::new();
     for (heading, group) in groups {
         text.extend(heading.map(|heading| format!("\n### {heading}\n")));
@@ -116,11 +119,13 @@ fn table_row(arg: &Arg) -> String {
     if arg.is_positional() {
         names.push(format!("`{}`", arg.get_id().as_str().to_uppercase()));
     }
+
     let defaults: Vec<_> = arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect();
     let default = match defaults.join(",") {
         default if default.is_empty() => default,
         default => format!("`{default}`"),
     };
+
     let mut description = sentence(&arg.get_help().map(ToString::to_string).unwrap_or_default());
     // clap derives a value name from the field's name; only one that gives the syntax adds information.
     for syntax in arg
@@ -131,6 +136,7 @@ fn table_row(arg: &Arg) -> String {
     {
         description += &format!(" Format: `{syntax}`.");
     }
+
     let values: Vec<_> = arg
         .get_possible_values()
         .iter()
@@ -193,6 +199,7 @@ fn feature_gates_page() -> String {
          default. [compatibility.md](../compatibility.md#feature-gates) explains how to set them. A setting that has no \
          effect gets a warning in the log. An empty cell means that the release does not have the gate.\n"
     );
+
     let releases: String = Release::all().map(|release| format!(" {release} |")).collect();
     let rule = "---|".repeat(Release::all().count() + 2);
     for (support, title, meaning) in [
@@ -222,6 +229,7 @@ fn pages_are_current() {
     let root = crate::cli::command();
     let directory = repository().join("docs/reference");
     let update = std::env::var_os("KUORUM_UPDATE_DOCS").is_some_and(|value| value == "1");
+
     for (name, page) in [
         ("flags.md", flags_page(&root)),
         ("ctl.md", ctl_page(&root)),
@@ -266,6 +274,7 @@ fn every_metric_in_the_source_has_a_description() {
                 let kind = ["counter", "gauge", "histogram"]
                     .into_iter()
                     .find(|kind| before.strip_suffix("!(").is_some_and(|macro_name| macro_name.ends_with(kind)));
+
                 // A name that reaches the macro through a variable is recognized by its suffix.
                 let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
                 if kind.is_some() || (is_name && name.ends_with("_total") && name.matches('_').count() > 1) {

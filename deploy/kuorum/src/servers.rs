@@ -51,6 +51,7 @@ pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<(
     if let (Some(dir), None, None) = (&args.cert_dir, &args.config.tls_cert_file, &args.config.tls_private_key_file) {
         self_signed::serve_from(dir, &mut args.config)?;
     }
+
     defaults::front_end_list(&mut args.config);
     args.config.observability.process.is_replacement = args.replace_pid.is_some();
     let shutdown = signals::shutdown()?;
@@ -73,6 +74,7 @@ pub async fn storage(mut args: StorageArgs, warnings: &[String]) -> Result<()> {
     for warning in defaults::member_lists(&mut args.config) {
         tracing::warn!("{warning}");
     }
+
     let shutdown = signals::shutdown()?;
     let start = systemd::StartupNotifier::begin("joining the cluster");
     let report = move |readiness| match readiness {

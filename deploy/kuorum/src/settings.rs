@@ -42,6 +42,7 @@ pub fn merge_sources(
     let mut added = Vec::new();
     let file = settings_file(matches, &env)?;
     let mut known = Vec::new();
+
     // Skip `--version`: install scripts set KUORUM_VERSION or ETCD_VERSION for other purposes.
     for arg in leaf
         .get_arguments()
@@ -51,10 +52,12 @@ pub fn merge_sources(
         if arg.get_id().as_str().starts_with(COMMAND_LINE_ONLY) || arg.get_help_heading() == Some(CONVERSION_HEADING) {
             continue;
         }
+
         known.push(long);
         if matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine) {
             continue;
         }
+
         // An empty variable counts as unset, because Compose files pass unset variables as empty.
         if let Some(value) = env(&env_variable(long)).filter(|value| !value.is_empty()) {
             let value = value.to_str().with_context(|| format!("{} is not UTF-8", env_variable(long)))?;
@@ -63,9 +66,11 @@ pub fn merge_sources(
             push_flag(&mut added, arg, long, value)?;
         }
     }
+
     if let Some(unknown) = file.keys().find(|key| !known.contains(&key.as_str())) {
         bail!("unknown key {unknown:?} in the settings file: not a flag of `kuorum {}`", leaf.get_name());
     }
+
     // Insert before `--`, after which a flag would be parsed as a positional value.
     let end = arguments
         .iter()
@@ -215,6 +220,7 @@ mod tests {
         let from_env = merged("kuorum serve", &[config, ("KUORUM_SECURE_PORT", "2")]).unwrap();
         assert!(from_env.contains(&"--secure-port=2".to_owned()), "{from_env:?}");
         assert!(!from_env.contains(&"--secure-port=1".to_owned()), "{from_env:?}");
+
         let from_flag = merged("kuorum serve --secure-port=3", &[config, ("KUORUM_SECURE_PORT", "2")]).unwrap();
         assert!(!from_flag.iter().any(|arg| arg.ends_with("=2") || arg.ends_with("=1")), "{from_flag:?}");
     }

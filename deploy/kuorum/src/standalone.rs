@@ -61,9 +61,11 @@ pub async fn run(args: StandaloneArgs, warnings: &[String]) -> Result<()> {
     logging::init(&args.member.log_level, args.log_format, warnings)?;
     let (member, front_end) = configure(args)?;
     recorder::install()?;
+
     let stop_front_end = signals::shutdown()?;
     let stop_member = CancellationToken::new();
     let (report, readiness) = mpsc::unbounded_channel();
+
     // The receiver is dropped only if the process is already shutting down.
     let report = move |state| {
         let _ = report.send(state);
@@ -73,6 +75,7 @@ pub async fn run(args: StandaloneArgs, warnings: &[String]) -> Result<()> {
         stop_front_end.cancel();
         result
     };
+
     let front_end = async {
         let result = run_front_end(front_end, readiness, stop_front_end.clone()).await;
         stop_member.cancel();
@@ -95,6 +98,7 @@ fn configure(args: StandaloneArgs) -> Result<(MemberConfig, FrontEndConfig)> {
     front_end.validate()?;
     ensure_reachable("advertise-client-urls", &member.advertised_client_urls())?;
     ensure_reachable("initial-advertise-peer-urls", &member.advertised_peer_urls())?;
+
     if front_end.storage_servers.is_empty() {
         front_end.storage_servers = member.advertised_client_urls();
     }
@@ -127,6 +131,7 @@ async fn run_front_end(
             None => return Ok(()),
         }
     }
+
     // With a runtime of its own, an overloaded front-end does not delay Raft's tasks.
     let serve = move || {
         let server = kuorum_apiserver::server::run(config, shutdown, Box::new(move || start.complete("serving")));

@@ -112,6 +112,7 @@ pub fn summarize(der: &[u8]) -> Result<Summary, VerificationError> {
             _ => {}
         }
     }
+
     let is_ca = matches!(extensions.basic_constraints, Some((true, _)));
     Ok(Summary {
         is_ca,
@@ -134,6 +135,7 @@ impl Certificate {
         if parsed.signature_algorithm != parsed.tbs_certificate.signature {
             return Err(malformed("inner and outer signature algorithm identifiers don't match".to_owned()));
         }
+
         let extensions = Extensions::parse(&parsed).map_err(malformed)?;
         let key = parsed.public_key();
         Ok(Certificate {
@@ -176,6 +178,7 @@ impl Certificate {
         if !is_ca || self.extensions.may_sign_certificates == Some(false) {
             return Err(VerificationError::NotACa);
         }
+
         let key = self.key.as_ref().ok_or(VerificationError::UnknownAlgorithm)?;
         key.verify(child.algorithm.clone()?, &child.signed, &child.signature)
     }
@@ -199,6 +202,7 @@ impl Certificate {
         let Some(constraints) = &self.extensions.constraints else {
             return Ok(());
         };
+
         for name in path
             .iter()
             .filter_map(|certificate| certificate.extensions.names.as_ref())
@@ -258,6 +262,7 @@ impl Extensions {
         if !all.is_empty() && !extensions.is_v3 {
             return Err("extensions in a certificate that is not of version 3".to_owned());
         }
+
         let mut seen = HashSet::new();
         for extension in all {
             if !seen.insert(extension.oid.as_bytes()) {

@@ -101,6 +101,7 @@ impl<'a> ChainBuilder<'a> {
         if self.extend(&mut chain)? {
             return Ok(chain);
         }
+
         Err(self
             .rejection
             .take()
@@ -185,6 +186,7 @@ impl<'a> ChainBuilder<'a> {
             self.rejection = Some(VerificationError::IncompatibleUsage);
             return false;
         }
+
         let links: Vec<_> = chain.iter().map(|certificate| certificate.policy_link()).collect();
         if !policies::are_valid(&links) {
             self.rejection = Some(VerificationError::InvalidPolicies);

@@ -81,6 +81,7 @@ impl Protocols {
         if versions.is_empty() {
             return Err("no suite is left for TLS 1.2, which is the only allowed version".into());
         }
+
         let provider = Arc::new(CryptoProvider { cipher_suites, ..provider() });
         Ok(Self { provider, versions })
     }
@@ -100,6 +101,7 @@ pub fn select(names: &[String]) -> Result<(Vec<SupportedCipherSuite>, bool), Str
             None => return Err(format!("Cipher suite {name} not supported or doesn't exist")),
         }
     }
+
     // As in Go, the order of the names is no preference.
     chosen[fixed..].sort_by_key(|suite| TLS12.iter().position(|(_, listed)| listed == suite));
     let has_tls12 = chosen.len() > fixed;
@@ -121,10 +123,12 @@ mod tests {
         };
         assert_eq!(select(&[]), Ok((9, true)));
         assert_eq!(select(&["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"]), Ok((4, true)));
+
         let twice = ["TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"];
         assert_eq!(select(&twice), Ok((4, true)));
         assert_eq!(select(&["TLS_AES_128_GCM_SHA256"]), Ok((3, false)));
         assert_eq!(select(&["TLS_RSA_WITH_AES_128_CBC_SHA"]), Ok((3, false)));
+
         let names =
             ["TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"].map(String::from);
         assert_eq!(super::select(&names).unwrap().0[3], super::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256);

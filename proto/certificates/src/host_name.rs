@@ -19,6 +19,7 @@ pub fn verify(names: &[Name], host: &str) -> Result<(), VerificationError> {
     if candidates.clone().any(|(_, is_match)| is_match) {
         return Ok(());
     }
+
     let listed: Vec<String> = candidates.take(LISTED_NAMES_MAX).map(|(name, _)| name).collect();
     Err(VerificationError::WrongName(match (listed.is_empty(), address) {
         (true, Some(_)) => format!("cannot validate certificate for {host} because it doesn't contain any IP SANs"),
@@ -61,6 +62,7 @@ mod tests {
         for host in ["ns.svc", "a.hook.ns.svc", "local", "a.b.local", "xy.org", "10.0.0.2", "::1"] {
             assert!(verify(&names, host).is_err(), "{host}");
         }
+
         let message = |names, host| verify(names, host).unwrap_err().to_string();
         assert_eq!(message(&names[..2], "b"), "x509: certificate is valid for Hook.ns.svc, *.local, not b");
         assert!(message(&names[..2], "::1").ends_with("because it doesn't contain any IP SANs"));

@@ -39,6 +39,7 @@ pub fn identity(chain: &[u8], key: &[u8]) -> Result<Identity, IdentityError> {
     if pem::is_encrypted(key) {
         return Err(IdentityError::EncryptedKey);
     }
+
     let key = pem::private_key(key).ok_or(IdentityError::NoKey)?;
     let leaf = Certificate::parse(chain.first().ok_or(IdentityError::Empty)?)?;
     let key = provider()

@@ -90,6 +90,7 @@ impl Constraints {
         if let Some(base) = self.excluded.iter().find(|base| is_within(name, base, true).unwrap_or(true)) {
             return Some(format!("{name:?} is excluded by constraint {base:?}"));
         }
+
         let mut bases = self.permitted.iter().filter(|base| is_same_type(name, base)).peekable();
         let unconstrained = bases.peek().is_none();
         let permitted = unconstrained || bases.any(|base| is_within(name, base, false).unwrap_or(false));
@@ -177,6 +178,7 @@ fn is_in_domain(name: &str, base: &str) -> Option<bool> {
     if base.is_empty() {
         return Some(true);
     }
+
     let (base, strict) = base.strip_prefix('.').map_or((base, false), |base| (base, true));
     if base.split('.').any(str::is_empty) {
         return None;
@@ -187,6 +189,7 @@ fn is_in_domain(name: &str, base: &str) -> Option<bool> {
     if !name.get(offset..).is_some_and(|end| end.eq_ignore_ascii_case(base)) {
         return Some(false);
     }
+
     Some(if offset == 0 {
         !strict
     } else {
@@ -220,6 +223,7 @@ mod tests {
         let uri = |text: &str| Name::Uri(text.to_owned());
         let address = |bytes: &[u8]| Name::Address(bytes.to_vec());
         let mapped = [&IPV4_MAPPED_PREFIX[..], &[10, 1, 2, 3]].concat();
+
         // Columns: constraint, name, allowed if the constraint permits, allowed if it excludes.
         for (base, name, permitted, excluded) in [
             (dns("a.org"), dns("a.org"), true, false),
@@ -262,6 +266,7 @@ mod tests {
             let excluding = Constraints { permitted: Vec::new(), excluded: vec![base.clone()] };
             assert_eq!(excluding.violation(&name).is_none(), excluded, "{base:?} excluded, {name:?}");
         }
+
         let both = Constraints {
             permitted: vec![dns("a.org"), dns("b.org")],
             excluded: vec![dns("x.a.org")],

@@ -97,10 +97,12 @@ fn last_block(text: &str, trailer: &str) -> Option<Block> {
     if !starts_line || trailer.trim_end_matches(BLANKS).strip_suffix("-----")? != label {
         return None;
     }
+
     let headers = std::iter::from_fn(|| lines.next_if(|line| line.contains(':'))).count() > 0;
     if headers && lines.peek().is_none() {
         return None;
     }
+
     let encoded: String = lines.flat_map(|line| line.split([' ', '\t', '\r'])).collect();
     Some(Block {
         label: label.to_owned(),
@@ -163,6 +165,7 @@ mod tests {
             assert_eq!(found, [CertificateDer::from(vec![0; 3]), vec![4, 16, 65].into()], "{text:?}");
         }
         assert!(certificates(b"").is_empty());
+
         let key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
         assert_eq!(private_key(format!("{one}{key}").as_bytes()).unwrap().secret_der(), [0; 3]);
         for text in [key.replace("PRIVATE", "ENCRYPTED PRIVATE"), key.replace("AAAA", "Proc-Type: 4,ENCRYPTED\n\nAAAA")]

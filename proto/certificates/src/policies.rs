@@ -93,10 +93,12 @@ fn covers(policies: &HashSet<&[u8]>, policy: &[u8]) -> bool {
 pub fn are_valid(chain: &[Link<'_>]) -> bool {
     let [leaf, intermediates @ .., _root] = chain else { return true };
     let mut expected = HashSet::from([ANY_POLICY]);
+
     // Each counter is the number of certificates that may follow before its constraint applies.
     let mut explicit_policy = u32::MAX;
     let mut policy_mapping = u32::MAX;
     let mut any_policy = u32::MAX;
+
     for &Link { policies, is_self_issued } in intermediates.iter().rev() {
         if policies
             .mappings
@@ -105,6 +107,7 @@ pub fn are_valid(chain: &[Link<'_>]) -> bool {
         {
             return false;
         }
+
         let valid = policies.narrow(&expected, any_policy > 0 || is_self_issued);
         expected = policies.map(&valid, policy_mapping > 0);
         let count_down = |left: u32, limit: Option<u32>| {
@@ -114,6 +117,7 @@ pub fn are_valid(chain: &[Link<'_>]) -> bool {
         policy_mapping = count_down(policy_mapping, policies.inhibit_policy_mapping);
         any_policy = count_down(any_policy, policies.inhibit_any_policy);
     }
+
     let needs_policy = explicit_policy <= 1 || leaf.policies.require_explicit_policy == Some(0);
     !needs_policy || !leaf.policies.narrow(&expected, any_policy > 0).is_empty()
 }

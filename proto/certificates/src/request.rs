@@ -75,6 +75,7 @@ impl SignedRequest {
         if signature.unused_bits != 0 {
             return None;
         }
+
         let (rest, _version) = Integer::from_der(&information.content).ok()?;
         let (rest, _subject) = X509Name::from_der(rest).ok()?;
         let (_attributes, key) = SubjectPublicKeyInfo::from_der(rest).ok()?;

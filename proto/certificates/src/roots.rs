@@ -83,6 +83,7 @@ impl Roots {
         if let Some(error) = loaded.errors.first() {
             tracing::warn!(%error, errors = loaded.errors.len(), "part of the system trust store cannot be read");
         }
+
         let roots = Self::parsable(&loaded.certs);
         if roots.0.is_empty() {
             tracing::warn!("system trust store is empty; only servers with a configured CA can be verified");
@@ -133,10 +134,12 @@ impl Roots {
                 subjects.push(&root.subject);
             }
         }
+
         // Each name has a two-byte length prefix.
         if subjects.iter().map(|subject| subject.len() + 2).sum::<usize>() > SUBJECTS_BYTES_MAX {
             return Vec::new();
         }
+
         subjects
             .into_iter()
             .map(|subject| DistinguishedName::from(subject.to_vec()))

@@ -36,6 +36,7 @@ mod tests {
             (&ECDSA_P384_SHA384_ASN1_SIGNING, b"\x2b\x81\x04\x00\x22"),
             (&ECDSA_P521_SHA512_ASN1_SIGNING, b"\x2b\x81\x04\x00\x23"),
         ];
+
         for (curve, oid) in curves {
             let original = EcdsaKeyPair::generate(curve).unwrap();
             let converted = to_sec1(&pem::encode("PRIVATE KEY", original.to_pkcs8v1().unwrap().as_ref())).unwrap();

@@ -91,11 +91,13 @@ impl SigningAlgorithm {
                 _ => Err(VerificationError::UnknownAlgorithm),
             };
         }
+
         match id {
             oid::ED25519 => return Ok(SigningAlgorithm::Ed25519),
             oid::ECDSA_SHA1 => return Ok(SigningAlgorithm::Ecdsa(Hash::Sha1)),
             _ => {}
         }
+
         match id.strip_prefix(oid::ECDSA) {
             Some([2]) => Ok(SigningAlgorithm::Ecdsa(Hash::Sha256)),
             Some([3]) => Ok(SigningAlgorithm::Ecdsa(Hash::Sha384)),
@@ -211,6 +213,7 @@ impl PublicKey {
         if self.kind != KeyType::Rsa {
             return Ok(());
         }
+
         let bits = self.rsa_bits().ok_or(VerificationError::BadSignature)?;
         if (min..=RSA_BITS_MAX).contains(&bits) {
             Ok(())
@@ -239,6 +242,7 @@ impl PublicKey {
             KeyType::P521 => &sig::ECDSA_P521_SHA256_ASN1,
             KeyType::Rsa | KeyType::Ed25519 => return Err(VerificationError::UnknownAlgorithm),
         };
+
         let zeros = [0; digest::SHA256_OUTPUT_LEN - digest::SHA1_OUTPUT_LEN];
         let padded = [&zeros, digest::digest(Hash::Sha1.algorithm(), message).as_ref()].concat();
         Digest::import_less_safe(&padded, &digest::SHA256)

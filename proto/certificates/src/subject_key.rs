@@ -41,6 +41,7 @@ impl SubjectKey {
                 _ => KeyError::UnknownType,
             });
         };
+
         let is_well_formed = match key.kind {
             KeyType::Rsa => key.rsa_bits().is_some(),
             KeyType::P256 | KeyType::P384 | KeyType::P521 => key.bytes.first() == Some(&UNCOMPRESSED),
@@ -88,12 +89,14 @@ mod tests {
     fn a_proof_holds_only_for_its_key_and_message() {
         let blocks = pem::blocks(PROOFS);
         assert_eq!(blocks.len(), 12);
+
         for (own, pair) in blocks.chunks(2).enumerate() {
             let name = &pair[0].label;
             let key = SubjectKey::from_der(&pair[0].bytes).unwrap();
             assert_eq!(key.rsa_bits(), name.starts_with("RSA").then_some(3072), "{name}");
             assert!(!key.is_proven_by(b"another-uid", &pair[1].bytes), "{name}");
             assert!(!key.is_proven_by(b"pod-uid", &[]), "{name}");
+
             for (other, pair) in blocks.chunks(2).enumerate() {
                 assert_eq!(key.is_proven_by(b"pod-uid", &pair[1].bytes), own == other, "{name}, {}", pair[0].label);
             }

@@ -49,6 +49,7 @@ fn ordinary_certificates_are_trusted() {
     let root_key = root_key();
     let ca = root().sign(&root_key);
     let v1 = |case: Template| Template { version: 0, extensions: Vec::new(), ..case };
+
     for (description, case) in [
         ("plain", leaf()),
         ("for clients", leaf().with(&[usage(&[2])])),
@@ -63,6 +64,7 @@ fn ordinary_certificates_are_trusted() {
     ] {
         assert_eq!(verify(from_ref(&ca), &[case.sign(&root_key)]), Ok(()), "{description}");
     }
+
     for (description, case) in [
         ("self-signed", template("leaf", "leaf", &key())),
         ("self-signed, version 1", v1(template("leaf", "leaf", &key()))),
@@ -97,6 +99,7 @@ fn chains_to_a_root_are_built() {
     let intermediate = template("middle", "root", &intermediate_key)
         .with(&[ca_constraints(Some(0))])
         .sign(&root_key);
+
     let leaf_certificate = template("leaf", "middle", &key()).sign(&intermediate_key);
     assert_eq!(verify(from_ref(&ca), &[leaf_certificate.clone(), intermediate.clone()]), Ok(()));
     assert!(
@@ -109,12 +112,14 @@ fn chains_to_a_root_are_built() {
         Ok(()),
         "any certificate in the bundle is a root"
     );
+
     // A renewed CA: one name with two keys, in either order.
     let renewed = template("root", "root", &other_key)
         .with(&[ca_constraints(None)])
         .sign(&other_key);
     assert_eq!(verify(&[renewed.clone(), ca.clone()], &[leaf().sign(&root_key)]), Ok(()));
     assert_eq!(verify(&[ca.clone(), renewed.clone()], &[leaf().sign(&root_key)]), Ok(()));
+
     // A cross-signed CA among irrelevant certificates.
     let crossed = template("root", "old", &root_key)
         .with(&[ca_constraints(None)])
@@ -125,6 +130,7 @@ fn chains_to_a_root_are_built() {
     let garbage = CertificateDer::from(vec![0x30, 0x03, 1, 2, 3]);
     let chain = [leaf().sign(&root_key), garbage, leaf_certificate, renewed, crossed];
     assert_eq!(verify(&[old], &chain), Ok(()));
+
     // A version 1 root has no basic constraints.
     let first = Template { version: 0, extensions: Vec::new(), ..root() }.sign(&root_key);
     assert_eq!(verify(&[first], &[leaf().sign(&root_key)]), Ok(()));
@@ -135,6 +141,7 @@ fn invalid_certificates_are_rejected() {
     let root_key = root_key();
     let ca = root().sign(&root_key);
     let sha1 = |last| Some(rsa_algorithm(last));
+
     for (expected, case) in [
         ("is after", Template { not_before: -3, not_after: -1, ..leaf() }),
         ("is before", Template { not_before: 1, not_after: 2, ..leaf() }),
@@ -162,12 +169,15 @@ fn invalid_certificates_are_rejected() {
         let error = verify(from_ref(&ca), &[case.sign(&root_key)]).unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");
     }
+
     let forged = verify(from_ref(&ca), &[leaf().sign(&key())]).unwrap_err();
     assert!(forged.contains("signature does not match"), "another key under the CA's name: {forged}");
+
     let unknown_issuer = verify(from_ref(&ca), &[template("leaf", "else", &key()).sign(&root_key)]).unwrap_err();
     assert_eq!(unknown_issuer, "x509: certificate signed by unknown authority");
     let longer = [leaf().sign(&root_key).to_vec(), vec![0]].concat();
     assert!(verify(&[ca], &[longer.into()]).unwrap_err().contains("trailing data"));
+
     // A certificate in the bundle must still be valid.
     for case in
         [Template { not_after: 0, ..template("a", "a", &key()) }, template("a", "a", &key()).with(&[usage(&[1])])]
@@ -188,6 +198,7 @@ fn invalid_issuers_are_rejected() {
     let intermediate_key = Key::p256(4, Hash::Sha256);
     let leaf_certificate = template("leaf", "root", &key()).sign(&root_key);
     let signs_only_revocations = extension(15, true, &[0x03, 0x02, 0x01, 0x02]);
+
     for (expected, case) in [
         ("cannot sign this kind", template("root", "root", &root_key)),
         ("cannot sign this kind", template("root", "root", &root_key).with(&[extension(19, true, &[0x30, 0])])),
@@ -205,9 +216,11 @@ fn invalid_issuers_are_rejected() {
         let error = verify(&[case.sign(&root_key)], &[chain]).unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");
     }
+
     let ca = root().sign(&root_key);
     let leaf_certificate = template("leaf", "middle", &key()).sign(&intermediate_key);
     let intermediate = || template("middle", "root", &intermediate_key);
+
     for (expected, case) in [
         ("cannot sign this kind", intermediate()),
         ("cannot sign this kind", Template { version: 0, ..intermediate() }),
@@ -224,11 +237,13 @@ fn invalid_issuers_are_rejected() {
         let error = verify(from_ref(&ca), &[leaf_certificate.clone(), case.sign(&root_key)]).unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");
     }
+
     // A root with a path length of 0 can sign only leaves.
     let unlimited = root().with(&[]).sign(&root_key);
     let short = template("root", "root", &root_key)
         .with(&[ca_constraints(Some(0))])
         .sign(&root_key);
+
     let intermediate = intermediate().with(&[ca_constraints(None)]).sign(&root_key);
     assert_eq!(verify(&[unlimited], &[leaf_certificate.clone(), intermediate.clone()]), Ok(()));
     assert!(
@@ -305,6 +320,7 @@ fn server_names_are_verified() {
             .map(drop)
             .map_err(|error| error.to_string())
     };
+
     let signed = |extensions: &[Vec<u8>]| leaf().with(extensions).sign(&root_key);
     let wildcard = signed(&[names(&[(2, b"*.a.org")]), usage(&[1])]);
     for (description, server, name, is_trusted) in [

@@ -34,6 +34,7 @@ pub fn parse_integer(text: &str) -> Option<i128> {
     if unsigned.split('_').any(str::is_empty) || digits.contains('+') {
         return None;
     }
+
     let magnitude = i128::from(u64::from_str_radix(&digits.replace('_', ""), radix).ok()?);
     Some(if text.starts_with('-') { -magnitude } else { magnitude })
 }
@@ -44,10 +45,12 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
+
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest.is_empty() {
         return Err(bad());
     }
+
     let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
     let mut seconds = 0f64;
     while !rest.is_empty() {
@@ -55,6 +58,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         let fraction = rest[whole..].strip_prefix('.').map_or(0, |rest| 1 + digits(rest));
         let (number, after) = rest.split_at(whole + fraction);
         let number: f64 = number.parse().map_err(|_| bad())?;
+
         let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(after.len()));
         seconds += number
             * match unit {

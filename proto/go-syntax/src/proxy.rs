@@ -76,6 +76,7 @@ impl Rule {
             let hosts = Hosts::network(parse_sloppy_address(address)?, prefix.parse().ok()?)?;
             return Some(Rule { hosts, port: String::new() });
         }
+
         let (host, port) = split_port(entry);
         let hosts = match (host.parse::<IpAddr>(), host.strip_prefix("*.").or(host.strip_prefix('.'))) {
             (Ok(address), _) => Hosts::network(address, bits(address).1)?,
@@ -173,6 +174,7 @@ mod tests {
         let both =
             read(&[("HTTPS_PROXY", "socks5://a"), ("https_proxy", "b"), ("HTTP_PROXY", ""), ("http_proxy", "c:1")]);
         assert_eq!((both.https.as_deref(), both.http.as_deref()), (Some("socks5://a"), Some("http://c:1")));
+
         let other = read(&[("ALL_PROXY", "http://a"), ("no_proxy", "example.com")]);
         assert!(other.http.is_none() && other.https.is_none() && other.no_proxy.contains("example.com", 80));
     }

@@ -25,6 +25,7 @@ pub fn quote(text: &str) -> String {
             _ => _ = write!(quoted, "\\U{:08x}", u32::from(c)),
         }
     }
+
     quoted.push('"');
     quoted
 }

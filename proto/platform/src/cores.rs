@@ -40,6 +40,7 @@ fn choose(configured: Option<&OsStr>, default: usize) -> Result<usize, InvalidCo
     let Some(text) = configured.filter(|text| !text.is_empty()) else {
         return Ok(default);
     };
+
     let count = text.to_str().and_then(|text| text.parse::<usize>().ok());
     count
         .filter(|count| (1..=CONFIGURED_MAX).contains(count))

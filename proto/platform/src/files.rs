@@ -36,6 +36,7 @@ impl AtomicFile {
         if path.metadata().is_ok_and(|existing| !existing.is_file()) {
             return Err(io::Error::new(ErrorKind::InvalidInput, "it exists, and is not a regular file"));
         }
+
         let temporary = tempfile::Builder::new()
             .prefix(&temporary_prefix(path)?)
             .rand_bytes(RANDOM_CHARS)
@@ -102,6 +103,7 @@ pub fn remove_abandoned(path: &Path) {
     let (Ok(prefix), Ok(entries)) = (temporary_prefix(path), fs::read_dir(parent_of(path))) else {
         return;
     };
+
     for entry in entries.flatten() {
         let name = entry.file_name();
         let rest = name.as_encoded_bytes().strip_prefix(prefix.as_encoded_bytes());
@@ -152,6 +154,7 @@ mod tests {
         for name in ["link", "link.part", "open.part"] {
             symlink(&victim, dir.path().join(name)).unwrap();
         }
+
         for path in [&open, &link] {
             write_atomic(path, b"secret", MODE_SECRET).unwrap();
             assert_eq!(fs::read(path).unwrap(), b"secret");
@@ -189,6 +192,7 @@ mod tests {
         for name in [".file.AbCd1234.part", ".file.old.AbCd1234.part", "file.part"] {
             fs::write(dir.path().join(name), "").unwrap();
         }
+
         let running = AtomicFile::create(&path, MODE_SECRET).unwrap();
         remove_abandoned(&path);
         running.commit().unwrap();

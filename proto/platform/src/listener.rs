@@ -44,12 +44,15 @@ impl Port {
             bound @ SocketAddr::V6(_) => (new_ipv6_socket()?, bound),
         };
         socket.set_reuseaddr(true)?;
+
         if is_shared {
             crate::share_port(&socket)?;
         }
+
         socket.bind(bound)?;
         let mut address = canonical(address);
         address.set_port(socket.local_addr()?.port());
+
         let port = Port { socket, address, is_shared };
         if !port.has_other_listener() {
             // Only this reserves the port, and makes early clients wait instead of being refused.
@@ -63,6 +66,7 @@ impl Port {
         let Some(socket) = activation::passed_socket()? else {
             return Ok(None);
         };
+
         let socket = TcpSocket::from_std_stream(socket.into());
         Ok(Some(Port {
             address: canonical(socket.local_addr()?),
@@ -208,9 +212,11 @@ mod tests {
         let mut old = Port::bind(any_port("127.0.0.1"), true).unwrap().listen().unwrap();
         let address = old.address();
         let connect = || [(); 20].map(|()| std::net::TcpStream::connect(address).unwrap());
+
         for _ in 0..3 {
             let port = Port::bind(address, true).unwrap();
             assert_eq!((port.has_other_listener(), old.has_other_listener()), (true, false));
+
             let before = connect();
             let new = port.listen().unwrap();
             for _ in connect() {
@@ -229,6 +235,7 @@ mod tests {
             .trim()
             .parse()
             .unwrap();
+
         let listener = Listener::bind(any_port("127.0.0.1")).unwrap();
         for connection in 0..usize::min(allowed, 300) {
             // A connection stays in the backlog after the client has closed it.

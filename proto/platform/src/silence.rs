@@ -55,6 +55,7 @@ impl<S> SilenceTimeout<S> {
                 let message = format!("no response for {:?}", self.ping_interval + self.timeout);
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, message)));
             }
+
             let now = Instant::now();
             let ping_at = self.heard_at + self.ping_interval;
             self.is_pinged = ping_at <= now;
@@ -70,6 +71,7 @@ impl<S> SilenceTimeout<S> {
         if written.is_pending() {
             return self.poll_timeout(cx);
         }
+
         if was_blocked {
             self.record_heard();
         }

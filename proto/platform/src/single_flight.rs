@@ -33,6 +33,7 @@ impl<K: Ord + Clone + Send, T: Clone + Send + Sync> SingleFlight<K, T> {
         if let Some(running) = calls.get(&key).filter(|outcome| outcome.has_changed().is_ok()) {
             return running.clone();
         }
+
         let (done, outcome) = watch::channel(None);
         calls.insert(key.clone(), outcome.clone());
         tokio::task::spawn_blocking(move || {
@@ -64,6 +65,7 @@ mod tests {
         for _ in 0..20 {
             assert!(tokio::time::timeout(Duration::ZERO, read(&path)).await.is_err());
         }
+
         // With several readers, another one would get the text.
         let (text, ()) = tokio::join!(read(&path), async { std::fs::write(&path, "text").unwrap() });
         assert_eq!(text.unwrap(), b"text");

@@ -57,6 +57,7 @@ pub(crate) fn decode(received: Bytes) -> Result<WriteRequest, Status> {
     if counts.txns.len().max(counts.position.fingerprints.len()) > TXNS_MAX {
         return Err(Status::out_of_range(format!("a message has more than {TXNS_MAX} transactions or fingerprints")));
     }
+
     let Envelope { client_id, acked_below, txns: encoded, position } = Envelope::decode(received).map_err(invalid)?;
     let mut txns = Vec::with_capacity(encoded.len());
     let mut keys = 0;

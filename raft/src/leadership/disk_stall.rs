@@ -58,6 +58,7 @@ impl DiskWatchdog {
         let mut write = Wait::default();
         let mut write_alone = Wait::default();
         let mut apply_alone = Wait::default();
+
         // Where the log has ended at each check of the last election timeout.
         let mut log_ends = VecDeque::from([None; CHECKS_PER_TIMEOUT as usize]);
         loop {
@@ -79,6 +80,7 @@ impl DiskWatchdog {
                 true => Some("its disk is stalled"),
                 false => (apply_checks >= APPLY_STALL_CHECKS).then_some("its state machine is stalled"),
             };
+
             if let Some((to, reason)) = successor.zip(reason) {
                 write_alone.checks = 0;
                 apply_alone.checks = 0;
@@ -126,6 +128,7 @@ impl DiskWatchdog {
         if status.leader != Some(status.id) || !membership.is_quorum(keeps_up) {
             return None;
         }
+
         let followers = status.replication.iter().map(|(id, matched)| (*id, *matched));
         self.peers.best_successor(followers.filter(|(id, _)| keeps_up(*id)))
     }

@@ -57,11 +57,13 @@ impl Failover {
         let Some(leader) = link.leader.filter(|_| !matches!(link.streams, Streams::Open(_))) else {
             return;
         };
+
         let mut pause = RETRY_MIN;
         while let Some((last, membership)) = self.state_under(leader).await {
             let Some(member) = membership.members.get(&leader.node_id) else {
                 return;
             };
+
             if link.streams == Streams::Closed {
                 if self.refuses_connections(leader, member).await {
                     return self.transport.peers.leader.mark_lost(leader, last);
@@ -73,6 +75,7 @@ impl Failover {
                 let _ = self.raft.handle_transfer_leader(election).await;
                 return;
             }
+
             tokio::time::sleep(pause).await;
             pause *= 2;
         }
@@ -113,6 +116,7 @@ impl Failover {
                     .ok()?;
                 response.lost.then(|| (*id, response.last.map(LogId::from)))
             });
+
         join_all(asked)
             .await
             .into_iter()

@@ -116,6 +116,7 @@ impl LogWriter {
                 callbacks.extend(callback);
                 next = if bytes < BATCH_BYTES_MAX { queue.try_recv().ok() } else { None };
             }
+
             ops.extend(committed.filter(|_| bytes < BATCH_BYTES_MAX));
             self.write(&ops).await;
             ops.clear();
@@ -123,6 +124,7 @@ impl LogWriter {
                 callback(self.outcome());
             }
         }
+
         let committed = self.committed.lock().take();
         if let Some(op) = committed {
             self.write(&[op]).await;
@@ -137,6 +139,7 @@ impl LogWriter {
         if sync && let Some(delay) = self.disk.sync_delay() {
             delay.await;
         }
+
         if let Err(error) = crate::threads::catch_panic(|| self.disk.write(ops, sync)) {
             let reason = format!("cannot write the raft log: {error}");
             tracing::error!("{reason}; this member is shutting down");
@@ -211,6 +214,7 @@ mod tests {
         for index in 0..100 {
             io.submit(append(index), None).now_or_never().unwrap().unwrap();
         }
+
         drop(gate);
         io.write(LogOp::SaveVote(Vote::default())).await.unwrap();
         drop(io);
@@ -230,6 +234,7 @@ mod tests {
         disk.0.lock().failing = false;
         io.write(append(1)).await.unwrap_err();
         assert!(fatal.borrow().as_deref().unwrap().contains("cannot write"));
+
         drop(io);
         thread.join().await;
         assert_eq!(disk.0.lock().ops.len(), 1);
@@ -244,6 +249,7 @@ mod tests {
         io.save_committed(Some(id));
         drop(io);
         thread.join().await;
+
         let writes = disk.0.lock();
         assert!(matches!(writes.ops.last(), Some(LogOp::SaveCommitted(saved)) if *saved == Some(id)));
         assert_eq!(writes.syncs, 1);

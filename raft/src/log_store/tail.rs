@@ -46,6 +46,7 @@ impl Tail {
         {
             self.clear();
         }
+
         self.durable_below = self.durable_below.min(entry.log_id.index);
         self.bytes += entry_size(&entry);
         self.entries.push_back(entry);
@@ -165,6 +166,7 @@ mod tests {
         let mut tail = tail(0..10, 300);
         tail.truncate_after(Some(4));
         assert_eq!(indexes(tail.read(0, 99, usize::MAX)), Some(vec![0, 1, 2, 3, 4]));
+
         tail.mark_durable_below(5);
         tail.push(entry(5));
         tail.push(entry(6));

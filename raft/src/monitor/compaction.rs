@@ -73,11 +73,13 @@ impl SnapshotTrigger {
             self.built_at = Some(now);
         }
         let entries = next_index(status.applied).saturating_sub(next_index(status.snapshot));
+
         // An old snapshot pins files that were compacted since, so a new snapshot frees space on a full disk.
         let old = self
             .built_at
             .is_none_or(|built_at| now.duration_since(built_at) >= SNAPSHOT_RETRY);
         self.low_disk_since = (disk_space != DiskSpace::Sufficient).then(|| self.low_disk_since.unwrap_or(now));
+
         let is_disk_low = self
             .low_disk_since
             .is_some_and(|since| now.duration_since(since) >= LOW_DISK_DELAY);
@@ -112,11 +114,13 @@ impl PurgeTrigger {
         if self.snapshots.back().is_none_or(|(end, _)| *end < snapshot_end) {
             self.snapshots.push_back((snapshot_end, appended_bytes));
         }
+
         let by_count = snapshot_end.saturating_sub(policy.keep);
         let is_past = |(end, at): &(u64, u64)| *end <= by_count || appended_bytes - at >= KEPT_BYTES_MAX;
         while self.snapshots.get(1).is_some_and(is_past) {
             self.snapshots.pop_front();
         }
+
         self.snapshots
             .front()
             .filter(|first| is_past(first))
@@ -134,6 +138,7 @@ impl PurgeTrigger {
         let end = self.first_kept(policy, next_index(status.snapshot), appended_bytes);
         let since = self.retained.map_or(appended_bytes, |(_, since)| since);
         self.retained = needed_from.map(|index| (index + 1, since)).filter(|(first, _)| *first < end);
+
         let end = match self.retained {
             Some((first, since)) if appended_bytes - since < RETAINED_BYTES_MAX => first,
             _ => end,
@@ -162,6 +167,7 @@ mod tests {
                 ..Status::default()
             }
         };
+
         let start = Instant::now();
         let mut snapshots = SnapshotTrigger::default();
         assert!(!snapshots.due(&policy, &at(50, None), 999, DiskSpace::Sufficient, start));
@@ -215,6 +221,7 @@ mod tests {
         assert_eq!(purges.due(&policy, &status(id(99), None), None, 0), Some(79));
         assert_eq!(purges.due(&policy, &status(id(99), None), None, 0), None, "requested only once");
         assert_eq!(purges.due(&policy, &status(id(99), id(79)), None, 0), None);
+
         // A follower is receiving the snapshot at 99 while newer snapshots are built.
         assert_eq!(purges.due(&policy, &status(id(199), id(79)), Some(99), 5), Some(99));
         assert_eq!(purges.due(&policy, &status(id(299), id(99)), Some(99), 6), None);
@@ -224,6 +231,7 @@ mod tests {
             "retention is bounded"
         );
         assert_eq!(purges.due(&policy, &status(id(399), id(279)), None, 6), Some(379));
+
         // A follower that is nearly current retains nothing. Its byte budget starts when it does.
         assert_eq!(purges.due(&policy, &status(id(499), id(379)), Some(490), 7), Some(479));
         assert_eq!(purges.due(&policy, &status(id(599), id(479)), Some(490), 8 + RETAINED_BYTES_MAX), Some(490));

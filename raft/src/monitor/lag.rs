@@ -98,6 +98,7 @@ impl LagTracker {
         let idle = self
             .local
             .idle_time((applied, receiving.map_or(0, |transfer| transfer.bytes_done)), entries, now);
+
         // No member can catch up without a leader, which is reported separately.
         let stalled = entries > 0 && status.leader.is_some() && is_stalled(idle, receiving);
         let error = stalled.then(|| local_stall_reason(status, receiving, peers));
@@ -114,6 +115,7 @@ impl LagTracker {
             .members
             .iter()
             .filter(|(id, _)| is_leader && **id != status.id);
+
         let followers: Vec<Follower> = others
             .map(|(id, member)| {
                 let matched = next_index(status.replication.get(id).copied().flatten().map(|id| id.index));
@@ -125,6 +127,7 @@ impl LagTracker {
                 Follower { id: *id, name: member.name.clone(), entries, error }
             })
             .collect();
+
         self.followers
             .retain(|id, _| followers.iter().any(|follower| follower.id == *id));
         Lag { entries, error, followers }
@@ -147,6 +150,7 @@ impl MemberProgress {
         let last_contact = peers
             .last_response_at(id)
             .map_or(first_seen, |responded_at| responded_at.max(first_seen));
+
         let with_cause = |message: &str, reason: Option<String>| {
             Some(reason.map_or(message.to_owned(), |reason| format!("{message}: {reason}")))
         };
@@ -156,6 +160,7 @@ impl MemberProgress {
         if entries > 0 && sending.is_none() && peers.has_reverted(id) {
             return with_cause("peer is not accepting entries", Some(REVERTED.to_owned()));
         }
+
         let is_receiving = peers
             .last_receiving_at(id)
             .is_some_and(|at| now.saturating_duration_since(at) < STALL_TIMEOUT);
@@ -185,6 +190,7 @@ fn local_stall_reason(status: &Status, receiving: Option<&Transfer>, peers: &Pee
     if let Some(error) = receiving.and_then(|transfer| transfer.error.clone()) {
         return format!("failed to receive the required snapshot: {error}");
     }
+
     if peers.disk.get() != DiskSpace::Sufficient {
         "its disk is full".to_owned()
     } else if peers.log_writes.is_stalled() {
@@ -237,6 +243,7 @@ mod tests {
             None,
             "the last progress was 9 s ago"
         );
+
         let stuck = tracker.update(&status(2, 95, 95, 0), &peers, later(30));
         assert!(stuck.error.unwrap().contains("no entries from the leader"));
         assert_eq!(tracker.update(&status(2, 100, 100, 0), &peers, later(60)), Lag::default());
@@ -264,6 +271,7 @@ mod tests {
         let peers = Peers::default();
         let now = Instant::now();
         peers.record_commit(100);
+
         for attempt in 0..4 {
             let lag = tracker.update(&status(2, 9, 9, 0), &peers, now);
             assert_eq!(lag.error.is_some(), attempt > FAILURES_TOLERATED, "{attempt}: {lag:?}");
@@ -271,6 +279,7 @@ mod tests {
             attempt.start();
             attempt.fail("the disk is full");
         }
+
         assert!(
             tracker
                 .update(&status(2, 9, 9, 0), &peers, now)
@@ -292,8 +301,10 @@ mod tests {
         peers.record_append(2, None);
         assert_eq!(update(10, 10, start), Follower { id: 2, name: "b".into(), entries: 0, error: None });
         assert_eq!(update(20, 10, later(5)).error, None);
+
         peers.record_failure(2, "connection refused");
         assert_eq!(update(20, 10, later(20)).error.unwrap(), "peer is not responding: connection refused");
+
         peers.record_response(2, false, later(40));
         peers.record_append(2, None);
         assert_eq!(update(20, 20, later(41)).error, None);

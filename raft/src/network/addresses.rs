@@ -22,6 +22,7 @@ impl Addresses {
     pub(super) fn locate(&self, id: NodeId, member: &Member) -> Member {
         let status = self.status.borrow();
         let Member { name, peer_urls: recorded, .. } = status.membership.membership.members.get(&id).unwrap_or(member);
+
         // A follower only calls its leader, whose URLs are recorded as soon as it leads.
         let is_follower = status.leader.is_some_and(|leader| leader != status.id);
         let fallback = self.fallback.get(name).filter(|_| !is_follower).into_iter().flatten();

@@ -92,6 +92,7 @@ impl Transport {
         {
             return Ok(RaftClient::new(channel.clone()));
         }
+
         let channel = self.connector.channel(to, member)?;
         // Otherwise each replaced member would leave a channel and its task behind.
         control.retain(|id, _| !self.peers.removals.contains(*id));
@@ -191,9 +192,11 @@ impl Peer {
         if let Some(reopen_at) = self.reopen_at {
             tokio::time::sleep_until(reopen_at).await;
         }
+
         let opened = self.take_or_open_stream().await;
         self.reopen_at = opened.is_err().then(|| Instant::now() + REOPEN_PAUSE);
         let Ok(mut stream) = opened else { return false };
+
         let request = v1::AppendRequest {
             vote: Some(vote_to_wire(vote)),
             ..v1::AppendRequest::default()
@@ -241,6 +244,7 @@ impl Peer {
             };
             request
         });
+
         let opened = tokio::time::timeout(APPEND_TIMEOUT, open)
             .await
             .map_err(|_| StreamError::OpenTimeout)?;
@@ -269,6 +273,7 @@ impl Peer {
             pre,
             leader_transfer: rpc.leadership_transfer_from.is_some(),
         };
+
         let mut client = self.control()?;
         let response = client.vote(self.transport.request(self.id, &self.member, message));
         let response = with_timeout(RPC_TIMEOUT, response).await;
@@ -278,6 +283,7 @@ impl Peer {
             .map_err(unreachable)?;
         let vote = vote_from_wire(response.vote).map_err(unreachable)?;
         let last = response.last.map(id_from_wire);
+
         // Neither member knows which log the majority has. The leader that it elects will stop the other one.
         if peers.commit_guard.differs(last, response.last_digest) {
             tracing::warn!(
@@ -322,6 +328,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
             if reporter.carries_entries && reporter.peers.has_reverted(self.id) {
                 tokio::time::sleep(REVERTED_PAUSE).await;
             }
+
             let stream = self
                 .take_or_open_stream()
                 .await
@@ -370,6 +377,7 @@ impl NetSnapshot<TypeConfig> for Peer {
             .snapshot_channel(self.id, &member)
             .map(bulk_client)
             .map_err(unreachable)?;
+
         let envelope = self.transport.request(self.id, &self.member, ());
         let files = snapshot.snapshot.files().map_err(unreachable)?;
         let to = (Direction::Sending, self.id, member.name.as_str());
@@ -377,6 +385,7 @@ impl NetSnapshot<TypeConfig> for Peer {
         let last_index = last.map_or(0, |id| id.index);
         let bytes = files.iter().map(|file| file.size_bytes).sum();
         let attempt = self.transport.peers.transfers.attempt(to, last_index, bytes);
+
         let dir = snapshot.snapshot;
         let outgoing = super::snapshot::OutgoingSnapshot { vote, meta: snapshot.meta, files, dir: dir.clone() };
         let sent = tokio::select! {
@@ -385,6 +394,7 @@ impl NetSnapshot<TypeConfig> for Peer {
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         let response = sent.and_then(|state| vote_from_wire(Some(state)).map_err(|e| Status::internal(e.to_string())));
+
         match response {
             Ok(response) => {
                 // A higher vote means that the snapshot was rejected. The Raft core handles the step-down.
@@ -417,6 +427,7 @@ impl NetTransferLeader<TypeConfig> for Peer {
             to: *req.to_node_id(),
             last: req.last_log_id().copied().map(id_to_wire),
         };
+
         let mut client = self.control()?;
         let response = client.transfer_leader(self.transport.request(self.id, &self.member, message));
         let response = with_timeout(RPC_TIMEOUT, response).await.map_err(unreachable)?;

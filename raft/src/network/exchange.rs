@@ -126,6 +126,7 @@ impl AppendStream {
         let (requests, outgoing) = mpsc::channel(APPEND_WINDOW);
         let responses = client.append(into_request(ReceiverStream::new(outgoing))).await?;
         let accepts_compression = compression::is_accepted(responses.metadata());
+
         let release = Release::from_metadata(responses.metadata());
         let responses = responses.into_inner();
         let timer = || Box::pin(tokio::time::sleep(APPEND_TIMEOUT));
@@ -174,6 +175,7 @@ impl AppendStream {
         self.continues_at = request.entries.last().map_or(request.prev, |entry| entry.id);
         // The receiver sees only the decompressed request, and both ends should count alike.
         self.counters.record_sent(request.encoded_len());
+
         // An attempt begins with a copy of all entries.
         let may_shrink = self.accepts_compression && !request.entries.iter().all(is_incompressible);
         match may_shrink.then(|| compression::compress(&request)).flatten() {
@@ -221,6 +223,7 @@ impl<'p, S> AppendSession<'p, S> {
             reads.notified().await;
             Some(((), reads))
         });
+
         Self {
             idle_slot,
             stream: Some(stream),
@@ -241,6 +244,7 @@ impl<'p, S> AppendSession<'p, S> {
         while self.reporter.carries_entries && self.reads.poll_next_unpin(cx).is_ready() {
             self.pacer.hurry();
         }
+
         let now = Instant::now();
         let paused_until = self.pacer.paused_until(now);
         while paused_until.is_none()
@@ -259,6 +263,7 @@ impl<'p, S> AppendSession<'p, S> {
                 }
             }
         }
+
         let commit_update = self.pacer.take_commit_update(now, self.input.is_none());
         self.transmit(commit_update, now);
         if let Some(wake_at) = paused_until.into_iter().chain(self.pacer.commit_update_due()).min()
@@ -280,11 +285,13 @@ impl<'p, S> AppendSession<'p, S> {
         let (Some(request), Some(stream)) = (request, &mut self.stream) else {
             return;
         };
+
         // The follower may apply up to this index before the leader does, so the leader's reads must cover it.
         request.commit.iter().for_each(|id| self.reporter.peers.record_commit(id.index));
         if self.inflight.is_empty() {
             stream.deadline.as_mut().reset(now + APPEND_TIMEOUT);
         }
+
         let last_entry = request.entries.last().and_then(|entry| Some(entry.id?.index));
         self.inflight
             .push_back(InflightRequest { bytes: request.encoded_len(), last_entry });
@@ -314,14 +321,17 @@ where
             this.stream = None;
             return Poll::Ready(Some(Err(unreachable(reason))));
         }
+
         if this.stream.is_some() {
             this.send(cx);
         }
+
         let Some(stream) = &mut this.stream else { return Poll::Ready(None) };
         if this.inflight.is_empty() && this.input.is_none() {
             *this.idle_slot = this.stream.take().filter(AppendStream::is_open);
             return Poll::Ready(None);
         }
+
         let response = loop {
             match ready!(stream.poll_response(cx, !this.inflight.is_empty())) {
                 Ok(report) if is_progress_report(&report) => {
@@ -330,6 +340,7 @@ where
                 response => break response,
             }
         };
+
         let item = match response {
             Ok(response) => {
                 this.reporter.peers.announcements.record(this.reporter.id, &stream.release);
@@ -344,6 +355,7 @@ where
                 Err(unreachable(failure))
             }
         };
+
         if !matches!(item, Ok(Ok(_))) {
             this.stream = None; // the peer ends the stream after a rejection
         }

@@ -68,6 +68,7 @@ impl Pacer {
         }
         self.commit_update = None;
         self.has_sent_entries = true;
+
         // No commit update follows entries that are committed already.
         let last = request.entries.last().and_then(|entry| entry.id);
         let is_committed = request
@@ -75,6 +76,7 @@ impl Pacer {
             .zip(last)
             .is_some_and(|(commit, last)| commit.index >= last.index);
         let may_defer = !self.is_urgent && !is_committed;
+
         match &mut self.announced {
             Some((at, bytes)) if may_defer && now < *at + BATCH_INTERVAL && *bytes < APPLY_BATCH_BYTES => {
                 *bytes += request.encoded_len();
@@ -177,6 +179,7 @@ mod tests {
         pacer.offer(append(1, 1), now);
         pacer.record_ack(true);
         assert_eq!(pacer.paused_until(now), None, "more entries are waiting");
+
         pacer.record_caught_up(now);
         assert_eq!(pacer.paused_until(now), Some(later));
         pacer.record_caught_up(later);
@@ -196,6 +199,7 @@ mod tests {
         assert_eq!(pacer.paused_until(now), None);
         assert!(announces(&mut pacer, 1, now));
         assert!(pacer.paused_until(now).is_some());
+
         pacer.hurry();
         pacer.offer(commit_update(2), now);
         assert_eq!(pacer.take_commit_update(now, false), Some(commit_update(2)));

@@ -103,6 +103,7 @@ async fn transmit(
         response = client.install_snapshot(request) => response,
         () = stalled(&attempt) => Err(Status::deadline_exceeded(format!("peer accepted no data for {SEND_TIMEOUT:?}"))),
     };
+
     // The reader stops when the stream is dropped. Its error explains a truncated stream better than the peer's.
     match reading.await {
         Ok(Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -129,6 +130,7 @@ async fn read_files(snapshot: &OutgoingSnapshot, chunks: &mpsc::Sender<RaftSnaps
         let broken_pipe = |_| io::Error::from(io::ErrorKind::BrokenPipe);
         chunks.send(RaftSnapshotChunk { chunk: Some(chunk) }).await.map_err(broken_pipe)
     };
+
     let meta = meta_to_wire(&snapshot.meta, snapshot.files.clone());
     send(Chunk::Start(Start { vote: Some(vote_to_wire(snapshot.vote)), meta: Some(meta) })).await?;
     for (number, file) in (0u32..).zip(&snapshot.files) {
@@ -172,6 +174,7 @@ impl SnapshotHeader {
         let vote = start.vote.ok_or_else(|| invalid("no vote".into()))?;
         let wire_meta = start.meta.ok_or_else(|| invalid("no metadata".into()))?;
         check_files(&wire_meta.files).map_err(invalid)?;
+
         let files = wire_meta.files.clone();
         Ok(Self {
             vote,
@@ -209,6 +212,7 @@ pub(crate) async fn receive(
             let Some(Chunk::Data(data)) = message.chunk else {
                 return Err(Status::invalid_argument("expected a data chunk after the snapshot header"));
             };
+
             let bytes = data.data.len();
             if chunks.send(data).await.is_err() {
                 break; // the writer returns the error
@@ -219,6 +223,7 @@ pub(crate) async fn receive(
     }
     .await;
     drop(chunks);
+
     let written = writing.await.map_err(|e| Status::internal(e.to_string()))?;
     streamed?;
     written.map_err(|e| match e.kind() {
@@ -241,6 +246,7 @@ async fn write_files(
         let mut writer = File::create_new(&path)?;
         let mut remaining = file.size_bytes;
         let mut unsynced = 0;
+
         while remaining > 0 {
             let chunk = chunks
                 .recv()
@@ -252,6 +258,7 @@ async fn write_files(
             if crc32fast::hash(&chunk.data) != chunk.crc32 {
                 return Err(corrupt(format!("checksum mismatch in {:?}", file.name)));
             }
+
             writer.write_all(&chunk.data)?;
             remaining -= chunk.data.len() as u64;
             unsynced += chunk.data.len() as u64;
@@ -262,9 +269,11 @@ async fn write_files(
         }
         writer.sync_all()?;
     }
+
     if chunks.recv().await.is_some() {
         return Err(corrupt("more data than the header lists".into()));
     }
+
     // File names are durable only once their directories are synced.
     dirs.iter().try_for_each(|parent| File::open(parent)?.sync_all())?;
     Ok(dir)
@@ -309,6 +318,7 @@ mod tests {
         let (tx, rx) = mpsc::channel(chunks.len() + 1);
         chunks.into_iter().for_each(|chunk| tx.try_send(chunk).unwrap());
         drop(tx);
+
         let dir = write_files(files, rx, store.create_partial().unwrap())
             .now_or_never()
             .unwrap()?;
@@ -324,6 +334,7 @@ mod tests {
         write(&files, vec![data(0, b"aa"), data(0, b"aa"), data(2, b"bb")]).unwrap();
         let mut flipped = data(0, b"aa");
         flipped.crc32 ^= 1;
+
         for (chunks, reason) in [
             (vec![data(0, b"aa")], "2 bytes missing"),
             (vec![data(0, b"aa"), data(2, b"bb")], "a chunk of file 2"),

@@ -81,6 +81,7 @@ impl Node {
             if membership.is_voter(id) {
                 return Err(AdminError::Exists(format!("{name} is already a voter")));
             }
+
             let objection = match self.entries_behind(id) {
                 None => "has not replicated any entries; is it running?".into(),
                 Some(lag) if lag > PROMOTE_LAG_MAX => format!("is {lag} entries behind; wait until it has caught up"),
@@ -137,6 +138,7 @@ impl Node {
         if !self.is_leader() {
             return Err(AdminError::NotLeader(self.leader()));
         }
+
         let (term, voters, replication) = {
             let metrics = self.raft().metrics();
             let metrics = metrics.borrow_watched();
@@ -149,6 +151,7 @@ impl Node {
                 .collect();
             (metrics.current_term, voters, replication)
         };
+
         let followers = voters.iter().map(|id| (*id, replication.get(id).copied().flatten()));
         let to = match to {
             Some(to) if to == self.id() => return Ok(()),
@@ -169,6 +172,7 @@ impl Node {
             let changed = status.wait_for(|status| status.term > term && status.leader.is_some());
             changed.await.map(|status| status.leader).map_err(|_| AdminError::Stopped)
         };
+
         let timeout: Duration = self.config().election_timeout_max * 2;
         let failure = match tokio::time::timeout(timeout, elected).await.ok().transpose()? {
             Some(leader) if leader != Some(self.id()) => return Ok(()),
@@ -195,6 +199,7 @@ fn add(membership: &mut Membership, id: NodeId, member: Member) -> Result<(), Ad
     {
         return Err(AdminError::Exists(format!("{:?} is already a member", member.name)));
     }
+
     membership.members.insert(id, member);
     Ok(())
 }

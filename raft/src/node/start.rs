@@ -56,6 +56,7 @@ async fn assemble(
     let verifier = machine.snapshot_verifier();
     let peers = Arc::new(Peers::new(DiskStatus::new(disk.blocked_flag())));
     peers.commit_guard.record(applied.map(Into::into));
+
     let machine = Machine::new(machine, snapshots.clone(), applied_tx, peers.clone());
     let (store, log_thread) = LogStore::open(disk, config.tail_bytes, peers.clone(), fatal_tx.clone()).await?;
     let mut log = store.reader();
@@ -64,6 +65,7 @@ async fn assemble(
         let lost = "the data directory is corrupt: state exists but the raft log and its votes are missing";
         return Err(StartError::Recovery(lost.into()));
     }
+
     let transport = Arc::new(Transport::new(&config, connector, status.clone(), verifier, peers.clone()));
     let raft = Raft::new(config.id, raft_config, Network(transport.clone()), store, machine)
         .await
@@ -85,6 +87,7 @@ async fn assemble(
         log_thread,
         stopping: Arc::default(),
     };
+
     let monitor = Monitor {
         raft: inner.raft.clone(),
         log,
@@ -96,6 +99,7 @@ async fn assemble(
         stopping: inner.stopping.clone(),
         contact_timeout: inner.config.election_timeout_max,
     };
+
     let node = Node { inner: Arc::new(inner) };
     spawn_tasks(&node, monitor);
     Ok(node)
@@ -109,6 +113,7 @@ fn spawn_tasks(node: &Node, monitor: Monitor) {
         transport: transport.clone(),
         election_timeout: config.election_timeout_max,
     };
+
     let watchdog = DiskWatchdog {
         raft: raft.clone(),
         peers: peers.clone(),
@@ -116,6 +121,7 @@ fn spawn_tasks(node: &Node, monitor: Monitor) {
         applied_below: applied_below.clone(),
         election_timeout: config.election_timeout_min,
     };
+
     *node.inner.monitor.lock() = Some(crate::threads::spawn(async move {
         tokio::select! {
             biased;

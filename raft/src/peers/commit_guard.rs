@@ -92,6 +92,7 @@ impl CommitGuard {
         if conflicts && vote.newer_than(request.vote) == Ok(None) {
             self.diverge();
         }
+
         self.diverged
             .get()
             .map_or(Ok(()), |diverged| Err(Rejection::Diverged(*diverged)))
@@ -127,6 +128,7 @@ impl CommitGuard {
                 Payload::Blank | Payload::Membership(_) => None,
             })
         };
+
         id.zip(self.log())
             .and_then(|(id, log)| may_block(|| find(id, log)))
             .unwrap_or_default()
@@ -144,6 +146,7 @@ impl CommitGuard {
         let (Some(first), Some(last)) = (resent.first(), resent.last()) else {
             return Ok(false);
         };
+
         let log = self.log().ok_or_else(|| io::Error::other("it is closed"))?;
         let stored = blocking(|| log.read(first.log_id.index, last.log_id.index + 1, COMPARED_BYTES_MAX))?;
         Ok(stored.iter().any(|stored| {

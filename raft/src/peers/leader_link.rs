@@ -54,6 +54,7 @@ impl LeaderLink {
             if link.leader.map(order) > Some(order(leader)) {
                 return false;
             }
+
             let others = match link.streams {
                 Streams::Open(count) if link.leader == Some(leader) => count,
                 _ => 0,
@@ -131,6 +132,7 @@ mod tests {
         drop(entries);
         link.mark_lost(OLD, None);
         assert_eq!(streams(), Streams::Open(1));
+
         drop(heartbeats);
         link.mark_lost(OLD, None);
         assert_eq!(streams(), Streams::Lost { last: None });

@@ -49,6 +49,7 @@ mod tests {
         let saved = SavedVote::default();
         let leader = vote(5, 2, true);
         assert_eq!(saved.newer_than(leader), Err(LogClosed));
+
         for earlier in [vote(4, 9, true), vote(5, 1, true), vote(5, 2, false), leader] {
             saved.set(earlier);
             assert_eq!(saved.newer_than(leader), Ok(None), "{earlier}");
@@ -57,6 +58,7 @@ mod tests {
             saved.set(later);
             assert_eq!(saved.newer_than(leader), Ok(Some(later)));
         }
+
         saved.close();
         assert_eq!(saved.newer_than(leader), Err(LogClosed));
     }

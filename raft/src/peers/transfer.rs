@@ -172,16 +172,19 @@ impl Attempt {
         if self.started.swap(true, Ordering::Relaxed) {
             return;
         }
+
         let mut state = self.transfers.0.lock();
         let previous = state.current.remove(&self.key).filter(|entry| !entry.is_expired());
         if self.key.0 == Direction::Receiving {
             // Only one snapshot is received at a time, and the previous sender is no longer the leader.
             state.current.retain(|(direction, _), _| *direction == Direction::Sending);
         }
+
         if previous.is_none() {
             let name = &self.name;
             let bytes = self.bytes_total;
             let last_index = self.last_index;
+
             match self.key.0 {
                 Direction::Sending => {
                     tracing::info!(
@@ -199,6 +202,7 @@ impl Attempt {
                 }
             }
         }
+
         let entry = TransferState {
             name: self.name.clone(),
             last_index: self.last_index,
@@ -232,6 +236,7 @@ impl Attempt {
         let mut state = self.transfers.0.lock();
         let Some(entry) = state.current.remove(&self.key) else { return };
         state.counts.entry(self.key).or_default().succeeded += 1;
+
         let name = &self.name;
         let seconds = entry.started_at.elapsed().as_secs_f64();
         let seconds = (seconds * 10.0).round() / 10.0;
@@ -257,11 +262,13 @@ impl Attempt {
         if !self.started.load(Ordering::Relaxed) {
             return;
         }
+
         let mut state = self.transfers.0.lock();
         state.counts.entry(self.key).or_default().failed += 1;
         let Some(entry) = state.current.get_mut(&self.key).filter(|entry| self.owns(entry)) else {
             return;
         };
+
         if entry.logged_at.is_none_or(|logged_at| logged_at.elapsed() > LOG_INTERVAL) {
             entry.logged_at = Some(Instant::now());
             let name = &self.name;
@@ -272,6 +279,7 @@ impl Attempt {
                 }
             }
         }
+
         entry.failures += 1;
         entry.failed_at = Some(Instant::now());
         entry.error = Some(reason.to_owned());
@@ -300,6 +308,7 @@ mod tests {
         let to = (Direction::Sending, 7, "b");
         let attempt = transfers.attempt(to, 100, 10);
         assert_eq!(transfers.list(), [], "the attempt has not started");
+
         attempt.start();
         attempt.add(4);
         let expected = Transfer {
@@ -326,6 +335,7 @@ mod tests {
         let retried = &transfers.list()[0];
         assert_eq!((retried.last_index, retried.bytes_done, retried.failures), (120, 0, 1));
         assert_eq!(transfers.installed_index(7), None);
+
         attempt.succeed();
         assert_eq!(transfers.installed_index(7), Some(120));
         drop(attempt);
@@ -342,6 +352,7 @@ mod tests {
         let attempt = transfers.attempt(from, 100, 10);
         attempt.start();
         assert_eq!(transfers.needed_from(), None, "an incoming snapshot retains no local log");
+
         drop(attempt);
         assert_eq!((transfers.list(), transfers.counts()), (Vec::new(), BTreeMap::new()));
     }

@@ -53,6 +53,7 @@ impl Confirmer {
         let idle = voters
             .map(|(id, member)| Peer::for_reads(transport.clone(), *id, member.clone()))
             .collect();
+
         let hedge = Box::pin(tokio::time::sleep(HEDGE_DELAY));
         Self {
             transport,
@@ -76,11 +77,13 @@ impl Confirmer {
         if self.transport.peers.saved_vote.newer_than(self.vote) != Ok(None) {
             return false;
         }
+
         self.round += 1;
         self.hedge.as_mut().reset(Instant::now() + HEDGE_DELAY);
         let mut confirmed = BTreeSet::from([self.transport.id]);
         let mut asked = confirmed.clone();
         let mut asks_all = false;
+
         while !self.is_quorum(&confirmed) {
             while (asks_all || !self.is_quorum(&asked)) && self.ask_one_more(&mut asked) {}
             tokio::select! {
@@ -118,6 +121,7 @@ impl Confirmer {
         let Some(mut voter) = position.and_then(|position| self.idle.remove(position)) else {
             return false;
         };
+
         asked.insert(voter.id());
         let vote = self.vote;
         let round = self.round;

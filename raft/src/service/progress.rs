@@ -78,6 +78,7 @@ impl Arrivals {
                 self.0.store(false, Ordering::Relaxed);
                 return Poll::Ready(response);
             }
+
             while checks.poll_tick(cx).is_ready() {
                 if self.0.swap(false, Ordering::Relaxed) {
                     let result = Some(append_response::Result::Receiving(append_response::Receiving {}));

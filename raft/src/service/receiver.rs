@@ -73,6 +73,7 @@ impl SnapshotReceiver {
         if local_vote > vote {
             return Ok(local_vote);
         }
+
         // Entries are committed and applied before they are synced, and the leader takes the response to mean that
         // they are on this disk. openraft responds to a heartbeat once the log is synced up to its `prev_log_id`.
         let heartbeat = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
@@ -97,15 +98,18 @@ impl SnapshotReceiver {
         if let Some(response) = self.vote_if_unneeded(vote, &header) {
             return Ok(response);
         }
+
         let (number, _guard) = self.preempt_and_lock().await;
         // The previous snapshot may have been installed while waiting for the lock.
         if let Some(response) = self.vote_if_unneeded(vote, &header) {
             return Ok(response);
         }
+
         let last = header.meta.last_log_id.map(LogId::from);
         let route = (Direction::Receiving, from, name.as_str());
         let attempt = peers.transfers.attempt(route, last.map_or(0, |id| id.index), header.bytes());
         attempt.start();
+
         let received = match self.check_disk_space(header.bytes()) {
             Err(status) => Err(status),
             Ok(()) => tokio::select! {
@@ -116,6 +120,7 @@ impl SnapshotReceiver {
                 }
             },
         };
+
         let dir = received.inspect_err(|status| attempt.fail(status.message()))?;
         let snapshot = Snapshot { meta: header.meta, snapshot: Arc::new(dir) };
         match raft.install_full_snapshot(vote, snapshot).await {
@@ -179,6 +184,7 @@ impl SnapshotReceiver {
             .map_err(|e| Status::internal(format!("cannot create a snapshot directory: {e}")))?;
         let dir = snapshot::receive(stream, files, dir, attempt).await?;
         let Some(verifier) = self.0.verifier.clone() else { return Ok(dir) };
+
         let verified =
             crate::threads::spawn_blocking(move || verifier.verify_received(dir.path(), last).map(|()| dir)).await;
         let verified = verified.map_err(|e| Status::internal(e.to_string()))?;

@@ -124,14 +124,17 @@ impl LogDisk for MemoryLog {
         if log.failing {
             return Err(io::Error::other("injected disk failure"));
         }
+
         for op in ops {
             log.current.apply_op(op)?;
             log.unsynced.push(op.clone());
         }
+
         if sync {
             for op in std::mem::take(&mut log.unsynced) {
                 log.synced.apply_op(&op)?;
             }
+
             log.syncs += 1;
             if let Some(mut file) = log.fsync.as_ref() {
                 file.write_all(&vec![0; ops.iter().map(LogOp::payload_bytes).sum::<usize>() + 1])?;

@@ -102,18 +102,21 @@ impl StateMachine for MemoryMachine {
         while matches!(self.0.lock().fault, Some(Fault::Hang)) {
             kuorum_raft::may_block(|| std::thread::sleep(Duration::from_millis(10)));
         }
+
         let mut state = self.0.lock();
         match state.fault.take_if(|fault| !matches!(fault, Fault::Hang)) {
             None | Some(Fault::Hang) => {}
             Some(Fault::Error) => return Err(io::Error::other("injected state machine failure")),
             Some(Fault::Panic) => panic!("injected state machine panic"),
         }
+
         let mut responses = Vec::new();
         state.batches += 1;
         for entry in entries {
             if state.applied.log_id.is_some_and(|applied| entry.id.index <= applied.index) {
                 return Err(io::Error::other(format!("{} is applied again", entry.id)));
             }
+
             state.applied.log_id = Some(entry.id);
             match &entry.payload {
                 Payload::Blank => {}
@@ -183,6 +186,7 @@ mod encoding {
         while !bytes.is_empty() {
             commands.push(Bytes::decode_length_delimited(&mut bytes).ok()?);
         }
+
         let applied = Applied {
             log_id: head.last.map(LogId::from),
             membership: head.membership.unwrap_or_default().into(),

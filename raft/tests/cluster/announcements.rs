@@ -16,6 +16,7 @@ async fn announcement_does_not_outlive_a_rollback() {
     wait_for_announced_level(&cluster, Some(SUPPORTED_LEVEL)).await;
     let follower = cluster.followers().await[0].index;
     assert_eq!(cluster.member(follower).node().announced_level(), None);
+
     for release in [Release::new(1, "older"), Release::current()] {
         cluster.kill(follower).await;
         wait_for_announced_level(&cluster, None).await;
@@ -40,6 +41,7 @@ async fn member_below_the_level_gets_no_entries_until_it_is_upgraded() {
     cluster.set_release(older, Release::new(1, "older"));
     cluster.restart(older).await;
     expected.extend(cluster.propose_many("later", 5).await);
+
     let is_refusal = |error: &str| error.contains("but the member runs kuorum older (feature level 1)");
     let followers = || cluster.running().flat_map(|member| member.node().lag().followers);
     until_true("the leader to report the member", async || {

@@ -28,6 +28,7 @@ async fn crashed_leader_is_replaced_without_a_timeout() {
             expected.extend(cluster.propose_many(&format!("{round}-"), 3).await);
             cluster.restart(dead).await;
         }
+
         cluster.converge().await;
         cluster
             .running()
@@ -53,6 +54,7 @@ async fn leader_is_deposed_only_if_a_quorum_is_refused_at_the_same_time() {
     let cluster = Cluster::start_without_timeouts(3).await;
     cluster.propose_many("first", 1).await;
     let first_term = term(&cluster, 0);
+
     // Neither follower may keep its evidence once its link has healed.
     for (refused, other) in [(1, 2), (2, 1), (1, 2)] {
         let before = cluster.links.chunks_between(other, refused);
@@ -66,6 +68,7 @@ async fn leader_is_deposed_only_if_a_quorum_is_refused_at_the_same_time() {
         cluster.converge().await;
         assert_eq!([0, 1, 2].map(|index| term(&cluster, index)), [first_term; 3]);
     }
+
     cluster.links.refuse(0, 1);
     cluster.links.refuse(0, 2);
     until_true("a follower to lead", async || [1, 2].iter().any(|index| cluster.member(*index).node().is_leader()))
@@ -84,6 +87,7 @@ async fn deposed_leader_serves_no_read_within_its_lease() {
         .await;
     let old = cluster.member(0);
     assert!(old.node().is_leader(), "it has not heard of the election");
+
     let expected = cluster.propose_many("new", 3).await;
     let read = async {
         let index = loop {
@@ -94,6 +98,7 @@ async fn deposed_leader_serves_no_read_within_its_lease() {
         old.node().wait_applied(index).await.unwrap();
         old.machine.commands()
     };
+
     let heal = async {
         let refusals = cluster.links.refusals();
         until_true("the members to try to connect", async || cluster.links.refusals() >= refusals + 10).await;
@@ -121,6 +126,7 @@ async fn restarted_leader_does_not_claim_to_lead() {
     for index in [2, 1, 0] {
         cluster.kill(index).await;
     }
+
     cluster.restart(0).await;
     let node = cluster.member(0).node();
     until_true("its first status", async || node.status().borrow().term > 0).await;

@@ -67,6 +67,7 @@ impl Interceptor for FakeTlsLayer {
         if let Some(name) = name {
             request.extensions_mut().insert(PeerIdentity { name });
         }
+
         if self.is_earlier_release {
             request.metadata_mut().remove(kuorum_raft::network::header::READS);
         }
@@ -138,12 +139,14 @@ impl TestMember {
             release: self.release.clone(),
             ..NodeConfig::new(self.id, &self.name, cluster_id(CLUSTER_TOKEN), self.snapshot_dir.path())
         };
+
         let connector = Arc::new(PlainConnector { from: self.index, links: self.links.clone() });
         let node = Node::start(config, Box::new(self.log.clone()), Box::new(self.machine.clone()), connector).await;
         let node = node.expect("the member starts");
         let tls = FakeTlsLayer { is_earlier_release: self.release != Release::current() };
         let service = tonic::service::interceptor::InterceptedService::new(node.service(), tls);
         let incoming = self.links.listen(&self.url);
+
         // Only a server with a shutdown signal ends its connections when it is dropped, as a killed process does.
         let server = Server::builder()
             .add_service(service)
@@ -180,6 +183,7 @@ impl Cluster {
         for _ in 0..size {
             cluster.add_member().await;
         }
+
         let initial = || cluster.members.iter().map(|member| (member.id, member.as_member())).collect();
         for member in &cluster.members[..founders] {
             member.node().initialize(initial()).await.unwrap();
@@ -204,6 +208,7 @@ impl Cluster {
             snapshot_dir: tempfile::tempdir().unwrap(),
             running: None,
         };
+
         member.run().await;
         self.members.push(member);
         index

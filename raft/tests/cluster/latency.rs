@@ -20,6 +20,7 @@ async fn idle_high_latency_cluster_keeps_its_leader() {
     let term = leader.node().status().borrow().term;
     let before = cluster.links.chunks();
     until_true("a long idle period", async || cluster.links.chunks() >= before + IDLE_CHUNKS).await;
+
     // The proposal must succeed immediately, without an election or another heartbeat.
     leader.node().propose("b".into()).await.unwrap().await.expect("it still leads");
     for member in cluster.running() {
@@ -52,6 +53,7 @@ async fn leader_without_quorum_is_replaced() {
         cluster.links.cut(old, *unreached);
         cluster.links.cut(*unreached, old);
     }
+
     let leads = |index: &&usize| cluster.member(**index).node().is_leader();
     until_true("another member to lead", async || others[1..].iter().any(|index| leads(&index))).await;
     cluster.propose_many("b", 1).await;

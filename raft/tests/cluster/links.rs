@@ -159,9 +159,11 @@ impl Links {
             out.refusals.fetch_add(1, Ordering::Relaxed);
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
+
         out.wait_until(State::Up).await;
         back.wait_until(State::Up).await;
         tokio::time::sleep(2 * out.delay()).await;
+
         let (server_read, server_write) = tokio::io::split(self.dial(url)?);
         let (client, link_end) = tokio::io::duplex(IN_FLIGHT_BYTES);
         let (client_read, client_write) = tokio::io::split(link_end);
@@ -218,20 +220,24 @@ async fn forward(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unp
             }
         }
     };
+
     let arrive = async move {
         while let Some((arrival, bytes)) = arriving.recv().await {
             tokio::time::sleep_until(arrival).await;
             if let Some(ms) = (1000 * bytes.len() as u64).checked_div(link.bytes_per_second.load(Ordering::Relaxed)) {
                 tokio::time::sleep(Duration::from_millis(ms)).await;
             }
+
             link.wait_until(State::Up).await;
             if to.write_all(&bytes).await.is_err() {
                 return;
             }
         }
+
         link.wait_until(State::Up).await;
         let _ = to.shutdown().await;
     };
+
     tokio::select! {
         () = link.wait_until(State::Refusing) => {}
         _ = futures_util::future::join(send, arrive) => {}

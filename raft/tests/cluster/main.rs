@@ -42,12 +42,14 @@ async fn pipelined_proposals_keep_their_order_and_share_fsyncs() {
     for i in 0..1000 {
         proposals.push(leader.node().propose(format!("p{i}").into()).await.unwrap());
     }
+
     let mut last = 0;
     for proposal in proposals {
         let (index, _) = proposal.await.unwrap();
         assert!(index > last);
         last = index;
     }
+
     let syncs = leader.log.syncs() - before;
     assert!(syncs < 500, "{syncs} fsyncs for 1000 proposals");
     assert!(leader.machine.batches() < 900, "{} applies", leader.machine.batches());
@@ -78,6 +80,7 @@ async fn survives_leader_failure_and_rejoin() {
     cluster.restart(dead).await;
     expected.extend(cluster.propose_many("after", 20).await);
     cluster.converge().await;
+
     for member in cluster.running() {
         assert_eq!(member.machine.commands(), expected, "on {}", member.name);
     }
@@ -94,6 +97,7 @@ async fn nothing_acknowledged_is_lost_when_all_lose_power() {
     for index in 0..3 {
         cluster.restart(index).await;
     }
+
     cluster.propose_many("again", 1).await;
     cluster.converge().await;
     for member in cluster.running() {
@@ -109,6 +113,7 @@ async fn leadership_transfers_to_requested_member() {
     let follower = cluster.followers().await.remove(0);
     assert!(matches!(follower.node().transfer_leader(None).await, Err(AdminError::NotLeader(Some(_)))));
     assert!(matches!(leader.node().transfer_leader(Some(77)).await, Err(AdminError::Rejected(_))));
+
     leader.node().transfer_leader(Some(follower.id)).await.unwrap();
     until_true("the follower to lead", async || follower.node().is_leader()).await;
     cluster.propose_many("after", 5).await;
@@ -122,10 +127,12 @@ async fn graceful_shutdown_transfers_leadership() {
     let followers = cluster.followers().await;
     let term = leader.node().status().borrow().term;
     leader.node().shutdown().await;
+
     let transferred = followers
         .iter()
         .any(|f| f.node().is_leader() || f.node().leader().is_some_and(|l| l.id != leader.id));
     assert!(transferred, "another member leads when shutdown returns");
+
     until_true("the term of a single election", async || {
         followers.iter().any(|f| f.node().status().borrow().term == term + 1)
     })
@@ -144,6 +151,7 @@ async fn learner_is_added_promoted_and_removed() {
     let leader = cluster.leader().await;
     leader.node().add_learner(id, member.clone()).await.unwrap();
     assert!(matches!(leader.node().add_learner(id, member.clone()).await, Err(AdminError::Exists(_))));
+
     cluster.converge().await;
     assert_eq!(cluster.member(joining).machine.commands().len(), 10);
 
@@ -176,6 +184,7 @@ async fn a_read_index_covers_what_was_acknowledged_before() {
             assert!(member.machine.commands().len() > i);
         }
     }
+
     let reads = (0..1000).map(|_| leader.node().read_index());
     assert!(futures_util::future::join_all(reads).await.iter().all(Result::is_ok));
     cluster.stop().await;
@@ -189,8 +198,10 @@ async fn without_a_majority_nothing_is_read_or_written() {
     for follower in (0..3).filter(|index| *index != leader) {
         cluster.kill(follower).await;
     }
+
     let alone = cluster.member(leader);
     assert!(alone.node().read_index().await.is_err());
+
     // The leader may accept proposals until its lease expires, but must not acknowledge any.
     let proposal = alone.node().propose("x".into()).await.unwrap();
     assert!(!matches!(tokio::time::timeout(Duration::from_secs(2), proposal).await, Ok(Ok(_))));
@@ -203,12 +214,14 @@ async fn disk_failure_is_fatal_only_to_that_member() {
     let mut expected = cluster.propose_many("a", 5).await;
     let leader = cluster.leader().await;
     leader.log.fail_writes(true);
+
     // This member does not acknowledge the proposal, but the followers may have it and commit it.
     let proposal = leader.node().propose("doomed".into()).await.unwrap();
     let mut fatal = leader.node().fatal();
     let reason = fatal.wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(reason.contains("cannot write the raft log"), "{reason}");
     assert!(proposal.await.is_err());
+
     expected.extend(cluster.propose_many("b", 5).await);
     for member in cluster.running().filter(|member| member.node().fatal().borrow().is_none()) {
         let applied = || member.machine.commands().into_iter().filter(|command| command != "doomed");
@@ -225,6 +238,7 @@ async fn state_machine_failure_is_fatal() {
         leader.machine.fail_next_apply(fault);
         let proposal = leader.node().propose("unanswered".into()).await.unwrap();
         assert!(proposal.await.is_err(), "{fault:?}");
+
         let mut fatal = leader.node().fatal();
         let reported = tokio::time::timeout(TIMEOUT, fatal.wait_for(Option::is_some));
         reported.await.expect("the member reports a fatal error").unwrap();
@@ -240,6 +254,7 @@ async fn single_member_serves_immediately_after_restart() {
     cluster.cut_power(0).await;
     cluster.restart(0).await;
     cluster.converge().await;
+
     let member = cluster.member(0);
     let read = member.node().read_index().await.unwrap();
     member.node().wait_applied(read).await.unwrap();
@@ -252,6 +267,7 @@ async fn initialize_is_idempotent() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
     assert!(member.node().is_initialized().await.unwrap());
+
     member
         .node()
         .initialize(BTreeMap::from([(member.id, member.as_member())]))
@@ -266,6 +282,7 @@ async fn unauthenticated_or_misaddressed_messages_are_rejected() {
     use kuorum_proto::v1::ReadIndexRequest;
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
+
     let follower = cluster.followers().await.remove(0);
     let send = |identity: Option<&str>, cluster_id: u64, from: u64, to: u64| {
         let mut request = tonic::Request::new(ReadIndexRequest {});
@@ -279,10 +296,12 @@ async fn unauthenticated_or_misaddressed_messages_are_rejected() {
             client.read_index(request).await.map_err(|status| status.code())
         }
     };
+
     let name = Some(follower.name.as_str());
     let id = cluster.id;
     assert!(send(name, id, follower.id, leader.id).await.is_ok());
     use tonic::Code::{PermissionDenied, Unauthenticated};
+
     assert_eq!(send(None, id, follower.id, leader.id).await.unwrap_err(), Unauthenticated);
     assert_eq!(send(name, id + 1, follower.id, leader.id).await.unwrap_err(), PermissionDenied);
     assert_eq!(send(name, id, follower.id, leader.id + 1).await.unwrap_err(), PermissionDenied);
@@ -296,6 +315,7 @@ async fn initialize_returns_only_once_the_membership_is_durable() {
     let mut cluster = Cluster::start(1).await;
     let index = cluster.add_member().await;
     let founder = cluster.member(index);
+
     {
         let hung_disk = founder.log.hold_writes();
         let mut initialized = std::pin::pin!(founder.node().initialize([(founder.id, founder.as_member())].into()));
@@ -304,6 +324,7 @@ async fn initialize_returns_only_once_the_membership_is_durable() {
                 .await
                 .is_err()
         );
+
         drop(hung_disk);
         initialized.await.unwrap();
     }

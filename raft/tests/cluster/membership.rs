@@ -53,10 +53,12 @@ async fn changes_that_need_a_member_that_just_died_are_rejected() {
     let mut cluster = Cluster::start(3).await;
     let [leader, live, dead] = roles(&cluster).await;
     cluster.kill(dead).await;
+
     let leader = cluster.member(leader);
     let live = cluster.member(live);
     let dead = cluster.member(dead);
     let nowhere = Member { peer_urls: vec![dead.url.clone()], ..live.as_member() };
+
     for result in [
         leader.node().remove(live.id).await,
         leader.node().remove(leader.id).await,
@@ -70,6 +72,7 @@ async fn changes_that_need_a_member_that_just_died_are_rejected() {
         );
     }
     assert_eq!(membership_entries(leader), 1);
+
     leader.node().remove(dead.id).await.unwrap();
     assert_eq!(voter_counts(leader), [2]);
     cluster.propose_many("a", 1).await;
@@ -93,6 +96,7 @@ async fn learner_that_died_after_catching_up_is_not_promoted() {
     let id = cluster.member(learner).id;
     let member = cluster.member(learner).as_member();
     cluster.member(0).node().add_learner(id, member).await.unwrap();
+
     let has_replicated = || {
         cluster
             .member(0)
@@ -103,10 +107,12 @@ async fn learner_that_died_after_catching_up_is_not_promoted() {
             .get(&id)
             .is_some_and(Option::is_some)
     };
+
     until_true("the learner to have entries", async || has_replicated()).await;
     cluster.kill(learner).await;
     let reason = rejection(cluster.member(0).node().promote(id).await);
     assert!(reason.contains("member-1 does not respond"), "{reason}");
+
     cluster.propose_many("a", 1).await;
     cluster.stop().await;
 }
@@ -117,6 +123,7 @@ async fn leader_replicates_to_the_updated_address() {
     let [leader, moved, _] = roles(&cluster).await;
     cluster.kill(moved).await;
     cluster.restart_elsewhere(moved).await;
+
     let leader = cluster.member(leader);
     let moved = cluster.member(moved);
     leader.node().update_member(moved.id, moved.as_member()).await.unwrap();
@@ -136,6 +143,7 @@ async fn next_leader_leaves_a_joint_configuration_only_after_committing_in_its_t
     for index in 0..3 {
         cluster.kill(index).await;
     }
+
     let last = cluster.member(0).log.clone().load().unwrap().last.unwrap();
     let id = LogId { index: last.index + 1, ..last };
     let entry = LogEntry { id, payload: Payload::Membership(joint) };
@@ -188,10 +196,12 @@ async fn removed_members_that_return_with_old_logs_stop_and_disturb_nobody() {
         cluster.member(leader).node().remove(cluster.member(index).id).await.unwrap();
         cluster.replace_log(index, copy).await;
     }
+
     cluster.propose_many("a", 5).await;
     for index in [one, other] {
         cluster.restart(index).await;
     }
+
     for index in [one, other] {
         let fatal = cluster.member(index).node().fatal();
         let reason = until_some("a fatal error", async || fatal.borrow().clone()).await;

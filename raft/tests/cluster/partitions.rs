@@ -69,6 +69,7 @@ async fn partitions_preserve_linearizability() {
     println!("KUORUM_SEED={seed}");
     let mut faults = FAULTS;
     faults.shuffle(&mut StdRng::seed_from_u64(seed));
+
     let clusters = faults
         .chunks(FAULTS_PER_CLUSTER)
         .zip(seed..)
@@ -85,6 +86,7 @@ async fn run(faults: &[Fault], seed: u64) {
             .zip(1..)
             .map(|(writer, n)| history.write(&cluster, writer, random(n))),
     );
+
     let clients =
         async { tokio::join!(writers, history.read(&cluster, random(100)), history.watch(&cluster, random(101))) };
     tokio::select! {
@@ -103,13 +105,16 @@ async fn inject_faults(cluster: &Cluster, history: &History, faults: &[Fault], m
         let leader = cluster.leader().await.index;
         let follower = (leader + random.random_range(1..MEMBERS)) % MEMBERS;
         println!("{fault:?}: member {leader} leads, {follower} follows");
+
         let index = |victim: Victim| match victim {
             Victim::Leader => leader,
             Victim::Follower => follower,
         };
+
         let others = |victim: usize| (0..MEMBERS).filter(move |other| *other != victim);
         let drop_outbound = |victim| others(victim).for_each(|other| cluster.links.cut(victim, other));
         let drop_inbound = |victim| others(victim).for_each(|other| cluster.links.cut(other, victim));
+
         match *fault {
             Fault::Isolated(victim) => {
                 drop_outbound(index(victim));
@@ -123,12 +128,14 @@ async fn inject_faults(cluster: &Cluster, history: &History, faults: &[Fault], m
             }
             Fault::FullPartition => (0..MEMBERS).for_each(drop_outbound),
         }
+
         if let Fault::FullPartition = fault {
             let reads = cluster.running().map(|member| member.node().read_index());
             assert!(join_all(reads).await.iter().all(Result::is_err), "a read without a majority");
         } else {
             history.progress(&format!("during {fault:?}")).await;
         }
+
         cluster.links.restore_all();
         history.progress(&format!("after {fault:?}")).await;
     }
@@ -160,6 +167,7 @@ impl History {
             let member = cluster.member(random.random_range(0..MEMBERS));
             let floor = self.floor.load(Ordering::SeqCst);
             let outcome = async { member.node().propose(command.clone()).await?.await };
+
             match tokio::time::timeout(CLIENT_TIMEOUT, outcome).await {
                 Ok(Ok((_, response))) => {
                     let position = command_count(&response).expect("a count");
@@ -217,6 +225,7 @@ impl History {
         let seen = self.seen.lock();
         let positions: HashMap<&Bytes, usize> = seen.iter().zip(1..).collect();
         assert_eq!(positions.len(), seen.len(), "a command was applied twice");
+
         let acknowledged = self.acknowledged.lock();
         for (command, position) in acknowledged.iter() {
             assert_eq!(positions.get(command), Some(position), "{command:?} was acknowledged");

@@ -59,16 +59,19 @@ async fn a_learner_confirms_nothing() {
 async fn a_late_answer_does_not_confirm_a_later_read() {
     let cluster = Cluster::start_without_timeouts(3).await;
     let leader = cluster.member(0).node();
+
     // Member 1 answers a read, but its answer is held up.
     isolate(&cluster, 0, &[2]);
     read(&cluster, 0).await;
     cluster.links.cut(1, 0);
+
     let hedged = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
         cluster.links.restore(0, 2);
         cluster.links.restore(2, 0);
     };
     tokio::join!(read(&cluster, 0), hedged);
+
     // That answer arrives during the next read, which reaches nobody.
     isolate(&cluster, 0, &[1, 2]);
     cluster.links.restore(1, 0);
@@ -88,12 +91,14 @@ async fn voters_deny_a_deposed_leader() {
     let voter = cluster.member(2);
     let status = old.node().status();
     until_true("the status to name the leader", async || status.borrow().leader == Some(old.id)).await;
+
     let vote = Some(VoteState { term: status.borrow().term, node_id: old.id, committed: true });
     let ask = async || {
         let mut request = tonic::Request::new(stream::iter([AppendRequest { vote, ..AppendRequest::default() }]));
         let ids = [(header::CLUSTER, cluster.id), (header::FROM, old.id), (header::TO, voter.id), (header::READS, 1)];
         ids.into_iter()
             .for_each(|(key, value)| drop(request.metadata_mut().insert(key, value.into())));
+
         let mut client = voter.client();
         client
             .append(request)
@@ -107,6 +112,7 @@ async fn voters_deny_a_deposed_leader() {
             .result
     };
     assert!(matches!(ask().await, Some(Result::Matched(_))));
+
     old.node().transfer_leader(Some(new.id)).await.unwrap();
     cluster.propose_many("a", 1).await;
     cluster.converge().await;

@@ -24,6 +24,7 @@ async fn either_follower_takes_over_when_the_disk_of_the_other_hangs() {
             assert!(cluster.member(working).log.last_index() >= Some(index), "a majority has the entry");
         }
     }
+
     cluster.converge().await;
     cluster.stop().await;
 }

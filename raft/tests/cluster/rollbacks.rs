@@ -14,6 +14,7 @@ async fn a_member_stops_if_the_leader_lacks_its_committed_entries() {
         let mut cluster = Cluster::start(3).await;
         let mut kept = cluster.propose_many("kept", 5).await;
         cluster.converge().await;
+
         let copies = [0, 1].map(|index| cluster.member(index).log.after_power_loss());
         kept.extend(cluster.propose_many("forgotten", 10).await);
         cluster.converge().await;
@@ -21,6 +22,7 @@ async fn a_member_stops_if_the_leader_lacks_its_committed_entries() {
         for (index, copy) in copies.into_iter().enumerate() {
             cluster.replace_log(index, copy).await;
         }
+
         cluster.restart(0).await;
         cluster.restart(1).await;
         cluster.propose_many("later", later).await;
@@ -55,6 +57,7 @@ async fn a_member_with_more_entries_under_the_same_ids_is_not_elected() {
     let before = cluster.links.chunks_between(NEWER, 0);
     until_true("several campaigns", async || cluster.links.chunks_between(NEWER, 0) > before + 40).await;
     assert!(!cluster.member(NEWER).node().is_leader() && cluster.member(0).node().fatal().borrow().is_none());
+
     cluster.kill(NEWER).await;
     cluster.restart(1).await;
     cluster.converge().await;
@@ -76,10 +79,12 @@ async fn a_member_that_is_ahead_of_a_repeated_leader_serves_no_read() {
 async fn repeat_an_election(before_election: usize, later: usize) -> (Cluster, Vec<Bytes>) {
     let mut cluster = Cluster::start(3).await;
     move_leader(&cluster, NEWER).await;
+
     // Of the two copies, only the longer one can win an election.
     let shorter = cluster.member(0).log.after_power_loss();
     let mut kept = cluster.propose_many("kept", 5).await;
     cluster.converge().await;
+
     let longer = cluster.member(1).log.after_power_loss();
     kept.extend(cluster.propose_many("early", before_election).await);
     move_leader(&cluster, 1).await;
@@ -121,6 +126,7 @@ async fn assert_newer_member_stops(mut cluster: Cluster, kept: &[Bytes]) {
         assert_eq!(cluster.member(NEWER).machine.commands(), kept);
         cluster.kill(NEWER).await;
     }
+
     cluster.propose_many("afterwards", 1).await;
     cluster.stop().await;
 }

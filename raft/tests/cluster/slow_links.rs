@@ -19,6 +19,7 @@ async fn a_large_entry_crosses_a_slow_link_once() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     cluster.links.set_bandwidth(BYTES_PER_SECOND);
+
     let proposal = leader.node().propose(incompressible()).await.unwrap();
     until_true("progress reports", async || leader.node().is_transmitting(std::time::Duration::from_secs(2))).await;
     cluster.propose_many("small", 1).await;
@@ -40,6 +41,7 @@ async fn a_snapshot_crosses_a_slow_link_once() {
     let leader = cluster.leader().await;
     leader.node().snapshot().await.unwrap();
     until_true("the log to be purged", async || leader.log.purged_index() > Some(20)).await;
+
     let (leader, before) = (leader.index, cluster.links.bytes_between(leader.index, lagging));
     cluster.links.set_bandwidth(BYTES_PER_SECOND);
     cluster.restart(lagging).await;
@@ -55,6 +57,7 @@ async fn entries_are_compressed() {
     let command = Bytes::from("repeated ".repeat(50_000));
     cluster.propose(command.clone()).await;
     cluster.converge().await;
+
     let leader = cluster.leader().await;
     let follower = cluster.followers().await[0];
     assert_eq!(follower.machine.commands(), [command]);

@@ -15,12 +15,14 @@ async fn a_member_that_lags_behind_the_log_catches_up_by_snapshot() {
     cluster.propose_many("first", 10).await;
     let lagging = cluster.followers().await[0].index;
     cluster.kill(lagging).await;
+
     let mut total = cluster.propose_many("more", 300).await.len() + 10;
     let leader = cluster.leader().await;
     leader.node().snapshot().await.unwrap();
     until_true("the log to be purged", async || leader.log.purged_index() > Some(200)).await;
     cluster.restart(lagging).await;
     cluster.converge().await;
+
     let caught_up = cluster.member(lagging);
     assert_eq!(caught_up.machine.commands(), cluster.leader().await.machine.commands());
     until_true("the purge of what the snapshot covers", async || caught_up.log.purged_index() > Some(200)).await;
@@ -53,6 +55,7 @@ async fn a_snapshot_that_is_not_needed_is_acknowledged_only_when_its_entries_are
     for (key, value) in [(header::CLUSTER, cluster.id), (header::FROM, leader.id), (header::TO, follower.id)] {
         request.metadata_mut().insert(key, value.into());
     }
+
     let mut client = follower.client();
     let mut acknowledged = std::pin::pin!(client.install_snapshot(request));
     assert!(
@@ -60,6 +63,7 @@ async fn a_snapshot_that_is_not_needed_is_acknowledged_only_when_its_entries_are
             .await
             .is_err()
     );
+
     drop(hung_disk);
     acknowledged.await.unwrap();
     assert_eq!(follower.log.after_power_loss().last_index(), Some(index));
@@ -78,12 +82,14 @@ async fn cluster_with_lagging_member() -> (Cluster, usize) {
     for i in 0..COMMANDS {
         cluster.propose(Bytes::from(vec![i as u8; COMMAND_BYTES])).await;
     }
+
     // Purge on every member, so that a later leader does not have the entries either.
     cluster.converge().await;
     for member in cluster.running() {
         member.node().snapshot().await.unwrap();
         until_true("the log to be purged", async || member.log.purged_index() > Some(COMMANDS as u64 / 2)).await;
     }
+
     // Latency makes the transfer last long enough to be observed in progress.
     cluster.links.set_latency(Duration::from_millis(30));
     (cluster, lagging)
@@ -124,6 +130,7 @@ async fn transfer_is_reported_and_writes_continue() {
     let (mut cluster, lagging) = cluster_with_lagging_member().await;
     cluster.restart(lagging).await;
     wait_for_partial_transfer(cluster.member(lagging)).await;
+
     let leader = cluster.leader().await;
     let sending = leader.node().transfers();
     if let [transfer] = &sending[..] {
@@ -132,18 +139,21 @@ async fn transfer_is_reported_and_writes_continue() {
     } else {
         panic!("{sending:?}");
     }
+
     // Write more than the log retains and take snapshots. Entries after the snapshot in transit must not be purged.
     for _ in 0..3 {
         cluster.propose_many("meanwhile", 30).await;
         leader.node().snapshot().await.unwrap();
     }
     assert_caught_up(&cluster, lagging).await;
+
     let counts = leader.node().transfer_counts();
     assert_eq!(
         counts[&(Direction::Sending, cluster.member(lagging).id)].succeeded,
         1,
         "expected a single transfer: {counts:?}"
     );
+
     until_true("every member to catch up", async || {
         let Lag { entries, error, followers } = leader.node().lag();
         (entries, error) == (0, None) && followers.iter().all(|f| f.entries == 0 && f.error.is_none())
@@ -162,8 +172,10 @@ async fn transfer_survives_crash_of_either_side() {
     wait_for_partial_transfer(cluster.member(lagging)).await;
     let leader = cluster.leader().await.index;
     cluster.kill(leader).await;
+
     // The other member is now the leader and sends its own snapshot.
     assert_caught_up(&cluster, lagging).await;
+
     cluster.propose_many("after", 5).await;
     cluster.restart(leader).await;
     assert_caught_up(&cluster, lagging).await;
@@ -176,6 +188,7 @@ async fn transfer_survives_partition() {
     cluster.restart(lagging).await;
     wait_for_partial_transfer(cluster.member(lagging)).await;
     isolate(&cluster, lagging);
+
     let leader = cluster.leader().await;
     // The leader detects the failure by itself.
     until_true("the transfer to fail", async || leader.node().transfers().iter().all(|t| t.failures > 0)).await;
@@ -190,6 +203,7 @@ async fn full_disk_is_reported_by_follower_and_leader() {
     let (mut cluster, lagging) = cluster_with_lagging_member().await;
     isolate(&cluster, lagging);
     cluster.restart(lagging).await;
+
     let member = cluster.member(lagging);
     member.node().disk().set(false, 1 << 20, 0);
     cluster.links.restore_all();
@@ -201,6 +215,7 @@ async fn full_disk_is_reported_by_follower_and_leader() {
             .is_some_and(|error| error.contains("not enough disk space"))
     })
     .await;
+
     let leader = cluster.leader().await;
     until_true("the leader to report the same error", async || {
         let errors = leader.node().lag().followers.into_iter().filter_map(|follower| follower.error);
@@ -209,6 +224,7 @@ async fn full_disk_is_reported_by_follower_and_leader() {
     .await;
     member.node().disk().set(false, u64::MAX, 0);
     assert_caught_up(&cluster, lagging).await;
+
     until_true("the lag and its error to be cleared", async || member.node().lag() == Lag::default()).await;
     cluster.stop().await;
 }
@@ -219,10 +235,12 @@ async fn puts_need_disk_space_on_leader_and_majority() {
     let leader = cluster.leader().await;
     let followers = cluster.followers().await;
     assert!(leader.node().has_disk_space());
+
     followers[0].node().disk().set(true, 0, 0);
     // The leader learns of the low disk from the next append responses.
     cluster.propose_many("heard", 3).await;
     assert!(leader.node().has_disk_space(), "one of three may be full");
+
     followers[1].node().disk().set(true, 0, 0);
     until_true("two members low on disk to block puts", async || !leader.node().has_disk_space()).await;
     followers[1].node().disk().set(false, 0, 0);

@@ -27,6 +27,7 @@ async fn a_transfer_to_a_dead_member_is_rejected_without_an_election() {
         matches!(&result, Err(AdminError::Rejected(why)) if why.contains("member-1 does not respond")),
         "{result:?}"
     );
+
     cluster
         .member(0)
         .node()
@@ -44,6 +45,7 @@ async fn a_failed_transfer_ends_in_an_election_that_the_old_leader_can_win() {
     let followers: Vec<usize> = cluster.followers().await.iter().map(|member| member.index).collect();
     roll_back(&mut cluster, followers[0]).await;
     cluster.kill(followers[1]).await;
+
     // An election may have repaired the follower already, so the outcome is open.
     let _ = cluster.leader().await.node().transfer_leader(None).await;
     cluster.propose_many("afterwards", 1).await;
@@ -57,6 +59,7 @@ async fn the_leader_names_a_follower_whose_log_has_gone_back() {
     let mut cluster = Cluster::start_without_timeouts(3).await;
     roll_back(&mut cluster, 1).await;
     cluster.propose_many("later", 1).await;
+
     let errors = || {
         cluster
             .member(0)
@@ -79,6 +82,7 @@ async fn leader_whose_state_machine_hangs_hands_over() {
     until_true("another leader", async || cluster.leader().await.id != leader.id).await;
     cluster.propose("b".into()).await;
     assert!(leader.machine.commands().is_empty());
+
     drop(hang);
     cluster.converge().await;
     cluster.stop().await;

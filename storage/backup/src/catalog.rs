@@ -160,6 +160,7 @@ impl Chain {
                 Content::Part(..) | Content::Chain => {}
             }
         }
+
         segments.sort_unstable_by_key(|segment| (segment.start, Reverse(segment.end)));
         segments.dedup_by(|later, kept| later.end <= kept.end);
         Self {
@@ -188,6 +189,7 @@ impl Chain {
                 range.last = range.last.max(base);
                 continue;
             }
+
             let extend = |last: Moment, next: &Segment| {
                 if next.start.revision <= last.revision {
                     last.max(next.end)
@@ -195,6 +197,7 @@ impl Chain {
                     last
                 }
             };
+
             ranges.push(Range {
                 first: base,
                 last: self.segments.iter().fold(base, extend),

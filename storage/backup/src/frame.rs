@@ -35,6 +35,7 @@ pub fn encode(batch: &ChangeBatch) -> Bytes {
         .expect("writing to memory cannot fail");
     let lengths = [frame.len() - HEADER_BYTES, plain.len()].map(|length| (length as u32).to_le_bytes());
     frame[CHECKED_OFFSET..HEADER_BYTES].copy_from_slice(lengths.as_flattened());
+
     let checksum = xxh3_64(&frame[CHECKED_OFFSET..]).to_le_bytes();
     frame[..CHECKED_OFFSET].copy_from_slice([*MAGIC, checksum].as_flattened());
     frame.into()
@@ -53,9 +54,11 @@ pub fn decode(file: &mut Bytes) -> Result<ChangeBatch, &'static str> {
         return Err("is damaged: a checksum is wrong");
     }
     const INVALID: &str = "is damaged: a frame is invalid";
+
     if length > BYTES_MAX {
         return Err(INVALID);
     }
+
     let frame = file.split_to(HEADER_BYTES + compressed);
     let mut plain = vec![0; length];
     DeflateDecoder::new(&frame[HEADER_BYTES..])
@@ -85,8 +88,10 @@ mod tests {
         };
         let frame = encode(&batch);
         assert!(frame.len() < 300, "it is compressed");
+
         let mut file = Bytes::from([&frame[..], &frame[..]].concat());
         assert_eq!((decode(&mut file), decode(&mut file), file.len()), (Ok(batch.clone()), Ok(batch), 0));
+
         for bit in 0..frame.len() * 8 {
             let mut flipped = frame.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);

@@ -104,6 +104,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         let Some((days, rest)) = text.split_once('d') else {
             return kuorum_go_syntax::parse_duration(text).ok();
         };
+
         let rest = if rest.is_empty() {
             Duration::ZERO
         } else {
@@ -122,6 +123,7 @@ mod tests {
     fn times_are_absolute_or_relative() {
         let time_ms = parse_time("2026-12-25T11:15:00.25+01:00").unwrap();
         assert_eq!(format_time(time_ms), "2026-12-25T10:15:00.250Z");
+
         for (text, seconds) in [
             ("1d10m ago", 87_000),
             ("10 minutes ago", 600),
@@ -134,6 +136,7 @@ mod tests {
             let after = crate::now_ms();
             assert!((before..=after).contains(&(parsed + seconds * 1000)), "{text}");
         }
+
         for bad in ["1 month ago", "5 minutes ago ago"] {
             assert!(parse_time(bad).is_err(), "{bad}");
         }

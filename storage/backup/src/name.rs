@@ -100,8 +100,10 @@ mod tests {
             let name = Name { chain: 2, content };
             assert_eq!(Name::parse(&name.to_string()), Some(name));
         }
+
         let claim = Claim { number: 3, nonce: u64::MAX };
         assert_eq!((Claim::parse(&claim.to_string()), Claim::parse("writer-3-f.json")), (Some(claim), None));
+
         for other in ["", "notes.txt", "1-chain.json", "000001-chain.bak", "000001-base-7-1.json", "000001-chain"] {
             assert_eq!(Name::parse(other), None, "{other}");
         }

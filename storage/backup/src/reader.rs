@@ -66,6 +66,7 @@ impl Backup {
             ranges: Vec::new(),
             size_bytes,
         };
+
         for chain in chains {
             let ChainManifest { gap, identity } = match manifest::read(&backup.location, chain.name(Content::Chain))
                 .await
@@ -74,13 +75,16 @@ impl Backup {
                 Err(error @ Error::Damaged { .. }) => ChainManifest { gap: Some(error.to_string()), identity: None },
                 read => read?,
             };
+
             let mut ranges = chain.ranges();
             if let Some(first) = ranges.first_mut() {
                 first.gap = gap;
             }
+
             backup.ranges.append(&mut ranges);
             backup.identities.extend(identity.map(|identity| (chain.number, identity)));
         }
+
         for chain in chains {
             if !backup.identities.contains_key(&chain.number) {
                 backup.derived.push(chain.number);
@@ -88,6 +92,7 @@ impl Backup {
                 backup.identities.extend(derived.map(|identity| (chain.number, identity)));
             }
         }
+
         for range in &mut backup.ranges {
             range.identity = backup.identities.get(&range.chain).copied().unwrap_or_default();
         }
@@ -121,6 +126,7 @@ impl Backup {
         let has_revision = |range: &&Range| (range.first.revision..=range.last.revision).contains(&revision);
         let found: Vec<&Range> = self.ranges.iter().filter(has_revision).collect();
         require_one_history(When::Revision(revision), &found)?;
+
         let outside = || self.outside(When::Revision(revision), |end| end.revision.abs_diff(revision));
         let range = *found.last().ok_or_else(outside)?;
         let span = Segment {

@@ -82,6 +82,7 @@ impl Backup {
         let mut state = self.whole_state(point, existing.into()).await?;
         let mut builder = Builder::beside(target)?;
         builder.set_source(format!(" from the base of {}", point.base()));
+
         let (sender, mut receiver) = mpsc::channel::<Vec<Record>>(2);
         let write = blocking(move || {
             while let Some(records) = receiver.blocking_recv() {
@@ -89,6 +90,7 @@ impl Backup {
             }
             Ok(builder)
         });
+
         let read = async move {
             while let Some(records) = state.next().await?
                 && sender.send(records).await.is_ok()

@@ -54,6 +54,7 @@ pub fn expired(chains: &[Chain], cutoff_ms: u64, mut bases_min: usize) -> Vec<Na
         let moments = chain.segments.iter().map(|segment| &segment.end).chain(&chain.bases);
         let is_recent = moments.map(|moment| moment.time_ms).any(|time_ms| time_ms >= cutoff_ms);
         let is_kept = is_recent || !counted.is_empty() || age == 0;
+
         // A base from a time when the clock was behind must not pass for the oldest one that is needed.
         let by_time = chain
             .bases
@@ -130,6 +131,7 @@ mod tests {
         assert_eq!(expired(1), old);
         assert_eq!(expired(2), [Base(at(2)), segment(1, 4)]);
         assert_eq!((expired(3), expired(usize::MAX)), (vec![], vec![]));
+
         let hours = |number: u64| Duration::from_secs(number * 3600);
         assert_eq!([168, 36, 1].map(|retention| bases_min(hours(retention), hours(24))), [8, 2, 1]);
     }
@@ -139,6 +141,7 @@ mod tests {
         let start = Instant::now();
         let retention = Duration::from_secs(100);
         let mut clock = RetentionClock::new(1_000_000, start);
+
         // Seconds since the start, the wall clock, the cutoff, and the leap that is reported.
         for (elapsed, wall, cutoff, leap) in [
             (10, 1010, 910, None),

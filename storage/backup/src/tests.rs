@@ -192,6 +192,7 @@ impl Fixture {
             initial_cluster: [(config.name, config.listen_peer_urls)].into(),
             initial_cluster_token: config.initial_cluster_token,
         };
+
         let backup = Backup::open(self.location.clone()).await?;
         let restored = backup.restore(&backup.resolve(when).await?, &options, |_| ()).await?;
         let request = HashKvRequest { revision: restored.info.revision };

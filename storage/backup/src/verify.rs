@@ -71,6 +71,7 @@ impl Backup {
         };
         let manifest = manifest::read::<ChainManifest>(&self.location, range.name(Content::Chain)).await;
         verifier.note(manifest);
+
         let mut replayed = None;
         let ends = range.bases.iter().skip(1).chain([&range.last]);
         for (&start, &end) in range.bases.iter().zip(ends) {
@@ -79,6 +80,7 @@ impl Backup {
             let outcome = verifier.replay(Segment { start, end }, model.as_mut()).await;
             replayed = verifier.note(outcome).and(model);
         }
+
         if range.is_cut_short() && range.unreachable.is_some() {
             let file = format!("the segment after revision {}", range.last.revision);
             verifier
@@ -110,6 +112,7 @@ impl Verifier<'_> {
             model.extend(keys.iter().map(entry));
             (self.report)(reader.progress());
         }
+
         if replayed.is_some_and(|replayed| *replayed != model) {
             let problem = "differs from the previous base with the changes since";
             self.result
@@ -132,6 +135,7 @@ impl Verifier<'_> {
                 let change = format!("the change of {} at revision {revision}", key.escape_ascii());
                 return Err(Error::damaged(change, "does not follow from the key's previous version", Some(good)));
             }
+
             good = frames.reached();
             (self.report)(frames.progress());
         }

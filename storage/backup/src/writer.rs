@@ -149,6 +149,7 @@ impl<'a> Writer<'a> {
                 .await;
             return Err(error);
         }
+
         let mut pause = RETRY_MIN;
         let mut denied_since = None;
         loop {
@@ -156,6 +157,7 @@ impl<'a> Writer<'a> {
             let Some(opened) = stop.run_until_cancelled(open).await else {
                 return Ok(());
             };
+
             let ended = match opened {
                 Ok((session, stream)) => {
                     let ended = session.run(stream, stop).await;
@@ -172,11 +174,13 @@ impl<'a> Writer<'a> {
             };
             let is_denied = matches!(ended, Err(Error::Denied { .. }));
             denied_since = is_denied.then(|| denied_since.unwrap_or_else(Instant::now));
+
             let is_lasting = denied_since.is_some_and(|since| since.elapsed() >= DENIAL_MAX);
             match ended {
                 Err(error) if !is_lasting && !is_final(&error) => self.note_failure(&error),
                 ended => return ended,
             }
+
             stop.run_until_cancelled(sleep(pause)).await;
             pause = (pause * 2).min(RETRY_MAX);
         }

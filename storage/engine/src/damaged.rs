@@ -58,12 +58,14 @@ impl DamagedDatabase {
             Some(original) => live_files(original)?.into_iter().map(|(name, _)| name).collect(),
             None => table_files(&directory)?,
         };
+
         let mut sound_files = Vec::new();
         for name in files {
             if is_sound(&directory, &name, scratch)? {
                 sound_files.push(name);
             }
         }
+
         let sound = open_files(&directory, &sound_files, &scratch.join("sound"))?;
         Ok(Self {
             directory,
@@ -93,6 +95,7 @@ impl DamagedDatabase {
             Some(oldest_damaged) if files[oldest_damaged].1 == 0 => oldest_damaged + 1,
             Some(_) => return Ok(false),
         };
+
         let names: Vec<String> = files.into_iter().skip(first).map(|(name, _)| name).collect();
         let earlier = open_files(&self.directory, &names, &self.scratch.join("earlier"))?;
         let mut rows = seek(&earlier, b"");
@@ -110,11 +113,13 @@ impl DamagedDatabase {
         let db = self.original.as_ref().unwrap_or(&self.sound);
         let mut rows = Some(seek(db, b""));
         let mut after = None;
+
         while let Some(mut readable) = rows {
             after = copy_rows(&mut readable, target)?.or(after);
             if readable.status().is_ok() {
                 break;
             }
+
             let resume = first_readable(&successor(after.as_deref()), |key| seek(db, key).status().is_ok());
             rows = resume.map(|key| seek(db, &key));
             let before = rows.as_ref().and_then(|rows| rows.key()).map(<[u8]>::to_vec);
@@ -183,6 +188,7 @@ fn is_sound(source: &Path, name: &str, scratch: &Path) -> Result<bool> {
     if !source.join(name).exists() {
         return Ok(false);
     }
+
     let alone = scratch.join(name);
     assemble(source, &[name.to_owned()], &alone)?;
     let is_sound = verify(&alone).is_ok();
@@ -253,6 +259,7 @@ fn first_readable(failed: &[u8], is_readable: impl Fn(&[u8]) -> bool) -> Option<
     let mut readable = (0..=failed.len())
         .rev()
         .find_map(|length| extend(&failed[..length], failed.get(length)))?;
+
     // The damage ends among the keys that start with the last failed attempt.
     while let Some((last, head)) = readable.split_last()
         && let Some(previous) = last.checked_sub(1).map(|byte| [head, &[byte]].concat())

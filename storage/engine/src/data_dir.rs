@@ -149,6 +149,7 @@ impl DataDir {
         check_not_etcd(root)?;
         fs::create_dir_all(root).map_err(Error::io("create", root))?;
         restrict(root)?;
+
         let lock_path = root.join("LOCK");
         let lock = File::create(&lock_path).map_err(Error::io("create", &lock_path))?;
         match lock.try_lock() {
@@ -156,6 +157,7 @@ impl DataDir {
             Err(TryLockError::WouldBlock) => return Err(Error::InUse(root.to_path_buf())),
             Err(TryLockError::Error(e)) => return Err(Error::io("lock", &lock_path)(e)),
         }
+
         let directory = Self { root: root.to_path_buf(), _lock: lock };
         directory.check_format()?;
         keep_out_etcd(root)?;
@@ -165,6 +167,7 @@ impl DataDir {
             // A member that lost its log or state must not be mistaken for a new member.
             return Err(Error::Corrupt(format!("{} is missing", part.display())));
         }
+
         let saves = directory.saves();
         if saves.exists() {
             fs::remove_dir_all(&saves).map_err(Error::io("empty", &saves))?;
@@ -212,6 +215,7 @@ impl DataDir {
             }
             return file.write(FORMAT_MIN);
         }
+
         match file.read()? {
             found if found > FORMAT_MAX => Err(Error::NewerFormat { found, supported: FORMAT_MAX }),
             found if found < FORMAT_MIN => Err(Error::OlderFormat { found, supported: FORMAT_MIN }),
@@ -319,6 +323,7 @@ fn keep_out_etcd(root: &Path) -> Result<()> {
         File::create(&guard).map_err(Error::io("create", &guard))?;
         sync_parent(&guard)?;
     }
+
     // The names are listed, because `member` also finds `MEMBER` on a file system that ignores case.
     let mut entries = fs::read_dir(root).map_err(Error::io("list", root))?.flatten();
     if entries.any(|entry| entry.file_name() == "member") && former.is_file() {
@@ -343,21 +348,25 @@ mod tests {
         let directory = DataDir::open(root.path()).unwrap();
         assert!(matches!(DataDir::open(root.path()), Err(Error::InUse(_))));
         assert_eq!(directory.identity().unwrap(), None);
+
         let identity = Identity::new("a", 1, 2);
         directory.set_identity(&identity).unwrap();
         let id = directory.id().unwrap();
         drop(directory);
         let directory = DataDir::open(root.path()).unwrap();
         assert_eq!((directory.identity().unwrap(), directory.id().unwrap()), (Some(identity), id));
+
         drop(directory);
         fs::write(root.path().join("MEMBER"), r#"{"name": "a", "member_id": 1, "cluster_id": 2}"#).unwrap();
         assert!(DataDir::open(root.path()).unwrap().identity().unwrap().is_some(), "as the first version wrote it");
+
         fs::remove_dir_all(root.path().join("raft-log")).unwrap();
         assert!(matches!(DataDir::open(root.path()), Err(Error::Corrupt(_))), "votes are gone");
         fs::create_dir(root.path().join("raft-log")).unwrap();
         fs::write(root.path().join("FORMAT"), "kuorum-storage 5\n").unwrap();
         let error = DataDir::open(root.path()).unwrap_err();
         assert!(matches!(error, Error::NewerFormat { found: 5, supported: 4 }), "{error}");
+
         fs::write(root.path().join("FORMAT"), "kuorum-storage 1\n").unwrap();
         let error = DataDir::open(root.path()).unwrap_err();
         assert!(matches!(error, Error::OlderFormat { found: 1, supported: 2 }), "{error}");
@@ -380,6 +389,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::new("a", 1, 2);
         DataDir::open(dir.path()).unwrap().set_identity(&identity).unwrap();
+
         // As release 0.3.0 does at each start.
         File::options()
             .create(true)

@@ -79,6 +79,7 @@ impl StateLocation {
                     let path = file.map_err(Error::io("list", &target))?.path();
                     sync(&path)?;
                 }
+
                 sync(&target)?;
                 let engine = RocksEngine::open(&target)?;
                 accept(&engine)?;

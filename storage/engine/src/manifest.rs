@@ -31,6 +31,7 @@ pub(super) fn write(directory: &Path, files: &[(u64, u64)]) -> Result<()> {
     let numbers = |numbers: &[u64], edit: &mut Vec<u8>| numbers.iter().for_each(|number| encode_varint(*number, edit));
     let mut edit = Vec::new();
     numbers(&[LOG_NUMBER, 0, NEXT_FILE_NUMBER, next_number, LAST_SEQUENCE, SEQUENCE_MAX], &mut edit);
+
     for (number, size) in files {
         numbers(&[NEW_FILE, 0, *number, *size], &mut edit);
         for key in [SMALLEST_KEY, LARGEST_KEY] {
@@ -39,6 +40,7 @@ pub(super) fn write(directory: &Path, files: &[(u64, u64)]) -> Result<()> {
         }
         numbers(&[0, SEQUENCE_MAX], &mut edit);
     }
+
     fs::write(directory.join("MANIFEST-000001"), log_record(&edit))
         .and_then(|()| fs::write(directory.join("CURRENT"), "MANIFEST-000001\n"))
         .map_err(Error::io("write a manifest in", directory))

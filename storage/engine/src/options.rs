@@ -40,6 +40,7 @@ pub(super) fn state_machine_options(cache: &Cache) -> Options {
     options.create_if_missing(true);
     options.set_max_background_jobs(BACKGROUND_JOBS);
     options.set_max_open_files(open_files_max());
+
     // Each shard rounds its share up, so the default of 64 shards would exceed a small limit.
     options.set_table_cache_num_shard_bits(0);
     options.set_write_buffer_size(Sizes::SMALL.memtable as usize);
@@ -72,6 +73,7 @@ pub(super) fn state_machine_options(cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(Sizes::SMALL.block as usize);
+
     // Indexes and filters stay in memory with their open files, at a few bytes per row. Those of large files would not
     // fit in the block cache, and every create would read them again.
     table.set_cache_index_and_filter_blocks(false);

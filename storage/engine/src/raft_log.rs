@@ -189,6 +189,7 @@ impl LogIndex {
         {
             return Err(Error::Corrupt(format!("raft log entry {expected} is missing, entry {} follows", id.index)));
         }
+
         self.state.last = Some(id);
         self.entries.push_back(location);
         Ok(())
@@ -246,6 +247,7 @@ impl RaftLog {
                 _ => {}
             }
         }
+
         Ok(Self {
             directory: directory.to_path_buf(),
             tuning,
@@ -275,6 +277,7 @@ impl RaftLog {
             ..LogIndex::default()
         };
         let files: Vec<Arc<LogFile>> = contents.files.values().cloned().collect();
+
         // For each segment: where its complete writes end, and whether a partial write follows.
         let mut ends = Vec::new();
         let mut acknowledged = self.watermark.read()?;
@@ -285,34 +288,41 @@ impl RaftLog {
             ends.push((file, end, later_durable.is_some()));
             acknowledged = acknowledged.max(later_durable);
         }
+
         if let Some(acknowledged) = acknowledged.filter(|acknowledged| *acknowledged > self.written) {
             return Err(self.truncation_error(&contents.state, acknowledged));
         }
+
         self.durable = self.written;
         let begin = contents.state.purged.map_or(0, |id| id.index + 1);
         let first = contents.first_index();
         if begin < first {
             return Err(Error::Corrupt(format!("raft log entry {begin} is missing, the first one is {first}")));
         }
+
         if let Some((file, ..)) = ends.pop_if(|(_, end, _)| *end == 0) {
             // The last segment was created but holds no durable write, so the log ends in the previous one.
             contents.files.remove(&file.number);
             fs::remove_file(&file.path).map_err(Error::io("remove", &file.path))?;
         }
+
         if let Some((file, end, more)) = ends.pop() {
             file.open_for_writing()?;
             self.end = end as u64;
             if more {
                 file.write(&vec![0; file.size as usize - end], self.end)?;
             }
+
             // Data after the last confirmed fsync may exist only in the page cache, and is marked clean if the next
             // fsync failed. All of it is in this segment, so rewrite the segment.
             if acknowledged.is_none_or(|acknowledged| acknowledged < self.written) {
                 file.write(&file.read(0, end)?, 0)?;
             }
+
             // Make the recovered state durable before relying on it.
             self.sync_file(file)?;
         }
+
         let state = contents.state.clone();
         *self.contents.write() = contents;
         Ok(state)
@@ -337,10 +347,12 @@ impl RaftLog {
         {
             return Ok(file.clone());
         }
+
         // Sync the previous segment first, so that a crash cannot leave a gap before later synced writes.
         if let Some(file) = last.as_ref().filter(|_| self.durable < self.written) {
             self.sync_file(file)?;
         }
+
         let mut begin = Vec::new();
         record::put_begin(&self.contents.read().state, &mut begin);
         let number = last.inspect(|file| file.close()).map_or(1, |file| file.number + 1);
@@ -382,6 +394,7 @@ impl RaftLog {
         let prepared =
             || standard_size && size == FILE_BYTES && fs::rename(self.directory.join(PREPARED), &path).is_ok();
         let has_large_writes = self.segment_start.is_some_and(|start| self.written - start <= FEW_WRITES);
+
         match self.spares.pop_if(|_| standard_size) {
             Some(spare) => fs::rename(&spare, &path).map_err(Error::io("rename", &spare))?,
             None if has_large_writes && allocate(&path, size, self.tuning.fsync).is_ok() => {}
@@ -394,6 +407,7 @@ impl RaftLog {
                     .map_err(Error::io("create", &path))?;
             }
         }
+
         if self.tuning.fsync {
             let directory = File::open(&self.directory).and_then(|directory| directory.sync_all());
             directory.map_err(Error::io("sync", &self.directory))?;
@@ -440,6 +454,7 @@ impl RaftLog {
                 }
             };
             let Some(file) = freed else { return Ok(()) };
+
             if file.size == self.tuning.file_bytes as u64 && self.spares.len() < SPARE_FILES_MAX {
                 let spare = file.path.with_extension(SPARE);
                 fs::rename(&file.path, &spare).map_err(Error::io("rename", &file.path))?;
@@ -459,9 +474,11 @@ impl RaftLog {
             record::put_op(op, &mut buffer);
             lengths.push(buffer.len() - start);
         }
+
         if buffer.is_empty() {
             return Ok(());
         }
+
         let file = self.file_for(buffer.len())?;
         record::finalize(&mut buffer, self.stamp(&file), true);
         file.write(&buffer, self.end)?;
@@ -469,6 +486,7 @@ impl RaftLog {
         if sync {
             self.sync_file(&file)?;
         }
+
         {
             let mut contents = self.contents.write();
             let mut records = &buffer[..];
@@ -482,6 +500,7 @@ impl RaftLog {
                 records = &records[length..];
             }
         }
+
         buffer.clear();
         buffer.shrink_to(BUFFER_BYTES);
         self.buffer = buffer;
@@ -513,6 +532,7 @@ pub fn prepare_spare(directory: &Path) -> Result<()> {
     if files.any(|file| file.path().extension().is_some_and(|extension| extension == SPARE)) {
         return Ok(());
     }
+
     let path = directory.join(PREPARED);
     let temporary = directory.join("prepared.tmp");
     let created = zero_fill(&temporary, FILE_BYTES, true).and_then(|()| fs::rename(&temporary, &path));
@@ -526,10 +546,12 @@ fn replay(contents: &mut LogIndex, file: &LogFile, bytes: &Bytes, written: &mut 
     let mut end = 0;
     let mut offset = 0;
     let mut write = Vec::new();
+
     while let Some(record) = record::read(&bytes.slice(offset..), file.tag) {
         write.push((offset, record.content));
         offset += record.length;
         let Some(number) = record.ends else { continue };
+
         for (offset, content) in write.drain(..) {
             match content {
                 // The state differs if the previous segments are fully purged or some are missing. `recover` detects
@@ -545,6 +567,7 @@ fn replay(contents: &mut LogIndex, file: &LogFile, bytes: &Bytes, written: &mut 
                 }
             }
         }
+
         end = offset;
         *written = number;
     }
@@ -588,6 +611,7 @@ impl RaftLogReader {
             .iter()
             .skip((start - first) as usize)
             .take(end.saturating_sub(start) as usize);
+
         let mut bytes = 0;
         let within = in_range.take_while(|location| {
             let fits = bytes <= bytes_max;

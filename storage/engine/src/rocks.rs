@@ -81,6 +81,7 @@ impl RocksEngine {
             directory: directory.to_path_buf(),
             retired: AtomicBool::new(false),
         };
+
         Self {
             db,
             files,
@@ -260,6 +261,7 @@ impl Engine for RocksEngine {
         self.check_checkpoint_space()
             .map_err(Error::io("checkpoint", self.directory()))?;
         let checkpoint = Checkpoint::new(&self.db).map_err(db_error("checkpoint"))?;
+
         // Without a WAL a checkpoint has only what is in files: flush first, whatever the log size.
         self.flush()?;
         checkpoint
@@ -274,6 +276,7 @@ impl Engine for RocksEngine {
         if std::mem::replace(&mut *current, sizes) == sizes {
             return;
         }
+
         match self.set_sizes(sizes) {
             Ok(()) => tracing::info!(data_bytes, memtable_bytes = sizes.memtable, "database buffers resized"),
             // On a full disk, RocksDB uses the options but cannot write their file, which nothing reads.
@@ -313,6 +316,7 @@ mod tests {
     fn the_manifest_stays_small_while_the_data_is_constant() {
         let root = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(&root.path().join("database")).unwrap();
+
         // The MANIFEST has the first and last key of each new file, so these rounds append at least 1.25 MiB.
         let key = vec![b'k'; 16 << 10];
         for round in 0..40 {
@@ -321,6 +325,7 @@ mod tests {
             engine.write(batch).unwrap();
             engine.shrink().unwrap();
         }
+
         let bytes = engine.manifest_bytes();
         assert!((1..1 << 20).contains(&bytes), "{bytes}");
 
@@ -343,6 +348,7 @@ mod tests {
             engine.write(batch).unwrap();
             engine.flush().unwrap();
         }
+
         let table = engine
             .directory()
             .join(engine.db.live_files().unwrap()[0].name.trim_start_matches('/'));
@@ -370,10 +376,12 @@ mod tests {
                 // A flush that starts late merges two memtables into one file.
                 engine.db.wait_for_compact(&Default::default()).unwrap();
             }
+
             engine.flush().unwrap();
             engine.db.live_files().unwrap().len()
         };
         assert_eq!(files_after(0..1000), 4);
+
         engine.set_sizes(Sizes::SMALL.adjusted(1 << 30, 0, u64::MAX)).unwrap();
         assert_eq!(files_after(1000..2000), 6, "the active memtable keeps its size");
         assert_eq!(files_after(2000..3000), 7);

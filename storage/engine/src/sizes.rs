@@ -46,6 +46,7 @@ impl Sizes {
         if data_bytes < LARGE_BYTES_MIN {
             return Self::SMALL;
         }
+
         let data = 1 << data_bytes.min(LARGE_BYTES_MAX).ilog2();
         Self {
             memtable: data / MEMTABLE_PART,
@@ -66,6 +67,7 @@ impl Sizes {
         if sizes.memtable == Self::SMALL.memtable {
             return Self::SMALL;
         }
+
         // The base level holds about the rows of 32 memtables, however well they compress.
         let ratio = (data_bytes / file_bytes.max(1)).clamp(2, COMPRESSION_RATIO).next_power_of_two();
         let base_level = MEMTABLE_PART * sizes.memtable / ratio;

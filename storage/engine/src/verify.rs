@@ -26,6 +26,7 @@ pub fn verify(directory: &Path) -> Result<()> {
     #[expect(deprecated, reason = "the bindings have no `VerifyChecksum`")]
     read.set_ignore_range_deletions(true);
     read.fill_cache(false);
+
     let db = DB::open_for_read_only(&options, directory, false).map_err(db_error("verify"))?;
     let mut rows = db.raw_iterator_opt(read);
     rows.seek_to_first();

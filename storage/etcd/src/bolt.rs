@@ -70,6 +70,7 @@ impl Meta {
     fn encode(self, id: u64) -> Vec<u8> {
         // bbolt then finds the free pages by walking the tree. etcd's own files are written that way.
         const NO_FREELIST: u64 = u64::MAX;
+
         let mut page = page_header(id, META_PAGE, 0, 0);
         page.extend([MAGIC, FORMAT_VERSION, self.page_size, 0].map(u32::to_le_bytes).as_flattened());
         page.extend(

@@ -83,6 +83,7 @@ impl Source for Reader {
                 .map(|(range, count)| Scan::new(self, range.clone(), *count..=*count))
                 .collect(),
         };
+
         let prefix = prefix.to_vec();
         let records = scans.into_iter().flatten();
         until_error(records.filter(move |record| !matches!(record, Ok(record) if !record.key.starts_with(&prefix))))

@@ -119,13 +119,16 @@ impl Discovery {
             let channel = connector.open(&urls, Some(&name)).map_err(|e| Error::Join(e.to_string()))?;
             others.push((name, BootstrapClient::new(channel)));
         }
+
         tracing::info!(
             "{} holds no data: querying the other members for an existing cluster",
             directory.root().display()
         );
+
         let started = Instant::now();
         let mut previous = None;
         let mut reported = started;
+
         loop {
             let responses = join_all(others.iter().map(|(name, client)| self.query_peer(name, client.clone()))).await;
             match self.decide(&responses) {
@@ -185,6 +188,7 @@ impl Discovery {
             peer_urls: if self.joins { self.peer_urls.clone() } else { Vec::new() },
             supported_feature_level: SUPPORTED_LEVEL,
         };
+
         let response = match tokio::time::timeout(RESPONSE_TIMEOUT, client.meet(request)).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
@@ -207,6 +211,7 @@ impl Discovery {
                 .filter_map(|(name, response)| Some((name, response.as_ref().ok()?)));
             responses.find(|(_, response)| response.place() == place)
         };
+
         if let Some((_, response)) = find_response(Place::Yours) {
             return BootstrapDecision::Member {
                 id: response.member_id,
@@ -218,15 +223,18 @@ impl Discovery {
                 founders: founders_by_name(&response.founders),
             };
         }
+
         if let Some((name, response)) = find_response(Place::Taken) {
             return BootstrapDecision::Taken { id: response.member_id, by: name.clone() };
         }
         if let Some((name, _)) = find_response(Place::None) {
             return BootstrapDecision::UnknownMember { by: name.clone() };
         }
+
         let mut founders = founders_by_name(std::slice::from_ref(&self.founder));
         let mut reasons = Vec::new();
         let mut unreachable = Vec::new();
+
         for (name, response) in responses {
             match response {
                 Ok(response)
@@ -243,9 +251,11 @@ impl Discovery {
                 Err(PeerFailure::Unreachable(reason)) => unreachable.push(format!("{name}: {reason}")),
             }
         }
+
         if self.joins && unreachable.is_empty() {
             reasons.push("no member has data, and --initial-cluster-state is existing".into());
         }
+
         if reasons.is_empty() && !self.joins && 2 * founders.len() > self.names.len() {
             match founders.keys().next() {
                 _ if !unreachable.is_empty() && !self.majority_suffices => reasons.push(
@@ -259,6 +269,7 @@ impl Discovery {
                 _ => return BootstrapDecision::New { founders, unreachable },
             }
         }
+
         reasons.extend(unreachable);
         BootstrapDecision::Wait(reasons.join("; "))
     }
@@ -334,6 +345,7 @@ mod tests {
         let founders = founders_by_name(&[founder("a", 1), founder("b", 2), founder("c", 3)]);
         let missing = Vec::new();
         assert_eq!(decide(false, new("b", 2), new("c", 3)), BootstrapDecision::New { founders, unreachable: missing });
+
         let founders = founders_by_name(&[founder("a", 1), founder("c", 3)]);
         let missing = vec!["b: connection refused".into()];
         assert_eq!(
@@ -346,6 +358,7 @@ mod tests {
         assert_eq!(reason(decide(false, new("b", 2), old)), "c: an old version", "it may have data");
         assert!(reason(decide(true, new("b", 2), new("c", 3))).contains("existing"));
         assert!(reason(decide(false, new("b", 2), new("b", 2))).starts_with("c: "), "a member can only report itself");
+
         let mut other = new("c", 3).unwrap();
         other.initial_cluster.pop();
         assert!(matches!(decide(false, new("b", 2), Ok(other)), BootstrapDecision::Wait(_)));
@@ -379,6 +392,7 @@ mod tests {
     fn one_response_from_an_existing_cluster_decides() {
         let taken = decide(false, new("b", 2), response(Place::Taken, 9, vec![]));
         assert_eq!(taken, BootstrapDecision::Taken { id: 9, by: "c".into() });
+
         let member = decide(false, response(Place::Taken, 9, vec![]), response(Place::Yours, 10, vec![]));
         assert_eq!(
             member,

@@ -43,6 +43,7 @@ impl BootstrapServers {
             }
             unavailable()
         };
+
         for socket in sockets {
             let routes = match socket.serves {
                 Serves::Peers => Routes::from(axum::Router::new().fallback(reject_peer.clone()))
@@ -102,6 +103,7 @@ impl Bootstrap for DiscoveryResponder {
         if is_forwarded(&request) {
             return Err(Status::unavailable(WAITING));
         }
+
         Ok(Response::new(MeetResponse {
             place: Place::NoData as i32,
             founders: vec![self.founder.clone()],

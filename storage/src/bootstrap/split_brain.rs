@@ -47,6 +47,7 @@ impl SplitBrainCheck {
         if !is_raft_message(request, self.cluster_id) || !self.has_bootstrapped_alone() {
             return;
         }
+
         let is_for_predecessor = match metadata_number(request, header::TO) {
             Some(id) if id == self.node.id() => {
                 metadata_number(request, header::TO_DIRECTORY).is_some_and(|id| id != 0 && id != self.directory_id)

@@ -28,6 +28,7 @@ fn a_bare_retention_is_hours_or_revisions() {
         let config = parse(&format!("--auto-compaction-retention={value} --auto-compaction-mode={mode}")).unwrap();
         assert_eq!(config.retention(), expected, "{value} {mode}");
     }
+
     for value in ["", "m", "5x", "-5m", "18446744073709551615h"] {
         parse(&format!("--auto-compaction-retention={value}")).unwrap_err();
     }
@@ -44,6 +45,7 @@ fn zero_selects_the_default_as_in_etcd() {
 fn plaintext_is_allowed_only_on_loopback() {
     let mixed = format!("{CLIENT_TLS} --listen-client-urls=https://0.0.0.0:1,http://localhost:2");
     assert!(parse(&mixed).unwrap_err().contains("roles cannot be enforced"));
+
     let mixed = format!("--require-certificate-roles=false {mixed}");
     let listeners = parse(&format!("{mixed} --listen-metrics-urls=https://[::]:3"))
         .unwrap()
@@ -54,6 +56,7 @@ fn plaintext_is_allowed_only_on_loopback() {
         .map(|(_, address)| (address.secure, address.host.as_str()))
         .collect();
     assert_eq!(hosts, [(false, "127.0.0.1"), (true, "0.0.0.0"), (false, "127.0.0.1"), (true, "::")]);
+
     for (line, reason) in [
         ("--listen-client-urls=http://0.0.0.0:1", "on the network"),
         (format!("{mixed},http://192.0.2.1:3").as_str(), "on the network"),
@@ -106,6 +109,7 @@ fn initial_cluster_must_name_this_member() {
     config.name = "a".into();
     config.initial_cluster = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,a=http://127.0.0.1:3".into();
     assert_eq!(config.initial_members().unwrap()["a"].len(), 2);
+
     config.name = "c".into();
     assert!(config.initial_members().is_err());
     config.initial_cluster = "c".into();
@@ -120,6 +124,7 @@ fn prefix_quotas_are_unambiguous() {
         .map(|rule| (rule.prefix.as_str(), rule.is_wildcard, rule.bytes))
         .collect();
     assert_eq!(rules, [("/blue/", false, 1), ("/", true, 2), ("/blue/", true, 0)]);
+
     for value in ["1000", "/a", "/a=", "/a=1GiB", "/a=-1", "=1", "/=1", "/a*=1", "/*/a=1", "/a=1,a/=2"] {
         parse(&format!("--prefix-quota-bytes={value}")).unwrap_err();
     }

@@ -71,11 +71,13 @@ impl TlsOptions {
         if self.tls_min_version > self.tls_max_version {
             return Err(flag_error("tls-min-version", "must not be greater than --tls-max-version"));
         }
+
         let suites = &self.cipher_suites;
         if !suites.is_empty() && ciphers::weak_suites(suites).len() == suites.len() {
             let message = "all of these suites are weak; name one with ECDHE, and GCM or CHACHA20";
             return Err(flag_error("cipher-suites", message));
         }
+
         let allowed: &[_] = match (self.tls_min_version, self.tls_max_version) {
             (Version::Tls13, _) => &[&TLS13],
             (_, Version::Tls12) => &[&TLS12],

@@ -27,6 +27,7 @@ impl Address {
             Some(("http", _)) => false,
             _ => return Err(flag_error(flag, format!("{url:?} must begin with https:// or http://"))),
         };
+
         let uri: Uri = url.parse().map_err(|e| flag_error(flag, format!("{url:?}: {e}")))?;
         let host = uri
             .host()
@@ -104,6 +105,7 @@ impl Config {
                 if let Some(problem) = self.listener_problem(serves, &address)? {
                     return Err(flag_error(flag, format!("{url} {problem}")));
                 }
+
                 // Go prefers IPv4, so clients expect etcd there. The resolver may list ::1 first.
                 if address.host == "localhost" {
                     address.host = Ipv4Addr::LOCALHOST.to_string();
@@ -111,6 +113,7 @@ impl Config {
                 listeners.push((serves, address));
             }
         }
+
         leave_ipv6_to_its_urls(&mut listeners);
         Ok(listeners)
     }
@@ -121,6 +124,7 @@ impl Config {
             Serves::Clients => (self.client_tls()?.is_some(), self.tls.allowed_clients()),
             Serves::Http => (self.client_tls()?.is_some(), Allowed::default()),
         };
+
         // As in etcd, local clients may have a plaintext URL beside one with TLS.
         let has_secure_url = self.listen_client_urls.iter().any(|url| url.starts_with("https://"));
         let leaves_tls_unused = has_tls && (serves == Serves::Peers || (serves == Serves::Clients && !has_secure_url));

@@ -182,15 +182,18 @@ impl ProposeWorker {
         let mut waiting = FairQueue::default();
         // How long to wait for an in-flight slot. After one timeout, fail fast until a slot is free again.
         let mut slot_timeout = STALLED_AFTER;
+
         loop {
             let first = if waiting.is_empty() { arrivals.recv().await } else { None };
             if first.is_none() && waiting.is_empty() {
                 return;
             }
+
             let slot = unless_stalled(&self.node, slot_timeout, self.slot()).await;
             for submission in first.into_iter().chain(std::iter::from_fn(|| arrivals.try_recv().ok())) {
                 waiting.push(submission.flow.clone(), submission.cost, submission);
             }
+
             match slot {
                 Some(Some(slot)) => {
                     slot_timeout = STALLED_AFTER;
@@ -216,12 +219,14 @@ impl ProposeWorker {
         self.reject_if_disk_low(&mut group);
         let reservation = self.reject_over_prefix_quotas(&mut group);
         self.reject_over_quota(&mut group).await;
+
         // Under the alarm, members reject every put. It is lifted for this one entry, which has no other puts.
         let lifts_alarm = group.iter().any(|submission| submission.limits == Limits::None) && self.quota.is_alarmed();
         if lifts_alarm {
             reject_no_space(&mut group, SPACE_EXCEEDED, |bytes| bytes > 0);
             let _ = tokio::time::timeout(STALLED_AFTER, self.quota.clear_alarm()).await;
         }
+
         if !group.is_empty() {
             self.propose(group, slot, reservation).await;
         }
@@ -267,6 +272,7 @@ impl ProposeWorker {
         if bytes == 0 || fits || !self.is_leader() {
             return;
         }
+
         let make_room = async {
             // The counters are exact only when no other entry is in flight.
             let _others = self.in_flight.acquire_many(ENTRIES_IN_FLIGHT_MAX as u32 - 1).await;
@@ -286,6 +292,7 @@ impl ProposeWorker {
             let seq = txn.seq;
             (command::ClientTxn { client_id, acked_below, txn: Some(txn) }, (seq, reply))
         };
+
         let (txns, replies): (Vec<_>, Vec<_>) = group.into_iter().map(split).unzip();
         let time_ms = self.store.clock().now_ms();
         let command = encode(&self.node, time_ms, command::Body::Batch(command::Batch { txns }));
@@ -294,12 +301,14 @@ impl ProposeWorker {
             Err(error) => return send_replies(replies, Err(error)),
         };
         self.unapplied.fetch_add(bytes, Ordering::Relaxed);
+
         let node = self.node.clone();
         let unapplied = self.unapplied.clone();
         tokio::spawn(async move {
             let batching_time = (size <= SMALL_ENTRY_BYTES).then_some(BATCHING_TIME);
             let applied = await_with_lease_retry(&node, command, proposal);
             let mut applied = std::pin::pin!(holding(slot.batching, batching_time, applied));
+
             match unless_stalled(&node, STALLED_AFTER, &mut applied).await {
                 Some(outcome) => {
                     // Before the replies, so that a client's next put is not rejected for its last one.
@@ -312,6 +321,7 @@ impl ProposeWorker {
                     let _ = applied.await;
                 }
             }
+
             unapplied.fetch_sub(bytes, Ordering::Release);
             drop(slot.in_flight);
         });
@@ -391,6 +401,7 @@ mod tests {
             compares: vec![compare("/a", 1)],
             ops: vec![put("/a", vec![0; 1_500])],
         };
+
         let count = |adjust: fn(Submission) -> Submission| {
             let mut waiting = FairQueue::default();
             for _ in 0..2 * BATCH_TXNS_MAX {

@@ -77,6 +77,7 @@ impl Quota {
         if bytes > self.free_bytes() && self.may_compact {
             self.compact_for(bytes).await?;
         }
+
         // With headroom the alarm would be cleared again at once, so a huge put is rejected on its own.
         if bytes > self.free_bytes() && !self.has_headroom() {
             self.raise_alarm().await?;
@@ -104,6 +105,7 @@ impl Quota {
         if revision <= self.store.hub().current_progress().compact_revision {
             return Ok(());
         }
+
         propose(&self.node, command::Body::Compact(command::Compact { revision })).await?;
         metrics::counter!("kuorum_quota_compactions_total").increment(1);
         if let Some(suppressed) = self.compaction_log.admit() {

@@ -66,6 +66,7 @@ impl Reply {
         let Some(held) = self.permit.as_mut().filter(|_| self.counts_bytes) else {
             return true;
         };
+
         let missing = bytes.saturating_sub(held.num_permits()) as u32;
         held.semaphore()
             .clone()
@@ -122,6 +123,7 @@ mod tests {
             let reply = Reply::within(replies.clone(), budget.clone().try_acquire_many_owned(10).ok());
             reply.send(TxnReply::Result(TxnResult { seq, outcome: outcome.clone() }));
         }
+
         let mut next = || match unread.try_recv().unwrap().0 {
             TxnReply::Result(result) => result.outcome,
             TxnReply::NotLeader => None,

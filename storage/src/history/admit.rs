@@ -70,6 +70,7 @@ impl History {
         if let Ok(own) = self.compare(position, restriction).await {
             return Ok(own);
         }
+
         self.fences.read().await.map_err(undecided)?;
         match self.compare(position, restriction).await {
             Err(Refusal::RolledBack(_)) => Err(self.leave_rolled_back_history(position, restriction).await),
@@ -94,6 +95,7 @@ impl History {
         if !self.row().is_unstarted_restore() {
             return Ok(());
         }
+
         let mut progress = self.store.hub().progress();
         let begun = progress.wait_for(|_| !self.row().is_unstarted_restore());
         tokio::time::timeout(RESTORE_WAIT, begun)
@@ -118,6 +120,7 @@ impl History {
         if fingerprints.is_empty() {
             return Ok(true);
         }
+
         let latest: Vec<_> = fingerprints.iter().rev().take(FINGERPRINTS_MAX).copied().collect();
         let store = self.store.clone();
         let prefix = restriction.prefix().map_or(&[][..], Prefix::as_bytes).to_vec();
@@ -137,12 +140,14 @@ impl History {
         if !self.node.is_leader() {
             return Refusal::NotLeader;
         }
+
         // Without equal ids, this may be a newly founded cluster, which must not pass for the successor of the lost one.
         let is_same_store = own.id != 0 && own.id == seen.id;
         let is_trusted = restriction.prefix().is_none();
         if !is_same_store || !is_trusted || !self.is_level_raised() || position.revision > FIRST_REVISION_MAX {
             return Refusal::RolledBack(position.revision);
         }
+
         tracing::error!(
             revision = self.revision(),
             front_end_revision = position.revision,

@@ -39,6 +39,7 @@ impl History {
         // An attempt that has failed may still be committed, so all propose the same.
         let mut done_in_term = None;
         let new_id = random_id();
+
         loop {
             let term = status.borrow_and_update().term;
             if !self.node.is_leader() || !HISTORY_NAMING.is_met(&self.node) {
@@ -49,6 +50,7 @@ impl History {
                     Err(error) => tracing::debug!(%error, "the history's ID was not assigned"),
                 }
             }
+
             if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, status.changed()).await {
                 return;
             }
@@ -63,6 +65,7 @@ impl History {
         if own.is_unstarted_restore() {
             return Ok(self.renew(0).await?);
         }
+
         // Until the level is raised, a member may have skipped the command while it ran the previous release. The id is
         // therefore repeated, and a leader without one asks the others before it draws one.
         let id = match own.id {
@@ -80,6 +83,7 @@ impl History {
         };
         let set = command::SetHistory { id, first_revision: 0 };
         propose(&self.node, command::Body::SetHistory(set)).await?;
+
         if own.id == 0 {
             tracing::info!("the store has {}", self.identity());
         }

@@ -105,6 +105,7 @@ impl LeftoverCheck {
         {
             return Ok(request);
         }
+
         let time = |key| metadata_number(&request, key).unwrap_or_default();
         let own = self.origin();
         let sender = Origin {
@@ -115,6 +116,7 @@ impl LeftoverCheck {
         if own.history_began == 0 && sender.history_began == 0 && sender.restored_at != 0 {
             self.founders.lock().insert(from);
         }
+
         let (problem, reason) = if own.supersedes(sender) && !self.founders.lock().contains(&from) {
             (RESTORED_AGAIN, "it was restored again after the sender's history began")
         } else if sender.supersedes(own) {
@@ -144,6 +146,7 @@ impl LeftoverCheck {
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
+
         let Origin { restored_at, history_began } = self.origin();
         if history_began < restored_at || restored_at == EARLIEST {
             self.move_mark(&mark, history_began);
@@ -183,6 +186,7 @@ async fn is_awaited(node: &Node, connector: &PeerConnector, own: Origin) -> bool
             queries.push(tokio::time::timeout(PEER_TIMEOUT, confirmed_members(connector, *id, peer, own)));
         }
     }
+
     let mut members = join_all(queries).await.into_iter().flatten().flatten().flatten();
     members.any(|member| member.id == node.id() && member.client_urls.is_empty())
 }
@@ -199,6 +203,7 @@ async fn confirmed_members(
     if history.id == 0 || !own.supersedes(Origin { restored_at: 0, history_began: history.first_revision }) {
         return None;
     }
+
     // Listing the alarms takes a fence.
     client.alarm(AlarmRequest::default()).await.ok()?;
     Some(client.member_list(MemberListRequest {}).await.ok()?.into_inner().members)

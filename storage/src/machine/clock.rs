@@ -83,6 +83,7 @@ mod tests {
         clock.advance(Duration::from_secs(3600));
         clock.observe(5 * HOUR_MS, false);
         assert!(clock.now_ms() >= 6 * HOUR_MS, "a command without a time of its own");
+
         clock.observe(5 * HOUR_MS + 1, true);
         assert!(clock.now_ms() >= 6 * HOUR_MS, "its own command was proposed an hour ago");
         clock.observe(5 * HOUR_MS + 1, false);

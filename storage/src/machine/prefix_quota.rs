@@ -50,6 +50,7 @@ impl PrefixQuotas {
             let selected = rules.iter().filter(|rule| rule.is_wildcard == is_wildcard);
             selected.map(|rule| (rule.prefix.as_bytes().to_vec(), rule.bytes)).collect()
         };
+
         let slashes = |rule: &QuotaRule| rule.prefix.as_str().matches('/').count() + usize::from(rule.is_wildcard);
         let slashes_max = rules.iter().map(slashes).max().unwrap_or(0);
         Self {
@@ -86,11 +87,13 @@ impl PrefixQuotas {
                 }
             }
         })?;
+
         for (prefix, mut charges) in change_log {
             charges.sort_unstable_by_key(|charge| charge.revision);
             let account = counted.account(&prefix);
             charges.into_iter().for_each(|charge| account.record(charge));
         }
+
         let mut ledger = self.ledger.lock();
         for (prefix, account) in &ledger.accounts {
             counted.account(prefix).reserved = account.reserved;
@@ -148,6 +151,7 @@ impl Reservation {
                 .limits_of(&put.key)
                 .for_each(|quota| *needs.entry(quota).or_default() += bytes);
         }
+
         let absent = txn.compares.iter().filter(|compare| compare.mod_revision == 0);
         let absent: BTreeSet<_> = absent.map(|compare| &compare.key).collect();
         let creates = txn.puts().any(|put| absent.contains(&put.key));
@@ -155,6 +159,7 @@ impl Reservation {
         for (&(prefix, limit), &bytes) in &needs {
             ledger.account(prefix).check(prefix, limit, bytes, creates)?;
         }
+
         for ((prefix, _), bytes) in needs {
             ledger.account(prefix).reserved += bytes;
             *self.reserved.entry(prefix.to_vec()).or_default() += bytes;
@@ -206,6 +211,7 @@ mod tests {
             compares: vec![compare("/a/x", expected)],
             ops: vec![put("/a/x", vec![0; bytes])],
         };
+
         let mut first = Reservation::new(quotas.clone());
         let mut second = Reservation::new(quotas);
         first.add(&txn(0, 8_500)).unwrap();

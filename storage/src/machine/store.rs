@@ -186,6 +186,7 @@ impl Store {
         while Arc::strong_count(&engine) > 1 && started.elapsed() < CLOSE_WAIT {
             tokio::time::sleep(CLOSE_POLL).await;
         }
+
         kuorum_raft::threads::spawn_blocking(move || engine.flush())
             .await?
             .map_err(io::Error::other)
@@ -272,6 +273,7 @@ impl Store {
                 keys += 1;
                 cursor.advance()?;
             }
+
             if *bounds == Bounds::everything() {
                 state.check_keys_found(keys)?;
             }
@@ -298,10 +300,12 @@ impl Store {
             let mut reader = ChangeLogReader::new(view, prefix, (after, end), newest, compacted, with_previous)?;
             let mut batches = Vec::new();
             let mut bytes = 0;
+
             while bytes < bytes_max {
                 let Some(txn) = reader.next_txn()? else {
                     return Ok((batches, end.max(after)));
                 };
+
                 bytes += txn
                     .events
                     .iter()
@@ -309,6 +313,7 @@ impl Store {
                     .sum::<usize>();
                 batches.push(txn);
             }
+
             let reached = batches.last().map_or(end, |txn| txn.revision);
             Ok((batches, reached))
         })

@@ -89,6 +89,7 @@ impl Embedded {
         config.validate()?;
         let member = Member::open(&config, None).await?;
         member.start_disk_monitor(&config, false);
+
         let (connections, waiting) = mpsc::channel(CONNECTIONS_WAITING);
         let incoming = ReceiverStream::new(waiting).map(|io| Ok::<_, io::Error>(Connection::pipe(io)));
         let router = member.client_router();

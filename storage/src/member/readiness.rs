@@ -40,6 +40,7 @@ pub(crate) async fn report_without_data<T>(platform: &dyn Platform, config: &Con
         .filter(|(name, _)| **name != config.name)
         .map(|(_, urls)| urls)
         .collect();
+
     // The other machines of a new cluster may not exist yet.
     let is_new_cluster = config.initial_cluster_state != "existing";
     // Unless a majority suffices, a new cluster waits for every member, as a pair of voters does.
@@ -48,6 +49,7 @@ pub(crate) async fn report_without_data<T>(platform: &dyn Platform, config: &Con
     } else {
         members.len()
     };
+
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
         if lacks_quorum(platform, voters, &peers, is_new_cluster).await {
@@ -69,6 +71,7 @@ pub(crate) async fn report<T>(
             tokio::time::sleep(READ_RETRY).await;
         }
     };
+
     let awaiting_peers = async {
         majority_is_stopped(platform, status).await;
         report(Readiness::AwaitingPeers);
@@ -117,6 +120,7 @@ async fn is_stopped(platform: &dyn Platform, urls: &[String], unreachable_is_sto
         let Ok(Address { host, port, .. }) = Address::parse("peer URL", url) else {
             return false;
         };
+
         match tokio::time::timeout(PROBE_TIMEOUT, platform.connect(&host, port)).await {
             Ok(Ok(_)) => return false,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {}

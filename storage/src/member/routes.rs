@@ -36,6 +36,7 @@ impl Member {
         let store = StoreServer::new(self.store_service.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
+
         let prefixes = PrefixesServer::new(self.store_service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let calls = Routes::new(store)
             .add_service(prefixes)

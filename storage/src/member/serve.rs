@@ -70,6 +70,7 @@ async fn serve_member(
     for name in kuorum_certificates::ciphers::weak_suites(&config.tls.cipher_suites) {
         tracing::warn!(name, "cipher suite is weak; not offering it");
     }
+
     crate::tasks::disk::release_ballast_if_full(&config.data_dir);
     let directory = DataDir::open(&config.data_dir)?;
     let connector = Arc::new(PeerConnector::new(platform.clone(), certificates.peer.clone()));
@@ -82,11 +83,13 @@ async fn serve_member(
             never = readiness::report_without_data(platform.as_ref(), &config, &report) => never,
         }
     };
+
     let mut member =
         Member::start(&config, directory, connector, identity, |directory| platform.open_storage(directory, &config))
             .await?;
     member.start_disk_monitor(&config, true);
     member.monitor_certificates(certificates.clone());
+
     let stop = CancellationToken::new();
     let mut servers = tokio::task::JoinSet::new();
     for socket in sockets {
@@ -101,6 +104,7 @@ async fn serve_member(
             .filter_map(move |new| new.map(|new| tenants.admit(new)).transpose());
         servers.spawn(router.serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned()));
     }
+
     tracing::info!(
         name = config.name,
         member_id = format!("{:016x}", member.member_id()),
@@ -109,6 +113,7 @@ async fn serve_member(
         revision = member.store.hub().current_progress().revision,
         "storage member is serving"
     );
+
     let fatal = tokio::select! {
         () = &mut shutdown => None,
         reason = member.fatal() => Some(Error::Fatal(reason)),
@@ -119,6 +124,7 @@ async fn serve_member(
     };
     member.shutdown().await;
     stop.cancel();
+
     // Streams that clients keep open must not delay the exit indefinitely.
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, async { while servers.join_next().await.is_some() {} }).await;
     servers.shutdown().await;

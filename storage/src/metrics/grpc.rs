@@ -27,6 +27,7 @@ async fn count(request: Request, next: Next) -> Response {
     if !matches!(&first_poll, Poll::Ready(response) if code(response) == Code::Unimplemented) {
         metrics::counter!("grpc_server_started_total", labels.iter()).increment(1);
     }
+
     let response = match first_poll {
         Poll::Ready(response) => response,
         Poll::Pending => call.await,
@@ -63,6 +64,7 @@ fn labels(path: &str) -> Vec<Label> {
         "Restore" => "client_stream",
         _ => "unary",
     };
+
     vec![
         Label::new("grpc_service", service.to_owned()),
         Label::new("grpc_method", method.to_owned()),

@@ -83,6 +83,7 @@ async fn health(State(source): State<MetricsSource>, uri: Uri) -> Reply {
         .iter()
         .find(|alarm| counts(&alarm.kind))
         .map(|a| format!("alarm {}", a.kind));
+
     let problems = [
         node.fatal().borrow().clone(),
         // An expired certificate may be why there is no leader.
@@ -93,6 +94,7 @@ async fn health(State(source): State<MetricsSource>, uri: Uri) -> Reply {
         stalled_replication(node).filter(|_| needs_peers),
         full_disk(node).filter(|_| counts(Alarm::NO_SPACE)),
     ];
+
     match problems.into_iter().flatten().next() {
         Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, json!({"health": "false", "reason": reason}).to_string()),
         None => (StatusCode::OK, json!({"health": "true", "reason": ""}).to_string()),

@@ -128,11 +128,13 @@ impl<'a> Applier<'a> {
         let Some(txn) = request.txn else {
             return Ok(rejected(0, txn_result::rejected::Code::Unknown, "no transaction"));
         };
+
         let id = request.client_id;
         let seq = txn.seq;
         if id.len() != CLIENT_ID_BYTES {
             return Ok(rejected(seq, txn_result::rejected::Code::Unknown, "client_id must have 16 bytes"));
         }
+
         match self.state.clients.check(&id, request.acked_below, seq, self.state.time_ms) {
             SeqStatus::New => {}
             SeqStatus::Applied(outcome) => return self.replay_outcome(seq, outcome, &txn),
@@ -144,9 +146,11 @@ impl<'a> Applier<'a> {
                 return Ok(rejected(seq, txn_result::rejected::Code::Overloaded, message));
             }
         }
+
         if let Some((code, message)) = validate_txn(&txn, blocked) {
             return Ok(rejected(seq, code, message));
         }
+
         for (index, compare) in txn.compares.iter().enumerate() {
             let mod_revision = self.meta(&compare.key)?.map_or(0, |m| m.mod_revision);
             let holds = if compare.mod_revision == u64::MAX {
@@ -154,6 +158,7 @@ impl<'a> Applier<'a> {
             } else {
                 mod_revision == compare.mod_revision
             };
+
             if !holds {
                 let index = index as u32;
                 let revision = self.state.revision;
@@ -163,6 +168,7 @@ impl<'a> Applier<'a> {
                 return self.compare_failed(seq, index, revision, &compare.key);
             }
         }
+
         let time_ms = self.state.time_ms;
         let changes = txn.ops.into_iter().filter_map(|op| match op.op? {
             op::Op::Put(put) => {
@@ -204,6 +210,7 @@ impl<'a> Applier<'a> {
         let first_revision = self.state.revision + 1;
         let is_consecutive = self.state.feature_level >= REVISION_PER_CHANGE_LEVEL;
         let mut events = Vec::with_capacity(changes.len());
+
         for change in changes {
             let index = events.len() as u32;
             let revision = if is_consecutive {
@@ -211,6 +218,7 @@ impl<'a> Applier<'a> {
             } else {
                 first_revision
             };
+
             let event = match change {
                 Change::Put { key, value, expires_ms } => self.put(revision, index, key, value, expires_ms)?,
                 Change::Delete { key } => match self.object(&key)? {
@@ -221,9 +229,11 @@ impl<'a> Applier<'a> {
             events.push(v1::Event { time_ms: self.wall_time_ms, ..event });
             self.change_log_marks.push((revision, self.state.change_log_bytes));
         }
+
         let Some(revision) = events.last().map(|last| last.revision) else {
             return Ok(self.state.revision);
         };
+
         // The deletes of absent keys have left room that the watch ring would keep, and not count.
         events.shrink_to_fit();
         self.state.revision = revision;
@@ -239,6 +249,7 @@ impl<'a> Applier<'a> {
             version: previous.as_ref().map_or(1, |p| p.meta.version + 1),
             expires_ms,
         };
+
         self.charge(revision, &key, previous.as_ref(), Some(value.len()));
         self.log_change(revision, index, &key, previous, Some(meta));
         self.state.live_keys += u64::from(meta.version == 1);
@@ -246,6 +257,7 @@ impl<'a> Applier<'a> {
         if expires_ms != 0 {
             self.batch.put(&key::expiry(expires_ms, &key), b"");
         }
+
         let object = Object { meta, value: self.store_value(revision, &key, &value) };
         object.encode(&mut self.scratch);
         self.batch.put(&key::current(&key), &self.scratch);
@@ -303,6 +315,7 @@ impl<'a> Applier<'a> {
         let create_revision = new_meta
             .or(previous.as_ref().map(|p| p.meta))
             .map_or(revision, |m| m.create_revision);
+
         let replaces_blob = previous.as_ref().is_some_and(Object::has_blob);
         if let Some(previous) = previous {
             let bytes = (key.len() + previous.value.size()) as u64;
@@ -311,9 +324,11 @@ impl<'a> Applier<'a> {
             if previous.meta.expires_ms != 0 {
                 self.batch.delete(&key::expiry(previous.meta.expires_ms, key));
             }
+
             previous.encode(&mut self.scratch);
             self.batch.put(&key::undo(key, revision), &self.scratch);
         }
+
         self.state.change_log_bytes += change_log_bytes;
         let row = EventRow {
             delete: new_meta.is_none(),
@@ -348,6 +363,7 @@ impl<'a> Applier<'a> {
         if revision > self.state.revision {
             return Ok(Err(self.state.revision));
         }
+
         if revision > self.state.compact_revision {
             self.state.change_log_floor = self.change_log_bytes_at(revision)?.max(self.state.change_log_floor);
             self.state.compact_revision = revision;
@@ -363,12 +379,14 @@ impl<'a> Applier<'a> {
         if let Some((_, bytes)) = self.change_log_marks.iter().rfind(|(r, _)| *r <= revision) {
             return Ok(*bytes);
         }
+
         let revision = self.last_change_up_to(revision)?;
         let mut bytes = self.state.change_log_floor;
         // Each member deletes the rows of the compact revision at its own time.
         if revision == self.state.compact_revision {
             return Ok(bytes);
         }
+
         let mut cursor = self.engine.cursor(&key::event(revision, 0), &key::event(revision + 1, 0))?;
         while let Some((row_key, row)) = cursor.current()? {
             bytes = EventRow::decode(row)
@@ -405,6 +423,7 @@ impl<'a> Applier<'a> {
                     || (!set.kind.is_empty() && alarm.kind != set.kind)
             });
         }
+
         self.alarms_changed |= before != self.state.alarms.len();
         self.state.alarms.iter().cloned().map(Into::into).collect()
     }
@@ -417,6 +436,7 @@ impl<'a> Applier<'a> {
         if let Some(meta) = self.cache.get(key) {
             return Ok(meta);
         }
+
         let meta = self.object(key)?.map(|o| o.meta);
         self.cache.insert(key, meta);
         Ok(meta)
@@ -426,6 +446,7 @@ impl<'a> Applier<'a> {
         let Some(Object { meta, value }) = self.object(key)? else {
             return Ok(None);
         };
+
         let value = match value {
             Value::Inline(value) => value,
             Value::Blob { .. } => match self.blobs.entry(key.clone()) {
@@ -440,6 +461,7 @@ impl<'a> Applier<'a> {
         if let Some(object) = self.overlay.get(key) {
             return Ok(object.clone());
         }
+
         let row_key = key::current(key);
         let object = match self.engine.get(&row_key)? {
             Some(row) => Some(Object::decode(row).ok_or_else(|| Error::bad_row("object", &row_key))?),
@@ -460,6 +482,7 @@ pub fn validate_txn(
     if txn.ops.len() > TXN_OPS_MAX || txn.compares.len() > TXN_OPS_MAX {
         return Some((Code::TooLarge, "too many operations in one transaction"));
     }
+
     let mut keys = std::collections::HashSet::with_capacity(txn.ops.len());
     for op in &txn.ops {
         let key = match &op.op {
@@ -478,6 +501,7 @@ pub fn validate_txn(
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             return Some((Code::TooLarge, "key is empty or too large"));
         }
+
         if !keys.insert(key) {
             return Some((Code::Unknown, "a key appears twice in one transaction"));
         }

@@ -47,6 +47,7 @@ pub fn delete_keys_without_blob(engine: &dyn Engine) -> Result<Vec<Vec<u8>>> {
     let mut batch = Batch::default();
     let mut lost = Vec::new();
     let mut rows = engine.cursor(&key::current(&bounds.start), &key::current(&bounds.end))?;
+
     while let Some((row_key, row)) = rows.current()? {
         let user_key = key::current_user(row_key);
         if let Some((meta, Value::Blob { .. })) = Object::split(row)
@@ -57,6 +58,7 @@ pub fn delete_keys_without_blob(engine: &dyn Engine) -> Result<Vec<Vec<u8>>> {
         }
         rows.advance()?;
     }
+
     drop(rows);
     engine.write(batch)?;
     Ok(lost)

@@ -65,6 +65,7 @@ impl<'a> ChangeLogReader<'a> {
             if next.is_some() && key::event_begins_txn(row_key) {
                 break;
             }
+
             let row = EventRow::decode(row).ok_or_else(|| EngineError::bad_row("event", row_key))?;
             if row.key.starts_with(&self.prefix) {
                 let event = self.event(revision, row)?;
@@ -84,6 +85,7 @@ impl<'a> ChangeLogReader<'a> {
             let written = self.object_at(&row, revision)?;
             (written.meta.expires_ms, value_of(self.view, &row.key, written)?)
         };
+
         let mut event = Event {
             kind: if row.delete { event::Kind::Delete } else { event::Kind::Put } as i32,
             value,
@@ -94,6 +96,7 @@ impl<'a> ChangeLogReader<'a> {
             expires_ms,
             ..Default::default()
         };
+
         if self.with_previous && row.prev_revision != 0 {
             let undo = key::undo(&row.key, revision);
             let object = self
@@ -104,6 +107,7 @@ impl<'a> ChangeLogReader<'a> {
             event.prev_revision = row.prev_revision;
             event.prev_value = value_of(self.view, &row.key, object)?;
         }
+
         event.key = row.key.into();
         Ok(event)
     }
@@ -115,6 +119,7 @@ impl<'a> ChangeLogReader<'a> {
             object.meta.create_revision == put.create_revision
                 && object.meta.version.saturating_sub(put.version) <= VERSIONS_FOLLOWED_MAX
         };
+
         let mut row_key = key::current(user_key);
         for _ in 0..=VERSIONS_FOLLOWED_MAX {
             let Some(object) = self.view.get(&row_key)?.and_then(Object::decode).filter(is_near) else {
@@ -125,6 +130,7 @@ impl<'a> ChangeLogReader<'a> {
             }
             row_key = key::undo(user_key, object.meta.mod_revision);
         }
+
         let next = self
             .view
             .first(&key::undo(user_key, revision + 1), &key::undo(user_key, u64::MAX))?;

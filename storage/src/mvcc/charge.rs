@@ -36,6 +36,7 @@ pub fn charges(view: &dyn Read, bounds: &Bounds, mut visit: impl FnMut(&[u8], Ch
             visit(key, Charge::new(key, meta.mod_revision, None, None));
         }
     };
+
     let mut current = ObjectCursor::new(view, bounds)?;
     while let Some((key, meta, value)) = current.current()? {
         visit_version(
@@ -48,6 +49,7 @@ pub fn charges(view: &dyn Read, bounds: &Bounds, mut visit: impl FnMut(&[u8], Ch
         );
         current.advance()?;
     }
+
     let (start, end) = key::undo_range(&bounds.start, &bounds.end);
     let mut undo = view.cursor(&start, &end)?;
     while let Some((row_key, row)) = undo.current()? {

@@ -90,14 +90,17 @@ impl ClientTable {
             // A copy: a slice of a log entry would keep the whole entry in memory.
             self.clients.insert(Bytes::copy_from_slice(id), ClientSession::default());
         }
+
         let Some(client) = self.clients.get_mut(id) else {
             return SeqStatus::Full;
         };
+
         client.last_ms = time_ms;
         if acked_below > client.acked_below {
             client.acked_below = acked_below;
             client.results = client.results.split_off(&acked_below);
         }
+
         let status = match client.results.get(&seq) {
             Some(outcome) => SeqStatus::Applied(*outcome),
             None if seq < client.acked_below => SeqStatus::Stale,
@@ -148,6 +151,7 @@ impl ClientSession {
         out.clear();
         encode_varint(self.last_ms, out);
         encode_varint(self.acked_below, out);
+
         for (seq, outcome) in &self.results {
             encode_varint(seq - self.acked_below, out);
             let (tag, revision) = match outcome {
@@ -166,6 +170,7 @@ impl ClientSession {
             acked_below: next(&mut row)?,
             results: BTreeMap::new(),
         };
+
         while row.has_remaining() {
             let seq = client.acked_below.checked_add(next(&mut row)?)?;
             let tag = next(&mut row)?;
@@ -224,6 +229,7 @@ mod tests {
         client
             .results
             .insert(4_000, RecordedOutcome::CompareFailed { index: 3, revision: 2 });
+
         let mut row = Vec::new();
         client.encode(&mut row);
         assert_eq!(ClientSession::decode(&row), Some(client));

@@ -20,13 +20,16 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
     if cleaned >= compact_revision {
         return Ok(false);
     }
+
     let mut batch = Batch::default();
     let mut reached = compact_revision;
     let mut more = false;
+
     {
         let mut seen = 0;
         let mut last = 0;
         let mut cursor = engine.cursor(&key::event(cleaned + 1, 0), &key::event(compact_revision + 1, 0))?;
+
         while let Some((row_key, row)) = cursor.current()? {
             let revision = key::event_revision(row_key).ok_or_else(|| Error::bad_row("event", row_key))?;
             if seen >= CLEAN_EVENTS_MAX && revision != last {
@@ -34,16 +37,19 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
                 more = true;
                 break;
             }
+
             let row = EventRow::decode(row).ok_or_else(|| Error::bad_row("event", row_key))?;
             if row.prev_revision != 0 {
                 batch.delete(&key::undo(&row.key, revision));
             }
+
             blob::delete_replaced(&row, &mut batch);
             seen += 1;
             last = revision;
             cursor.advance()?;
         }
     }
+
     // Range tombstones that overlap would cost RocksDB's readers quadratic time.
     batch.delete_range(&key::event(cleaned + 1, 0), &key::event(reached + 1, 0));
     batch.put(key::CLEANED, &reached.to_le_bytes());
@@ -72,10 +78,12 @@ pub fn compaction_target(view: &dyn Read, keep_bytes: u64) -> Result<u64> {
     if floor <= state.change_log_floor {
         return Ok(state.compact_revision);
     }
+
     // Event rows hold the cumulative size of the change log, so a binary search finds the revision.
     let mut low = state.compact_revision + 1;
     let mut high = state.revision;
     let mut target = high;
+
     while low < high {
         let middle = low.midpoint(high);
         let Some((row_key, row)) = view.first(&key::event(middle, 0), &key::event(high, 0))? else {
@@ -83,6 +91,7 @@ pub fn compaction_target(view: &dyn Read, keep_bytes: u64) -> Result<u64> {
             continue;
         };
         let row = EventRow::decode(&row).ok_or_else(|| Error::bad_row("event", &row_key))?;
+
         // This is above `middle` where revisions were skipped.
         let revision = key::event_revision(&row_key).ok_or_else(|| Error::bad_row("event", &row_key))?;
         if row.change_log_bytes >= floor {

@@ -34,6 +34,7 @@ impl<'a> ObjectCursor<'a> {
         let Some((row_key, row)) = self.rows.current()? else {
             return Ok(None);
         };
+
         let (meta, value) = Object::split(row).ok_or_else(|| Error::bad_row("object", row_key))?;
         let user_key = key::current_user(row_key);
         let value = match value {

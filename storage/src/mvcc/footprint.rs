@@ -61,12 +61,14 @@ pub fn footprints(
     };
     let mut change = next_change()?;
     let mut user_key = Vec::new();
+
     loop {
         let row = current.current()?;
         let keys = [row.map(|(row_key, _)| key::current_user(row_key)), change.as_ref().map(|change| &change.key[..])];
         let Some(next) = keys.into_iter().flatten().min() else {
             return Ok(state);
         };
+
         next.clone_into(&mut user_key);
         let mut footprint = Footprint::default();
         let key_bytes = user_key.len() as u64;
@@ -77,6 +79,7 @@ pub fn footprints(
             footprint.add_create(key_bytes, meta, compacted, since);
             current.advance()?;
         }
+
         while let Some(Undo { revision, meta, value_bytes, .. }) = change.take_if(|change| change.key == user_key) {
             // Compacted rows remain until they are cleaned up in the background.
             if revision > compacted {
@@ -86,6 +89,7 @@ pub fn footprints(
             }
             change = next_change()?;
         }
+
         if footprint != Footprint::default() && !visit(&user_key, footprint) {
             return Ok(state);
         }
@@ -102,6 +106,7 @@ pub fn deletions(view: &dyn Read, prefix: &[u8], revision: u64, mut visit: impl 
     if revision < compacted {
         return Err(Error::Compacted { requested: revision, compacted });
     }
+
     let mut rows = view.cursor(&key::event(revision.saturating_add(1), 0), &key::event(u64::MAX, 0))?;
     while let Some((row_key, row)) = rows.current()? {
         let row = EventRow::decode(row).ok_or_else(|| EngineError::bad_row("event", row_key))?;

@@ -16,6 +16,7 @@ pub fn hash_at(view: &dyn Read, revision: u64, newest: u64, compacted: u64) -> R
     hash.update(&revision.to_le_bytes());
     let mut range = RangeReader::new(view, &Bounds::everything(), revision, newest, compacted)?;
     let mut keys = 0;
+
     while let Some(kv) = range.next_key()? {
         keys += 1;
         for bytes in [&kv.key, &kv.value] {
@@ -26,6 +27,7 @@ pub fn hash_at(view: &dyn Read, revision: u64, newest: u64, compacted: u64) -> R
             hash.update(&number.to_le_bytes());
         }
     }
+
     if revision == newest {
         MvccState::load_counters(view)?.check_keys_found(keys)?;
     }

@@ -30,6 +30,7 @@ impl HistoryRow {
         let Some(row) = engine.get(key::HISTORY)? else {
             return Ok(Self::default());
         };
+
         match row.as_chunks().0 {
             [id, first, ..] => Ok(Self {
                 id: u64::from_le_bytes(*id),
@@ -56,6 +57,7 @@ impl MvccState {
             // The command was overtaken by another new history.
             return;
         }
+
         self.history = HistoryRow { id, first_revision };
         self.history.save(batch);
     }

@@ -162,6 +162,7 @@ mod tests {
             }
         }
         assert!(ordered.is_sorted());
+
         let (start, end) = undo_range(b"a", b"ab");
         let inside: Vec<_> = ordered.iter().filter(|k| **k >= start && **k < end).collect();
         assert_eq!(inside.len(), 6, "a and a\\0, three revisions each");

@@ -33,6 +33,7 @@ impl KeyCache {
             *slot = meta;
             return;
         }
+
         if self.young.len() >= GENERATION_KEYS_MAX {
             self.old = std::mem::take(&mut self.young);
         }
@@ -61,6 +62,7 @@ mod tests {
                 expires_ms: 0,
             })
         };
+
         let mut cache = KeyCache::default();
         cache.insert(&key(0), meta(1));
         for i in 1..=2 * GENERATION_KEYS_MAX {
@@ -68,6 +70,7 @@ mod tests {
             assert_eq!(cache.get(&key(0)), Some(meta(1)), "in use");
         }
         assert_eq!(cache.get(&key(1)), None, "unused since two generations");
+
         cache.insert(&key(0), meta(2));
         assert_eq!(cache.get(&key(0)), Some(meta(2)));
         assert!(cache.young.len() + cache.old.len() <= 2 * GENERATION_KEYS_MAX);

@@ -90,6 +90,7 @@ impl<'a> RangeReader<'a> {
         if revision < compacted {
             return Err(Error::Compacted { requested: revision, compacted });
         }
+
         let current = view.cursor(&key::current(&bounds.start), &key::current(&bounds.end))?;
         Ok(Self {
             view,
@@ -122,6 +123,7 @@ impl<'a> RangeReader<'a> {
         if self.is_newest {
             return self.next_current();
         }
+
         loop {
             if let Some(candidate) = self.next_in_window()? {
                 return Ok(Some(candidate));
@@ -212,6 +214,7 @@ impl<'a> UndoCursor<'a> {
         let Some((user_key, object)) = self.pending.take() else {
             return Ok(None);
         };
+
         while let Some((row_key, _)) = self.rows.current()? {
             let (other, _) = key::undo_parts(row_key).ok_or_else(|| EngineError::bad_row("undo", row_key))?;
             if other != user_key {
@@ -219,6 +222,7 @@ impl<'a> UndoCursor<'a> {
             }
             self.rows.advance()?;
         }
+
         self.seek_change_after(revision)?;
         Ok(Some((user_key, object)))
     }

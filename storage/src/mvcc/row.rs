@@ -57,6 +57,7 @@ impl Object {
         if self.has_blob() {
             out.extend_from_slice(&BLOB_MARKER);
         }
+
         for number in [create_revision, mod_revision, version, expires_ms] {
             out.extend_from_slice(&number.to_le_bytes());
         }
@@ -150,6 +151,7 @@ impl EventRow {
         for number in [self.create_revision, self.version, self.prev_revision, self.change_log_bytes] {
             out.extend_from_slice(&number.to_le_bytes());
         }
+
         if self.time_ms != 0 {
             out.extend_from_slice(&self.time_ms.to_le_bytes());
         }
@@ -164,6 +166,7 @@ impl EventRow {
             0 => (0, EVENT_BYTES),
             _ => (read_u64(row, EVENT_BYTES)?, EVENT_BYTES + size_of::<u64>()),
         };
+
         Some(Self {
             delete: flags & IS_DELETE != 0,
             create_revision: read_u64(row, 1)?,
@@ -192,10 +195,12 @@ mod tests {
             },
             value: Value::Inline(Bytes::from_static(b"v")),
         };
+
         let mut row = Vec::new();
         object.encode(&mut row);
         assert_eq!(Object::decode(row.clone()), Some(object.clone()));
         assert_eq!(Object::decode(row[..31].to_vec()), None);
+
         let object = Object { value: Value::Blob { size: 70_000 }, ..object };
         object.encode(&mut row);
         assert_eq!(Object::decode(row.clone()), Some(object));
@@ -214,6 +219,7 @@ mod tests {
         event.encode(&mut row);
         assert_eq!((row[0], row.len()), (1, 35), "without a time, the row is that of release 0.1");
         assert_eq!(EventRow::decode(&row), Some(event.clone()));
+
         let event = EventRow { time_ms: 1_800_000_000_000, replaces_blob: true, ..event };
         event.encode(&mut row);
         assert_eq!(EventRow::decode(&row), Some(event));

@@ -78,6 +78,7 @@ impl MvccState {
             if row.len() < STATE_NUMBERS * 8 {
                 return Err(Error::bad_row("state", key::STATE));
             }
+
             let mut numbers = row
                 .chunks_exact(8)
                 .map(|n| u64::from_le_bytes(n.try_into().unwrap_or_default()));
@@ -91,6 +92,7 @@ impl MvccState {
             state.change_log_floor = next();
             state.feature_level = next().max(BASE_LEVEL);
         }
+
         if state.compact_revision > state.revision || state.change_log_floor > state.change_log_bytes {
             return Err(Error::Corrupt(format!(
                 "compact revision {} is above revision {}",
@@ -112,6 +114,7 @@ impl MvccState {
             self.change_log_floor,
             self.feature_level,
         ];
+
         for (slot, number) in row.chunks_exact_mut(8).zip(numbers) {
             slot.copy_from_slice(&number.to_le_bytes());
         }

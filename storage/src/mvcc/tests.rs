@@ -140,12 +140,14 @@ fn nothing_keeps_an_applied_log_entry_in_memory() {
     let mut fixture = Fixture::memory();
     let mut ops = vec![put("/kept", "value", 0), put("/deleted", "value", 0), put("/expired", "value", 1)];
     ops.extend((0..100).map(|number| delete(&format!("/absent/{number}"))));
+
     let txns =
         vec![txn(1, &[("/absent", 0)], ops), txn(2, &[], vec![delete("/deleted")]), txn(3, &[("/kept", 0)], vec![])];
     let keys = vec![command::ExpiredKey {
         key: "/expired".into(),
         mod_revision: fixture.state.revision + 1,
     }];
+
     let mut results = Vec::new();
     for (time_ms, body) in [(0, batch(txns)), (1000, command::Body::Expire(command::Expire { keys }))] {
         let entry = Bytes::from(v1::Command { body: Some(body), ..Default::default() }.encode_to_vec());
@@ -154,6 +156,7 @@ fn nothing_keeps_an_applied_log_entry_in_memory() {
         results.extend(fixture.apply(time_ms, vec![body]));
         assert!(entry.is_unique());
     }
+
     let CommandResult::Txns(txns) = &results[0] else {
         panic!("{results:?}")
     };
@@ -166,6 +169,7 @@ fn a_transaction_is_all_or_nothing_and_takes_one_revision() {
     let mut fixture = Fixture::memory();
     let first = committed(fixture.txn(txn(1, &[("a", 0)], vec![put("a", "1", 0), put("b", "1", 0)])));
     assert_eq!(first, 2, "the empty store is at revision 1");
+
     match fixture.txn(txn(2, &[("b", u64::MAX), ("a", 0)], vec![put("c", "1", 0)])) {
         txn_result::Outcome::Failed(failed) => {
             assert_eq!((failed.index, failed.revision), (1, 2));
@@ -175,6 +179,7 @@ fn a_transaction_is_all_or_nothing_and_takes_one_revision() {
     }
     assert_eq!(committed(fixture.txn(txn(3, &[], vec![delete("nothing")]))), 2, "nothing changed, no revision");
     assert_eq!(committed(fixture.txn(txn(4, &[("a", 2)], vec![put("a", "2", 0), delete("b")]))), 3);
+
     let now = fixture.range(3).unwrap();
     assert_eq!(now.len(), 1);
     assert_eq!((now[0].create_revision, now[0].mod_revision, now[0].version), (2, 3, 2));
@@ -192,6 +197,7 @@ fn retry_returns_first_result_without_second_effect() {
     fixture.txn(txn(8, &[], vec![delete("a")]));
     assert_eq!(committed(fixture.txn(create)), 2, "even when it could be applied again");
     assert_eq!(fixture.range(3).unwrap(), vec![]);
+
     let stale = command::ClientTxn {
         client_id: CLIENT,
         acked_below: 9,
@@ -215,6 +221,7 @@ fn malformed_transactions_are_rejected_without_effect() {
         vec![v1::Op { op: None }],
         (0..=TXN_OPS_MAX).map(|i| put(&i.to_string(), "", 0)).collect(),
     ];
+
     for (seq, ops) in bad.into_iter().enumerate() {
         let outcome = fixture.txn(txn(seq as u64, &[], ops));
         assert!(matches!(outcome, txn_result::Outcome::Rejected(_)), "{outcome:?}");
@@ -233,6 +240,7 @@ fn keys_expire_unless_rewritten() {
     let mut fixture = Fixture::memory();
     let bodies = vec![batch(vec![txn(1, &[], vec![put("a", "1", 10)]), txn(2, &[], vec![put("b", "1", 10)])])];
     fixture.apply(1_000, bodies);
+
     let expire = |revision| {
         let keys = ["a", "b"].iter().zip([2, revision]);
         let keys = keys.map(|(key, mod_revision)| command::ExpiredKey { key: Bytes::from(*key), mod_revision });
@@ -240,6 +248,7 @@ fn keys_expire_unless_rewritten() {
     };
     fixture.apply(10_999, vec![expire(3)]);
     assert_eq!(fixture.range(fixture.state.revision).unwrap().len(), 2, "not yet due");
+
     fixture.apply(11_000, vec![batch(vec![txn(3, &[], vec![put("b", "2", 10)])]), expire(3)]);
     let left = fixture.range(fixture.state.revision).unwrap();
     assert_eq!(left.iter().map(|kv| kv.key.clone()).collect::<Vec<_>>(), ["b"]);
@@ -260,11 +269,13 @@ fn nospace_alarm_blocks_only_puts() {
     fixture.apply(0, vec![command::Body::Alarm(alarm(true))]);
     let outcome = fixture.txn(txn(2, &[], vec![put("c", "1", 0)]));
     assert!(matches!(outcome, txn_result::Outcome::Rejected(r) if r.code() == txn_result::rejected::Code::NoSpace));
+
     let used = fixture.state.used_bytes();
     assert_eq!(committed(fixture.txn(txn(3, &[], vec![delete("a")]))), 3);
     fixture.apply(0, vec![command::Body::Compact(command::Compact { revision: 3 })]);
     assert!(fixture.state.used_bytes() < used);
     assert_eq!(fixture.state.used_bytes(), 2, "key and value of b");
+
     let reloaded = MvccState::load(fixture.engine.as_ref() as &dyn Read).unwrap();
     assert_eq!(reloaded.alarms, fixture.state.alarms);
     fixture.apply(0, vec![command::Body::Alarm(alarm(false))]);
@@ -303,6 +314,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => Just(CompareKind::Matching),
         1 => Just(CompareKind::Mismatching),
     ];
+
     let change = prop_oneof![
         3 => (0..8u8, any::<u8>(), 0..3u8).prop_map(|(k, v, ttl)| Change::Put(k, v, ttl)),
         1 => (0..8u8).prop_map(Change::Delete),
@@ -344,6 +356,7 @@ impl Model {
         if is_first || !self.shares_revisions {
             self.states.push(self.latest().clone());
         }
+
         let revision = self.revision();
         change(self.states.last_mut().unwrap(), revision);
         if !is_first {
@@ -368,6 +381,7 @@ fn run(steps: &[Step], level: u64, fixture: &mut Fixture) -> Model {
         compacted: 0,
         time_ms: 0,
     };
+
     let mut seq = 0;
     for step in steps {
         model.time_ms += 700;
@@ -379,9 +393,11 @@ fn run(steps: &[Step], level: u64, fixture: &mut Fixture) -> Model {
                     seq += 1;
                     run_txn(seq, compares, changes, &mut model, &mut requests, &mut expected);
                 }
+
                 let CommandResult::Txns(results) = fixture.apply(model.time_ms, vec![batch(requests)]).remove(0) else {
                     panic!()
                 };
+
                 let got: Vec<_> = results
                     .into_iter()
                     .map(|r| match r.outcome.unwrap() {
@@ -400,10 +416,12 @@ fn run(steps: &[Step], level: u64, fixture: &mut Fixture) -> Model {
                     .filter(|(_, o)| due(o))
                     .map(|(k, o)| (k.clone(), o.2))
                     .collect();
+
                 let before = model.revision();
                 for (key, _) in &keys {
                     model.change(before, |objects, _| drop(objects.remove(key)));
                 }
+
                 let keys = keys
                     .into_iter()
                     .map(|(key, mod_revision)| command::ExpiredKey { key: key.into(), mod_revision });
@@ -445,6 +463,7 @@ fn run_txn(
         };
         request.compares.push(v1::Compare { key: key_name(*key).into(), mod_revision });
     }
+
     let before = model.revision();
     let mut seen = BTreeSet::new();
     for change in changes {
@@ -453,6 +472,7 @@ fn run_txn(
         if !seen.insert(*key) {
             continue;
         }
+
         match change {
             Change::Put(_, value, ttl) => {
                 let value = if value % 8 == 0 { large(*value) } else { value.to_string() };
@@ -473,6 +493,7 @@ fn run_txn(
             }
         }
     }
+
     requests.push(request);
     expected.push(holds.then(|| model.revision()));
 }
@@ -494,6 +515,7 @@ fn model_events(model: &Model, revision: u64) -> BTreeMap<String, Option<String>
             events.insert(key.clone(), Some(object.0.clone()));
         }
     }
+
     for key in before.keys().filter(|k| !after.contains_key(*k)) {
         events.insert(key.clone(), None);
     }
@@ -503,6 +525,7 @@ fn model_events(model: &Model, revision: u64) -> BTreeMap<String, Option<String>
 fn check(model: &Model, fixture: &Fixture) {
     assert_eq!(fixture.state.revision, model.revision());
     assert_eq!(fixture.state.live_keys as usize, model.latest().len());
+
     for revision in 1..=model.revision() {
         match fixture.range(revision) {
             Err(Error::Compacted { .. }) => assert!(revision < model.compacted),
@@ -516,11 +539,13 @@ fn check(model: &Model, fixture: &Fixture) {
             }
         }
     }
+
     let text = |b: &Bytes| String::from_utf8(b.to_vec()).unwrap();
     let after = model.compacted.max(1);
     let logged = fixture.change_log(after, true).unwrap();
     let txn_ends = model.txn_ends.iter().copied().filter(|end| *end > after);
     assert_eq!(Vec::from_iter(logged.iter().map(|txn| txn.revision)), Vec::from_iter(txn_ends));
+
     for revision in after + 1..=model.revision() {
         let events = logged
             .iter()
@@ -528,12 +553,14 @@ fn check(model: &Model, fixture: &Fixture) {
             .filter(|event| event.revision == revision);
         let summarize = |e: &Event| (text(&e.key), (e.kind() == event::Kind::Put).then(|| text(&e.value)));
         assert_eq!(events.clone().map(summarize).collect::<BTreeMap<_, _>>(), model_events(model, revision));
+
         for event in events {
             let before = model.states[revision as usize - 1].get(&text(&event.key));
             assert_eq!(event.prev_revision, before.map_or(0, |o| o.2));
             assert_eq!(text(&event.prev_value), before.map_or(String::new(), |o| o.0.clone()));
         }
     }
+
     // Published events must equal the change log read from disk.
     let mut published: Vec<_> = fixture.events.iter().filter(|txn| txn.revision > after).cloned().collect();
     published
@@ -586,6 +613,7 @@ fn compaction_among_skipped_revisions_frees_the_change_log_below_them() {
     let after = write(&mut fixture, 2);
     assert_eq!(after, (1 << 50) + 1);
     assert_eq!(fixture.change_log(before, false).unwrap().len(), 1);
+
     write(&mut fixture, 3);
     let keep_bytes = fixture.state.change_log_bytes - bytes_before - 1;
     assert_eq!(compaction_target(fixture.engine.view().as_ref(), keep_bytes).unwrap(), after);

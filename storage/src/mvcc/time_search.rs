@@ -43,6 +43,7 @@ impl TimeSearch {
         if starts_before && ends_after && self.crossings.len() < CROSSINGS_MAX {
             self.crossings.push(step);
         }
+
         if starts_before && self.closest_before.is_none_or(|closest| step.time_ms >= closest.time_ms) {
             self.closest_before = Some(step);
         }

@@ -96,6 +96,7 @@ fn send_base(service: &StoreService, history: HistoryIdentity, sender: &Sender<C
         let position = Some(Position { history: Some(history), revision, fingerprints });
         blocking_send(sender, Ok(ChangeBatch { after_revision: 0, position, time_ms: now.wall_ms, changes })).is_ok()
     };
+
     let mut changes = Vec::new();
     let mut bytes = 0;
     let mut is_connected = true;
@@ -111,12 +112,14 @@ fn send_base(service: &StoreService, history: HistoryIdentity, sender: &Sender<C
             expires_at_ms: now.expires_at_ms(meta.expires_ms),
             is_partial: false,
         });
+
         if bytes >= CHUNK_BYTES_MAX {
             bytes = 0;
             is_connected = send(revision, std::mem::take(&mut changes));
         }
         is_connected
     });
+
     let revision = scanned.map_err(from_mvcc)?;
     if service
         .history
@@ -125,6 +128,7 @@ fn send_base(service: &StoreService, history: HistoryIdentity, sender: &Sender<C
     {
         return Err(Status::unavailable("a new history began during the read"));
     }
+
     if is_connected && (changes.is_empty() || send(revision, changes)) {
         send(revision, Vec::new());
     }

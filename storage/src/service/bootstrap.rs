@@ -34,6 +34,7 @@ pub fn authorize_meet(request: &Request<MeetRequest>, is_of_this_cluster: bool) 
     if !is_of_this_cluster {
         return Err(Status::permission_denied("the member belongs to another cluster (--initial-cluster-token)"));
     }
+
     let founder = message
         .founder
         .as_ref()
@@ -41,6 +42,7 @@ pub fn authorize_meet(request: &Request<MeetRequest>, is_of_this_cluster: bool) 
     let Some(Founder { name, .. }) = founder else {
         return Err(Status::invalid_argument("a member name and a data directory id are required"));
     };
+
     match request.extensions().get::<Identity>() {
         // A forwarding member asks on behalf of another.
         Some(Identity { role: Some(Role::Peer), name: certificate_name, .. })
@@ -59,6 +61,7 @@ impl Bootstrap for ClusterService {
     async fn meet(&self, request: Request<MeetRequest>) -> Result<Response<MeetResponse>, Status> {
         authorize_meet(&request, self.is_of_this_cluster(request.get_ref()))?;
         self.admit_level(request.get_ref().supported_feature_level)?;
+
         // Forward to the leader, which has the newest membership. Respond locally if the leader does not respond, or if
         // the caller is the former leader and has lost its data.
         if !is_forwarded(&request)
@@ -73,6 +76,7 @@ impl Bootstrap for ClusterService {
         {
             return Ok(response);
         }
+
         let MeetRequest { founder, peer_urls, .. } = request.into_inner();
         match self.resolve_member(founder.unwrap_or_default(), &peer_urls).await {
             Ok(response) => Ok(Response::new(MeetResponse { cluster_id: self.identity.cluster_id, ..response })),
@@ -113,6 +117,7 @@ impl ClusterService {
         if members.is_empty() {
             return Err(Status::unavailable("this member has no data yet").into());
         }
+
         let response = |place: Place, member_id| MeetResponse { place: place as i32, member_id, ..Default::default() };
         let named = members.iter().find(|(_, member)| member.name == founder.name);
         match named.or_else(|| find_nameless(&stored.membership, peer_urls)) {

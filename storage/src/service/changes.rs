@@ -27,6 +27,7 @@ pub(super) fn watch(node: Arc<Node>, store: &Store, history: History) -> watch::
                 last = current;
                 sender.send_replace(());
             }
+
             tokio::select! {
                 biased;
                 () = sender.closed() => return,

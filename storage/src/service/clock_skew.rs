@@ -43,6 +43,7 @@ impl ClockSkew {
                     probes.push(probe(&connector, *id, member));
                 }
             }
+
             let skews = join_all(probes).await;
             self.record(from_median(skews.into_iter().flatten().collect()));
         }

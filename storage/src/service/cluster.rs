@@ -125,12 +125,14 @@ impl ClusterService {
         let size = kuorum_raft::threads::spawn_blocking(move || store.size_bytes())
             .await
             .unwrap_or_default();
+
         let membership = &status.membership.membership;
         let id = self.identity.member_id;
         let mut errors = self.certificates.problems();
         if let Some(reason) = self.node.fatal().borrow().clone() {
             errors.push(reason);
         }
+
         if status.leader.is_none() {
             errors.push(NO_LEADER.to_string());
             errors.extend(self.leftovers.problem().map(str::to_owned));
@@ -138,6 +140,7 @@ impl ClusterService {
         if counters.history.is_unstarted_restore() {
             errors.push(Refusal::UnstartedRestore.to_string());
         }
+
         let mut response = v1::StatusResponse {
             history: Some(self.history.identity_of(counters.history)),
             member: Some(match membership.members.get(&id) {
@@ -174,6 +177,7 @@ impl ClusterService {
             clock_skew_ms: self.clock_skew.get().ms,
             ..Default::default()
         };
+
         super::progress::fill_status(&self.node, &mut response);
         self.fill_releases(&mut response);
         response
@@ -184,6 +188,7 @@ impl ClusterService {
         if request.name.is_empty() {
             self.require_nameless_members().await?;
         }
+
         let membership = self.membership();
         if membership.members.values().any(|m| m.name == request.name) {
             return Err(Status::already_exists(format!("a member named {:?} exists", request.name)).into());
@@ -191,6 +196,7 @@ impl ClusterService {
         if membership.members.len() >= MEMBERS_MAX {
             return Err(Status::failed_precondition(format!("the cluster has {MEMBERS_MAX} members already")).into());
         }
+
         let id = self.new_id(&request.name);
         let member = Member {
             name: if request.name.is_empty() {
@@ -244,6 +250,7 @@ impl ClusterService {
                 Status::failed_precondition(format!("member {id:x} has never started: start or remove it")).into()
             );
         }
+
         let new_id = self.new_id(&old.name);
         let new = Member {
             client_urls: Vec::new(),
@@ -361,6 +368,7 @@ impl Cluster for ClusterService {
         if request.metadata().contains_key(UNCONFINED_ONLY) {
             status.front_ends = self.front_ends.list_unconfined();
         }
+
         let restriction = PrefixRestriction::of(&request);
         status
             .front_ends
@@ -497,6 +505,7 @@ impl Cluster for ClusterService {
         if Alarm::is_corrupt(&self.store.alarms().borrow(), self.identity.member_id) {
             return Err(corrupt_status());
         }
+
         let local = request.get_ref().local;
         if !local {
             // The snapshot must contain every write acknowledged before this call.

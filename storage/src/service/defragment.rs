@@ -27,11 +27,13 @@ impl ClusterService {
                 let message = format!("a copy of the database ({size} bytes) does not fit on the disk ({free} free)");
                 return Err(Status::resource_exhausted(message));
             }
+
             while store.clean().map_err(from_engine)? {}
             store.shrink().map_err(from_engine)?;
             tracing::info!(bytes_before = size, bytes_after = store.size_bytes(), "database defragmented");
             Ok(())
         });
+
         // Spawned, because the old files and the new ones would both stay if the caller gave up in between.
         let service = self.clone();
         let finished = tokio::spawn(async move {
@@ -53,6 +55,7 @@ impl ClusterService {
                 return Ok(());
             }
         }
+
         Err(Status::deadline_exceeded(
             "the database is rewritten, but the old files stay until a Raft snapshot succeeds",
         ))

@@ -33,12 +33,14 @@ impl ClusterService {
         if !self.node.is_leader() {
             return Err(ProposeError::NotLeader(self.node.leader()).into());
         }
+
         let previous_level = self.node.feature_level();
         let reports = self.query_members(|_| true).await;
         let supported = reports
             .iter()
             .filter_map(|(_, status)| Some(status.as_ref().ok()?.supported_feature_level));
         let level = supported.fold(SUPPORTED_LEVEL, u64::max);
+
         if level > previous_level {
             let obstacles: Vec<String> = reports.iter().flat_map(|report| obstacles(report, level)).collect();
             if !obstacles.is_empty() {
@@ -59,6 +61,7 @@ impl ClusterService {
                 None => tokio::time::sleep(FOUNDER_RETRY).await,
             }
         };
+
         let mut status = self.node.status();
         while self.node.feature_level() < level {
             if !self.node.is_leader() {
@@ -104,11 +107,13 @@ impl ClusterService {
             let status = self.local_status().await;
             return Ok(v1::StatusResponse { front_ends: self.front_ends.list_unconfined(), ..status });
         }
+
         let mut client = ClusterClient::new(self.connector.channel(id, member).map_err(|error| error.to_string())?);
         let mut request = Request::new(v1::StatusRequest {});
         request
             .metadata_mut()
             .insert(UNCONFINED_ONLY, MetadataValue::from_static("true"));
+
         let response = tokio::time::timeout(STATUS_TIMEOUT, client.status(request)).await;
         let response = response.map_err(|_| format!("timed out after {STATUS_TIMEOUT:?}"))?;
         response
@@ -153,6 +158,7 @@ fn obstacles((name, status): &Report, level: u64) -> Vec<String> {
         let release = Release::new(front_end.supported_feature_level, &front_end.version);
         (format!("front-end {:?}, connected to {name},", front_end.name), release)
     });
+
     let older = std::iter::once(member)
         .chain(front_ends)
         .filter(|(_, release)| release.level < level);

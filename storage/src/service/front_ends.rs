@@ -44,6 +44,7 @@ impl FrontEnds {
             supported_feature_level: release.level,
             ..FrontEnd::default()
         };
+
         let is_confined = identity.is_some_and(|identity| identity.prefix.is_some());
         let mut sessions = self.0.lock();
         let number = sessions.last_key_value().map_or(0, |(last, _)| last + 1);

@@ -37,6 +37,7 @@ impl Inspect for StoreService {
         if limit > LIMIT_MAX {
             return Err(Status::invalid_argument(format!("the limit must be at most {LIMIT_MAX}")));
         }
+
         let read = move |service: &Self, sender: &Sender<UsageResponse>| {
             send_usage(service, prefix, limit as usize, recursive, sender).map_err(from_mvcc)
         };
@@ -63,15 +64,18 @@ fn send_usage(
     let bounds = Bounds::new(prefix.as_bytes(), &prefix.end());
     let mut info = PrefixInfo::read(&service.store, prefix)?;
     info.is_recursive = recursive || info.owns_nested;
+
     let prefixes = info.nested.iter().take(limit).map(Prefix::to_string).collect();
     let nested = Some(NestedClusters {
         count: info.nested.len() as u64,
         prefixes,
         included: info.is_recursive,
     });
+
     let progress = service.store.hub().current_progress();
     let window = service.recent_revisions.oldest_from(progress.compact_revision);
     let (since, window_ms) = window.map_or((u64::MAX, 0), |(revision, age)| (revision, age.as_millis() as u64));
+
     let mut usage = UsageAggregator::new(limit);
     let mut scanned_keys = 0_u64;
     let state = service.store.read(|view| {
@@ -84,6 +88,7 @@ fn send_usage(
                 || blocking_send(sender, Ok(UsageResponse { scanned_keys, report: None })).is_ok()
         })
     })?;
+
     let report = UsageReport {
         revision: state.revision,
         window_ms,

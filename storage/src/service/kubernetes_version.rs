@@ -28,9 +28,11 @@ impl KubernetesVersion for StoreService {
         let txn = transaction(request.into_inner())?;
         self.proposer
             .submit(Submission::new(client_id, 1, txn, Limits::All, Reply::new(reply, None)));
+
         let Some((TxnReply::Result(result), _)) = replies.recv().await else {
             return Err(Status::unavailable("this member is not the leader"));
         };
+
         match result.outcome {
             Some(Outcome::Committed(_)) => Ok(Response::new(RaiseKubernetesVersionResponse {})),
             Some(Outcome::Rejected(rejection)) => Err(Status::unavailable(rejection.message)),
@@ -49,6 +51,7 @@ fn transaction(request: RaiseKubernetesVersionRequest) -> Result<Txn, Status> {
         put(ADMISSION_EPOCH_KEY, request.admission_epoch),
         op::Op::Delete(prefix.key(ROLLBACK_KEY)),
     ];
+
     let compares = vec![compare(VERSION_KEY, request.mod_revision), compare(INCOMPLETE_KEY, 0)];
     Ok(Txn {
         seq: 1,

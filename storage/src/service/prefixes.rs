@@ -112,6 +112,7 @@ impl StoreService {
         let Some(RestoreStep::Begin(begin)) = next().await? else {
             return Err(Status::invalid_argument("the first message must be begin"));
         };
+
         let mut rewrite = self.begin_restore(&begin).await?;
         let mut keys = 0;
         loop {
@@ -139,9 +140,11 @@ impl StoreService {
             }
             Content::Cluster | Content::Incomplete | Content::Nothing => {}
         }
+
         if self.store.counters().alarms.iter().any(|alarm| alarm.kind == Alarm::NO_SPACE) {
             return Err(store_is_full());
         }
+
         let revision = self.history.revision_above(begin.source_revision);
         let revision = revision.ok_or_else(|| Status::invalid_argument("the snapshot's revision is too high"))?;
         self.history.raise_revision(revision).await.map_err(from_propose)?;
@@ -172,6 +175,7 @@ fn send_records(service: &StoreService, info: &PrefixInfo, sender: &Sender<Recor
         if is_incomplete || key == restored_key || !info.owns(key) {
             return !is_incomplete;
         }
+
         bytes += key.len() + value.len();
         records.push(meta.record(key, value, now_ms));
         if bytes < CHUNK_BYTES_MAX {
@@ -180,10 +184,12 @@ fn send_records(service: &StoreService, info: &PrefixInfo, sender: &Sender<Recor
         bytes = 0;
         blocking_send(sender, Ok(RecordChunk { revision, records: std::mem::take(&mut records) })).is_ok()
     });
+
     let revision = scanned.map_err(from_mvcc)?;
     if is_incomplete {
         return Err(Status::failed_precondition(format!("a restore or a drop of {prefix} is unfinished")));
     }
+
     let _ = blocking_send(sender, Ok(RecordChunk { revision, records }));
     Ok(())
 }

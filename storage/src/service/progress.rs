@@ -24,6 +24,7 @@ pub fn stalled_replication(node: &Node) -> Option<String> {
     if !lag.followers.is_empty() && !stored.membership.is_quorum(|id| !is_stalled(id)) {
         return Some("this leader cannot commit: replication to too many members is stalled".to_owned());
     }
+
     let problem = if node.is_leader() {
         "this leader cannot apply entries"
     } else {
@@ -50,6 +51,7 @@ pub(super) fn fill_status(node: &Node, status: &mut StatusResponse) {
     let lag = node.lag();
     status.behind_entries = lag.entries;
     status.transfers = node.transfers().into_iter().map(transfer_to_wire).collect();
+
     let follower = |follower: kuorum_raft::Follower| Follower {
         member_id: follower.id,
         name: follower.name,
@@ -58,6 +60,7 @@ pub(super) fn fill_status(node: &Node, status: &mut StatusResponse) {
         ..Follower::default()
     };
     status.followers = lag.followers.into_iter().map(follower).collect();
+
     let (free, reserve) = node.disk().bytes();
     // `u64::MAX` means that the disk has not been measured yet.
     (status.disk_free_bytes, status.disk_reserve_bytes) = if free == u64::MAX { (0, 0) } else { (free, reserve) };
@@ -66,6 +69,7 @@ pub(super) fn fill_status(node: &Node, status: &mut StatusResponse) {
             .into_iter()
             .flatten(),
     );
+
     let full = format!("{}:{}", node.id(), Alarm::NO_SPACE);
     if node.disk().get() != DiskSpace::Sufficient && !status.alarms.contains(&full) {
         status.alarms.push(full);

@@ -36,6 +36,7 @@ pub(super) async fn serve_range(
     if request.start.len() > KEY_BYTES_MAX || request.end.len() > KEY_BYTES_MAX + 1 {
         return Err(Status::invalid_argument("key is too large"));
     }
+
     if request.linearizable {
         service.fences.read().await.map_err(from_read)?;
     }
@@ -58,10 +59,12 @@ pub(super) async fn stream<T: Send + 'static>(
         .acquire_owned()
         .await
         .map_err(|_| Status::unavailable("this member is shutting down"))?;
+
     let (sender, receiver) = restriction.channel(CHUNKS_AHEAD);
     kuorum_raft::threads::spawn(async move {
         let last = sender.clone();
         let read = spawn_blocking(move || read(&service, &sender)).await;
+
         // A tenant's turn lasts until the channel is empty, because nothing else counts the chunk in it.
         let tenants_turn = is_confined.then_some(turn);
         if let Err(status) = read.map_err(from_join).flatten() {
@@ -93,6 +96,7 @@ fn read_range(
         if request.count_only || count > limit {
             return Ok(!is_last);
         }
+
         bytes += entry.data_bytes();
         chunk.push(entry.load()?);
         if bytes >= CHUNK_BYTES_MAX || chunk.len() >= CHUNK_KEYS_MAX {
@@ -102,12 +106,14 @@ fn read_range(
         }
         Ok(!disconnected && !is_last)
     };
+
     let bounds = Bounds::new(&request.start, &request.end);
     let revision = service.store.range(&bounds, request.revision, visit).map_err(from_mvcc)?;
     let history = service.history.identity_of(service.store.history_row().map_err(from_engine)?);
     if history.conflicts_with(&admitted) {
         return Err(Status::unavailable("a new history began during the read"));
     }
+
     let last = RangeResponse {
         revision,
         kvs: chunk,
@@ -128,6 +134,7 @@ pub(super) async fn serve_history(
     restriction.check_key(&request.prefix)?;
     service.history.admit(request.position.as_ref(), restriction).await?;
     wait_for_revision(&service, request.up_to_revision).await;
+
     let newest = service.store.hub().current_progress().revision;
     if request.up_to_revision > newest {
         let message = format!("revision {} is in the future (current revision is {newest})", request.up_to_revision);

@@ -84,6 +84,7 @@ async fn run(
     if open.prefix.len() > mvcc::KEY_BYTES_MAX {
         return Err(Status::invalid_argument("key is too large"));
     }
+
     front_end.record(&open);
     if let Err(refusal) = service.history.admit(open.position.as_ref(), restriction).await {
         if matches!(refusal, Refusal::NotLeader) {
@@ -91,6 +92,7 @@ async fn run(
         }
         return Err(refusal.into());
     }
+
     let session = Session::new(service, front_end, restriction.clone(), open);
     match session.run(requests, responses).await {
         Ok(()) | Err(SessionEnd::Disconnected) => Ok(()),
@@ -131,6 +133,7 @@ impl Session {
         let prefix: Bytes = open.prefix;
         let subscriber =
             Subscriber::new(service.store.clone(), prefix, open.after_revision).on_behalf_of(restriction.clone());
+
         let announced = HistoryIdentity::default();
         Self {
             service,
@@ -156,10 +159,12 @@ impl Session {
                 format!("revision {position} is in the future (current revision is {})", current_progress.revision);
             return Err(SessionEnd::Failed(Status::unavailable(message)));
         }
+
         self.guard
             .check_store(&self.service, &self.restriction)
             .await
             .map_err(SessionEnd::Failed)?;
+
         let opened = Opened {
             member_id: self.service.member_id,
             revision: current_progress.revision,
@@ -167,20 +172,24 @@ impl Session {
             request_bytes_max: self.service.request_bytes_max,
         };
         send(responses, ResponseKind::Opened(opened)).await?;
+
         if position < current_progress.compact_revision {
             // The ring may still hold these events, but the result must not depend on that.
             let compacted = Compacted { compact_revision: current_progress.compact_revision };
             return Ok(send(responses, ResponseKind::Compacted(compacted)).await?);
         }
+
         let mut changes = self.service.changes.clone();
         let mut leader = self.service.leader();
         send(responses, ResponseKind::Leader(leader.clone())).await?;
         let mut members = self.service.members();
         send(responses, ResponseKind::Members(members.clone())).await?;
+
         let mut fences = FuturesUnordered::new();
         let service = self.service.clone();
         let corruption_detected = service.corruption_detected();
         tokio::pin!(corruption_detected);
+
         let mut open = true;
         loop {
             self.report_feature_level(responses).await?;
@@ -191,6 +200,7 @@ impl Session {
             if !open && fences.is_empty() && self.pending_acks.is_empty() {
                 return Ok(());
             }
+
             tokio::select! {
                 () = self.subscriber.changed() => {}
                 Some((id, outcome)) = fences.next() => self.on_fence_result(id, outcome, responses).await?,
@@ -243,6 +253,7 @@ impl Session {
         if self.announced.id != 0 {
             return Ok(());
         }
+
         let current = self.service.history.identity();
         if current == self.announced || current.first_revision > self.subscriber.position() {
             return Ok(());

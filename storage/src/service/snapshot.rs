@@ -35,12 +35,14 @@ impl ClusterService {
         if !local {
             return send_file(&mut SnapshotEncoder::new(&self.store, &self.saves).map_err(from_engine)?, None, sender);
         }
+
         let mut snapshot =
             LocalSnapshot::of_member(&self.store, self.log.as_ref(), &self.saves).map_err(from_engine)?;
         let log = v1::LocalLog {
             last: Some(snapshot.last_entry.into()),
             replayed_entries: snapshot.replayed_entries,
         };
+
         tracing::warn!(
             revision = snapshot.revision(),
             "sending this member's own data as a snapshot, without a quorum"
@@ -61,6 +63,7 @@ fn send_file(
         let mut data = vec![0; CHUNK_BYTES];
         let length = file.read(&mut data).map_err(|e| Status::internal(e.to_string()))?;
         data.truncate(length);
+
         let last = length == 0;
         let chunk = v1::SnapshotChunk {
             crc32: crc32fast::hash(&data),
@@ -71,6 +74,7 @@ fn send_file(
             revision: file.revision(),
             local_log: local_log.take(),
         };
+
         offset += length as u64;
         if sender.blocking_send(Ok(chunk)).is_err() || last {
             return Ok(());

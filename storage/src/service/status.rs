@@ -22,6 +22,7 @@ pub fn from_engine(error: engine::Error) -> Status {
         // The member stops, and logs the cause once.
         return Status::data_loss("the member's data is corrupt");
     }
+
     tracing::error!(%error, "storage engine failed; returning an error to the client");
     match error {
         engine::Error::NotFound(_) => Status::not_found(error.to_string()),

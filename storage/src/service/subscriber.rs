@@ -93,6 +93,7 @@ impl Subscriber {
                         })
                     })??;
                 self.position = up_to;
+
                 let txn_ends = txns.iter().map(|txn| txn.revision).collect();
                 Ok(Some(Delivery {
                     events: txns.into_iter().flat_map(|txn| txn.events).collect(),

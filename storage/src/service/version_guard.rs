@@ -37,6 +37,7 @@ impl VersionGuard {
             });
             scanned.map(|_| exists)
         };
+
         let lookup = restriction.read_on(|tenant| &tenant.lookups, read);
         if lookup.await.map_err(from_join)?.map_err(from_mvcc)? {
             Err(refusal())

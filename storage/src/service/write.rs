@@ -53,11 +53,13 @@ pub(super) fn serve(
         responses,
         not_leader: CancellationToken::new(),
     };
+
     kuorum_raft::threads::spawn(async move {
         if let Err(status) = stream.run(requests, replies, decided).await {
             let _ = stream.responses.send(Err(status)).await;
         }
     });
+
     // The submitter has one sender, and so does each pending transaction.
     arrivals.report_in(receiver, move || senders.strong_count() > 1)
 }
@@ -87,6 +89,7 @@ impl WriteStream {
         if !not_leader.is_cancelled() {
             return submitted.unwrap_or(Ok(()));
         }
+
         // A member that cannot propose must not name itself as the leader.
         let leader = Some(service.leader()).filter(|leader| leader.member_id != service.member_id);
         let not_leader = Some(leader.unwrap_or_default());
@@ -105,6 +108,7 @@ impl WriteStream {
         let mut changes = self.service.changes.clone();
         let mut corruption_detected = std::pin::pin!(self.service.corruption_detected());
         let mut stopped = std::pin::pin!(self.service.stop.cancelled());
+
         loop {
             tokio::select! {
                 biased;
@@ -130,11 +134,13 @@ impl WriteStream {
         let mut results = Vec::new();
         let mut permits = Vec::new();
         let mut bytes = 0;
+
         for (reply, permit) in std::iter::once(first).chain(std::iter::from_fn(|| decided.try_recv().ok())) {
             permits.push(permit);
             if !matches!(&reply, TxnReply::Result(result) if !is_unknown(result)) {
                 self.not_leader.cancel();
             }
+
             if let TxnReply::Result(result) = reply {
                 bytes += result.encoded_len();
                 results.push(result);
@@ -143,9 +149,11 @@ impl WriteStream {
                 break;
             }
         }
+
         if results.is_empty() {
             return Ok(());
         }
+
         // The front-end gets its events from that follower, and its next write may build on this one.
         if let Some(follower) = self.follower {
             self.service.node.hurry_commit(follower);

@@ -84,6 +84,7 @@ impl Builder {
             version: record.version.max(1),
             expires_ms: if ttl_ms == 0 { 0 } else { ttl_ms.saturating_add(TIME_MS) },
         };
+
         let mut row = Vec::new();
         Object { meta, value: Value::Inline(record.value.clone()) }.encode(&mut row);
         self.batch.put(&key::current(&record.key), &row);

@@ -28,28 +28,34 @@ pub(super) fn unpack(path: &Path, into: Option<&Path>) -> Result<SnapshotInfo> {
     if source.bytes(8)? != MAGIC {
         return Err(Error::Corrupt(format!("{} is not a kuorum snapshot", path.display())));
     }
+
     let format = source.u32()?;
     if format > FORMAT {
         return Err(Error::NewerFormat { found: format, supported: FORMAT });
     }
+
     let length = source.u32()?;
     if length > HEADER_BYTES_MAX {
         return Err(source.corrupt("header"));
     }
+
     let header = source.bytes(length as usize)?;
     let info: SnapshotInfo = serde_json::from_slice(&header).map_err(|_| source.corrupt("header"))?;
     let mut buffer = vec![0; BUFFER_BYTES];
+
     while source.bytes(1)? == [1] {
         let length = u16::from_le_bytes(source.bytes(2)?.try_into().unwrap_or_default());
         let name = String::from_utf8(source.bytes(length.into())?).map_err(|_| source.corrupt("file name"))?;
         if name.is_empty() || name.contains('/') || name.starts_with('.') {
             return Err(source.corrupt("file name"));
         }
+
         let mut remaining = u64::from_le_bytes(source.bytes(8)?.try_into().unwrap_or_default());
         let mut target = match into.map(|directory| directory.join(&name)) {
             Some(path) => Some((File::create(&path).map_err(Error::io("create", &path))?, path)),
             None => None,
         };
+
         let mut crc = crc32fast::Hasher::new();
         while remaining > 0 {
             let chunk = &mut buffer[..usize::try_from(remaining).unwrap_or(usize::MAX).min(BUFFER_BYTES)];
@@ -60,6 +66,7 @@ pub(super) fn unpack(path: &Path, into: Option<&Path>) -> Result<SnapshotInfo> {
                 io::Write::write_all(file, chunk).map_err(Error::io("write", path))?;
             }
         }
+
         if source.bytes(4)? != crc.finalize().to_le_bytes() {
             return Err(source.corrupt(&name));
         }
@@ -67,6 +74,7 @@ pub(super) fn unpack(path: &Path, into: Option<&Path>) -> Result<SnapshotInfo> {
             file.sync_all().map_err(Error::io("sync", &path))?;
         }
     }
+
     source.verify_hash()?;
     source.verify_etcd_trailer()?;
     Ok(info)

@@ -78,12 +78,14 @@ impl SnapshotEncoder {
         let files = database_files(&self.directory)?;
         self.revision = info.revision;
         info.size_bytes = files.iter().map(|file| file.size).sum();
+
         let header = serde_json::to_vec(&info).map_err(|e| Error::Corrupt(e.to_string()))?;
         let mut start = MAGIC.to_vec();
         start.extend_from_slice(&format.to_le_bytes());
         start.extend_from_slice(&(header.len() as u32).to_le_bytes());
         start.extend_from_slice(&header);
         self.segments.push_back(Segment::Bytes(io::Cursor::new(start)));
+
         for DatabaseFile { name, path, size } in files {
             let mut head = vec![1];
             head.extend_from_slice(&(name.len() as u16).to_le_bytes());
@@ -92,6 +94,7 @@ impl SnapshotEncoder {
             self.segments.push_back(Segment::Bytes(io::Cursor::new(head)));
             self.segments.push_back(Segment::Pending { path, size });
         }
+
         self.segments.push_back(Segment::Bytes(io::Cursor::new(vec![0])));
         Ok(info)
     }
@@ -140,6 +143,7 @@ impl Read for SnapshotEncoder {
                     if length == 0 && want != 0 {
                         return Err(io::ErrorKind::UnexpectedEof.into());
                     }
+
                     crc.update(&out[..length]);
                     *remaining -= length as u64;
                     length
@@ -150,6 +154,7 @@ impl Read for SnapshotEncoder {
                 self.file_hash.update(&out[..length]);
                 return Ok(length);
             }
+
             if let Some(Segment::File { crc, .. }) = self.segments.pop_front() {
                 self.segments
                     .push_front(Segment::Bytes(io::Cursor::new(crc.finalize().to_le_bytes().to_vec())));

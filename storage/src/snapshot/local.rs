@@ -73,6 +73,7 @@ impl LocalSnapshot {
         let last_entry = entries.last().map(|entry| entry.id).or(applied);
         let last_entry = last_entry.ok_or_else(|| Error::NotFound("data of this member".into()))?;
         machine.apply(&entries).map_err(failed)?;
+
         let is_corrupt = member_id.is_some_and(|id| Alarm::is_corrupt(&store.counters().alarms, id));
         let encoder = SnapshotEncoder::new(&store, scratch.path())?;
         Ok(Self {
@@ -117,6 +118,7 @@ impl DirectoryCopy {
         let _lock = lock_stopped(data_dir)?;
         let root = scratch.path().join("copy");
         copy_data(data_dir, &root, skip_log)?;
+
         let directory = DataDir::open(&root)?;
         let mut log = RaftLog::open(&directory.raft_log(), LogTuning { fsync: false, ..LogTuning::default() })?;
         let purged = log.load().map_err(log_error)?.purged;
@@ -171,6 +173,7 @@ fn lock_stopped(data_dir: &Path) -> Result<Option<File>> {
     if !format.try_exists().map_err(Error::io("read", data_dir))? {
         return Err(Error::NotFound(format!("not a member's data directory: {}", format.display())));
     }
+
     let path = data_dir.join("LOCK");
     let lock = match File::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -189,6 +192,7 @@ fn copy_data(from: &Path, to: &Path, skip_log: bool) -> Result<()> {
     for part in ["FORMAT", "MEMBER", "state"] {
         copy_tree(&from.join(part), &to.join(part))?;
     }
+
     let log = to.join("raft-log");
     match skip_log {
         true => fs::create_dir(&log).map_err(Error::io("create", &log)),
@@ -205,10 +209,12 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
         }
         return Ok(());
     }
+
     // Table files are immutable, so they can be shared within a file system.
     if from.extension().is_some_and(|extension| extension == "sst") && fs::hard_link(from, to).is_ok() {
         return Ok(());
     }
+
     // Unlike `fs::copy`, this makes the copy of a read-only file writable.
     let mut source = File::open(from).map_err(Error::io("open", from))?;
     File::create(to)
@@ -236,6 +242,7 @@ mod tests {
             txn,
             ..Default::default()
         }];
+
         let command = v1::Command {
             body: Some(command::Body::Batch(command::Batch { txns })),
             ..Default::default()
@@ -254,6 +261,7 @@ mod tests {
         let mut log = RaftLog::open(&directory.raft_log(), LogTuning::default()).unwrap();
         log.load().unwrap();
         log.write(&[LogOp::Append(entries.clone())], true).unwrap();
+
         let (mut machine, store) = Machine::open(StateLocation::Disk(directory.state())).unwrap();
         machine.apply(&entries[..3]).unwrap();
         (directory, log, machine, store)
@@ -285,11 +293,13 @@ mod tests {
         assert!(matches!(save(false), Err(Error::NotFound(_))));
         let (directory, log, machine, store) = member(root.path());
         assert!(matches!(save(false), Err(Error::InUse(_))));
+
         let segment = directory.raft_log().join("0000000001.log");
         drop(machine);
         store.close().await.unwrap();
         drop((directory, log));
         assert_eq!(save(false).unwrap(), 5);
+
         File::options().write(true).open(segment).unwrap().set_len(100).unwrap();
         assert!(save(false).is_err());
         assert_eq!(save(true).unwrap(), 3);

@@ -65,6 +65,7 @@ pub(super) fn install(
     directory.format_file().require(SUPPORTED_LEVEL)?;
     let cluster_id = kuorum_raft::cluster_id(&options.initial_cluster_token);
     let id_of = |name: &str| kuorum_raft::member_id(cluster_id, name, 0);
+
     // Directory ids are deterministic, so that every member has the others' ids and a wiped directory matches none.
     // They depend on the snapshot, so that members restored from different files reject each other.
     let origin = format!("restored from {:016x} at index {}{source}", info.hash, info.applied_index);
@@ -81,6 +82,7 @@ pub(super) fn install(
             },
         )
     });
+
     write_state_and_log(&directory, database, members.collect(), info.applied_index.max(1))?;
     directory.set_id(directory_of(&options.name))?;
     directory.set_identity(&Identity::new(&options.name, id_of(&options.name), cluster_id))?;
@@ -101,6 +103,7 @@ fn write_state_and_log(directory: &DataDir, database: &Path, members: BTreeMap<u
     };
     let engine = StateLocation::Disk(directory.state()).install(database)?;
     rewrite(engine.as_ref(), &applied)?;
+
     let mut log = RaftLog::open(&directory.raft_log(), LogTuning::default())?;
     let failed = |e: io::Error| Error::Database { operation: "write raft log", message: e.to_string() };
     log.load().map_err(failed)?;
@@ -116,6 +119,7 @@ fn rewrite(engine: &dyn Engine, applied: &Applied) -> Result<()> {
     state.change_log_floor = state.change_log_bytes;
     let mut batch = Batch::default();
     delete_change_log(engine, &mut batch)?;
+
     let (start, end) = key::client_table();
     batch.delete_range(&start, &end);
     batch.delete(key::ALARMS);

@@ -26,10 +26,12 @@ impl Housekeeping {
         if self.retention.is_zero() {
             return;
         }
+
         let mut ticks = ticks(match self.retention {
             Retention::Period(period) => (period / COMPACTIONS_PER_RETENTION).max(COMPACTION_INTERVAL_MIN),
             Retention::Revisions(_) => REVISION_COMPACTION_INTERVAL,
         });
+
         let mut samples: VecDeque<(Instant, u64)> = VecDeque::new();
         loop {
             ticks.tick().await;
@@ -38,6 +40,7 @@ impl Housekeeping {
                 samples.clear();
                 continue;
             }
+
             let progress = self.store.hub().current_progress();
             let target = match self.retention {
                 Retention::Period(period) => {
@@ -47,6 +50,7 @@ impl Housekeeping {
                 }
                 Retention::Revisions(count) => progress.revision.saturating_sub(count.into()),
             };
+
             if target > progress.compact_revision && self.is_leader() {
                 let compact = command::Compact { revision: target };
                 if let Err(error) = propose(&self.node, command::Body::Compact(compact)).await {
@@ -72,6 +76,7 @@ impl Housekeeping {
                     }
                 }
             }
+
             if progress.changed().await.is_err() {
                 return;
             }

@@ -24,6 +24,7 @@ impl Housekeeping {
         if self.corrupt_check.is_zero() {
             return;
         }
+
         let mut ticks = ticks(self.corrupt_check);
         ticks.tick().await;
         loop {
@@ -40,6 +41,7 @@ impl Housekeeping {
         else {
             return;
         };
+
         let members = self.node.status().borrow().membership.membership.members.clone();
         let mut hashes = BTreeMap::from([(self.identity.member_id, local_hash)]);
         for (id, member) in members.iter().filter(|(id, _)| **id != self.identity.member_id) {
@@ -48,11 +50,13 @@ impl Housekeeping {
                 None => tracing::debug!(member = member.name, revision, "member was not compared"),
             }
         }
+
         metrics::counter!("kuorum_corrupt_checks_total").increment(1);
         for id in diverged_members(&hashes, members.len()) {
             if Alarm::is_corrupt(&self.store.alarms().borrow(), id) {
                 continue;
             }
+
             let name = members.get(&id).map_or("", |member| member.name.as_str());
             tracing::error!(
                 member = name,
@@ -60,6 +64,7 @@ impl Housekeeping {
                 hash = hashes.get(&id),
                 "state hashes of members differ; raising alarm CORRUPT"
             );
+
             let alarm = command::SetAlarm { member_id: id, kind: Alarm::CORRUPT.into(), active: true };
             if let Err(error) = propose(&self.node, command::Body::Alarm(alarm)).await {
                 tracing::warn!(%error, "could not raise the CORRUPT alarm; the next comparison will");
@@ -87,6 +92,7 @@ impl Housekeeping {
             if !self.is_leader() || !(corrupt || full) {
                 continue;
             }
+
             let to = self.node.voter_with_disk_space();
             if corrupt || to.is_some() {
                 let reason = if corrupt { "its data is corrupt" } else { "its disk is full" };
@@ -109,6 +115,7 @@ fn diverged_members(hashes: &BTreeMap<NodeId, u64>, members: usize) -> Vec<NodeI
     if counts.len() <= 1 {
         return Vec::new();
     }
+
     let majority_hash = counts.iter().find(|(_, count)| **count * 2 > members).map(|(hash, _)| *hash);
     hashes
         .iter()
@@ -132,6 +139,7 @@ mod tests {
             (&[7, 8, 7, 7, 9], 5, &[2, 5], "two of five"),
             (&[7, 7, 8, 8], 4, &[1, 2, 3, 4], "a tie"),
         ];
+
         for (hashes, members, expected, case) in cases {
             let hashes = hashes
                 .iter()

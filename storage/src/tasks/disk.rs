@@ -100,11 +100,13 @@ impl DiskMonitor {
                 () = stop.cancelled() => return,
                 _ = ticks.tick() => {}
             }
+
             let result = kuorum_raft::threads::spawn_blocking(move || {
                 let result = self.check();
                 (self, result)
             });
             let Ok((this, result)) = result.await else { return };
+
             self = this;
             if let Err(error) = &result
                 && !failed
@@ -122,6 +124,7 @@ impl DiskMonitor {
         if self.reserve_bytes == Some(0) && !has_failed && !self.is_alarmed {
             return Ok(());
         }
+
         let space = FsUsage::measure(&self.data_dir)?;
         let reserve = *self.reserve_bytes.get_or_insert_with(|| default_reserve(space));
         let was_low = self.low;
@@ -133,11 +136,13 @@ impl DiskMonitor {
         };
         self.low = is_low(space.free.saturating_sub(released), reserve, was_low)
             || (reserve > 0 && lacks_inodes(space, was_low));
+
         // Preallocation may take a while, and is not attempted in these cases.
         if self.low || has_failed {
             self.report(true, space, reserve);
             self.reclaim_space(space.free);
         }
+
         let preallocated = if self.preallocate {
             self.preallocate(space, reserve, has_failed)
         } else {
@@ -154,9 +159,11 @@ impl DiskMonitor {
         let directory = self.data_dir.display();
         let FsUsage { free, free_inodes, .. } = space;
         self.status.set_free_inodes(free_inodes);
+
         // Without a reserve, the disk is measured only during an alarm.
         self.status
             .set(is_alarmed, if is_alarmed || reserve > 0 { free } else { u64::MAX }, reserve);
+
         match (std::mem::replace(&mut self.is_alarmed, is_alarmed), is_alarmed) {
             (false, true) => {
                 let problem = if self.low {
@@ -185,6 +192,7 @@ impl DiskMonitor {
         if compacted != self.compacted.0 {
             self.compacted = (compacted, Instant::now());
         }
+
         let cleaned = self.compacted.1.elapsed() > CLEANED_AFTER;
         if compacted > self.reclaimed && cleaned && free > self.store.size_bytes() {
             self.reclaimed = compacted;
@@ -208,9 +216,11 @@ impl DiskMonitor {
                 Ok(())
             };
         }
+
         if self.ballast_is_due && !ballast.exists() {
             create_ballast(&ballast)?;
         }
+
         self.ballast_is_due = false;
         prepare_spare(&self.raft_log).map_err(|error| match error {
             Error::Io { source, .. } => source,
@@ -278,6 +288,7 @@ mod tests {
             };
             assert_eq!(default_reserve(space) >> 20, reserve, "{total} MiB");
         }
+
         let here = FsUsage::measure(Path::new("/")).unwrap();
         assert!(here.total > 0 && here.free <= here.total);
     }

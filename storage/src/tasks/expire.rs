@@ -31,6 +31,7 @@ impl Housekeeping {
                 if keys.is_empty() {
                     break;
                 }
+
                 // Where a command has one revision, a watch that resumed after one deletion would miss the others.
                 let per_command = if self.node.feature_level() >= REVISION_PER_CHANGE_LEVEL {
                     keys.len()
@@ -53,6 +54,7 @@ impl Housekeeping {
             if !self.is_leader() {
                 continue;
             }
+
             let store = self.store.clone();
             let idle = spawn_blocking(move || store.idle_clients()).await;
             if let Ok(Ok(client_ids)) = idle

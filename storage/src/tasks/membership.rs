@@ -35,6 +35,7 @@ impl Housekeeping {
         let mut has_published_peer_urls = false;
         let mut changes = self.node.status();
         let id = self.identity.member_id;
+
         loop {
             let status = changes.borrow_and_update().clone();
             let stored = status.membership.membership.members.get(&id);
@@ -44,6 +45,7 @@ impl Housekeeping {
                 has_published_peer_urls = true;
                 self.member.peer_urls.clone_from(&stored.peer_urls);
             }
+
             // Keep the stored `promote` flag, which the member does not control.
             let member = stored.map(|stored| Member { promote: stored.promote, ..self.member.clone() });
             if let Some(member) = member.filter(|member| Some(member) != stored && status.leader.is_some()) {
@@ -52,6 +54,7 @@ impl Housekeeping {
                 } else {
                     self.publish_via_leader().await
                 };
+
                 match published {
                     Ok(()) => {
                         tracing::info!(client_urls = ?self.member.client_urls, "addresses of this member published")
@@ -63,6 +66,7 @@ impl Housekeeping {
                     }
                 }
             }
+
             if changes.changed().await.is_err() {
                 return;
             }
@@ -77,12 +81,14 @@ impl Housekeeping {
             if !self.is_leader() {
                 continue;
             }
+
             let stored = self.node.status().borrow().membership.clone();
             let membership = &stored.membership;
             let waiting = membership
                 .members
                 .iter()
                 .filter(|(id, m)| m.promote && !membership.is_voter(**id));
+
             for (id, member) in waiting {
                 match self.node.promote(*id).await {
                     Ok(()) => {

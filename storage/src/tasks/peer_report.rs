@@ -25,6 +25,7 @@ impl Housekeeping {
         let mut leader = Warning::default();
         let mut had_leader_at = Instant::now();
         let mut ticks = ticks(CHECK_INTERVAL);
+
         loop {
             ticks.tick().await;
             address.set(self.address_problem());
@@ -54,6 +55,7 @@ impl Housekeeping {
         if let Some(problem) = self.leftovers.problem() {
             return Some(problem.to_owned());
         }
+
         let unreachable: Vec<String> = self.node.unreachable_voters().await.iter().map(ToString::to_string).collect();
         let remedy = if self.store.counters().history.is_unstarted_restore() {
             AFTER_RESTORE

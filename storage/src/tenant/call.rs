@@ -50,6 +50,7 @@ impl Call {
             SESSION | WRITE | FORWARD => take(&tenant, &tenant.streams, 1, "sessions and write streams")?,
             _ => take(&tenant, &tenant.calls, 1, "concurrent calls")?,
         };
+
         let empty = || take_bytes(&tenant, 0).map(Mutex::new);
         Ok(Self {
             _slot: slot,
@@ -108,6 +109,7 @@ pub async fn limit_calls(State(tenants): State<Tenants>, mut request: Request, n
     if request.uri().path() == FORWARD && adopt_prefix(&mut request).is_none() {
         return Status::permission_denied("only a member may forward writes, and only with a valid prefix").into_http();
     }
+
     let prefix = request
         .extensions()
         .get::<Identity>()
@@ -115,10 +117,12 @@ pub async fn limit_calls(State(tenants): State<Tenants>, mut request: Request, n
     let Some(tenant) = prefix.map(|prefix| tenants.get(prefix)) else {
         return next.run(request).await;
     };
+
     let call = match Call::start(tenant, request.uri().path()) {
         Ok(call) => Arc::new(call),
         Err(status) => return status.into_http(),
     };
+
     let bytes_max = if is_write_stream(request.uri().path()) {
         WRITE_REQUEST_BYTES_MAX
     } else {
@@ -251,6 +255,7 @@ mod tests {
         };
         let unsent = respond().await;
         assert!(unsent.is_data());
+
         let refusal = Status::from_header_map(&respond().await.into_trailers().unwrap()).unwrap();
         assert_eq!(refusal.message(), "the prefix /a has reached its limit of buffered messages");
         drop(unsent);

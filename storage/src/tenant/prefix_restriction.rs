@@ -116,6 +116,7 @@ impl PrefixRestriction {
         if txn.written_keys().any(|written| *written == key) {
             return Err(Status::permission_denied(format!("only the store writes the key {}", key.escape_ascii())));
         }
+
         if txn
             .puts()
             .any(|put| Prefix::identified_by(&put.key).is_some_and(|cluster| cluster != *prefix))

@@ -14,6 +14,7 @@ async fn unstarted(members: usize) -> Cluster {
     for i in 1..=members {
         cluster.configure(&format!("m{i}"));
     }
+
     let initial: Vec<_> = cluster
         .configs
         .values()
@@ -64,6 +65,7 @@ async fn majority_bootstraps_the_cluster_on_request() {
         .values_mut()
         .for_each(|config| config.bootstrap_with_majority = true);
     cluster.launch("m1").await;
+
     let has_no_data = async || status(&cluster, "m1").await.is_err_and(|s| s.message().contains("no data yet"));
     until_true("the member reports that it has no data yet", has_no_data).await;
     cluster.stop("m1").await;
@@ -78,6 +80,7 @@ async fn majority_bootstraps_the_cluster_on_request() {
     cluster.assert_same_hash().await;
     let listed = members(&cluster, "m3").await;
     assert!(listed.len() == 3 && listed.iter().all(|m| !m.learner && !m.client_urls.is_empty()), "{listed:?}");
+
     cluster.stop("m1").await;
     client.commit(vec![], vec![put("/b", "")]).await.unwrap();
     cluster.shutdown().await;
@@ -100,6 +103,7 @@ async fn wiped_member_cannot_elect_a_leader_that_lacks_writes() {
     let client = Client::new(cluster.front_end());
     client.commit(vec![], vec![put("/before", "")]).await.unwrap();
     cluster.stop("m2").await;
+
     let last = client.commit(vec![], vec![put("/acknowledged", "")]).await.unwrap();
     cluster.stop("m1").await;
     cluster.stop("m3").await;
@@ -116,12 +120,14 @@ async fn wiped_member_cannot_elect_a_leader_that_lacks_writes() {
     // Once the member with the write is back there is a quorum, and the wiped member can get a new id.
     cluster.launch("m1").await;
     cluster.leader().await;
+
     let id = members(&cluster, "m1").await.iter().find(|m| m.name == "m3").unwrap().id;
     cluster.operator("m2").member_replace(v1::MemberIdRequest { id }).await.unwrap();
     cluster.launch("m3").await;
     wait_until_voter(&cluster, "m1", "m3").await;
     let listed = members(&cluster, "m1").await;
     assert!(listed.len() == 3 && listed.iter().all(|m| m.id != id), "{listed:?}");
+
     cluster.assert_same_hash().await;
     let request = v1::RangeRequest {
         start: "/acknowledged".into(),
@@ -142,6 +148,7 @@ async fn member_id_is_bound_to_one_directory() {
     let mut cluster = Cluster::start(1).await;
     cluster.leader().await;
     cluster.configure("m2");
+
     let peer_urls = cluster.configs["m2"].listen_peer_urls.clone();
     let initial = format!("{},m2={}", cluster.configs["m1"].initial_cluster, peer_urls[0]);
     cluster.configs.get_mut("m2").unwrap().initial_cluster = initial;
@@ -156,6 +163,7 @@ async fn member_id_is_bound_to_one_directory() {
         learner: true,
     };
     cluster.operator("m1").member_add(add).await.unwrap();
+
     let id = members(&cluster, "m1").await.iter().find(|m| m.name == "m2").unwrap().id;
     let rejected = cluster
         .operator("m1")
@@ -163,9 +171,11 @@ async fn member_id_is_bound_to_one_directory() {
         .await
         .unwrap_err();
     assert!(rejected.message().contains("has not replicated any entries"), "{rejected}");
+
     cluster.launch("m2").await;
     cluster.assert_same_hash().await;
     assert!(members(&cluster, "m1").await.iter().any(|m| m.name == "m2" && m.learner), "the learner is not promoted");
+
     cluster.stop("m2").await;
     wipe(&cluster, "m2");
     cluster.launch("m2").await;
@@ -181,10 +191,12 @@ async fn restored_directory_cannot_impersonate_lost_member() {
     let lost = cluster.names().into_iter().find(|name| *name != leader).unwrap();
     let client = Client::new(cluster.front_end());
     client.commit(vec![], vec![put("/saved", "")]).await.unwrap();
+
     let file = cluster.root.path().join("snapshot");
     save(&cluster, &leader, &file).await;
     cluster.stop(&lost).await;
     wipe(&cluster, &lost);
+
     // With the old cluster's token, which a restore should not have.
     let config = &cluster.configs[&lost];
     let options = RestoreOptions {
@@ -193,6 +205,7 @@ async fn restored_directory_cannot_impersonate_lost_member() {
         initial_cluster: config.initial_members().unwrap(),
         initial_cluster_token: config.initial_cluster_token.clone(),
     };
+
     snapshot::restore(&file, &options).unwrap();
     cluster.launch(&lost).await;
     client.commit(vec![], vec![put("/after", "")]).await.unwrap();

@@ -65,6 +65,7 @@ fn a_failed_restore_leaves_nothing() {
     build(&file, &[record("/a", 5, 0)]).save(5, &file).unwrap();
     let bytes = fs::read(&file).unwrap();
     fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();
+
     let options = RestoreOptions {
         data_dir: directory.path().join("new/data"),
         name: "m1".into(),
@@ -86,6 +87,7 @@ async fn members_that_are_built_separately_form_a_cluster_whose_keys_expire() {
     for name in cluster.names() {
         cluster.launch(&name).await;
     }
+
     cluster.leader().await;
     let client = Client::new(cluster.front_end());
     let request = v1::RangeRequest {
@@ -97,6 +99,7 @@ async fn members_that_are_built_separately_form_a_cluster_whose_keys_expire() {
     let read = async || client.range(1, request.clone()).await.unwrap().1;
     let kvs = until_some("a key expires", async || Some(read().await).filter(|kvs| kvs.len() < 3)).await;
     assert_eq!(kvs.iter().map(|kv| (kv.mod_revision, kv.version)).collect::<Vec<_>>(), [(7, 3), (9, 3)]);
+
     cluster.assert_same_hash().await;
     cluster.shutdown().await;
 }

@@ -47,6 +47,7 @@ pub(super) async fn caught_up(cluster: &Cluster, name: &str) {
         let (Some(leader), Some(member)) = (leader, status(cluster, name).await) else {
             return false;
         };
+
         let follower = leader.followers.iter().find(|follower| follower.name == name);
         member.applied_index >= leader.applied_index
             && member.errors.is_empty()
@@ -77,6 +78,7 @@ fn leftovers(data_dir: &Path) -> Vec<String> {
     let states = names("state")
         .into_iter()
         .filter(|name| *name != current && name != "CURRENT-STATE");
+
     let mut snapshots = names("snapshots");
     snapshots.sort();
     if let Some(newest) = snapshots.iter().position(|name| name.starts_with("snapshot-")) {
@@ -122,6 +124,7 @@ async fn long_absent_member_catches_up_by_snapshot() {
         (client, last)
     });
     cluster.launch(&lagging).await;
+
     let (client, last) = writer.await.unwrap();
     caught_up(&cluster, &lagging).await;
     assert_eq!(state_number(&cluster.configs[&lagging].data_dir), 2, "the member installed a snapshot");
@@ -135,6 +138,7 @@ async fn long_absent_member_catches_up_by_snapshot() {
         .unwrap();
     cluster.stop(&other).await;
     assert!(write(&client, "after", 10).await > last);
+
     // The member also recovers after a restart.
     cluster.launch(&other).await;
     cluster.stop(&lagging).await;
@@ -150,10 +154,12 @@ pub(super) async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut
     cluster.configure(name);
     let config = cluster.configs.get_mut(name).unwrap();
     adjust(config);
+
     let peer_urls = config.listen_peer_urls.clone();
     initial.push_str(&format!(",{name}={}", peer_urls[0]));
     config.initial_cluster = initial;
     config.initial_cluster_state = "existing".into();
+
     let add = v1::MemberAddRequest {
         name: name.into(),
         peer_urls,
@@ -162,6 +168,7 @@ pub(super) async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut
     };
     let members = cluster.operator(&existing).member_add(add).await.unwrap().into_inner().members;
     assert_eq!(members.len(), cluster.configs.len(), "the response lists the new member");
+
     cluster.launch(name).await;
     until_true("the new member has a vote", async || {
         let list = cluster.operator(&existing).member_list(v1::MemberListRequest {}).await;
@@ -179,6 +186,7 @@ async fn new_member_joins_after_log_purge() {
     join(&mut cluster, "m4", short_log).await;
     caught_up(&cluster, "m4").await;
     assert_eq!(state_number(&cluster.configs["m4"].data_dir), 2, "the member installed a snapshot");
+
     wait_for_cleanup(&cluster, "m4").await;
     cluster.shutdown().await;
 }
@@ -188,6 +196,7 @@ async fn new_member_joins_restored_cluster() {
     let cluster = Cluster::start(1).await;
     let client = Client::new(cluster.front_end());
     write(&client, "saved", 20).await;
+
     let kept = tempfile::tempdir().unwrap();
     let file = kept.path().join("snapshot");
     let mut chunks = cluster
@@ -196,10 +205,12 @@ async fn new_member_joins_restored_cluster() {
         .await
         .unwrap()
         .into_inner();
+
     let mut bytes = Vec::new();
     while let Some(chunk) = chunks.message().await.unwrap() {
         bytes.extend_from_slice(&chunk.data);
     }
+
     std::fs::write(&file, bytes).unwrap();
     cluster.shutdown().await;
 
@@ -207,6 +218,7 @@ async fn new_member_joins_restored_cluster() {
     restored.configure("m1");
     let config = restored.configs.get_mut("m1").unwrap();
     config.initial_cluster = format!("m1={}", config.listen_peer_urls[0]);
+
     let options = RestoreOptions {
         data_dir: config.data_dir.clone(),
         name: config.name.clone(),
@@ -216,6 +228,7 @@ async fn new_member_joins_restored_cluster() {
     snapshot::restore(&file, &options).unwrap();
     restored.launch("m1").await;
     restored.leader().await;
+
     // Nothing was written since the restore, so the log is empty.
     join(&mut restored, "m2", |_| {}).await;
     caught_up(&restored, "m2").await;
@@ -246,10 +259,12 @@ async fn full_disk_rejects_only_puts_until_space_is_freed() {
     assert_eq!(store.disk().get(), DiskSpace::Low);
     let rejected = client.write(vec![], vec![put("/refused", "")]).await.unwrap();
     assert!(is_no_space(&rejected), "{rejected:?}");
+
     let last = client
         .commit(vec![], vec![delete("/kept/0")])
         .await
         .expect("deletes make space");
+
     let request = v1::RangeRequest {
         start: "/".into(),
         end: "0".into(),
@@ -258,11 +273,13 @@ async fn full_disk_rejects_only_puts_until_space_is_freed() {
     };
     let (revision, kvs, ..) = client.range(0, request).await.unwrap();
     assert_eq!((revision, kvs.len()), (last, 4));
+
     let mut operator = v1::cluster_client::ClusterClient::new(store.channel());
     operator
         .compact(v1::CompactRequest { revision: last })
         .await
         .expect("compaction makes space");
+
     let status = operator.status(v1::StatusRequest {}).await.unwrap().into_inner();
     let id = status.member.unwrap().id;
     assert_eq!(status.alarms, [format!("{id}:NOSPACE")]);

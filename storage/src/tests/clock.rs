@@ -36,6 +36,7 @@ async fn a_store_with_a_wrong_time_recovers() {
     let store = embedded::start(directory.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     client.commit(vec![], vec![put_with_ttl("/event", "", 3600)]).await.unwrap();
+
     // Simulate an entry from an older version that used the wall clock, on a leader three hours ahead.
     let ahead = store.member.store.clock().now_ms() + 3 * HOUR.as_millis() as u64;
     let nothing = command::Body::Batch(command::Batch::default());
@@ -63,10 +64,12 @@ async fn store_time_advances_while_idle_and_pauses_while_stopped() {
         .commit(vec![], vec![put_with_ttl("/hour", "", 3600), put_with_ttl("/two", "", 7200)])
         .await
         .unwrap();
+
     let written = store.member.store.counters().time_ms;
     store.member.store.clock().advance(HOUR);
     expires(&client, "/hour").await;
     assert!(exists(&client, "/two").await, "half of its time is left");
+
     store.shutdown().await;
     let store = embedded::start(directory.path()).await.unwrap();
     let now = store.member.store.clock().now_ms();
@@ -95,6 +98,7 @@ async fn a_member_tells_its_time_and_lists_a_front_end_with_skew() {
         .await
         .unwrap()
         .into_inner();
+
     let median_ms = loop {
         match responses.message().await.unwrap().unwrap().response {
             Some(Response::MedianTimeMs(time_ms)) => break time_ms,

@@ -52,6 +52,7 @@ impl Cluster {
         for i in 1..=members {
             cluster.configure(&format!("m{i}"));
         }
+
         let initial: Vec<_> = cluster
             .configs
             .values()
@@ -61,6 +62,7 @@ impl Cluster {
             config.initial_cluster = initial.join(",");
             adjust(config);
         }
+
         let names: Vec<_> = cluster.configs.keys().cloned().collect();
         for name in &names {
             cluster.launch(name).await;
@@ -151,10 +153,12 @@ impl Cluster {
             let status = self.operator(name).status(v1::StatusRequest {}).await.ok()?.into_inner();
             leaders.push(status.leader_id);
         }
+
         let id = *leaders.first().filter(|id| **id != 0)?;
         if leaders.iter().any(|other| *other != id) {
             return None;
         }
+
         let mut lists = Vec::new();
         for name in self.running.keys() {
             lists.push(
@@ -166,6 +170,7 @@ impl Cluster {
                     .members,
             );
         }
+
         let members = lists.first().filter(|first| lists.iter().all(|list| list == *first))?;
         let leader = members.iter().find(|m| m.id == id && self.running.contains_key(&m.name))?;
         members
@@ -184,12 +189,14 @@ impl Cluster {
             .unwrap()
             .into_inner()
             .revision;
+
         let mut hashes = BTreeMap::new();
         for name in self.running.keys() {
             let request = v1::HashKvRequest { revision: newest };
             let hash = self.operator(name).hash_kv(request).await.unwrap().into_inner();
             hashes.insert(name.clone(), (hash.revision, hash.hash));
         }
+
         let first = hashes.values().next().unwrap();
         assert!(hashes.values().all(|h| h == first), "{hashes:?}");
     }

@@ -26,6 +26,7 @@ async fn on_memory() {
         data_dir: directory.path().join("data"),
         ..Config::defaults()
     };
+
     let open_storage = |_: &crate::engine::data_dir::DataDir| Ok((MemoryLog::default(), in_memory()));
     let member = Member::open_on(&config, None, open_storage).await.unwrap();
     let (connections, waiting) = tokio::sync::mpsc::channel(16);
@@ -45,6 +46,7 @@ async fn on_rocksdb_before_and_after_a_restart() {
     let client = Client::new(vec![store.channel()]);
     let last = client.commit(vec![], vec![put("/restart", "kept")]).await.unwrap();
     store.shutdown().await;
+
     let store = Embedded::start(directory.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     let request = v1::RangeRequest {
@@ -76,15 +78,18 @@ async fn on_three_members() {
         .unwrap()
         .into_inner();
     assert_eq!(response.compact_revision, revision);
+
     for member in 0..3 {
         client.session(member, "/", revision).await.unwrap().fence().await.unwrap();
     }
+
     contract::compacted(&client, revision).await.unwrap();
     let beyond = cluster
         .operator(&follower)
         .compact(v1::CompactRequest { revision: revision + 1000 })
         .await;
     assert_eq!(beyond.unwrap_err().code(), tonic::Code::OutOfRange);
+
     cluster.assert_same_hash().await;
     cluster.shutdown().await;
 }
@@ -97,6 +102,7 @@ async fn history_is_compacted_by_time() {
         auto_compaction_retention: Retention::Period(Duration::from_secs(1)),
         ..Config::defaults()
     };
+
     let store = embedded::with_config(config).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     let revision = client.commit(vec![], vec![put("/a", "1")]).await.unwrap();
@@ -129,6 +135,7 @@ async fn history_is_compacted_by_revision() {
     for _ in 0..5 {
         last = client.commit(vec![], vec![put("/a", "1")]).await.unwrap();
     }
+
     let read = |revision| client.range(0, v1::RangeRequest { start: "/a".into(), revision, ..Default::default() });
     let is_compacted = async || read(last - 3).await.is_err_and(|s| s.code() == tonic::Code::OutOfRange);
     until_true("the older revisions are compacted", is_compacted).await;

@@ -20,6 +20,7 @@ fn damage(cluster: &Cluster, name: &str, user_key: &str) {
     let row_key = key::current(user_key.as_bytes());
     let mut row = engine.get(&row_key).unwrap().expect("the key is there");
     *row.last_mut().unwrap() ^= 1;
+
     let mut batch = Batch::default();
     batch.put(&row_key, &row);
     engine.write(batch).unwrap();
@@ -47,6 +48,7 @@ async fn corrupt_member_is_detected_and_stops_serving() {
             .await
             .unwrap();
     }
+
     cluster.assert_same_hash().await;
     assert_eq!(alarms(&cluster, &leader).await, []);
 
@@ -57,6 +59,7 @@ async fn corrupt_member_is_detected_and_stops_serving() {
     cluster.stop(bad).await;
     damage(&cluster, bad, "/corrupt/7");
     cluster.launch(bad).await;
+
     let active = wait_for_alarms(&cluster, &leader).await;
     let members = cluster
         .operator(&leader)
@@ -81,10 +84,12 @@ async fn corrupt_member_is_detected_and_stops_serving() {
     until_true("the alarm reaches the member", is_rejected).await;
     let open = v1::SessionRequest { request: None };
     assert_eq!(corrupt_client.session(tokio_stream::iter([open])).await.unwrap_err().code(), Code::DataLoss);
+
     let write = v1::WriteRequest::default();
     assert_eq!(corrupt_client.write(tokio_stream::iter([write])).await.unwrap_err().code(), Code::DataLoss);
     let history = v1::HistoryRequest::default();
     assert_eq!(corrupt_client.history(history).await.unwrap_err().code(), Code::DataLoss);
+
     let snapshot = cluster.operator(bad).snapshot(v1::SnapshotRequest::default()).await;
     assert_eq!(snapshot.unwrap_err().code(), Code::DataLoss);
     let status = cluster.operator(bad).status(v1::StatusRequest {}).await.unwrap().into_inner();
@@ -108,6 +113,7 @@ async fn corrupt_member_is_detected_and_stops_serving() {
     let disarm = || v1::AlarmRequest { disarm: true, member_id: id, kind: Alarm::CORRUPT.into() };
     assert_eq!(cluster.operator(&leader).alarm(disarm()).await.unwrap().into_inner().alarms, []);
     assert_eq!(wait_for_alarms(&cluster, &leader).await, active);
+
     client.commit(vec![], vec![put("/corrupt/7", "right again")]).await.unwrap();
     until_true("the member serves again", async || {
         let serves = alarms(&cluster, &leader).await.is_empty() && corrupt_client.range(range()).await.is_ok();

@@ -41,6 +41,7 @@ async fn everything_acknowledged_is_there_after_a_crash() {
     let store = Embedded::start(&directory.path().join("live")).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     let mut last = 0;
+
     for i in 0..200u64 {
         last = client.commit(vec![], vec![put(&format!("/{i}"), vec![0; 1000])]).await.unwrap();
         if i % 50 == 25 {
@@ -49,6 +50,7 @@ async fn everything_acknowledged_is_there_after_a_crash() {
             copy(&directory.path().join("live"), &crashed);
             let reopened = Embedded::start(&crashed).await.unwrap();
             assert_eq!(count(&reopened).await, (last, i + 1));
+
             reopened.shutdown().await;
             let reopened = Embedded::start(&crashed).await.unwrap();
             assert_eq!(count(&reopened).await, (last, i + 1), "after a flush");
@@ -67,10 +69,12 @@ async fn truncated_or_corrupt_log_fails_startup() {
     for i in 0..20 {
         client.commit(vec![], vec![put(&format!("/{i}"), vec![i; 300])]).await.unwrap();
     }
+
     let wal_of = |root: &Path| {
         let files = std::fs::read_dir(root.join("raft-log")).unwrap().map(|f| f.unwrap().path());
         files.filter(|p| p.extension().is_some_and(|e| e == "log")).max().unwrap()
     };
+
     for (name, damage) in [("cut", 0), ("flip", 1)] {
         let crashed = directory.path().join(name);
         copy(&directory.path().join("live"), &crashed);
@@ -82,6 +86,7 @@ async fn truncated_or_corrupt_log_fails_startup() {
             0 => bytes.truncate(length - 40),
             _ => bytes[length - 200] ^= 1,
         }
+
         std::fs::write(&wal, bytes).unwrap();
         let error = Embedded::start(&crashed)
             .await

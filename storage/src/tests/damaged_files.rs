@@ -33,10 +33,12 @@ fn replace(path: &Path, from: &[u8], to: &[u8]) {
     for entry in fs::read_dir(path).into_iter().flatten().flatten() {
         replace(&entry.path(), from, to);
     }
+
     // A running member may have deleted the file since.
     let Ok(mut file) = fs::OpenOptions::new().read(true).write(true).open(path) else {
         return;
     };
+
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).unwrap();
     for offset in memchr::memmem::find_iter(&bytes, from) {
@@ -74,6 +76,7 @@ async fn damaged_member(is_overwritten: bool) -> (Cluster, Vec<u8>) {
             client.commit(vec![], vec![put(&format!("/value/{index}"), "")]).await.unwrap();
         }
     }
+
     cluster.stop("m1").await;
     damage(&database(&cluster, "m1"), &value);
     cluster.launch("m1").await;
@@ -191,6 +194,7 @@ async fn a_damaged_snapshot_stops_its_sender_and_not_its_receiver() {
     }
     cluster.launch(&follower).await;
     assert_stops(&mut cluster, &leader).await;
+
     caught_up(&cluster, &follower).await;
     cluster.shutdown().await;
 }
@@ -203,9 +207,11 @@ async fn a_damaged_log_entry_stops_the_leader_and_another_one_repairs_the_follow
     for _ in 0..5 {
         client.commit(vec![], vec![put("/other", vec![1; 1 << 20])]).await.unwrap();
     }
+
     damage(&cluster.configs[&leader].data_dir.join("raft-log"), &value);
     cluster.launch(&follower).await;
     assert_stops(&mut cluster, &leader).await;
+
     caught_up(&cluster, &follower).await;
     cluster.shutdown().await;
 }

@@ -32,6 +32,7 @@ async fn start(adjust: impl Fn(&mut Config)) -> Cluster {
     })
     .await;
     cluster.leader().await;
+
     let has_level = async || {
         cluster
             .operator("m1")
@@ -81,6 +82,7 @@ async fn add(cluster: &mut Cluster, via: &str, name: &str, others: &str, is_lear
     config.initial_cluster = format!("{first},{others},{name}={}", peer_urls[0]);
     config.initial_cluster_state = "existing".into();
     config.election_timeout = ELECTION_TIMEOUT_MS;
+
     let added = members_api(cluster, via)
         .member_add(MemberAddRequest { peer_urls, is_learner })
         .await;
@@ -114,6 +116,7 @@ async fn members_without_names_join_at_the_same_time() {
     let third = add(&mut cluster, "m1", "m3", &others, false).await;
     assert!(second.name.is_empty() && second.client_urls.is_empty() && second.is_learner, "{second:?}");
     assert!(list(&cluster, "m1").await.contains(&third));
+
     let promote =
         async |cluster: &Cluster, via, id| members_api(cluster, via).member_promote(MemberIdRequest { id }).await;
     let not_ready = "can only promote a learner member which is in sync with leader";
@@ -142,6 +145,7 @@ async fn members_without_names_join_at_the_same_time() {
     cluster.configs.get_mut("m2").unwrap().initial_cluster_token = token;
     cluster.launch("m2").await;
     assert!(cluster.wait_for_exit("m2").await.contains("kuorum ctl member replace m2"));
+
     // The last leader would wait for its stopped peers to take over.
     for id in [second.id, third.id] {
         members_api(&cluster, "m1").member_remove(MemberIdRequest { id }).await.unwrap();
@@ -162,6 +166,7 @@ async fn a_nameless_member_is_claimed_only_with_its_url_and_a_free_certified_nam
             peer_urls: peer_urls.to_vec(),
             supported_feature_level: SUPPORTED_LEVEL,
         };
+
         let channel = cluster.pki.channel(&config.listen_peer_urls[0], certificate, "kuorum:peer");
         let response = v1::bootstrap_client::BootstrapClient::new(channel).meet(request).await;
         response
@@ -202,9 +207,11 @@ async fn members_remove_themselves_down_to_one() {
         .member_list(MemberListRequest { linearizable: true })
         .await;
     assert_error(listed, Code::Unavailable, "no leader");
+
     let mut request = Request::new(Empty {});
     request.metadata_mut().insert("hasleader", "true".parse().unwrap());
     assert_error(removed.status(request).await, Code::Unavailable, "no leader");
+
     let mut kv = KvClient::new(channel_as(&cluster, "m1", "kuorum:operator"));
     kv.range(RangeRequest { serializable: true, ..health_read() }).await.unwrap();
     let (read, saved) = tokio::join!(kv.range(health_read()), removed.snapshot(Empty {}));
@@ -224,6 +231,7 @@ async fn invalid_requests_get_the_errors_of_etcd() {
     let mut maintenance = maintenance(&cluster);
     let bad_urls = "given member URLs are invalid";
     let url_exists = "Peer URLs already exists";
+
     for (peer_urls, code, text) in [
         (vec![], Code::InvalidArgument, bad_urls),
         (vec!["nonsense".to_owned()], Code::InvalidArgument, bad_urls),
@@ -233,13 +241,16 @@ async fn invalid_requests_get_the_errors_of_etcd() {
         assert_error(members.member_add(add).await, code, text);
         assert_error(members.member_update(MemberUpdateRequest { id, peer_urls }).await, code, text);
     }
+
     let unknown = MemberUpdateRequest { id: 9, peer_urls: vec!["https://127.0.0.1:1".into()] };
     assert_error(members.member_update(unknown).await, Code::NotFound, "member not found");
     assert_error(members.member_promote(MemberIdRequest { id: 9 }).await, Code::NotFound, "member not found");
+
     for id in [0, 9, id] {
         let moved = maintenance.move_leader(MemberIdRequest { id }).await;
         assert_error(moved, Code::FailedPrecondition, "bad leader transferee");
     }
+
     let replaced = cluster
         .operator("m1")
         .member_replace(v1::MemberIdRequest { id })
@@ -261,6 +272,7 @@ async fn invalid_requests_get_the_errors_of_etcd() {
             .hash,
         before
     );
+
     cluster.operator("m1").compact(v1::CompactRequest { revision }).await.unwrap();
     for (revision, text) in [(old, "has been compacted"), (i64::MAX, "is a future revision")] {
         let hashed = maintenance.hash_kv(HashKvRequest { revision }).await;
@@ -286,6 +298,7 @@ async fn roles_apply_and_other_methods_are_explained() {
             .await;
         response.err().unwrap_or(Status::ok(""))
     };
+
     let anyone = ["front-end", "peer", "operator"];
     let members = ["peer", "operator"];
     let operators = ["operator"];
@@ -295,6 +308,7 @@ async fn roles_apply_and_other_methods_are_explained() {
         (&members, &["Maintenance/Alarm", "Maintenance/Hash", "Maintenance/HashKV", "Maintenance/MoveLeader"]),
         (&operators, &["Maintenance/Snapshot", "Maintenance/Defragment"]),
     ];
+
     for (allowed, method) in methods
         .iter()
         .flat_map(|(roles, methods)| methods.iter().map(move |m| (roles, m)))
@@ -319,6 +333,7 @@ async fn roles_apply_and_other_methods_are_explained() {
         let status = call("kuorum:operator", path).await;
         assert!(status.code() == Code::Unimplemented && status.message().contains(advice), "{path}: {status}");
     }
+
     let mut kv = KvClient::new(channel_as(&cluster, "m1", "kuorum:operator"));
     let from_health = RangeRequest { range_end: "\0".into(), ..health_read() };
     for range in [RangeRequest { key: "/a".into(), ..Default::default() }, from_health] {
@@ -348,6 +363,7 @@ async fn an_alarm_is_listed_and_disarmed() {
             .alarms;
         Ok(alarms.iter().map(|alarm| (alarm.member_id, alarm.alarm())).collect::<Vec<_>>())
     };
+
     let no_space = Ok(vec![(member_id, AlarmType::Nospace)]);
     assert_eq!(alarms(Action::Get, AlarmType::Corrupt).await, Ok(vec![]));
     assert_eq!(alarms(Action::Deactivate, AlarmType::Corrupt).await, Ok(vec![]));
@@ -398,10 +414,12 @@ async fn a_snapshot_has_the_trailer_of_etcd() {
     let cluster = start(|_| {}).await;
     let mut value = vec![0; 700_000];
     rand::fill(&mut value[..]);
+
     let revision = Client::new(cluster.front_end())
         .commit(vec![], vec![put("/a", value)])
         .await
         .unwrap();
+
     let mut stream = maintenance(&cluster).snapshot(Empty {}).await.unwrap().into_inner();
     let mut bytes = Vec::new();
     let mut announced = Vec::new();
@@ -410,6 +428,7 @@ async fn a_snapshot_has_the_trailer_of_etcd() {
         announced.push(bytes.len() + response.remaining_bytes as usize);
     }
     assert!(announced.iter().all(|length| *length == bytes.len()), "{announced:?}");
+
     let (content, hash) = bytes.split_at(bytes.len() - 32);
     assert_eq!((content.len() % 512, hash), (0, digest(&SHA256, content).as_ref()));
 
@@ -421,6 +440,7 @@ async fn a_snapshot_has_the_trailer_of_etcd() {
     assert_eq!(status(&bytes), Some(revision));
     assert_eq!(status(&bytes[..bytes.len() - 1]), None);
     assert_eq!(status(&[&bytes[..], &[0]].concat()), None);
+
     for from_end in [1, 33] {
         let mut damaged = bytes.clone();
         damaged[bytes.len() - from_end] ^= 1;

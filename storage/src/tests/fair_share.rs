@@ -21,10 +21,12 @@ async fn a_write_passes_the_backlog_of_another_tenant() {
         .commit(vec![], vec![put("/has-leader", "")])
         .await
         .unwrap();
+
     let node = store.member.node.clone();
     let state = store.member.store.clone();
     let quota = Arc::new(Quota::new(node.clone(), state.clone(), &Config::defaults()));
     let proposer = Proposer::start(node, state.clone(), store.member.member_id(), quota);
+
     let mut seq = 0;
     let mut submit = |flow: &'static str, bytes| {
         seq += 1;
@@ -33,6 +35,7 @@ async fn a_write_passes_the_backlog_of_another_tenant() {
             compares: vec![],
             ops: vec![put(&format!("{flow}{seq}"), vec![0; bytes])],
         };
+
         let (replies, reply) = mpsc::unbounded_channel();
         let client_id = Bytes::from(vec![seq as u8; 16]);
         let cost = cost(&txn);
@@ -40,10 +43,12 @@ async fn a_write_passes_the_backlog_of_another_tenant() {
         assert!(proposer.submit(submission.for_tenant(flow.into(), cost)));
         reply
     };
+
     let revision = |reply| match reply {
         Some((TxnReply::Result(TxnResult { outcome: Some(Outcome::Committed(revision)), .. }), _)) => revision,
         _ => panic!("not committed"),
     };
+
     // A small write has the turn of four tiny ones, and is ahead of every large one.
     for (count, bytes, ahead) in [(1000, 0, 4), (10, 200_000, 0)] {
         let start = state.hub().current_progress().revision;
@@ -53,6 +58,7 @@ async fn a_write_passes_the_backlog_of_another_tenant() {
             revision(reply.recv().await);
         }
     }
+
     drop(proposer);
     store.shutdown().await;
 }

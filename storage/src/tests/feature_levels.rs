@@ -113,6 +113,7 @@ fn machine_stops_before_an_entry_that_it_does_not_understand() {
         (vec![0xff], "has an unknown encoding"),
     ];
     cases.extend(newer_txns().iter().map(|txn| (batch(txn), "holds an unknown field")));
+
     for (unknown, problem) in cases {
         let (mut machine, store) = Machine::open(in_memory()).unwrap();
         let known = |index| entry(index, batch(&txn(index).encode_to_vec()));
@@ -137,6 +138,7 @@ fn snapshot_raises_the_format_or_is_refused() {
         engine.checkpoint(&directory.join(STATE_FILES)).unwrap();
         directory
     };
+
     let directory = DataDir::open(&root.path().join("data")).unwrap();
     let error = open_machine(&directory)
         .unwrap()
@@ -144,6 +146,7 @@ fn snapshot_raises_the_format_or_is_refused() {
         .unwrap_err()
         .to_string();
     assert!(error.starts_with("the leader's snapshot is at feature level 99, which kuorum"), "{error}");
+
     let mut machine = open_machine(&directory).unwrap();
     assert_eq!((machine.feature_level(), format(directory.root()).as_str()), (1, "kuorum-storage 2\n"));
     machine.install(&snapshot_at(2)).unwrap();
@@ -163,6 +166,7 @@ fn level_is_not_applied_unless_the_format_was_written() {
     let root = tempfile::tempdir().unwrap();
     let directory = DataDir::open(root.path()).unwrap();
     let mut machine = open_machine(&directory).unwrap();
+
     // A directory cannot be replaced with a file.
     let [path, aside] = ["FORMAT", "aside"].map(|name| root.path().join(name));
     std::fs::rename(&path, &aside)
@@ -184,10 +188,12 @@ async fn member_stops_at_an_unknown_entry_at_every_start() {
         .commit(vec![], vec![put("/before", "")])
         .await
         .unwrap();
+
     let proposal = store.member.node.propose(field(UNKNOWN_TAG, b"new").into()).await.unwrap();
     let mut reasons = vec![store.fatal().await];
     drop(proposal);
     store.shutdown().await;
+
     for _ in 0..2 {
         // The entry is reached during the start if its commit was saved, and after the election otherwise.
         match embedded::start(root.path()).await {
@@ -198,6 +204,7 @@ async fn member_stops_at_an_unknown_entry_at_every_start() {
             }
         }
     }
+
     for reason in reasons {
         assert!(reason.contains("holds an unknown command") && reason.contains("upgrade this member"), "{reason}");
     }
@@ -213,6 +220,7 @@ async fn membership_with_an_unknown_field_is_not_appended() {
         id: Some(v1::LogId { index: 7, ..Default::default() }),
         payload: None,
     };
+
     let entry = [id.encode_to_vec(), field(4, &with_unknown_field(&v1::Membership::default()))].concat();
     let mut request =
         tonic::Request::new(tokio_stream::once(NewerRequest { parts: vec![entry], ..Default::default() }));
@@ -221,9 +229,11 @@ async fn membership_with_an_unknown_field_is_not_appended() {
     for (key, value) in [("kuorum-cluster", cluster_id), ("kuorum-from", 2), ("kuorum-to", to)] {
         request.metadata_mut().insert(key, value.into());
     }
+
     Release::current().announce(request.metadata_mut());
     let mut grpc = tonic::client::Grpc::new(cluster.pki.channel(&config.listen_peer_urls[0], "m2", "kuorum:peer"));
     grpc.ready().await.unwrap();
+
     let codec = Codec::<NewerRequest, v1::AppendResponse>::default();
     let mut responses = grpc
         .streaming(request, "/kuorum.v1.Raft/Append".parse().unwrap(), codec)
@@ -255,6 +265,7 @@ async fn transactions_with_unknown_parts_are_rejected() {
     let request = tonic::Request::new(tokio_stream::once(NewerRequest { client_id: client.id(), parts, hint: true }));
     let mut grpc = tonic::client::Grpc::new(store.channel());
     grpc.ready().await.unwrap();
+
     let codec = Codec::<NewerRequest, v1::WriteResponse>::default();
     let mut responses = grpc
         .streaming(request, "/kuorum.v1.Store/Write".parse().unwrap(), codec)
@@ -264,9 +275,11 @@ async fn transactions_with_unknown_parts_are_rejected() {
     while let Some(response) = responses.get_mut().message().await.unwrap() {
         results.extend(response.results);
     }
+
     results.sort_by_key(|result| result.seq);
     assert_eq!(results.pop().unwrap().outcome, Some(Outcome::Committed(revision + 1)), "the known one is applied");
     assert_eq!(results.iter().map(|result| result.seq).collect::<Vec<_>>(), [11, 12, 13, 14]);
+
     for result in results {
         let Some(Outcome::Rejected(rejected)) = &result.outcome else {
             panic!("{result:?}")
@@ -287,6 +300,7 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
     let after_revision = client.commit(vec![], vec![put("/new", "")]).await.unwrap();
     let refused = propose(&store.member.node, raise_to(SUPPORTED_LEVEL + 1)).await;
     assert!(matches!(refused, Err(ProposeError::FeatureLevel(_))), "{refused:?}");
+
     let nameless = v1::MemberAddRequest {
         peer_urls: vec!["http://127.0.0.1:1".into()],
         ..Default::default()
@@ -300,6 +314,7 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
     Release::current().announce(request.metadata_mut());
     let session = client.member(0).session(request).await.unwrap();
     assert_eq!(Release::from_metadata(session.metadata()), Release::current());
+
     let mut levels = session.into_inner().filter_map(|message| match message.ok()?.response? {
         ResponseKind::FeatureLevel(level) => Some(level),
         _ => None,
@@ -311,6 +326,7 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
     let refused = operator.raise_feature_level(v1::RaiseFeatureLevelRequest {}).await.unwrap_err();
     assert!(refused.message().contains("runs kuorum 0.1.0 (feature level 1)"), "{refused}");
     assert_eq!(format(&data), "kuorum-storage 2\n");
+
     drop(older);
     wait_for_status(operator.clone(), |status| status.front_ends.len() == 1).await;
     for previous_level in [1, 3] {
@@ -344,17 +360,20 @@ async fn confined_front_end_does_not_block_a_raise() {
     let mut operator = cluster.operator("m1");
     let listed = operator.status(v1::StatusRequest {}).await.unwrap().into_inner().front_ends;
     assert_eq!(Vec::from_iter(listed.iter().map(|front_end| front_end.supported_feature_level)), [1]);
+
     let mut as_leader = tonic::Request::new(v1::StatusRequest {});
     as_leader
         .metadata_mut()
         .insert("kuorum-unconfined-only", "true".parse().unwrap());
     assert_eq!(operator.status(as_leader).await.unwrap().into_inner().front_ends, []);
+
     let raised = operator
         .raise_feature_level(v1::RaiseFeatureLevelRequest {})
         .await
         .unwrap()
         .into_inner();
     assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level: 1, level: 3 });
+
     session.fence().await.unwrap();
     cluster.shutdown().await;
 }
@@ -366,6 +385,7 @@ async fn new_cluster_raises_its_level_and_admits_no_older_member() {
         wait_for_status(cluster.operator(&name), |status| status.feature_level == SUPPORTED_LEVEL).await;
         assert_eq!(format(&cluster.configs[&name].data_dir), "kuorum-storage 4\n");
     }
+
     let config = &cluster.configs["m1"];
     let older = v1::MeetRequest {
         cluster_id: kuorum_raft::cluster_id(&config.initial_cluster_token),

@@ -66,6 +66,7 @@ async fn fill(client: &Client, cluster: &mut ClusterClient<Channel>) {
     for i in 0..KEYS {
         commit(put(&key(i), value(i, 1))).await;
     }
+
     cluster.compact(v1::CompactRequest { revision: COMPACTED }).await.unwrap();
     for i in (0..KEYS).step_by(3) {
         commit(put(&key(i), value(i, 2))).await;
@@ -94,18 +95,21 @@ async fn write_an_archive() {
     std::fs::create_dir(&kept).unwrap();
     let (store, client, mut cluster) = open(live.clone()).await;
     fill(&client, &mut cluster).await;
+
     let hash = cluster
         .hash_kv(v1::HashKvRequest { revision: LAST })
         .await
         .unwrap()
         .into_inner()
         .hash;
+
     let mut chunks = cluster.snapshot(v1::SnapshotRequest::default()).await.unwrap().into_inner();
     let file = root.path().join("snapshot");
     let mut bytes = Vec::new();
     while let Some(chunk) = chunks.message().await.unwrap() {
         bytes.extend_from_slice(&chunk.data);
     }
+
     std::fs::write(&file, bytes).unwrap();
     // The files of a running store are what a crash leaves.
     run("cp -a", &[&live, &kept.join("data")]);
@@ -120,6 +124,7 @@ async fn write_an_archive() {
         initial_cluster_token: config.initial_cluster_token,
     };
     snapshot::restore(&file, &options).unwrap();
+
     let (store, client, _) = open(restored.clone()).await;
     check_keys(&client, 0).await;
     run("cp -a", &[&restored, &kept.join("restored")]);
@@ -165,6 +170,7 @@ async fn check_keys(client: &Client, revision: u64) {
     let expected: Vec<_> = expected
         .map(|i| (key(i), value(i, if changed && i % 3 == 0 { 2 } else { 1 })))
         .collect();
+
     let actual: Vec<_> = actual
         .into_iter()
         .map(|kv| (String::from_utf8(kv.key.to_vec()).unwrap(), kv.value.to_vec()))
@@ -176,6 +182,7 @@ async fn check_keys(client: &Client, revision: u64) {
 async fn format_2_directory_opens_intact() {
     let root = tempfile::tempdir().unwrap();
     let data = unpack(2, root.path()).join("data");
+
     // The hash that the writing version reported.
     let original_hash: u64 = std::fs::read_to_string(root.path().join("hash")).unwrap().parse().unwrap();
     // The first start may migrate the format, and the second reads the result.
@@ -183,12 +190,14 @@ async fn format_2_directory_opens_intact() {
         let (store, client, mut cluster) = open(data.clone()).await;
         check_keys(&client, 0).await;
         check_keys(&client, COMPACTED).await;
+
         let hash = cluster
             .hash_kv(v1::HashKvRequest { revision: LAST })
             .await
             .unwrap()
             .into_inner();
         assert_eq!((hash.hash, hash.compact_revision), (original_hash, COMPACTED));
+
         let request = v1::HistoryRequest {
             prefix: "/".into(),
             after_revision: COMPACTED,
@@ -198,8 +207,10 @@ async fn format_2_directory_opens_intact() {
         let events = client.history(0, request).await.unwrap();
         let revisions: Vec<u64> = events.iter().map(|event| event.revision).collect();
         assert_eq!(revisions, (COMPACTED + 1..=LAST).collect::<Vec<_>>());
+
         let leased = v1::RangeRequest { start: "/leased".into(), ..v1::RangeRequest::default() };
         assert_eq!(client.range(0, leased).await.unwrap().1.len(), 1);
+
         // Idle clients are evicted, which may have happened by the second start.
         if start == 0 {
             assert_eq!(send_recorded_txn(&client).await, Some(Outcome::Committed(LAST)), "it is not applied again");

@@ -84,6 +84,7 @@ async fn a_forwarded_stream_keeps_the_prefix_and_the_limits_of_its_tenant() {
         streams.push(stream);
         assert!(streams.len() <= STREAMS_MAX);
     }
+
     // The first forwarded stream may have ended only now, and made room for one.
     streams.extend(open(&forwarded, &WriteRequest::default(), true).await);
     let refused = send(&forwarded, &create(&forwarded, "/a/key"), true).await;
@@ -99,6 +100,7 @@ async fn only_members_may_forward_and_only_to_the_leader() {
         let channel = cluster
             .pki
             .channel(&cluster.configs[to].listen_peer_urls[0], name, organization);
+
         let mut request = Request::new(stream::iter([write.clone()]));
         request.metadata_mut().insert(header::CLUSTER, cluster_header.into());
         request
@@ -112,6 +114,7 @@ async fn only_members_may_forward_and_only_to_the_leader() {
             .message()
             .await
     };
+
     let peer = (follower.as_str(), "kuorum:peer");
     for (certificate, from, cluster_header) in [
         ((follower.as_str(), TRUSTED), follower.as_str(), cluster_id),
@@ -123,6 +126,7 @@ async fn only_members_may_forward_and_only_to_the_leader() {
         let denied = forward(&leader, certificate, from, cluster_header).await.unwrap_err();
         assert_eq!(denied.code(), Code::PermissionDenied, "{certificate:?} as {from}");
     }
+
     assert!(
         forward(&other, peer, &follower, cluster_id)
             .await
@@ -153,6 +157,7 @@ async fn a_forwarded_stream_ends_with_its_leader() {
     while let Ok(Some(response)) = responses.message().await {
         assert_eq!(response.not_leader, Some(Default::default()), "the front-end is to stay with this member");
     }
+
     cluster.leader().await;
     assert_eq!(outcome(&forwarded, &request).await, first);
 }

@@ -33,6 +33,7 @@ const RESPONSES_MAX: usize = 8;
 fn panics() -> usize {
     static COUNT: AtomicUsize = AtomicUsize::new(0);
     static HOOK: Once = Once::new();
+
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
@@ -113,6 +114,7 @@ impl SplitMix64 {
         if self.below(4) == 0 {
             return self.bytes(200).into();
         }
+
         let mut message = sample.to_vec();
         for _ in 0..=self.below(4) {
             let offset = self.below(message.len());
@@ -140,6 +142,7 @@ async fn call(channel: &Channel, path: &'static str, to: &Target, messages: Vec<
     for (key, value) in [("kuorum-cluster", to.cluster), ("kuorum-from", to.from), ("kuorum-to", to.member)] {
         request.metadata_mut().insert(key, value.into());
     }
+
     let path = PathAndQuery::from_static(path);
     let mut responses = match client.streaming(request, path, RawCodec).await {
         Ok(responses) => responses.into_inner(),
@@ -174,6 +177,7 @@ fn client_methods() -> Vec<(&'static str, Vec<u8>)> {
     let fence = v1::SessionRequest {
         request: Some(Request::Fence(Fence { id: 7, ..Fence::default() })),
     };
+
     let txn = v1::Txn {
         seq: 1,
         compares: vec![v1::Compare { key: "/fuzz/a".into(), mod_revision: 0 }],
@@ -185,24 +189,28 @@ fn client_methods() -> Vec<(&'static str, Vec<u8>)> {
         txns: vec![txn],
         position: None,
     };
+
     let range = v1::RangeRequest {
         start: "/".into(),
         end: "0".into(),
         limit: 3,
         ..Default::default()
     };
+
     let history = v1::HistoryRequest {
         prefix: "/".into(),
         after_revision: 1,
         up_to_revision: 3,
         ..Default::default()
     };
+
     let add = v1::MemberAddRequest {
         name: "ghost".into(),
         peer_urls: vec!["https://127.0.0.1:1".into()],
         client_urls: vec![],
         learner: true,
     };
+
     let member = v1::Member { id: 9, name: "ghost".into(), ..Default::default() };
     let alarm = v1::AlarmRequest { disarm: true, kind: "NOSPACE".into(), member_id: 9 };
     vec![
@@ -237,6 +245,7 @@ fn peer_methods(from: u64) -> Vec<(&'static str, Vec<u8>)> {
         entries: vec![entry],
         ..Default::default()
     };
+
     let vote_request = v1::VoteRequest { vote: vote(), ..Default::default() };
     vec![
         ("/kuorum.v1.Raft/Append", message(append)),
@@ -275,6 +284,7 @@ impl Fixture {
             tokio::spawn(router.serve_with_incoming(incoming));
             Connector::from_queue(connections)
         };
+
         let connector = serve(member.client_router());
         let peers = serve(member.peer_router()).channel();
         Self {
@@ -328,6 +338,7 @@ async fn malformed_messages_are_rejected_safely() {
     println!("seed {seed}");
     fixture.fuzz(&fixture.channel, &client_methods(), &to, seed).await;
     fixture.assert_serving().await;
+
     // Peer messages addressed to another cluster, to another member, and correctly.
     for to in [Target { cluster: 1, from: 77, member: id }, Target { cluster, from: 77, member: 1 }] {
         fixture.fuzz(&fixture.peers, &peer_methods(to.from), &to, seed).await;
@@ -357,6 +368,7 @@ async fn oversized_messages_are_rejected() {
         // A stream without a good message ends as if it had none.
         assert!(matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted | Code::Ok), "{path}: {status:?}");
     }
+
     fixture.assert_serving().await;
     fixture.member.shutdown().await;
 }
@@ -366,6 +378,7 @@ async fn non_grpc_connections_do_not_affect_the_server() {
     let fixture = Fixture::start().await;
     let before = panics();
     let mut rng = SplitMix64(rand::random());
+
     for _ in 0..50 {
         let mut pipe = fixture.connector.connect().await.unwrap();
         let mut noise = if rng.below(2) == 0 {
@@ -374,10 +387,12 @@ async fn non_grpc_connections_do_not_affect_the_server() {
             Vec::new()
         };
         noise.extend(rng.bytes(500));
+
         // The server may disconnect before everything is written.
         let _ = pipe.write_all(&noise).await;
         let _ = pipe.shutdown().await;
     }
+
     // An idle connection does not block other clients.
     let _silent = fixture.connector.connect().await.unwrap();
     tokio::time::timeout(Duration::from_secs(30), fixture.assert_serving())

@@ -84,15 +84,18 @@ async fn only_a_prefix_of_the_own_history_is_served() {
     for served in [seen.clone(), of(HistoryIdentity::default())] {
         assert_eq!(read_at(&channel, &served).await, Code::Ok);
     }
+
     for other in
         [HistoryIdentity { id: history.id ^ 1, ..history }, HistoryIdentity { cluster_id: 1, id: 0, ..history }]
     {
         assert_eq!(read_at(&channel, &of(other)).await, Code::FailedPrecondition);
         assert!(!writes_at(&channel, &of(other)).await);
     }
+
     let unnamed = Position { revision: revision + 1, ..of(HistoryIdentity::default()) };
     assert_eq!(read_at(&channel, &unnamed).await, Code::Aborted);
     assert_eq!(read_at(&channel, &Position { revision: u64::MAX, ..seen.clone() }).await, Code::Aborted);
+
     let status = wait_for_status(&cluster, "m1", |_| true).await;
     assert_eq!((status.history, status.revision), (Some(history), revision), "nothing has changed");
 
@@ -119,6 +122,7 @@ async fn write_from_another_past_begins_a_new_history_once() {
     let fingerprints = vec![Fingerprint::new(revision, b"/a", b"another value")];
     let other_past = Position { history: Some(history), revision, fingerprints };
     assert!(!writes_at(&channel, &other_past).await);
+
     let renewed = identity(&cluster, "m1").await;
     assert!(renewed.id != history.id && renewed.first_revision > revision, "{renewed:?}");
     assert_eq!(session.next().await.unwrap(), SessionMessage::Compacted(renewed.first_revision));
@@ -132,6 +136,7 @@ async fn lagging_member_is_no_rollback() {
     let mut cluster = Cluster::start(3).await;
     let history = identity(&cluster, "m3").await;
     cluster.stop("m3").await;
+
     let revision = Client::new(cluster.front_end())
         .commit(vec![], vec![put("/a", "1")])
         .await
@@ -141,6 +146,7 @@ async fn lagging_member_is_no_rollback() {
         revision,
         fingerprints: vec![Fingerprint::new(revision, b"/a", b"1")],
     };
+
     cluster.stop("m1").await;
     cluster.stop("m2").await;
     cluster.launch("m3").await;
@@ -164,18 +170,22 @@ async fn member_restored_from_another_file_stays_out() {
         client.commit(vec![], vec![put("/a", "")]).await.unwrap();
         save(&cluster, &leader, file).await;
     }
+
     for name in cluster.names() {
         cluster.stop(&name).await;
     }
+
     for (name, file) in [("m1", &files[1]), ("m2", &files[1]), ("m3", &files[0])] {
         let config = &cluster.configs[name];
         std::fs::remove_dir_all(&config.data_dir).unwrap();
         snapshot::restore(file, &restore_options(config)).unwrap();
         cluster.launch(name).await;
     }
+
     let history = identity(&cluster, "m1").await;
     assert_eq!(identity(&cluster, "m2").await, history);
     assert_eq!(read_at(&cluster.front_end()[2], &Position::default()).await, Code::Unavailable);
+
     let odd = wait_for_status(&cluster, "m3", |_| true).await;
     assert!(odd.errors.iter().any(|error| error.contains("same snapshot file")), "{odd:?}");
     assert!(odd.history.unwrap().conflicts_with(&history));
@@ -192,6 +202,7 @@ async fn stopped_with_snapshot() -> (Cluster, PathBuf) {
         .await
         .unwrap();
     save(&cluster, &leader, &file).await;
+
     for name in cluster.names() {
         cluster.stop(&name).await;
     }
@@ -220,14 +231,17 @@ async fn member_left_over_from_an_equal_restore_does_not_undo_the_next_one() {
             .commit(vec![], vec![put("/undone", "")])
             .await
             .unwrap();
+
         let first = identity(&cluster, "m3").await;
         cluster.stop("m1").await;
         cluster.stop("m2").await;
         if !is_running_meanwhile {
             cluster.stop("m3").await;
         }
+
         restore_and_launch(&mut cluster, &file, &["m1", "m2"]).await;
         assert_ne!(identity(&cluster, "m1").await, first);
+
         if !is_running_meanwhile {
             cluster.launch("m3").await;
         }
@@ -250,6 +264,7 @@ async fn members_whose_clocks_were_ahead_at_the_restore_form_a_quorum() {
         cluster.launch(name).await;
     }
     assert_eq!(identity(&cluster, "m1").await, identity(&cluster, "m2").await);
+
     Client::new(cluster.front_end())
         .commit(vec![], vec![put("/after", "")])
         .await
@@ -264,6 +279,7 @@ async fn member_that_is_restored_late_joins_once() {
     let history = identity(&cluster, "m1").await;
     restore_and_launch(&mut cluster, &file, &["m3"]).await;
     assert_eq!(identity(&cluster, "m3").await, history);
+
     cluster.leader().await;
     let mark = cluster.configs["m3"].data_dir.join("RESTORED");
     let guards_history = |_: &v1::StatusResponse| {
@@ -289,6 +305,7 @@ async fn upgraded_store_gets_an_id_and_keeps_its_revision_until_the_level_is_rai
     let root = tempfile::tempdir().unwrap();
     let data = unpack(2, root.path()).join("data");
     let mut ids = Vec::new();
+
     for is_last in [false, true] {
         let store = embedded::start(&data).await.unwrap();
         let mut progress = store.member.store.hub().progress();
@@ -306,6 +323,7 @@ async fn upgraded_store_gets_an_id_and_keeps_its_revision_until_the_level_is_rai
         };
         assert_eq!(read_at(&store.channel(), &ahead).await, Code::Aborted);
         assert!(!writes_at(&store.channel(), &ahead).await);
+
         if is_last {
             operator.raise_feature_level(v1::RaiseFeatureLevelRequest {}).await.unwrap();
             assert_eq!(read_at(&store.channel(), &ahead).await, Code::FailedPrecondition, "a new history has begun");

@@ -52,6 +52,7 @@ async fn a_torn_manifest_fails_a_save_and_a_restart_repairs_it_from_the_log() {
             write(&Client::new(cluster.front_end()), prefix, 5).await;
             save(&cluster, local).await.unwrap();
         }
+
         tear_manifest(&database(&cluster, "m1"));
         save(&cluster, local).await.unwrap_err();
         assert_stops(&mut cluster, "m1", "the MANIFEST does not list the table file").await;
@@ -72,6 +73,7 @@ async fn a_torn_manifest_does_not_replace_the_raft_snapshot() {
     write(&client, "first", 5).await;
     save(&cluster, false).await.unwrap();
     tear_manifest(&database(&cluster, "m1"));
+
     let writes = async {
         while client.commit(vec![], vec![put("/other", "")]).await.is_ok() {}
         std::future::pending().await
@@ -100,6 +102,7 @@ async fn an_incomplete_raft_snapshot_stops_its_sender_and_not_its_receiver() {
     let follower = cluster.names().into_iter().find(|name| *name != leader).unwrap();
     cluster.stop(&follower).await;
     outrun_log(&cluster, &leader, &Client::new(cluster.front_end())).await;
+
     // The paused clock advances only when the member has finished its last snapshot.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     for snapshot in fs::read_dir(cluster.configs[&leader].data_dir.join("snapshots")).unwrap() {
@@ -107,6 +110,7 @@ async fn an_incomplete_raft_snapshot_stops_its_sender_and_not_its_receiver() {
     }
     cluster.launch(&follower).await;
     assert_stops(&mut cluster, &leader, "").await;
+
     caught_up(&cluster, &follower).await;
     cluster.shutdown().await;
 }
@@ -121,6 +125,7 @@ fn a_snapshot_is_written_beside_apply_and_says_how_far_it_reaches() {
     let (mut machine, _) = Machine::open(StateLocation::Disk(state)).unwrap();
     let build = machine.snapshot(&snapshot).unwrap();
     assert_eq!(fs::read_dir(&snapshot).unwrap().count(), 0, "apply has not waited for the disk");
+
     let id = LogId { term: 1, node_id: 1, index: 7 };
     machine.apply(&[LogEntry { id, payload: Payload::Blank }]).unwrap();
     assert_eq!(build.finish().unwrap().log_id, Some(id));
@@ -133,6 +138,7 @@ fn a_snapshot_must_hold_the_entries_that_it_claims() {
     let (mut machine, _) = Machine::open(StateLocation::Disk(subdirectory("state"))).unwrap();
     let id = |index| LogId { term: 1, node_id: 1, index };
     machine.apply(&[LogEntry { id: id(7), payload: Payload::Blank }]).unwrap();
+
     let snapshot = subdirectory("snapshot");
     machine.snapshot(&snapshot).unwrap().finish().unwrap();
     let verifier = machine.snapshot_verifier().unwrap();
@@ -152,6 +158,7 @@ async fn a_stopped_directory_that_is_older_than_its_raft_snapshot_is_not_saved()
     let temporary = tempfile::tempdir().unwrap();
     let client = Client::new(cluster.front_end());
     write(&client, "first", 5).await;
+
     let earlier = temporary.path().join("earlier");
     cluster.stop("m1").await;
     copy_files(&database(&cluster, "m1"), &earlier);
@@ -168,6 +175,7 @@ async fn a_stopped_directory_that_is_older_than_its_raft_snapshot_is_not_saved()
             .unwrap();
         assert!(matches!(&error, Error::Corrupt(problem) if problem.contains("is older than log entry")), "{error}");
     }
+
     let (_, loss) = LocalSnapshot::salvage(&data_dir, temporary.path(), true).unwrap();
     assert!(loss.unwrap().may_be_outdated);
 }

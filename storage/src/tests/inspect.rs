@@ -64,6 +64,7 @@ async fn usage_adds_up_to_what_the_quota_counts() {
     for op in [put(kept, "1"), put(gone, "22"), put(kept, "333"), delete(gone), put(gone, "4"), delete(gone)] {
         revisions.push(client.commit(vec![], vec![op]).await.unwrap());
     }
+
     for compacted in [None].into_iter().chain(revisions.into_iter().map(Some)) {
         if let Some(revision) = compacted {
             compact(&cluster, revision).await;
@@ -72,6 +73,7 @@ async fn usage_adds_up_to_what_the_quota_counts() {
         let total = report.total.unwrap();
         assert_eq!((total.objects, total.bytes), (1, kept.len() as u64 + 3));
         assert_eq!(total.bytes + total.history_bytes, report.store_bytes, "compacted at {compacted:?}");
+
         // The window holds all writes, unless the machine has taken a minute for them.
         if compacted.is_none() && report.window_ms < 50_000 {
             let writes: Vec<_> = report.most_written.iter().map(|row| (row.name.as_str(), row.writes)).collect();
@@ -89,6 +91,7 @@ async fn usage_is_of_one_cluster_and_for_those_who_may_read_it() {
     for organization in [OPERATOR, "kuorum:front-end", "kuorum:front-end:/a"] {
         assert_eq!(usage(&cluster, organization, "/a").await.unwrap().total.unwrap().objects, 1, "{organization}");
     }
+
     for (organization, prefix) in [("kuorum:front-end:/a", "/b"), ("kuorum:front-end:/a", "/"), ("kuorum:peer", "/a")] {
         assert_eq!(usage(&cluster, organization, prefix).await, Err(Code::PermissionDenied), "{organization}");
     }
@@ -107,11 +110,13 @@ async fn deletions_are_of_keys_that_existed_at_the_revision() {
         .commit(vec![], vec![put("/a/new", ""), put("/a/kept", "2")])
         .await
         .unwrap();
+
     let after = client
         .commit(vec![], ["/a/old", "/a/new", "/b/old"].map(delete).into())
         .await
         .unwrap();
     assert_eq!(deletions(&cluster, OPERATOR, before).await.unwrap(), ["/a/old"]);
+
     for revision in [after, u64::MAX] {
         assert_eq!(deletions(&cluster, OPERATOR, revision).await, Ok(vec![]));
     }

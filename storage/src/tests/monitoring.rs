@@ -39,6 +39,7 @@ async fn metrics_include_etcd_alert_series() {
         quota_backend_bytes: 100_000,
         ..Config::defaults()
     };
+
     let quota = config.quota_backend_bytes;
     let socket = |listener: kuorum_platform::listener::Listener, serves| Socket {
         listener: Arc::new(listener),
@@ -59,19 +60,23 @@ async fn metrics_include_etcd_alert_series() {
 
     let health = get(address, "/health").await;
     assert!(health.starts_with("HTTP/1.1 200") && health.contains(r#""health":"true""#), "{health}");
+
     for path in
         ["/livez", "/livez/serializable_read", "/readyz?verbose", "/readyz/linearizable_read", "/readyz/non_learner"]
     {
         assert!(get(address, path).await.starts_with("HTTP/1.1 200"), "{path}");
     }
+
     for path in ["/readyz/unknown", "/unknown"] {
         assert!(get(client_address, path).await.starts_with("HTTP/1.1 404"), "{path}");
     }
+
     let version = get(client_address, "/version").await;
     assert!(
         version.contains(r#""etcdserver":"3.6.0+kuorum."#) && version.contains(r#""etcdcluster":"3.6.0""#),
         "{version}"
     );
+
     let text = get(address, "/metrics").await;
     let exact = [
         ("etcd_server_has_leader", 1.0),
@@ -84,6 +89,7 @@ async fn metrics_include_etcd_alert_series() {
     for (name, expected) in exact {
         assert_eq!(value(&text, name), Some(expected), "{name} in\n{text}");
     }
+
     let positive = [
         "etcd_network_client_grpc_received_bytes_total",
         "etcd_network_client_grpc_sent_bytes_total",
@@ -97,9 +103,11 @@ async fn metrics_include_etcd_alert_series() {
         "process_resident_memory_bytes",
         "process_start_time_seconds",
     ];
+
     for name in positive {
         assert!(value(&text, name).is_some_and(|value| value > 0.0), "{name} in\n{text}");
     }
+
     for (name, kind) in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')) {
         assert!(text.contains(&format!("# HELP {name} ")), "{name} has no description");
         let entry = format!("{name}\t{kind}\t");
@@ -114,6 +122,7 @@ async fn metrics_include_etcd_alert_series() {
             .await
             .starts_with("HTTP/1.1 200")
     );
+
     drop(stop);
     member.await.unwrap().unwrap();
 }
@@ -129,6 +138,7 @@ async fn both_members_count_the_bytes_between_them() {
         .commit(vec![], vec![put("/a", "1".repeat(100_000))])
         .await
         .unwrap();
+
     let text = recorder.handle().render();
     for name in ["etcd_network_peer_sent_bytes_total{To=", "etcd_network_peer_received_bytes_total{From="] {
         let series = text

@@ -70,6 +70,7 @@ async fn quota_holds_under_a_new_leader_and_after_a_restart() {
     assert_eq!(fill(&client, |number| format!("/a/more/{number}")).await.0, 0);
     client.commit(vec![], vec![delete("/a/0"), delete("/a/1")]).await.unwrap();
     assert_eq!(fill(&client, |number| format!("/a/more/{number}")).await.0, 2);
+
     cluster.launch(&leader).await;
     let other = cluster.names().into_iter().find(|name| *name != leader).unwrap();
     until_true("a recount agrees with the running count", async || {
@@ -96,6 +97,7 @@ async fn history_of_one_key_is_limited_until_it_is_compacted() {
             cluster.launch("m1").await;
             assert_eq!(fill(&client, |_| "/a/one".into()).await.0, 0);
         }
+
         cluster
             .operator("m1")
             .compact(CompactRequest { revision: compacted })

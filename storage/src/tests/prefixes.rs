@@ -32,6 +32,7 @@ impl Fixture {
         })
         .await;
         cluster.leader().await;
+
         let fixture = Self { all: Client::new(cluster.front_end()), cluster };
         let is_settled = |status: v1::StatusResponse| status.feature_level >= 2 && status.history.unwrap().id != 0;
         until_true("the level and the ID are set", async || is_settled(fixture.status("kuorum:operator").await)).await;
@@ -145,6 +146,7 @@ async fn confined_certificate_reaches_only_its_prefix() {
     for (start, end) in [("/b/x", ""), ("/a", "/a0"), ("/a/", "/a1"), ("/ab/", "/ab0"), ("", "/a0")] {
         assert_eq!(a.range(0, range(start, end)).await.unwrap_err().code(), Code::PermissionDenied, "{start} {end}");
     }
+
     for (prefix, is_allowed) in [("/a/", true), ("/a", false), ("/b/", false), ("", false)] {
         let request = v1::HistoryRequest {
             prefix: prefix.into(),
@@ -158,10 +160,12 @@ async fn confined_certificate_reaches_only_its_prefix() {
             .map(|events| events.len())
             .map_err(|status| status.code());
         assert_eq!(events, if is_allowed { Ok(1) } else { Err(Code::PermissionDenied) }, "{prefix}");
+
         let mut session = a.session(0, prefix, revision - 3).await.unwrap();
         assert_eq!(session.fence().await.is_ok(), is_allowed, "{prefix}");
         assert_eq!(session.events.len(), usize::from(is_allowed));
     }
+
     let strays = [
         (vec![compare("/b/x", 0)], vec![]),
         (vec![], vec![put("/a/y", ""), put("/ab/y", "")]),
@@ -173,6 +177,7 @@ async fn confined_certificate_reaches_only_its_prefix() {
         };
         assert_eq!(rejected.message, "the certificate is confined to the prefix /a");
     }
+
     a.commit(vec![compare("/a/x", revision - 2)], vec![delete("/a/x")])
         .await
         .unwrap();
@@ -185,6 +190,7 @@ async fn confined_certificate_reaches_only_its_prefix() {
             .snapshot(v1::SnapshotRequest::default())
             .await;
         assert_eq!(snapshot.unwrap_err().code(), Code::PermissionDenied, "{organization}");
+
         let list = PrefixesClient::new(channel.clone()).list(v1::ListPrefixesRequest {}).await;
         assert_eq!(list.unwrap_err().code(), Code::PermissionDenied, "{organization}");
         let read = Client::new(vec![channel]).range(0, range("/b/x", "")).await;
@@ -239,6 +245,7 @@ async fn nested_clusters_are_listed_saved_and_dropped_apart() {
     let fixture = Fixture::start(1 << 30).await;
     let others = [format!("/a/inner/{NAMESPACE}"), format!("/ab/{NAMESPACE}")];
     fixture.put(others.clone()).await;
+
     // The second key is a custom resource that looks like a cluster.
     fixture
         .put([format!("/a/{NAMESPACE}"), format!("/a/example.com/{NAMESPACE}")])
@@ -246,6 +253,7 @@ async fn nested_clusters_are_listed_saved_and_dropped_apart() {
     fixture
         .put((0..TXN_OPS_MAX).map(|number| format!("/a/core/pods/default/{number}")))
         .await;
+
     let keys = TXN_OPS_MAX as u64 + 2;
     assert_eq!(
         fixture.list().await,
@@ -256,6 +264,7 @@ async fn nested_clusters_are_listed_saved_and_dropped_apart() {
     for (no_cluster, code) in [("/a/core", Code::NotFound), ("/", Code::NotFound), ("", Code::InvalidArgument)] {
         assert_eq!(fixture.remove(no_cluster).await.unwrap_err().code(), code, "{no_cluster}");
     }
+
     let part_of_a = fixture.restore(vec![begin("/a/core", true), Step::End(End {})]).await;
     assert_eq!(part_of_a.unwrap_err().code(), Code::AlreadyExists);
     assert_eq!(fixture.remove("/a").await.unwrap(), keys);
@@ -272,6 +281,7 @@ async fn interrupted_restore_is_marked_and_can_be_repeated() {
         .commit(vec![], vec![put_with_ttl("/a/core/events/default/e", "value", 3600)])
         .await
         .unwrap();
+
     let mut other = fixture.all.session(0, "/b/", start).await.unwrap();
     let saved = fixture.save("/a").await.unwrap();
     fixture.put(["/a/core/pods/default/later".to_owned()]).await;
@@ -290,6 +300,7 @@ async fn interrupted_restore_is_marked_and_can_be_repeated() {
         .restore(vec![begin("/a", false), chunk(&saved), Step::End(End {})])
         .await
         .unwrap();
+
     let restored = fixture.save("/a").await.unwrap();
     assert!(
         restored
@@ -299,6 +310,7 @@ async fn interrupted_restore_is_marked_and_can_be_repeated() {
     );
     assert!(restored.iter().all(|record| record.mod_revision > 1 << 40), "above the revisions of the source");
     assert!((1..=3600).contains(&restored[0].ttl_seconds) && restored[1].ttl_seconds == 0, "{restored:?}");
+
     let (_, floor, ..) = fixture.all.range(0, range(&format!("/a/{RESTORED_KEY}"), "")).await.unwrap();
     assert_eq!(floor[0].mod_revision, done.revision);
 
@@ -319,6 +331,7 @@ async fn drop_makes_room_in_a_full_store() {
         }
     }
     assert_eq!(fixture.status("kuorum:operator").await.alarms.len(), 1);
+
     let keys = fixture.keys().await;
     let revision = fixture.status("kuorum:operator").await.revision;
     let refused = fixture.restore(vec![begin("/a", true), Step::End(End {})]).await.unwrap_err();
@@ -335,10 +348,12 @@ async fn drop_makes_room_in_a_full_store() {
         };
         let first = fixture.all.history(0, request).await.unwrap().remove(0);
         assert_eq!(first.key, format!("{prefix}/{INCOMPLETE_KEY}"), "the mark precedes the deletes");
+
         let has_alarms = async || fixture.status("kuorum:operator").await.alarms.len() == alarms;
         until_true("the alarm shows whether the store is full", has_alarms).await;
     }
     assert_eq!(fixture.keys().await, [""; 0]);
+
     fixture.put(["/b/x".to_owned()]).await;
     fixture.cluster.shutdown().await;
 }
@@ -349,6 +364,7 @@ async fn nested_clusters_of_a_confined_certificate_belong_to_its_prefix() {
     fixture
         .put([format!("/ab/{NAMESPACE}"), format!("/ab/inner/{NAMESPACE}")])
         .await;
+
     let a = fixture.confined("/a");
     a.commit(vec![], (0..300).map(|number| put(&format!("/a/{number}/{NAMESPACE}"), "")).collect())
         .await
@@ -369,6 +385,7 @@ async fn nested_clusters_of_a_confined_certificate_belong_to_its_prefix() {
     assert_eq!(usage("/a", false).await, (300, 300, "/a/0".into()));
     assert_eq!(usage("/ab", false).await, (1, 1, "/ab/inner".into()));
     assert_eq!(usage("/ab", true).await, (2, 1, "/ab/inner".into()));
+
     let listed = fixture.list().await;
     assert_eq!((listed.len(), &listed[0]), (103, &("/a".into(), 200, false)), "the list stays short");
 
@@ -395,6 +412,7 @@ async fn overwrite_deletes_only_the_nested_clusters_that_the_prefix_owns() {
     for prefix in ["/a", "/b"] {
         fixture.restore(vec![begin(prefix, true), Step::End(End {})]).await.unwrap();
     }
+
     let expected = [format!("/a/{RESTORED_KEY}"), format!("/b/inner/{NAMESPACE}"), format!("/b/{RESTORED_KEY}")];
     assert_eq!(fixture.keys().await, expected);
     fixture.cluster.shutdown().await;
@@ -405,6 +423,7 @@ async fn confined_session_without_open_is_not_listed_and_ends() {
     let fixture = Fixture::start(1 << 30).await;
     let mut silent = fixture.confined("/a").member(0).session(tokio_stream::pending()).await.unwrap();
     assert_eq!(fixture.status("kuorum:operator").await.front_ends, []);
+
     let mut opened = fixture.confined("/a").session(0, "/a/", 1).await.unwrap();
     opened.fence().await.unwrap();
     assert_eq!(silent.get_mut().message().await.unwrap_err().code(), Code::DeadlineExceeded);

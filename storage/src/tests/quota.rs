@@ -77,6 +77,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 async fn the_oldest_history_makes_room_for_puts() {
     let fixture = Fixture::start(HOUR).await;
     assert!(fixture.put("/one", VALUE_BYTES).await);
+
     let mut session = fixture.client.session(0, "/", fixture.status().await.revision).await.unwrap();
     for written in 1..=100 {
         assert!(fixture.put("/one", VALUE_BYTES).await, "put {written}");
@@ -107,6 +108,7 @@ async fn the_alarm_stays_until_deletes_have_freed_a_tenth() {
     let fixture = Fixture::start(HOUR).await;
     assert_eq!(fixture.fill(|i| format!("/quota/{i}")).await, 20);
     assert_eq!(fixture.status().await.alarms.len(), 1);
+
     let range = v1::RangeRequest {
         start: "/quota/".into(),
         end: "/quota0".into(),
@@ -144,6 +146,7 @@ async fn without_automatic_compaction_only_the_operator_discards_history() {
     assert_eq!(fixture.fill(|_| "/one".into()).await, 20);
     let status = fixture.status().await;
     assert_eq!((status.compact_revision, status.alarms.len()), (0, 1));
+
     let mut operator = ClusterClient::new(fixture.store.channel());
     operator
         .compact(v1::CompactRequest { revision: status.revision })

@@ -39,6 +39,7 @@ async fn after_puts_deletes_and_expiry_from_memory_and_from_disk() {
         operator.status(StatusRequest {}).await.unwrap().get_ref().feature_level >= REVISION_PER_CHANGE_LEVEL
     })
     .await;
+
     let start = client.commit(vec![], vec![put("/start", "")]).await.unwrap();
     client
         .commit(vec![], vec![put("/resumed/a", ""), put("/other", ""), put("/resumed/b", "")])
@@ -46,6 +47,7 @@ async fn after_puts_deletes_and_expiry_from_memory_and_from_disk() {
         .unwrap();
     let deletes = ["/resumed/a", "/resumed/absent", "/resumed/b"].map(delete);
     assert_eq!(client.commit(vec![], deletes.into()).await, Ok(start + 5));
+
     write_three_that_expire(&client).await;
     assert_resumable(&client, start, 10).await;
     store.shutdown().await;

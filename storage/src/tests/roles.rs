@@ -38,6 +38,7 @@ async fn calls_are_authorized_by_role() {
         let mut raft = RaftClient::new(cluster.pki.channel(peer_url, "x", organization));
         assert_eq!(raft.vote(vote(7)).await.unwrap_err().code(), Code::PermissionDenied, "{organization}");
     }
+
     let member_id = kuorum_raft::member_id(kuorum_raft::cluster_id(&config.initial_cluster_token), "m1", 0);
     let mut raft = RaftClient::new(cluster.pki.channel(peer_url, "impostor", "kuorum:peer"));
     assert_eq!(raft.vote(vote(member_id)).await.unwrap_err().code(), Code::PermissionDenied);
@@ -58,6 +59,7 @@ async fn calls_are_authorized_by_role() {
             .code(),
         Code::PermissionDenied
     );
+
     admin
         .status(v1::StatusRequest {})
         .await
@@ -74,12 +76,14 @@ async fn calls_are_authorized_by_role() {
         .base(v1::BaseRequest {})
         .await
         .expect("backups may read");
+
     let mut admin = ClusterClient::new(channel);
     admin
         .member_list(v1::MemberListRequest {})
         .await
         .expect("backups must find the leader");
     assert_eq!(admin.compact(v1::CompactRequest { revision: 1 }).await.unwrap_err().code(), Code::PermissionDenied);
+
     for organization in ["kuorum:front-end", "kuorum:front-end:/a", "kuorum:peer", ""] {
         let mut backup = BackupClient::new(cluster.pki.channel(client_url, "f", organization));
         assert_eq!(backup.base(v1::BaseRequest {}).await.unwrap_err().code(), Code::PermissionDenied);
@@ -99,6 +103,7 @@ async fn calls_are_authorized_by_role() {
 async fn a_new_certificate_is_used_without_a_restart() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
+
     // Rotate the CA: trust both, then replace the certificate.
     let next = Pki::new(&cluster.root.path().join("next"));
     let (crt, key) = next.issue("m1", "kuorum:peer");
@@ -108,6 +113,7 @@ async fn a_new_certificate_is_used_without_a_restart() {
     std::fs::write(cluster.pki.ca_file(), &both).unwrap();
     std::fs::copy(&crt, cluster.configs["m1"].cert_file.as_ref().unwrap()).unwrap();
     std::fs::copy(&key, cluster.configs["m1"].key_file.as_ref().unwrap()).unwrap();
+
     let url = &cluster.configs["m1"].listen_client_urls[0];
     until_true("clients of the new CA are accepted", async || {
         let client = Client::new(vec![next.channel(url, "f", "kuorum:front-end")]);
@@ -132,10 +138,12 @@ async fn idle_connections_do_not_block_handshakes() {
             .await
     };
     cluster.leader().await;
+
     let port = Address::parse("listen-client-urls", url).unwrap().port;
     let mut idle: Vec<_> = (0..HANDSHAKES_MAX).map(|_| network::connect(port).unwrap()).collect();
     status().await.unwrap();
     assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0, "the oldest has made room");
+
     let is_open = idle[HANDSHAKES_MAX - 1].read(&mut [0]).now_or_never().is_none();
     assert!(is_open, "the client did not wait for their timeout");
     cluster.shutdown().await;

@@ -14,11 +14,13 @@ async fn added_member_receives_snapshot_and_can_be_removed() {
     let leader = cluster.leader().await;
     let client = Client::new(cluster.front_end());
     outrun_log(&cluster, &leader, &client).await;
+
     let last = write(&client, "before", 1).await;
     join(&mut cluster, "m4", |_| {}).await;
     cluster.assert_same_hash().await;
     let client = Client::new(cluster.front_end());
     assert!(write(&client, "after", 10).await > last);
+
     let mut session = client.session(3, "/after/", last).await.unwrap();
     session.fence().await.unwrap();
     assert_eq!(session.events.len(), 10);
@@ -32,6 +34,7 @@ async fn added_member_receives_snapshot_and_can_be_removed() {
         .members;
     let id = id.iter().find(|m| m.name == "m4").unwrap().id;
     cluster.stop("m4").await;
+
     let left = cluster
         .operator("m1")
         .member_remove(v1::MemberIdRequest { id })
@@ -40,6 +43,7 @@ async fn added_member_receives_snapshot_and_can_be_removed() {
         .into_inner()
         .members;
     assert_eq!(left.len(), 3);
+
     write(&client, "last", 3).await;
     cluster.shutdown().await;
 }
@@ -50,6 +54,7 @@ async fn leadership_moves_on_request_and_at_shutdown() {
     let first = cluster.leader().await;
     let client = Client::new(cluster.front_end());
     write(&client, "move", 3).await;
+
     let members = cluster
         .operator(&first)
         .member_list(v1::MemberListRequest {})
@@ -57,6 +62,7 @@ async fn leadership_moves_on_request_and_at_shutdown() {
         .unwrap()
         .into_inner()
         .members;
+
     let other = members.iter().find(|m| m.name != first).unwrap();
     cluster
         .operator(&first)
@@ -65,6 +71,7 @@ async fn leadership_moves_on_request_and_at_shutdown() {
         .unwrap();
     let new_leader = cluster.leader().await;
     assert_eq!(new_leader, other.name);
+
     write(&client, "move", 3).await;
     cluster.stop(&new_leader).await;
     assert_ne!(cluster.leader().await, new_leader);
@@ -80,6 +87,7 @@ pub(super) async fn cluster_to_restore() -> (Cluster, Vec<RestoreOptions>) {
     for name in ["m1", "m2", "m3"] {
         cluster.configure(name);
     }
+
     let peers: Vec<_> = cluster
         .configs
         .values()
@@ -109,6 +117,7 @@ pub(super) async fn save(cluster: &Cluster, name: &str, file: &std::path::Path) 
         .await
         .unwrap()
         .into_inner();
+
     let mut bytes = Vec::new();
     let mut digest = None;
     while let Some(chunk) = chunks.message().await.unwrap() {
@@ -117,6 +126,7 @@ pub(super) async fn save(cluster: &Cluster, name: &str, file: &std::path::Path) 
         bytes.extend_from_slice(&chunk.data);
         digest = (!chunk.sha256.is_empty()).then_some(chunk.sha256);
     }
+
     let expected = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &bytes);
     assert_eq!(digest.expect("the last chunk has the checksum"), expected.as_ref());
     std::fs::write(file, bytes).unwrap();
@@ -133,6 +143,7 @@ async fn snapshot_restores_into_new_cluster() {
     save(&cluster, &leader, &file).await;
     let info = snapshot::status(&file).unwrap();
     assert_eq!((info.revision, info.keys), (last, 50));
+
     let hash = cluster
         .operator(&leader)
         .hash_kv(v1::HashKvRequest { revision: last })
@@ -151,6 +162,7 @@ async fn snapshot_restores_into_new_cluster() {
         std::fs::write(&damaged, &copy).unwrap();
         snapshot::status(&damaged).expect_err("a changed byte is noticed");
     }
+
     std::fs::write(&damaged, &bytes[..bytes.len() - 1]).unwrap();
     snapshot::status(&damaged).expect_err("a missing byte is noticed");
 
@@ -162,6 +174,7 @@ async fn snapshot_restores_into_new_cluster() {
     for name in restored.names() {
         restored.launch(&name).await;
     }
+
     restored.leader().await;
     restored.assert_same_hash().await;
     let client = Client::new(restored.front_end());
@@ -174,6 +187,7 @@ async fn snapshot_restores_into_new_cluster() {
     let (revision, kvs, ..) = client.range(1, request).await.unwrap();
     assert!(revision > last + (1 << 40), "{revision} is not above the restores of the previous release");
     assert_eq!(kvs.len(), 50);
+
     let mut session = client.session(0, "/", last).await.unwrap();
     assert_eq!(session.next().await.unwrap(), kuorum_storage_testing::SessionMessage::Compacted(revision));
     assert_eq!(client.commit(vec![], vec![put("/new", "")]).await.unwrap(), revision + 1);

@@ -38,6 +38,7 @@ async fn invalid_transactions_do_not_reach_the_log() {
     let fixture = Fixture::start(1 << 30).await;
     let confined = fixture.confined("/a");
     let before = fixture.status("kuorum:operator").await.applied_index;
+
     for client in [&confined, &fixture.all] {
         let long_key = format!("/a/{}", "k".repeat(KEY_BYTES_MAX));
         for (compares, ops) in [
@@ -49,6 +50,7 @@ async fn invalid_transactions_do_not_reach_the_log() {
         ] {
             assert!(is_too_large(&client.write(compares, ops).await.unwrap()));
         }
+
         let full = Txn { ops: vec![Op::default(); TXN_OPS_MAX], ..Txn::default() };
         let position = Some(v1::Position {
             fingerprints: vec![Default::default(); 5_000],
@@ -62,6 +64,7 @@ async fn invalid_transactions_do_not_reach_the_log() {
             assert_eq!(send(client, request).await.unwrap_err().code(), Code::OutOfRange);
         }
     }
+
     let huge = request(&confined, vec![confined.txn(vec![], vec![put("/a/x", vec![0; 17 * MIB])])]);
     assert_eq!(send(&confined, huge).await.unwrap_err().code(), Code::OutOfRange);
     assert_eq!(fixture.status("kuorum:operator").await.applied_index, before);
@@ -84,12 +87,14 @@ async fn stored_values_count_towards_messages_transactions_and_expiry() {
     for key in keys {
         confined.commit(vec![], vec![put(key, vec![0; 5 * MIB])]).await.unwrap();
     }
+
     for client in [&confined, &fixture.all] {
         let failing = (0..10).map(|_| client.txn(vec![compare(keys[0], 0)], vec![])).collect();
         let responses = send(client, request(client, failing)).await.unwrap();
         assert_eq!(responses.len(), 10);
         assert!(responses.iter().all(|response| response.encoded_len() / MIB == 5));
     }
+
     for (compares, ops) in [
         (keys.map(|key| compare(key, u64::MAX)).to_vec(), vec![]),
         (vec![], keys.map(delete).to_vec()),
@@ -98,6 +103,7 @@ async fn stored_values_count_towards_messages_transactions_and_expiry() {
     ] {
         assert!(is_too_large(&confined.write(compares, ops).await.unwrap()));
     }
+
     confined
         .commit(vec![compare(keys[0], u64::MAX)], vec![put(keys[0], vec![0; 6 * MIB])])
         .await
@@ -118,6 +124,7 @@ async fn unread_results_stop_only_their_own_prefix() {
     a.commit(vec![], vec![put("/a/big", vec![0; 4 * MIB])]).await.unwrap();
     let mut txns: Vec<_> = (0..400).map(|_| a.txn(vec![compare("/a/big", 0)], vec![])).collect();
     txns.push(a.txn(vec![], vec![put("/a/last", "")]));
+
     let mut unread = a
         .member(0)
         .write(tokio_stream::once(request(&a, txns)))
@@ -125,6 +132,7 @@ async fn unread_results_stop_only_their_own_prefix() {
         .unwrap()
         .into_inner();
     assert_eq!(unread.message().await.unwrap().unwrap().results.len(), 1);
+
     for _ in 0..20 {
         b.commit(vec![], vec![put("/b/x", "")]).await.unwrap();
     }
@@ -144,6 +152,7 @@ async fn unread_ranges_stop_only_their_own_prefix() {
             .await
             .unwrap();
     }
+
     let mut unread = Vec::new();
     for prefix in ["/a", "/a/a", "/a/a/a", "/a/a/a/a"].repeat(2) {
         unread.push(
@@ -155,12 +164,14 @@ async fn unread_ranges_stop_only_their_own_prefix() {
                 .unwrap(),
         );
     }
+
     for client in [&fixture.confined("/b"), &fixture.all] {
         tokio::time::timeout(TIMEOUT, client.range(0, range("/b/", "/b0")))
             .await
             .unwrap()
             .unwrap();
     }
+
     drop(unread);
     fixture.cluster.shutdown().await;
 }
@@ -174,11 +185,13 @@ async fn an_entry_has_few_confined_puts_with_a_ttl() {
         .map(|number| a.txn(vec![], vec![put_with_ttl(&format!("/a/{number}"), "", 3600)]))
         .collect();
     send(&a, request(&a, txns)).await.unwrap();
+
     // The largest transaction must fit into the prefix's budget with that cost.
     let largest = (0..TXN_OPS_MAX).map(|number| put_with_ttl(&format!("/a/large/{number}"), vec![0; 15_000], 3600));
     for _ in 0..2 {
         a.commit(vec![], largest.clone().collect()).await.unwrap();
     }
+
     let after = fixture.status("kuorum:operator").await;
     assert_eq!(after.revision - before.revision, 1024 + 2 * TXN_OPS_MAX as u64);
     assert!(after.applied_index - before.applied_index >= 1024 / 64 + 2);
@@ -194,6 +207,7 @@ async fn streams_and_connections_are_limited_per_prefix() {
         let (sender, requests) = tokio::sync::mpsc::channel(1);
         streams.push((sender, clients[0].member(0).write(ReceiverStream::new(requests)).await.unwrap()));
     }
+
     let refused = clients[0].member(0).session(tokio_stream::empty()).await.unwrap_err();
     assert_eq!(refused.message(), "the prefix /a has reached its limit of sessions and write streams");
 
@@ -204,6 +218,7 @@ async fn streams_and_connections_are_limited_per_prefix() {
     }
     let late = fixture.confined("/a");
     assert!(!can_read(&late).await);
+
     fixture.confined("/b").commit(vec![], vec![put("/b/x", "")]).await.unwrap();
     drop((streams, clients));
     late.commit(vec![], vec![put("/a/x", "")]).await.unwrap();

@@ -40,6 +40,7 @@ async fn the_guard_key_ends_and_refuses_only_the_sessions_of_older_front_ends_of
         position: None,
         kubernetes_minor,
     };
+
     let mut older = open(&client, request("/a/", 0, before)).await.unwrap();
     let mut newer = open(&client, request("/a/", 37, before)).await.unwrap();
     let status = ClusterClient::new(store.channel())
@@ -69,6 +70,7 @@ async fn the_guard_key_ends_and_refuses_only_the_sessions_of_older_front_ends_of
             .message()
             .ends_with("upgrade it")
     );
+
     open(&client, request("/a/", 37, after)).await.unwrap();
     open(&client, request("/b/", 0, after)).await.unwrap();
     drop((older, newer));

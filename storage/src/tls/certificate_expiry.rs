@@ -73,6 +73,7 @@ impl Certificates {
                 if !logged.insert(line.clone()) || logged_before.contains(&line) {
                     continue;
                 }
+
                 match expiry.has_passed(now) {
                     true => tracing::error!("{}; renew it", expiry.describe(now)),
                     false => tracing::warn!("{}; renew it", expiry.describe(now)),

@@ -62,6 +62,7 @@ impl Identity {
         if path.has_ignored_constraints {
             return reject("has a CA with name constraints that cannot be enforced");
         }
+
         // `openssl req -x509` marks every certificate as a CA, and some clusters of etcd use one of these for everything.
         let is_self_trusted = path.is_pinned && claimed.role.is_none() && default_role.is_some();
         if certificate.is_ca() && !is_self_trusted {
@@ -80,6 +81,7 @@ impl Identity {
             "kuorum:backup" => Some(Role::Backup),
             _ => None,
         });
+
         let (role, prefix) = match subject::restricted_prefix(organizations().map(|a| a.attr_value().data)) {
             Ok(None) => (role, None),
             Ok(prefix) => (Some(Role::Confined), prefix),

@@ -23,6 +23,7 @@ pub fn restricted_prefix<'a>(organizations: impl Iterator<Item = &'a [u8]>) -> R
             .map(u8::to_ascii_lowercase);
         visible.take("kuorum:".len()).eq(*b"kuorum:")
     };
+
     let roles: Vec<&[u8]> = organizations.filter(looks_like_role).collect();
     if roles
         .iter()
@@ -31,11 +32,13 @@ pub fn restricted_prefix<'a>(organizations: impl Iterator<Item = &'a [u8]>) -> R
         return Ok(None);
     }
     let [role] = roles[..] else { return Err(Malformed) };
+
     let text = std::str::from_utf8(role)
         .ok()
         .and_then(|role| role.strip_prefix(PREFIX_ORGANIZATION))
         .ok_or(Malformed)?;
     let prefix: Prefix = text.parse().map_err(|_| Malformed)?;
+
     // Neither an empty variable in a template nor `..` may widen the prefix.
     let is_literal = text.strip_prefix('/').unwrap_or(text) == prefix.as_str().trim_matches('/');
     if is_literal && prefix.as_str() != "/" {
@@ -68,6 +71,7 @@ mod tests {
         for prefix in ["", "/", "/a/", "/a/..", "/a/../b", "/a//b", "/a\n"] {
             assert_eq!(parse(&[&format!("{PREFIX_ORGANIZATION}{prefix}")]), Err(Malformed), "{prefix:?}");
         }
+
         let bmp: String = "kuorum:front-end:/a".chars().flat_map(|c| ['\0', c]).collect();
         for misspelt in ["kuorum:frontend:/a", "Kuorum:front-end:/a", " kuorum:front-end:/a", "kuorum:peer:/a", &bmp] {
             assert_eq!(parse(&[misspelt]), Err(Malformed), "{misspelt:?}");

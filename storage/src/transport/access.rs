@@ -16,6 +16,7 @@ pub fn require_role<T>(request: &Request<T>, roles: &[Role]) -> Result<(), Statu
     let Some(identity) = request.extensions().get::<Identity>() else {
         return Err(Status::permission_denied("connection without an identity"));
     };
+
     match identity.role {
         Some(Role::Local) => Ok(()),
         Some(Role::AnyPeer) if roles.contains(&Role::Peer) => Ok(()),

@@ -65,6 +65,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
             ready!(others.as_mut().poll(cx));
             self.deferral = Some(Deferral::Over);
         }
+
         let flushed = ready!(Pin::new(&mut self.stream).poll_flush(cx));
         self.deferral = None;
         Poll::Ready(flushed)
@@ -90,6 +91,7 @@ mod tests {
         stream.write_all(&event).await.unwrap();
         assert!(stream.flush().now_or_never().is_none());
         assert!(stream.stream.get_ref().is_empty());
+
         stream.write_all(&result).await.unwrap();
         stream.flush().await.unwrap();
         assert_eq!(*stream.stream.get_ref(), [&event[..], &result[..]].concat());

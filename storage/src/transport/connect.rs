@@ -47,6 +47,7 @@ impl PeerConnector {
         let authority = first
             .authority()
             .ok_or_else(|| io::Error::other(format!("peer URL {first} has no host")))?;
+
         // The connector handles TLS, so the endpoint uses `http` to disable tonic's own.
         let endpoint = tune(Endpoint::from_shared(format!("http://{authority}")).map_err(io::Error::other)?);
         let platform = self.platform.clone();
@@ -116,6 +117,7 @@ async fn connect(
         }
         return Ok(stream);
     };
+
     let mut stream = tls.client().handshake(target, stream).await?;
     stream.get_mut().1.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
 

@@ -122,6 +122,7 @@ impl Socket {
             if !secure && serves == Serves::Clients && config.cert_file.is_some() {
                 tracing::warn!("every local user has full access on the plaintext client port {address}");
             }
+
             let failed = |source| Error::Listen { address: address.to_string(), flag: serves.flag(), source };
             sockets.push(Self {
                 listener: platform.listen(host, port).await.map_err(failed)?,
@@ -129,6 +130,7 @@ impl Socket {
                 secure,
             });
         }
+
         for (serves, Address { secure, port, .. }) in listeners {
             if !secure && config.ipv6_loopback_ports.contains(&port) {
                 match platform.listen("::1", port).await {
@@ -170,6 +172,7 @@ async fn accept_loop(listener: Arc<dyn Listener>, tls: Option<Arc<Tls>>, sender:
                 continue;
             }
         };
+
         let tls = tls.clone();
         let sender = sender.clone();
         let rejections = rejections.clone();
@@ -179,6 +182,7 @@ async fn accept_loop(listener: Arc<dyn Listener>, tls: Option<Arc<Tls>>, sender:
         {
             oldest.abort();
         }
+
         handshakes.push_back(tokio::spawn(async move {
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake_connection(stream, tls)).await {
                 Ok(Ok(connection)) => drop(sender.send(Ok(connection)).await),

@@ -59,6 +59,7 @@ impl Client {
     pub fn new(members: Vec<Channel>) -> Self {
         // Unique among the clients of a store: the suite may run more than once on one.
         static NUMBER: AtomicU64 = AtomicU64::new(1);
+
         let mut id = [0; 16];
         id[..8].copy_from_slice(&rand::random::<u64>().to_be_bytes());
         id[8..].copy_from_slice(&NUMBER.fetch_add(1, Ordering::Relaxed).to_be_bytes());
@@ -147,6 +148,7 @@ impl Client {
         let mut kvs = Vec::new();
         let mut count = 0;
         let mut more = false;
+
         while let Some(chunk) = chunks.message().await? {
             if revision != 0 && chunk.revision != revision {
                 return Err(Status::new(Code::Internal, "two revisions in one range"));
@@ -177,6 +179,7 @@ impl Client {
         };
         let open = SessionRequest { request: Some(RequestKind::Open(open)) };
         requests.send(open).await.map_err(|e| e.to_string())?;
+
         let responses = self
             .member(member)
             .session(ReceiverStream::new(receiver))
@@ -233,6 +236,7 @@ impl Session {
                 }
             }
         };
+
         tokio::time::timeout(TIMEOUT, wait)
             .await
             .unwrap_or_else(|_| Err("timed out waiting for a session message".into()))

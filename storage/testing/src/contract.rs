@@ -45,6 +45,7 @@ fn prefix_range(prefix: &str, revision: u64) -> RangeRequest {
     if let Some(last) = end.last_mut() {
         *last += 1;
     }
+
     RangeRequest {
         start: prefix.to_string().into(),
         end: end.into(),
@@ -66,6 +67,7 @@ async fn atomic(client: &Client) -> CheckResult {
         }
         other => return Err(format!("a wrong compare gave {other:?}")),
     }
+
     let second = client
         .commit(
             vec![compare("/atomic/a", first), compare("/atomic/b", u64::MAX)],
@@ -73,6 +75,7 @@ async fn atomic(client: &Client) -> CheckResult {
         )
         .await?;
     ensure(second > first, "revisions do not grow")?;
+
     let nothing = client.commit(vec![], vec![delete("/atomic/none")]).await?;
     ensure(nothing >= second, "a transaction without effect went back")?;
     for member in 0..client.members() {
@@ -105,6 +108,7 @@ async fn fences(client: &Client) -> CheckResult {
     for member in 0..client.members() {
         sessions.push(client.session(member, "/fence/", 0).await);
     }
+
     for round in 0..20 {
         let revision = client.commit(vec![], vec![put("/fence/a", format!("{round}"))]).await?;
         for (member, session) in sessions.iter_mut().enumerate() {
@@ -141,6 +145,7 @@ async fn resumable(client: &Client) -> CheckResult {
         } else {
             vec![put("/other", ""), put(&key, format!("{round}"))]
         };
+
         let revision = client.commit(vec![], ops).await?;
         let deleted = round % 5 == 4;
         let existed = expected
@@ -152,12 +157,14 @@ async fn resumable(client: &Client) -> CheckResult {
             expected.push((key, !deleted, revision));
         }
     }
+
     for skip in [0, 1, 50, expected.len()] {
         let after = if skip == 0 { start } else { expected[skip - 1].2 };
         for member in 0..client.members() {
             let mut session = client.session(member, "/resume/", after).await?;
             session.fence().await?;
             check_order(&session.events, after)?;
+
             let text = |e: &Event| String::from_utf8_lossy(&e.key).into_owned();
             let actual: Vec<_> = session
                 .events
@@ -185,6 +192,7 @@ async fn old_revisions(client: &Client) -> CheckResult {
         };
         states.push((revision, state.clone()));
     }
+
     for (revision, expected) in states {
         let member = revision as usize % client.members();
         let (read, kvs, ..) = client
@@ -209,6 +217,7 @@ async fn history(client: &Client) -> CheckResult {
         up_to_revision: up_to,
         ..Default::default()
     };
+
     for member in 0..client.members() {
         let events = client.history(member, request(first, third)).await.map_err(|s| s.to_string())?;
         let actual: Vec<_> = events
@@ -217,11 +226,13 @@ async fn history(client: &Client) -> CheckResult {
             .collect();
         let expected = vec![(second, first, "2".into(), "1".into()), (third, second, bytes::Bytes::new(), "2".into())];
         ensure(actual == expected, format!("member {member}: {actual:?}"))?;
+
         let events = client
             .history(member, request(first - 1, first))
             .await
             .map_err(|s| s.to_string())?;
         ensure(events.len() == 1 && events[0].prev_revision == 0, format!("the create: {events:?}"))?;
+
         let limited = HistoryRequest {
             bytes_max: events[0].data_bytes() + 1,
             ..request(first - 1, third)
@@ -237,12 +248,14 @@ async fn pagination(client: &Client) -> CheckResult {
     for i in 0..25 {
         client.commit(vec![], vec![put(&format!("/pages/{i:02}"), "")]).await?;
     }
+
     let mut request = RangeRequest { limit: 10, ..prefix_range("/pages/", 0) };
     let mut seen = 0;
     loop {
         let (revision, kvs, count, more) = client.range(0, request.clone()).await.map_err(|s| s.to_string())?;
         ensure(count == 25 - seen, format!("count {count} after {seen}"))?;
         seen += kvs.len() as u64;
+
         // The later pages read the first one's revision.
         client.commit(vec![], vec![put(&format!("/pages/{seen:02}-new"), "")]).await?;
         ensure(more == (seen < 25), format!("more {more} after {seen}"))?;
@@ -251,11 +264,13 @@ async fn pagination(client: &Client) -> CheckResult {
         start.push(0);
         request = RangeRequest { start: start.into(), revision, ..request };
     }
+
     for (limit, bytes_max, expected) in [(0, 1, 1), (2, 1000, 2)] {
         let bounded = RangeRequest { limit, bytes_max, ..prefix_range("/pages/", 0) };
         let (_, kvs, count, _) = client.range(0, bounded).await.map_err(|s| s.to_string())?;
         ensure(kvs.len() == expected && count == expected as u64, format!("{count} keys read for {bytes_max} bytes"))?;
     }
+
     let counted = RangeRequest { count_only: true, ..prefix_range("/pages/", 0) };
     let (_, kvs, count, _) = client.range(0, counted).await.map_err(|s| s.to_string())?;
     ensure(seen == 25 && kvs.is_empty() && count == 28, format!("{seen} seen, {count} counted"))
@@ -268,6 +283,7 @@ async fn big_values(client: &Client) -> CheckResult {
     for i in 0..4 {
         client.commit(vec![], vec![put(&format!("/big/{i}"), value.clone())]).await?;
     }
+
     session.fence().await?;
     ensure(session.events.len() == 4 && session.events.iter().all(|e| e.value == value), "events")?;
     let (_, kvs, ..) = client.range(0, prefix_range("/big/", 0)).await.map_err(|s| s.to_string())?;
@@ -276,6 +292,7 @@ async fn big_values(client: &Client) -> CheckResult {
         Outcome::Rejected(_) => {}
         other => return Err(format!("7 MiB gave {other:?}")),
     }
+
     client
         .commit(vec![], (0..4).map(|i| delete(&format!("/big/{i}"))).collect())
         .await
@@ -286,10 +303,12 @@ async fn big_values(client: &Client) -> CheckResult {
 async fn counters(client: &Client) -> CheckResult {
     const WRITERS: u64 = 8;
     const INCREMENTS: u64 = 25;
+
     let start = client.commit(vec![], vec![put("/counter/a", "0")]).await?;
     let mut session = client.session(client.members() - 1, "/counter/", start).await?;
     let shared = Arc::new(Client::new(client.channels()));
     let mut writers = JoinSet::new();
+
     for _ in 0..WRITERS {
         let client = shared.clone();
         writers.spawn(async move {
@@ -305,6 +324,7 @@ async fn counters(client: &Client) -> CheckResult {
                         (number(&kv.value)?, kv.mod_revision)
                     }
                 };
+
                 let op = put("/counter/a", (value + 1).to_string());
                 cached = match client.write(vec![compare("/counter/a", revision)], vec![op]).await? {
                     Outcome::Committed(revision) => {
@@ -321,6 +341,7 @@ async fn counters(client: &Client) -> CheckResult {
             Ok::<_, String>(())
         });
     }
+
     while let Some(done) = writers.join_next().await {
         done.map_err(|e| e.to_string())??;
     }
@@ -348,6 +369,7 @@ async fn expiry(client: &Client) -> CheckResult {
         session.fence().await?;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+
     let event = &session.events[0];
     ensure(event.key == "/expiry/a" && event.kind() == event::Kind::Delete, format!("{event:?}"))
 }
@@ -360,6 +382,7 @@ async fn bad_requests(client: &Client) -> CheckResult {
     ensure(matches!(empty, Outcome::Rejected(_)), format!("an empty key gave {empty:?}"))?;
     let twice = client.write(vec![], vec![put("/bad/a", "1"), put("/bad/a", "2")]).await?;
     ensure(matches!(twice, Outcome::Rejected(_)), format!("a key twice gave {twice:?}"))?;
+
     let session = client.session(0, "/bad/", 1 << 60).await;
     let rejected = match session {
         Ok(mut session) => session.next().await.is_err(),
@@ -378,6 +401,7 @@ pub async fn compacted(client: &Client, revision: u64) -> CheckResult {
         let range = client.range(member, prefix_range("/", revision - 1)).await;
         let code = range.as_ref().err().map(tonic::Status::code);
         ensure(code == Some(tonic::Code::OutOfRange), format!("member {member}: range gave {range:?}"))?;
+
         let request = HistoryRequest {
             prefix: "/".into(),
             after_revision: revision - 1,
@@ -390,6 +414,7 @@ pub async fn compacted(client: &Client, revision: u64) -> CheckResult {
             .range(member, prefix_range("/", revision))
             .await
             .map_err(|s| s.to_string())?;
+
         let mut session = client.session(member, "/", revision).await?;
         session.fence().await?;
         check_order(&session.events, revision)?;

@@ -42,6 +42,7 @@ impl MemoryEngine {
             rest = tail;
             Some(bytes.to_vec())
         };
+
         let mut map = Map::new();
         while let (Some(key), Some(value)) = (next(), next()) {
             map.insert(key, value);
@@ -164,6 +165,7 @@ impl Engine for MemoryEngine {
                 file.extend_from_slice(bytes);
             }
         }
+
         std::fs::create_dir(directory).map_err(Error::io("create", directory))?;
         std::fs::write(directory.join(ROWS), file).map_err(Error::io("write", directory))
     }

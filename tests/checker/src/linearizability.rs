@@ -63,6 +63,7 @@ fn minimize<M: Model>(initial: &M::State, history: Vec<Span<M::Op>>) -> Vec<Span
     let impossible = |history: &[Span<M::Op>]| matches!(search::<M>(initial, history), SearchResult::NoOrder);
     let mut ends: Vec<u64> = history.iter().filter_map(|span| span.returned).collect();
     ends.sort_unstable();
+
     // Every prefix of a linearizable history is linearizable, so binary search finds the first bad prefix.
     let first = ends.partition_point(|end| !impossible(&prefix_until(&history, *end)));
     let mut counterexample = ends.get(first).map_or(history.clone(), |end| prefix_until(&history, *end));
@@ -108,6 +109,7 @@ fn search<M: Model>(initial: &M::State, history: &[Span<M::Op>]) -> SearchResult
     if completed == 0 {
         return SearchResult::Order;
     }
+
     let mut tried: HashSet<(Vec<u64>, M::State)> = HashSet::new();
     let frame = |state, pending: &PendingOps| {
         let candidates = pending.candidates(history);
@@ -121,6 +123,7 @@ fn search<M: Model>(initial: &M::State, history: &[Span<M::Op>]) -> SearchResult
         }
     };
     let mut path = vec![frame(initial.clone(), &pending)];
+
     while let Some(top) = path.last_mut() {
         let Some(&chosen) = top.candidates.get(top.next) else {
             path.pop();
@@ -131,15 +134,18 @@ fn search<M: Model>(initial: &M::State, history: &[Span<M::Op>]) -> SearchResult
             }
             continue;
         };
+
         top.next += 1;
         let Some(state) = M::step(&top.state, &history[chosen].op) else {
             continue;
         };
+
         pending.take(chosen);
         if !tried.insert((pending.taken.clone(), state.clone())) {
             pending.put_back(chosen);
             continue;
         }
+
         completed -= usize::from(history[chosen].returned.is_some());
         if completed == 0 {
             return SearchResult::Order;
@@ -193,6 +199,7 @@ impl PendingOps {
         let mut unknown = Vec::new();
         let mut first_return = u64::MAX;
         let mut index = self.next[head];
+
         while index != head && history[index].called <= first_return {
             match history[index].returned {
                 Some(returned) => {
@@ -203,6 +210,7 @@ impl PendingOps {
             }
             index = self.next[index];
         }
+
         // Contending writes tend to take effect in the order of their responses.
         completed.sort_by_key(|index| history[*index].returned);
         completed.extend(unknown);
@@ -270,6 +278,7 @@ mod tests {
             vec![lost(0, Write(1)), span(1, 2, Read(0)), span(3, 4, Write(2)), span(5, 6, Read(1))],
             vec![lost(0, Write(1)), span(1, 2, Read(0)), span(3, 4, Read(0))],
         ];
+
         for history in histories {
             let result = check::<Number>(&0, history.clone());
             assert!(matches!(result, CheckResult::Linearizable), "{history:?}: {result:?}");
@@ -296,6 +305,7 @@ mod tests {
                 vec![Write(1), Read(1), Write(2), Read(1)],
             ),
         ];
+
         for (history, expected) in cases {
             let CheckResult::Violated(counterexample) = check::<Number>(&0, history.clone()) else {
                 panic!("{history:?} should not be linearizable")
@@ -309,6 +319,7 @@ mod tests {
         let Some(first_return) = pending.iter().filter_map(|span| span.returned).min() else {
             return true;
         };
+
         (0..pending.len()).any(|next| {
             let mut rest = pending.to_vec();
             let span = rest.remove(next);
@@ -325,6 +336,7 @@ mod tests {
             called,
             returned: duration.map(|duration| called + duration),
         });
+
         // A read without a response carries no information.
         prop::collection::vec(span, 0..7).prop_map(|spans| {
             spans

@@ -101,6 +101,7 @@ impl Display for Op {
             Call::Delete(Some(value)) => write!(f, "delete {value}")?,
             Call::Get => f.write_str("get")?,
         }
+
         match self.outcome {
             Outcome::Done => f.write_str(": done"),
             Outcome::Read(value) => write!(f, ": {value}"),
@@ -122,6 +123,7 @@ pub fn format_excerpt(counterexample: &[Span<Op>]) -> String {
     if hidden > 0 {
         text.push_str(&format!("\n    … {hidden} before"));
     }
+
     for span in &counterexample[hidden..] {
         let ms = |nanoseconds: u64| nanoseconds as f64 / 1e6;
         let returned = span
@@ -162,6 +164,7 @@ mod tests {
             (Some(1), Call::Get, Read(2), None),
             (Some(1), Call::Get, Missing, None),
         ];
+
         for (state, call, outcome, next_state) in cases {
             assert_eq!(Register::step(&state, &Op { call, outcome }), next_state, "{state:?}, {call:?}: {outcome:?}");
         }

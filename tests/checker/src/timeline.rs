@@ -151,15 +151,18 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
                 Err(format!("{name} at {revision}: {value:?}, but the initial list had {existing:?}"))
             };
         }
+
         let new = Observation { name: id, value, change };
         let Some(existing) = self.observations.get_mut(&revision) else {
             self.observations.insert(revision, new);
             return Ok(());
         };
+
         let same_change = existing.change.is_none() || new.change.is_none() || existing.change == new.change;
         // Write responses and reads never carry the revision of a deletion.
         let deleted = [existing.change, new.change].contains(&Some(Change::Deleted)) && existing.change != new.change;
         let is_shared = existing.name != new.name;
+
         if is_shared || existing.value != new.value || !same_change || deleted {
             let one = self.describe(revision);
             let other = self.describe_observation(&new);
@@ -170,6 +173,7 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
             };
             return Err(format!("revision {revision} was assigned twice: {one}, and {other}{effect}"));
         }
+
         existing.change = existing.change.or(new.change);
         Ok(())
     }
@@ -204,11 +208,13 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
         let mut contents = self.initial.1.clone();
         let mut lists: Vec<&ListResult<V>> = lists.iter().filter(|list| list.revision >= self.initial.0).collect();
         lists.sort_by_key(|list| list.revision);
+
         let mut lists = lists.into_iter().peekable();
         for (revision, observation) in &self.observations {
             while let Some(list) = lists.next_if(|list| list.revision < *revision) {
                 violations.extend(self.check_list(list, &contents));
             }
+
             let previous = contents.get(&observation.name);
             let is_invalid = match observation.change {
                 Some(Change::Added) => previous.is_some(),
@@ -222,11 +228,13 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
                 violations
                     .push(format!("revision {revision}: {}, but {previous}", self.describe_observation(observation)));
             }
+
             observation.apply(*revision, &mut contents);
             if violations.len() >= VIOLATIONS_MAX {
                 return violations;
             }
         }
+
         violations.extend(lists.flat_map(|list| self.check_list(list, &contents)).take(VIOLATIONS_MAX));
         violations
     }
@@ -241,6 +249,7 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
         if listed.len() != list.items.len() {
             differences.push("an object is there twice".to_owned());
         }
+
         for (id, (revision, value)) in contents {
             let name = self.names[*id as usize].as_str();
             let listed_as = listed.get(name);
@@ -248,6 +257,7 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
                 differences.push(format!("{name} was {value:?} since {revision}, listed as {listed_as:?}"));
             }
         }
+
         let holds = |name: &str| self.ids.get(name).is_some_and(|id| contents.contains_key(id));
         differences.extend(
             listed
@@ -275,6 +285,7 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
                 }
             }
         }
+
         if let Some(revision) = received.next() {
             violations.push(format!("{}: {revision} came twice, or out of order", watcher.source));
         }
@@ -326,6 +337,7 @@ mod tests {
             listed(19, &[("a", 15, 3), ("old", 4, 1)]),
             listed(99, &[("a", 15, 3), ("old", 4, 1), ("c", 20, 4)]),
         ];
+
         let watchers = [
             watched(&[11, 12, 15, 16, 20], &[(10, 20)]),
             watched(&[11, 12, 15, 16], &[(10, 12), (12, 18)]),
@@ -383,6 +395,7 @@ mod tests {
             assert!(timeline().observe(revision, name, value, change).is_err(), "{name} {value} at {revision}");
         }
         assert!(timeline().observe(12, "b", 2, Some(Added)).is_ok());
+
         let mut twice = timeline();
         twice.observe(21, "a", 9, Some(Added)).unwrap();
         assert!(twice.check(&[], &[])[0].contains("but was 3 since 15"));

@@ -18,6 +18,7 @@ fn run(input: &[u8]) {
     let Some(config) = yaml::to_json(config).ok().filter(|_| has_owners) else {
         return;
     };
+
     // Stored objects always have a name.
     object["metadata"]["name"] = "a".into();
     at("2026-01-01T00:00:01Z", &kind).update(None, &mut object, "other");
@@ -25,6 +26,7 @@ fn run(input: &[u8]) {
     let Ok(once) = apply("2026-01-01T00:00:02Z", &object, true) else {
         return;
     };
+
     check_decoded(&once, &kind.schema);
     let mut twice = apply("2026-01-01T00:00:03Z", &once, false).expect("the manager owns its fields");
     // As upstream, a value that decoding drops, such as a null, renews the timestamp, and the server then restores it.

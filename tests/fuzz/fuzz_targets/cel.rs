@@ -87,6 +87,7 @@ fn run(input: &[u8]) {
     if Program::parse(source).is_err() {
         return;
     }
+
     if let Ok(rule) = Rule::check(source, &SCHEMA, false) {
         let program = Program::parse_rule(source, &SCHEMA, false).expect("a checked rule can be compiled");
         assert_eq!(rule.uses_old_self, program.uses("oldSelf"));
@@ -94,6 +95,7 @@ fn run(input: &[u8]) {
     if let Err(why) = check::check(source, &Scope { names: &["self", "object"], ..Scope::default() }) {
         assert!(why.starts_with("compilation failed: "), "{why}");
     }
+
     let Some(plain) = evaluate(source) else { return };
     // The line break terminates a trailing comment in `source`.
     for nested in [format!("self.b ? ({source}\n) : self.n"), format!("[{source}\n][0]")] {

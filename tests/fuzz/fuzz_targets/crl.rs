@@ -35,6 +35,7 @@ fn revoked() -> Result<Revoked, rcgen::Error> {
         reason_code: Some(RevocationReason::KeyCompromise),
         invalidity_date: Some(date_time_ymd(2025, 1, 1)),
     };
+
     let list = CertificateRevocationListParams {
         this_update: date_time_ymd(2026, 1, 1),
         next_update: date_time_ymd(2056, 1, 1),

@@ -39,6 +39,7 @@ fn run(input: &[u8]) {
     let Some(mut definition) = rules::create(&DEFINITION, &input[..end]) else {
         return;
     };
+
     definition["status"]["acceptedNames"] = definition["spec"]["names"].clone();
     for kind in custom::build_kinds(&definition, definition.to_string().into(), None) {
         if let Some(object) = rules::create(&kind, &input[end + 1..]) {

@@ -14,6 +14,7 @@ fn run(input: &[u8]) {
     if patch.is_empty() {
         assert_eq!(patched, object);
     }
+
     patch.format_patched(text, &object, &kind.schema);
     check_patched(&patched, &kind.schema);
 }

@@ -43,6 +43,7 @@ fn run(input: &[u8]) {
         let text = format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(input));
         keys.extend(jwt::keys_in_pem(text.as_bytes()).unwrap_or_default());
     }
+
     if let Ok(json) = serde_json::from_slice::<Value>(input) {
         keys.extend(PublicKey::from_jwk(&json).ok().flatten());
         assert!(jwt::numeric_date(&json).is_err() || json.is_number() || json.is_null());

@@ -24,6 +24,7 @@ fn run(input: &[u8]) {
     else {
         return;
     };
+
     if let Some(old) = rules::create(kind, old.to_string().as_bytes()) {
         rules::update(kind, &old, new);
     }

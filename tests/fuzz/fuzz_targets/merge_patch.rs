@@ -14,6 +14,7 @@ fn run(input: &[u8]) {
     if patch.is_empty() {
         assert_eq!(patched, object);
     }
+
     // The first application may replace an object with a list and keep the `null` members of its items, so idempotence
     // is checked from the second on.
     let again = patch.apply(patched.clone()).expect("what was merged can be merged again");

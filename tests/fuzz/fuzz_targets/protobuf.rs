@@ -24,6 +24,7 @@ fn run(input: &[u8]) {
         codec::decode_value(&value, &kind.schema).map(|decoded| decoded.value)
     };
     let Ok(object) = decode(message) else { return };
+
     let mut again = Vec::new();
     protobuf::encode(&object, &kind.schema, &mut again);
     let again = decode(&again).expect("an encoded object can be decoded");

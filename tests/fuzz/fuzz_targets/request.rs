@@ -42,9 +42,11 @@ fn run(input: &[u8]) {
     if let Some(again) = read(method, &(encode_path(info.path) + &head.query().encode())) {
         assert_eq!(again.info(), info);
     }
+
     let user = User::anonymous();
     let asked = info.attributes(&user);
     assert_eq!((asked.verb, asked.is_resource), (info.verb.as_str(), info.is_resource()));
+
     let name_in_path = match &info.target {
         Target::NonResource => return assert_eq!(asked.path, info.path),
         Target::Malformed { .. } => return,
@@ -68,6 +70,7 @@ fn run(input: &[u8]) {
             asked.name
         }
     };
+
     let path = info.path.trim_matches('/');
     let needs_no_prefix =
         asked.namespace.is_empty() || (asked.resource == "namespaces" && name_in_path == asked.namespace);
@@ -83,6 +86,7 @@ fn rebuilt(info: &RequestInfo<'_>, asked: &Attributes<'_>, namespace: &str, name
     } else {
         format!("apis/{group}")
     };
+
     let verb = if info.legacy_watch || info.verb == Verb::Proxy {
         format!("{}/", asked.verb)
     } else {

@@ -24,6 +24,7 @@ fn run(input: &[u8]) {
     if let Ok(selector) = Selector::parse(text) {
         assert_eq!(Selector::parse(&selector.to_string()).as_ref(), Ok(&selector));
     }
+
     if let Ok(selector) = FieldSelector::parse(text) {
         let again = FieldSelector::parse(&selector.to_string()).expect("a printed selector can be read");
         // Terms are sorted by their source text, and `==` is formatted as `=`, so the order may change.

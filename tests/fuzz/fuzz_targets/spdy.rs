@@ -28,6 +28,7 @@ fn run(mut input: &[u8]) {
         let rest = declared.and_then(|length| input.get(HEADER_BYTES + length as usize..));
         let frame = read(&mut input);
         assert_eq!(frame.is_some().then_some(input), rest);
+
         let Some(frame) = frame else { return };
         let written = match &frame {
             Frame::Data { stream, bytes, last: false } => spdy::data(*stream, bytes),

@@ -13,6 +13,7 @@ fn run(input: &[u8]) {
     let Ok(patched) = patch.apply(object.clone(), &kind.schema) else {
         return;
     };
+
     if patch.is_empty() {
         assert_eq!(patched, object);
     }

@@ -49,6 +49,7 @@ fn chain(key: &KeyPair) -> [Vec<u8>; 3] {
     let mut root = params("root");
     root.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     root.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+
     let mut intermediate = params("intermediate");
     intermediate.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     intermediate.name_constraints = Some(NameConstraints {
@@ -59,6 +60,7 @@ fn chain(key: &KeyPair) -> [Vec<u8>; 3] {
         ],
         excluded_subtrees: vec![GeneralSubtree::DnsName(".b.example.org".to_owned())],
     });
+
     let mut leaf = params("leaf");
     let ascii = |text: &str| text.try_into().expect("the names are ASCII");
     leaf.subject_alt_names = vec![
@@ -67,6 +69,7 @@ fn chain(key: &KeyPair) -> [Vec<u8>; 3] {
         SanType::URI(ascii("spiffe://example.org:443/a")),
         SanType::IpAddress([192, 0, 2, 1].into()),
     ];
+
     leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     [(&leaf, &intermediate), (&intermediate, &root), (&root, &root)].map(|(subject, issuer)| {
         subject
@@ -101,6 +104,7 @@ fn signed_again(certificate: &[u8]) -> Option<Vec<u8>> {
         };
         Some([&[tag], length, content].concat())
     };
+
     let (signed, algorithm) = signed_part(certificate)?;
     let signature = [vec![0], SIGNERS[0].sign(signed).ok()?].concat();
     encode(SEQUENCE, &[signed, algorithm, &encode(BIT_STRING, &signature)?].concat())
@@ -119,6 +123,7 @@ fn run(input: &[u8]) {
     if let Ok(identity) = identity(input, input) {
         Roots::from_der(&identity.cert[..1]).expect("the certificate of an identity can be parsed");
     }
+
     let chain: Vec<Vec<u8>> = values(input).take(CHAIN_MAX).map(<[u8]>::to_vec).collect();
     if verifies(&ROOTS, &chain) {
         let leaf = signed_part(&chain[0]).map(|(signed, _)| signed);
@@ -126,6 +131,7 @@ fn run(input: &[u8]) {
         // The parser also accepts BER's other encodings of the outer sequence, which `signed_part` does not.
         assert!(leaf.is_none_or(|leaf| issued.any(|(signed, _)| signed == leaf)), "forged certificate");
     }
+
     let Some((root, below)) = chain.split_last() else { return };
     let Ok(roots) = Roots::from_der(&[root[..].into()]) else { return };
     verifies(

@@ -23,6 +23,7 @@ fn run(input: &[u8]) {
             assert_eq!(document, again);
         }
     }
+
     let Ok((value, _)) = document else { return };
     let json = print(&value);
     match serde_json::from_str(&json) {

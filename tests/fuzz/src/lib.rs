@@ -43,6 +43,7 @@ pub fn kind(input: &[u8]) -> Option<(Kind, &[u8])> {
     let (group_version, name) = full_name.rsplit_once('/')?;
     let (group, version) = group_version.split_once('/')?;
     let schema = catalog().kind(group, version, name)?;
+
     // The core group's `apiVersion` has no group and no slash.
     Some((
         Kind {

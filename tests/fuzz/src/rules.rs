@@ -20,6 +20,7 @@ pub fn create(kind: &Kind, json: &[u8]) -> Option<Value> {
     if !is_fine(&errors) {
         return None;
     }
+
     let mut stored = object.clone();
     kind.to_storage(&mut stored);
     kind.cells(&stored, NOW_UNIX);
@@ -61,6 +62,7 @@ fn decode(kind: &Kind, json: &[u8]) -> Option<Value> {
     metadata.insert("creationTimestamp".to_owned(), NOW.into());
     metadata.insert("uid".to_owned(), "01234567-89ab-cdef-0123-456789abcdef".into());
     kind.default(&mut object);
+
     let once = object.clone();
     kind.default(&mut object);
     assert_eq!(object, once);

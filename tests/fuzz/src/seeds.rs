@@ -74,6 +74,7 @@ fn steps(scenario: &Path) -> Vec<(String, Step)> {
     let name = scenario.file_stem().unwrap_or_default().display();
     let mut object = Value::Null;
     let mut steps = Vec::new();
+
     for (at, (text, mut answer)) in texts.split("\n- do: ").zip(answers).enumerate() {
         if answer["body"]["kind"] != "Status" {
             object = answer["body"].take();
@@ -92,6 +93,7 @@ fn step(text: &str, object: &Value) -> Option<Step> {
         Value::String(text) => text.clone().into_string().into_bytes(),
         other => other.to_string().into_bytes(),
     };
+
     let content_type = request["headers"]["Content-Type"].as_str().unwrap_or_default().to_owned();
     Some(Step {
         query: query.to_owned(),

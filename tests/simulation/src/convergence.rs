@@ -43,6 +43,7 @@ async fn has_converged(world: &Arc<World>) -> Result<()> {
     let unfinished = world.unfinished.lock().clone();
     ensure!(unfinished.is_empty(), "front-ends are still {unfinished:?}");
     ensure!(!world.consensus.lock().is_joint(), "the membership is still a joint one");
+
     let queries = world.scenario.final_members().into_iter().map(async |member| {
         timeout(QUERY_TIMEOUT, query(world, member))
             .await
@@ -53,6 +54,7 @@ async fn has_converged(world: &Arc<World>) -> Result<()> {
     let views = try_join_all(queries).await?;
     let agree = |field: fn(&View) -> u64| views.iter().all(|view| field(view) == field(&views[0]));
     ensure!(agree(|view| view.leader) && agree(|view| view.revision), "the members disagree: {views:?}");
+
     if !agree(|view| view.hash) {
         report::violation(Check::Convergence, format!("the members have different data: {views:?}"));
     }
@@ -70,6 +72,7 @@ async fn query(world: &Arc<World>, member: usize) -> Result<View> {
     let members = client.member_list(MemberListRequest::default()).await?.into_inner().members;
     let mut listed: Vec<_> = members.into_iter().map(|member| (member.name, member.learner)).collect();
     listed.sort();
+
     let voters: Vec<_> = world
         .scenario
         .final_members()

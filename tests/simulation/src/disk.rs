@@ -193,6 +193,7 @@ impl Engine for State {
         if self.disk.world.defect == Some(Defect::DivergedMember) && self.disk.member == 1 {
             defects::add_stray_object(&self.rows, &mut batch)?;
         }
+
         let before = MvccState::load_counters(&self.rows)?.revision;
         self.rows.write(batch)?;
         self.disk
@@ -204,6 +205,7 @@ impl Engine for State {
         if let Some(applied) = self.rows.get(key::CONSENSUS)?.as_deref().and_then(engine::decode_applied) {
             self.disk.world.consensus.lock().observe_applied(applied.membership);
         }
+
         if rand::random_ratio(1, WRITES_PER_FLUSH) {
             self.flush()
         } else {

@@ -122,6 +122,7 @@ impl Faults {
             Plan::RemovedMembers => self.return_removed_members(sim)?,
             _ => self.degrade(sim)?,
         }
+
         self.heal(sim);
         loop {
             self.step(sim)?;
@@ -136,11 +137,13 @@ impl Faults {
         if is_due && !self.has_begun_changes && self.have_all_joined() {
             self.begin_changes(sim);
         }
+
         self.processes().for_each(|process| process.supervise(sim));
         let is_finished = sim.step().unwrap_or_else(|error| {
             report::violation(Check::Crash, error.to_string());
             true
         });
+
         report::set_now(sim.elapsed());
         if is_finished || report::has_violation(Check::Crash) {
             Err(Over)
@@ -208,6 +211,7 @@ impl Faults {
             let fault = LEADER_CHANGES[self.rng.random_range(0..LEADER_CHANGES.len())];
             self.inject(sim, fault, leader);
         }
+
         if leader.is_none() && !self.world.scenario.hurt_bootstrap {
             self.next_at = sim.elapsed() + self.milliseconds(50, 200);
         } else if sim.elapsed() >= self.next_at {
@@ -226,6 +230,7 @@ impl Faults {
         let record = |name: &str| report::event(&format!("fault, {name}"), format_args!("{member} until {until:?}"));
         let host = sim.lookup(self.members[member - 1].process.host.as_str());
         let others: Vec<IpAddr> = self.hosts(sim).into_iter().filter(|other| *other != host).collect();
+
         match fault {
             Fault::Kill => {
                 record("kill");

@@ -54,10 +54,12 @@ async fn run(world: Arc<World>, number: usize, position: Arc<AtomicU64>) {
     if world.scenario.plan != Plan::Crashes {
         tokio::spawn(front_end.clone().probe(number));
     }
+
     // A rollback loses writes by design, so the checked history begins after it.
     if world.scenario.plan == Plan::RepeatedElection {
         world.healed.cancelled().await;
     }
+
     let watcher = Watcher { front_end: front_end.clone(), position };
     tokio::spawn(watcher.clone().run());
     if number == EVICTING {
@@ -72,6 +74,7 @@ async fn run(world: Arc<World>, number: usize, position: Arc<AtomicU64>) {
     while watcher.position() < revision {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     world.unfinished.lock().remove(&number);
     std::future::pending().await
 }
@@ -86,6 +89,7 @@ impl FrontEnd {
             let connecting = network::channel(shared.connections.clone(), url);
             async move { defects::intercept(defect, connecting.await?).await }
         };
+
         let store = Store::connect(Config::new(members, connect));
         let [registers, _] = [REGISTERS, LEASES].map(|prefix| {
             let spec = ResourceSpec { prefix: prefix.into(), namespaced: false, fields: Vec::new() };
@@ -99,6 +103,7 @@ impl FrontEnd {
                 },
             )
         });
+
         store.start();
         store.wait_ready().await;
         registers.loaded().await;

@@ -116,6 +116,7 @@ impl History {
         let (key, span) = self.requests.get_mut(&request.0).expect("the request has begun");
         span.op.outcome = outcome;
         span.returned = returned;
+
         let kind = match (span.op.call, outcome) {
             (Call::Get, _) => "operation, read",
             (_, Outcome::Done) => "operation, write",
@@ -164,6 +165,7 @@ impl History {
         let MvccState { revision, compact_revision, .. } = MvccState::load_counters(state)?;
         let range = (after.max(compact_revision), revision);
         let mut reader = ChangeLogReader::new(state, REGISTERS.as_bytes(), range, revision, compact_revision, true)?;
+
         while let Some(applied) = reader.next_txn()? {
             for event in &applied.events {
                 let (change, stored) = match event.kind() {
@@ -201,6 +203,7 @@ impl History {
                 by_key.entry(key).or_default().push(span.clone());
             }
         }
+
         for (key, spans) in by_key {
             let problem = match linearizability::check::<Register>(&None, spans) {
                 CheckResult::Linearizable => continue,

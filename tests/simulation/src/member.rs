@@ -57,6 +57,7 @@ impl Machine {
             disk,
             joins: AtomicBool::new(is_added),
         });
+
         let shared = host.clone();
         let mut process = Process::new(sim, member_name(number), move |terminate| shared.clone().run(terminate));
         if is_added {
@@ -99,6 +100,7 @@ fn read_files(path: &Path) -> io::Result<Files> {
     if path.is_file() {
         return Ok(vec![(path.to_owned(), Some(fs::read(path)?))]);
     }
+
     let mut files = vec![(path.to_owned(), None)];
     for entry in fs::read_dir(path)? {
         files.extend(read_files(&entry?.path())?);

@@ -117,6 +117,7 @@ impl Connections {
             is_reset: AtomicBool::new(false),
             reader: AtomicWaker::new(),
         });
+
         self.ends.lock().push(Arc::downgrade(&end));
         Ok(Connection {
             stream,
@@ -174,6 +175,7 @@ impl Connection {
         if let Some(transmission) = &mut self.transmission {
             ready!(transmission.as_mut().poll(cx));
         }
+
         let mut bytes = [0; PACKET_BYTES];
         let mut packet = ReadBuf::new(&mut bytes[..buf.remaining().min(PACKET_BYTES)]);
         ready!(self.stream()?.poll_read(cx, &mut packet))?;

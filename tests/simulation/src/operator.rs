@@ -50,6 +50,7 @@ async fn execute(world: Arc<World>, command: Command) {
         if let Ok(Err(error)) = &outcome {
             tracing::info!(target: "simulation", "{command:x?} failed at member {member}: {error:#}");
         }
+
         match (command, outcome) {
             (Command::Change(..), _) => sleep(RETRY_INTERVAL).await,
             (Command::MoveLeader(_), Ok(Ok(()))) => return report::count("fault, leader transfer", 1),

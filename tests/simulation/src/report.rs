@@ -126,6 +126,7 @@ impl Report {
                 .iter()
                 .map(|(check, message)| format!("  {check:?}: {message}\n")),
         );
+
         if !self.passed() {
             let flags: String = flags.map(|flag| format!(" {flag}")).collect();
             text += &format!("  repeat with: make simulate SEED={seed} ARGS='--trace{flags}'\n");

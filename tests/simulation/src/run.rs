@@ -42,6 +42,7 @@ pub fn run(seed: u64, Options { plan, defect }: Options) {
     let mut rng = StdRng::seed_from_u64(seed);
     let world = Arc::new(World::new(Scenario::choose(&mut rng, plan.or(defect.map(Defect::plan))), defect));
     tracing::info!(target: "simulation", "{:?}", world.scenario);
+
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
         .tick_duration(TICK)
@@ -51,20 +52,24 @@ pub fn run(seed: u64, Options { plan, defect }: Options) {
         // The convergence check has the deadline.
         .simulation_duration(Duration::MAX)
         .build();
+
     let members = world
         .scenario
         .all_members()
         .map(|number| member::Machine::new(&mut sim, &world, number))
         .collect();
+
     let front_ends: Vec<Process> = (1..=world.scenario.front_ends)
         .map(|number| front_end::register(&mut sim, &world, number))
         .collect();
     let (commands, inbox) = mpsc::unbounded_channel();
     sim.client(operator::HOST, operator::run(world.clone(), inbox));
+
     let mut faults = Faults::new(world.clone(), rng, members, front_ends, commands);
     let Err(Over) = faults.run(&mut sim);
     world.history.lock().check();
     report::count("time, simulated milliseconds", sim.elapsed().as_millis() as u64);
+
     // The hosts' destructors would run outside the simulation.
     std::mem::forget(sim);
 }

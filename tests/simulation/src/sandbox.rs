@@ -27,6 +27,7 @@ pub fn run(seed: u64, trace: Option<Targets>, simulation: impl FnOnce() + Send +
         let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_timer(time);
         tracing_subscriber::registry().with(lines).with(filter).init();
     }
+
     // Members get relative paths, so that the process id reaches no message.
     let directory = scratch_directory(std::process::id());
     fs::create_dir(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
@@ -43,6 +44,7 @@ pub fn run(seed: u64, trace: Option<Targets>, simulation: impl FnOnce() + Send +
         simulation();
         check_threads();
     })?;
+
     // The hook has reported a panic.
     let _ = thread.join();
     fs::remove_dir_all(&directory)?;

@@ -96,10 +96,12 @@ impl Scenario {
         }
         scenario.plan = plan;
         scenario.changes = Vec::new();
+
         // With a long log, members catch up from entries, and otherwise mostly from snapshots.
         if rng.random() {
             scenario.snapshot_entries = 1000;
         }
+
         match plan {
             Plan::RepeatedElection => scenario.members = DIVERGED_MEMBER,
             Plan::RemovedMembers => scenario.changes = (2..=scenario.members).map(Change::Remove).collect(),

@@ -30,6 +30,7 @@ pub fn run(seeds: Range<u64>, options: Options) -> Result<bool> {
         failed: Vec::new(),
         counts: Counts::default(),
     });
+
     let next = || sweep.lock().remaining.next();
     let work = || -> Result<()> {
         while let Some(seed) = next() {
@@ -38,12 +39,14 @@ pub fn run(seeds: Range<u64>, options: Options) -> Result<bool> {
         }
         Ok(())
     };
+
     thread::scope(|scope| {
         let workers: Vec<_> = (0..thread::available_parallelism()?.get()).map(|_| scope.spawn(work)).collect();
         workers
             .into_iter()
             .try_for_each(|worker| worker.join().expect("a worker panicked"))
     })?;
+
     let Sweep { finished, mut failed, counts, .. } = sweep.into_inner();
     failed.sort_unstable();
     match failed.len() {
@@ -75,6 +78,7 @@ fn run_child(seed: u64, options: Options) -> Result<Report> {
         .stderr(Stdio::piped())
         .spawn()
         .context("cannot start a seed")?;
+
     let directory = sandbox::scratch_directory(child.id());
     let output = child.wait_with_output()?;
     Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {

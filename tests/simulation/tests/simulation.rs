@@ -21,12 +21,14 @@ fn verdict(output: &str) -> &str {
 fn seeds_pass_and_exercise_the_cluster() {
     let (passed, output) = simulate(&["--seeds", "36", "--plan", "crashes"]);
     assert!(passed, "{output}");
+
     let count = |kind: &str| {
         let count = output
             .lines()
             .find_map(|line| line.strip_suffix(kind)?.trim().parse::<u64>().ok());
         count.unwrap_or_default()
     };
+
     for (kind, least) in [
         ("raft, leader elected", 80),
         ("raft, snapshot installed", 3),

@@ -22,6 +22,7 @@ fn main() -> Result<()> {
         json!({"path": request.path, "body": body, "expected": request.expected})
     });
     println!("{}", json!({"flags": mocks.flags()?, "objects": mocks.objects(), "requests": requests}));
+
     for line in std::io::stdin().lines() {
         match line?.as_str() {
             "repair" => mocks.repair()?,

@@ -86,12 +86,14 @@ fn start() -> Result<()> {
     if arguments.defects {
         return check_each_defect(&defects::ALL.map(|(name, ..)| name));
     }
+
     // Choose the seed before entering the namespaces, because this program re-executes itself inside them.
     let seed = arguments.seed.unwrap_or_else(|| rand::random_range(0..1_000_000));
     let variables = [("SEED", seed.to_string())];
     if let Some(previous) = &arguments.upgrade_from {
         return with_sandbox(&variables, || check_upgrade(&arguments, previous, seed));
     }
+
     match &arguments.defect[..] {
         [] => with_sandbox(&variables, || torture(&arguments, seed)),
         [name] => with_sandbox(&variables, || check_defect(name, seed)),
@@ -151,6 +153,7 @@ fn check_each_defect(names: &[&str]) -> Result<()> {
             missed.push(*name);
         }
     }
+
     ensure!(missed.is_empty(), "defect checks failed: {}", missed.join(", "));
     println!("all planted defects were detected");
     Ok(())
@@ -168,6 +171,7 @@ fn passes_defect_check(name: &str) -> Result<bool> {
             println!("{name}: ok, {seconds:.1} s");
             return Ok(true);
         }
+
         println!("{name}: FAILED in run {run} of {runs}, {seconds:.1} s");
         println!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     }
@@ -182,6 +186,7 @@ fn check_defect(name: &str, seed: u64) -> Result<()> {
         ensure!(findings.is_empty(), "nothing was planted, and {} violations were found", findings.len());
         return Ok(());
     }
+
     let detected = findings.iter().any(|finding| finding.contains(expected));
     ensure!(detected, "{name} was planted, and {expected:?} is not among {} findings", findings.len());
     Ok(())

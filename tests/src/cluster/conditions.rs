@@ -34,6 +34,7 @@ impl Cluster {
         let Some(leader) = statuses.values().find(leads) else {
             return false;
         };
+
         *target = target.or(leader["raftIndex"].as_u64());
         own["raftAppliedIndex"].as_u64() >= *target
     }
@@ -57,6 +58,7 @@ impl Cluster {
             if leader == 0 || members.iter().any(|member| &member["leader"] != leader) {
                 return Ok(None);
             }
+
             let leading = members.iter().find(|member| &member["member"]["ID"] == leader);
             Ok(leading.and_then(|member| member["member"]["name"].as_str()).map(str::to_owned))
         })
@@ -73,6 +75,7 @@ impl Cluster {
             let Ok(responses) = self.ctl(&["hashkv", "--rev", &newest.to_string()]) else {
                 return Ok(None);
             };
+
             let hash = |entry: &Value| (entry["HashKV"]["hash"].as_u64(), entry["HashKV"]["compact_revision"].as_u64());
             let hashes: Vec<_> = responses.as_array().into_iter().flatten().map(hash).collect();
             let equal = hashes.len() == self.stores && hashes.windows(2).all(|pair| pair[0] == pair[1]);

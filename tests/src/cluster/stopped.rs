@@ -29,6 +29,7 @@ impl Cluster {
             .filter(|argument| !argument.is_empty())
             .map(|argument| String::from_utf8_lossy(argument).into_owned())
             .collect();
+
         ensure!(
             arguments.iter().any(|argument| argument.contains("kuorum")),
             "{name}: pid {pid} belongs to another program"
@@ -102,6 +103,7 @@ impl Stopped<'_> {
             .append(true)
             .create(true)
             .open(self.cluster.log(&self.name))?;
+
         let mut arguments = command.iter().chain(&self.arguments);
         let child = Command::new(arguments.next().context("an empty command line")?)
             .args(arguments)
@@ -112,6 +114,7 @@ impl Stopped<'_> {
             .spawn()
             .with_context(|| format!("restart {}", self.name))?;
         fs::write(self.cluster.pid_file(&self.name), child.id().to_string())?;
+
         // Reap the child when it exits. A zombie would look alive to `down`.
         std::thread::spawn(move || {
             let mut child = child;

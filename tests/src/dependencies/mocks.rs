@@ -64,6 +64,7 @@ impl Mocks {
                 UnixListener::bind(dir.path().join("kms.sock"))?,
             ))
         })?;
+
         let port = tcp.local_addr()?.port();
         let target = server.url.replace("https://localhost", "127.0.0.1");
         runtime.spawn(async move {
@@ -74,6 +75,7 @@ impl Mocks {
                 };
             }
         });
+
         set_responses(&server.responses, &format!("https://{host}:{port}"));
         Ok(Mocks {
             dir,
@@ -118,11 +120,13 @@ impl Mocks {
         let ca = &self.server.ca_pem;
         let address = format!("{}:{}", self.host, self.port);
         self.write("ca.crt", ca)?;
+
         let issuer = json!({"url": format!("https://{address}"), "audiences": ["a"], "certificateAuthority": ca});
         let jwt = json!({"jwt": [{"issuer": issuer, "claimMappings": {"username": {"claim": "sub", "prefix": ""}}}]});
         let endpoint = format!("unix://{}", self.path("kms.sock").display());
         let kms = json!({"kms": {"apiVersion": "v2", "name": "mock", "endpoint": endpoint}});
         let encrypted = json!({"resources": [{"resources": ["secrets"], "providers": [kms]}]});
+
         let rules = json!({"rules": [{"level": "Metadata", "resources": [{"resources": ["podtemplates"]}]}]});
         let tracing = json!({"endpoint": address, "samplingRatePerMillion": 1_000_000});
         let files = [
@@ -142,6 +146,7 @@ impl Mocks {
             ("authorization-webhook-config-file", self.kubeconfig("authorize")?),
             ("requestheader-client-ca-file", self.write("proxy-ca.crt", ca)?),
         ];
+
         let others = "--authorization-mode=Webhook --authorization-webhook-version=v1 --authentication-token-webhook-version=v1 \
             --audit-webhook-mode=blocking --audit-webhook-initial-backoff=100ms --audit-log-maxsize=10 \
             --encryption-provider-config-automatic-reload --disable-admission-plugins=ServiceAccount \
@@ -161,13 +166,16 @@ impl Mocks {
             "clientConfig": {"url": format!("https://{host}:{port}/admit"), "caBundle": ca},
             "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["limitranges"]}],
         }]);
+
         let api = json!({
             "group": "example.com", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
             "service": {"namespace": "default", "name": "s", "port": port}, "insecureSkipTLSVerify": true,
         });
+
         let node = json!({
             "addresses": [{"type": "Hostname", "address": host}], "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
         });
+
         let pod = json!({"nodeName": "n", "containers": [{"name": "c", "image": "i"}]});
         [
             ("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", named("a", "webhooks", webhook)),
@@ -222,6 +230,7 @@ impl Mocks {
             fs::rename(path.with_extension("saved"), &path)?;
             pipe.map_or(Ok(()), |mut pipe| pipe.write_all(&content))?;
         }
+
         self.audit_lock = None;
         self.fault.send_replace(None);
         Ok(())
@@ -238,6 +247,7 @@ fn set_responses(responses: &MockResponses, url: &str) {
             )
         });
     };
+
     review("/authenticate", "status", |review| {
         let is_valid = review["spec"]["token"]
             .as_str()
@@ -246,6 +256,7 @@ fn set_responses(responses: &MockResponses, url: &str) {
     });
     review("/authorize", "status", |_| json!({"allowed": true}));
     review("/admit", "response", |review| json!({"uid": review["request"]["uid"], "allowed": true}));
+
     for (path, body) in [
         ("/audit", json!({})),
         ("/.well-known/openid-configuration", json!({"issuer": url, "jwks_uri": format!("{url}/keys")})),

@@ -78,6 +78,7 @@ impl Ledger {
         if revision <= newest_before {
             self.report(format!("{name} was written at {revision}, after {newest_before} had been acknowledged"));
         }
+
         self.newest.fetch_max(revision, Ordering::SeqCst);
         self.acknowledged.fetch_add(1, Ordering::SeqCst);
         let mut objects = self.objects();
@@ -123,6 +124,7 @@ impl Ledger {
         if let Some(violation) = self.violation() {
             bail!("{violation}");
         }
+
         let list = api.list(&ListParams::default()).await.context("list")?;
         let revision: u64 = list.metadata.resource_version.as_deref().unwrap_or_default().parse()?;
         ensure!(
@@ -130,10 +132,12 @@ impl Ledger {
             "the list is at revision {revision}, but {} was acknowledged",
             self.newest()
         );
+
         let mut present = BTreeMap::new();
         for object in list.items.iter().filter(|object| !is_root_ca_config_map(&object.name_any())) {
             present.insert(object.name_any(), (value_of(object)?, revision_of(object)?));
         }
+
         let objects = self.objects();
         let mut lost = Vec::new();
         for (name, history) in objects.iter() {
@@ -143,6 +147,7 @@ impl Ledger {
                 (Some(AckedWrite::Deleted) | None, None) => true,
                 _ => false,
             };
+
             let as_possible = history
                 .possible
                 .iter()
@@ -154,12 +159,14 @@ impl Ledger {
                 ));
             }
         }
+
         ensure!(
             lost.is_empty(),
             "{} objects differ from their acknowledged writes: {}",
             lost.len(),
             lost[..lost.len().min(5)].join("; ")
         );
+
         let unexpected: Vec<&String> = present.keys().filter(|name| !objects.contains_key(*name)).collect();
         ensure!(unexpected.is_empty(), "objects that were never written: {unexpected:?}");
         Ok(())

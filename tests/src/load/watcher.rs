@@ -36,6 +36,7 @@ pub(super) async fn run(
     let mut last: u64 = from.parse()?;
     let mut received: BTreeMap<String, ReceivedEvents> = BTreeMap::new();
     let mut stopped_at = None;
+
     loop {
         if *stop.borrow() {
             // Events for acknowledged writes may still be in flight.
@@ -43,6 +44,7 @@ pub(super) async fn run(
             if missing.is_empty() {
                 return Ok(());
             }
+
             let since = *stopped_at.get_or_insert_with(Instant::now);
             ensure!(
                 since.elapsed() < TIMEOUT,
@@ -51,11 +53,13 @@ pub(super) async fn run(
                 &missing[..missing.len().min(5)]
             );
         }
+
         let parameters = WatchParams::default().timeout(60);
         let Ok(Ok(stream)) = tokio::time::timeout(IDLE_TIMEOUT, api.watch(&parameters, &last.to_string())).await else {
             tokio::time::sleep(BACKOFF).await;
             continue;
         };
+
         let mut stream = std::pin::pin!(stream);
         // An error or the end of the stream means that the server went away. Resume from the same revision.
         while let Ok(Ok(Some(event))) = tokio::time::timeout(IDLE_TIMEOUT, stream.try_next()).await {
@@ -73,13 +77,16 @@ pub(super) async fn run(
                 }
                 WatchEvent::Error(_) => break,
             };
+
             let revision = revision_of(object)?;
             let name = object.name_any();
             ensure!(revision > last, "watcher {index}: {name} at {revision} came after {last}");
             last = revision;
+
             if is_root_ca_config_map(&name) {
                 continue;
             }
+
             let entry = received.entry(name.clone()).or_default();
             match event {
                 WatchEvent::Added(_) => {
@@ -95,6 +102,7 @@ pub(super) async fn run(
                     entry.deleted = true;
                 }
             }
+
             if *stop.borrow() && missing(&ledger, &received).is_empty() {
                 return Ok(());
             }
@@ -113,6 +121,7 @@ fn missing(ledger: &Ledger, received: &BTreeMap<String, ReceivedEvents>) -> Vec<
                 missing.push(format!("{name} at {}", put.0));
             }
         }
+
         if deleted && !received.deleted {
             missing.push(format!("{name} deleted"));
         }

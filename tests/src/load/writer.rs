@@ -44,6 +44,7 @@ pub(super) async fn run(id: usize, apis: Vec<Api<ConfigMap>>, ledger: Arc<Ledger
             if delete && number % 2 == 0 {
                 continue;
             }
+
             value += 1;
             let newest = ledger.newest();
             let request = request(&apis[server % apis.len()], &name, step, value);
@@ -51,6 +52,7 @@ pub(super) async fn run(id: usize, apis: Vec<Api<ConfigMap>>, ledger: Arc<Ledger
                 Ok(outcome) => outcome,
                 Err(_) => WriteOutcome::Unknown,
             };
+
             match outcome {
                 WriteOutcome::Done(Some(object)) if !delete => match revision_of(&object) {
                     Ok(revision) => ledger.record_put(&name, value, revision, newest),
@@ -98,6 +100,7 @@ async fn request(api: &Api<ConfigMap>, name: &str, step: u64, value: u64) -> Wri
     } else {
         api.delete(name, &DeleteParams::default()).await.map(|_| None)
     };
+
     match result {
         Ok(object) => WriteOutcome::Done(object.map(Box::new)),
         Err(kube::Error::Api(status)) => match status.code {

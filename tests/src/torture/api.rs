@@ -108,16 +108,19 @@ impl Api {
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_client_auth_cert(vec![certificate], key)?;
+
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+
         let last_uses = Arc::new(LastUses::default());
         let opened = last_uses.clone();
         let tcp = ServiceExt::<Uri>::map_response(tcp, move |stream: TokioIo<TcpStream>| {
             lock(&opened).extend(addresses(&extras(&stream.connected())).map(|key| (key, Instant::now())));
             stream
         });
+
         let tcp = Connector::new(ServiceExt::<Uri>::map_err(tcp, BoxError::from));
         let connector = HttpsConnectorBuilder::new()
             .with_tls_config(tls)
@@ -149,6 +152,7 @@ impl Api {
                 .map_err(|error| (Cause::Reset, error.to_string()))?;
             Ok(BufferedResponse { code, body: body.to_bytes() })
         };
+
         match self.attempt(server, called, buffered).await {
             Ok(response) => {
                 self.record_status(server, called, response.code, || response.status().message);
@@ -228,6 +232,7 @@ impl Api {
             .header("Accept", "application/json")
             .body(Full::new(body))
             .map_err(|error| (Cause::Unsent, error.to_string()))?;
+
         let sent = Instant::now();
         let response = self.http.request(request).await.map_err(|error| self.classify(error, sent))?;
         lock(&self.last_uses).extend(addresses(response.extensions()).map(|key| (key, sent)));
@@ -242,6 +247,7 @@ impl Api {
             Some(idle) if idle >= IDLE_MIN => Cause::IdleRace,
             _ => Cause::Reset,
         };
+
         let error = anyhow::Error::from(error);
         let elapsed = sent.elapsed();
         (

@@ -54,6 +54,7 @@ impl<'a> Backup<'a> {
         if let Ok(clocks) = &cluster.clocks {
             backup.env.extend(clocks.env(faults::CLOCK)?);
         }
+
         let process = backup.start(FLAGS)?;
         backup.wait_for(1)?;
         Ok(Self {
@@ -76,6 +77,7 @@ impl<'a> Backup<'a> {
         self.repair_location()?;
         let timeline = registers.timeline();
         let mut lists = Vec::new();
+
         for range in self.backup.wait_for(timeline.last())? {
             let revision = |end: &str| range[end]["revision"].as_u64().context("a range has no revision");
             let first = revision("first")?.max(timeline.first());
@@ -88,6 +90,7 @@ impl<'a> Backup<'a> {
                 }
             }
         }
+
         self.recorder.add(Counter::Restores, lists.len() as u64);
         timeline
             .check(&[], &lists)
@@ -114,6 +117,7 @@ impl<'a> Backup<'a> {
             }
             _ => &[],
         };
+
         let faults = self.recorder.faults();
         ensure!(causes.iter().any(|cause| faults.contains_key(cause)), "no fault explains a gap in the backup: {gap}");
         Ok(())
@@ -122,6 +126,7 @@ impl<'a> Backup<'a> {
     fn restore(&self, revision: u64) -> Result<ListResult<u32>> {
         let directory = tempfile::tempdir_in(self.cluster.dir())?;
         let restored = self.backup.restore(directory.path(), &[&format!("--revision={revision}")])?;
+
         // A restore stops before a transaction that continues. No transaction writes a register and another key.
         let is_near = |reached: u64| reached <= revision && revision - reached < TXN_OPS_MAX as u64;
         let reached = restored["revision"].as_u64();
@@ -148,11 +153,13 @@ fn read_registers(data_dir: &Path) -> Result<Vec<(String, u64, u32)>> {
     let database = disks::open_state(data_dir)?;
     let prefix = format!("k/registry/core/configmaps/{NAMESPACE}/");
     let mut registers = Vec::new();
+
     for entry in database.iterator(rocksdb::IteratorMode::Start) {
         let (key, row) = entry?;
         let Some(name) = key.strip_prefix(prefix.as_bytes()) else {
             continue;
         };
+
         let object: Value = serde_json::from_slice(&row[JSON_OFFSET..])?;
         if let Some(value) = object["data"]["value"].as_str() {
             let mod_revision = u64::from_le_bytes(row[8..16].try_into()?);

@@ -92,6 +92,7 @@ mod tests {
                 .parse::<i64>()
                 .unwrap()
         };
+
         let now = seconds();
         clocks.set("wall", 10_800).unwrap();
         assert!((10_800..14_400).contains(&(seconds() - now)));

@@ -104,11 +104,13 @@ impl Cluster {
             .as_ref()
             .map_or(PathBuf::from("/run/torture"), |dir| dir.path().to_path_buf());
         fs::create_dir_all(&dir)?;
+
         // One spare member, for the fault that adds and removes a member.
         let members: Vec<String> = (1..=size.members + 1).map(|number| format!("storage-{number}")).collect();
         let front_ends: Vec<String> = (1..=size.front_ends).map(|number| format!("apiserver-{number}")).collect();
         let mut hosts: Vec<Host> = members.iter().chain(&front_ends).map(|name| host_of(name)).collect();
         hosts.push(LOAD_BALANCER);
+
         let network = Network::new(&hosts)?;
         let clocks = Clocks::build(&dir);
         let node = |name: &String| {
@@ -122,6 +124,7 @@ impl Cluster {
                 },
             )
         };
+
         let cluster = Self {
             size,
             network,
@@ -141,6 +144,7 @@ impl Cluster {
             _temporary: temporary,
         };
         cluster.generate_certificates(&members)?;
+
         if cluster.power_loss.is_err() {
             members.iter().try_for_each(|member| cluster.create_disk(member))?;
         }
@@ -156,12 +160,14 @@ impl Cluster {
         for host in hosts {
             pki.args(["--san", &self.network.address(host)]);
         }
+
         for member in members {
             // Include the suite's address, because its proxies impersonate members.
             let address = self.network.address(host_of(member));
             let suite = self.network.address(SUITE);
             pki.args(["--member", &format!("{member}={address},{suite}")]);
         }
+
         if let Ok(clocks) = &self.clocks {
             clocks.attach("pki", &mut pki)?;
             clocks.set("pki", PKI_AGE_SECONDS)?;
@@ -201,9 +207,11 @@ impl Cluster {
             self.set_cluster_flags(&name, &flags);
             self.start_node(&name)?;
         }
+
         for name in self.front_ends() {
             self.start_node(&name)?;
         }
+
         self.start_load_balancer()?;
         for name in self.front_ends() {
             self.wait_ready(&name)?;
@@ -239,6 +247,7 @@ impl Cluster {
                 "    server {name} {address}\n    server {name}-unready {address} backup no-check\n"
             ));
         }
+
         let bind = format!("{}:{SECURE_PORT}", self.network.address(LOAD_BALANCER));
         let expand = |line: &str| match line.strip_prefix("@SERVERS@") {
             Some(options) => servers.replace('\n', options),
@@ -247,6 +256,7 @@ impl Cluster {
         let config: String = template.split_inclusive('\n').map(expand).collect();
         let file = self.dir.join("haproxy.cfg");
         fs::write(&file, config)?;
+
         let program = sandbox::find_program("haproxy").context("haproxy is missing: deploy/scripts/setup test")?;
         let mut command = self.network.command(LOAD_BALANCER, &program);
         command.arg("-db").arg("-f").arg(file);
@@ -269,6 +279,7 @@ impl Cluster {
         } else {
             self.apiserver_arguments(name, &mut command);
         }
+
         command.args(flags);
         if let Ok(clocks) = &self.clocks {
             clocks.attach(name, &mut command)?;
@@ -276,6 +287,7 @@ impl Cluster {
         if let Ok(disks) = &self.hung_disks {
             disks.attach(&mut command);
         }
+
         node.process = Some(Process::start(name, command, &self.log(name))?);
         Ok(())
     }
@@ -291,6 +303,7 @@ impl Cluster {
         command.arg(format!("--listen-peer-urls={}", self.peer_url(name)));
         command.arg(format!("--advertise-client-urls={}", self.client_url(name)));
         command.arg(format!("--initial-cluster-token={}", lock(&self.token)));
+
         for (flag, file) in [
             ("--cert-file", &certificate),
             ("--key-file", &key),
@@ -314,9 +327,11 @@ impl Cluster {
             .arg(format!("--secure-port={SECURE_PORT}"))
             .arg(format!("--storage-servers={}", members.join(",")));
         command.arg(format!("--event-ttl={}s", EVENT_TTL.as_secs()));
+
         // Long enough for two health checks by the load balancer.
         command.arg("--shutdown-delay-duration=1500ms");
         command.args(["--controllers=*", "--enable-admission-plugins=NodeRestriction"]);
+
         for (flag, file) in [
             ("--storage-cafile", store.join("ca.crt")),
             ("--storage-certfile", store.join("front-end.crt")),

@@ -110,6 +110,7 @@ impl Fixture {
             .worker_threads(2)
             .enable_all()
             .build()?;
+
         let mut proxies = Vec::new();
         if let Some(tampering) = tampering {
             for member in cluster.voters() {
@@ -120,6 +121,7 @@ impl Fixture {
             }
             cluster.set_proxy_urls(proxies.iter().map(|proxy| proxy.url.clone()).collect());
         }
+
         cluster.start()?;
         let api = Api::new(cluster.servers(), &cluster.pki(), recorder.clone())?;
         Ok((Self { recorder, cluster: Arc::new(cluster), runtime, api }, proxies))
@@ -182,6 +184,7 @@ fn tampered_proxy(tampering: Tampering, expected: &str, seed: u64) -> Result<Vec
     if tampering == Tampering::IgnoreRevision {
         fixture.restart_front_ends()?;
     }
+
     proxies.iter().for_each(FaultyProxy::arm);
     match tampering {
         Tampering::IgnoreRevision => fixture.runtime.block_on(load.list_first_revision(seed)),
@@ -191,6 +194,7 @@ fn tampered_proxy(tampering: Tampering, expected: &str, seed: u64) -> Result<Vec
         }
         _ => {}
     }
+
     if !fixture.wait_for_violation(expected) {
         fixture.runtime.block_on(load.finish())?;
     }
@@ -213,6 +217,7 @@ fn unsynced(seed: u64) -> Result<Vec<String>> {
     let members = fixture.cluster.voters();
     let load = fixture.load(seed)?;
     std::thread::sleep(SHORT_LOAD);
+
     if cluster.power_loss.is_ok() {
         cluster.with_sync_fault(&members, SyncFault::Lying, || {
             std::thread::sleep(SHORT_LOAD);
@@ -224,6 +229,7 @@ fn unsynced(seed: u64) -> Result<Vec<String>> {
         members.iter().try_for_each(|member| cluster.kill(member))?;
         members.iter().try_for_each(|member| disks::roll_back(cluster, member))?;
     }
+
     members.iter().try_for_each(|member| cluster.start_node(member))?;
     // A member that notices the loss refuses to start.
     let is_found = fixture.wait_for_violation("");
@@ -246,6 +252,7 @@ fn forgotten_vote() -> Result<Vec<String>> {
         .context("no follower")?;
     disks::save_copies(cluster, std::slice::from_ref(&voter))?;
     cluster.kill(&leader)?;
+
     // Members respond one after another, so the voter may have reported its old term beside the new leader.
     let elected = crate::wait::until(format!("{voter} to follow another leader"), || {
         let statuses = cluster.status();
@@ -255,9 +262,11 @@ fn forgotten_vote() -> Result<Vec<String>> {
             .find(|status| own.is_some_and(|own| own["leader"] == status["member"]["ID"]));
         Ok(followed.and_then(|status| status["member"]["name"].as_str().map(str::to_owned)))
     })?;
+
     for member in cluster.voters().iter().filter(|name| **name != leader) {
         cluster.kill(member)?;
     }
+
     disks::roll_back(cluster, &voter)?;
     cluster.start_node(&voter)?;
     fixture
@@ -274,6 +283,7 @@ fn short_snapshot(seed: u64) -> Result<Vec<String>> {
     std::thread::sleep(SHORT_LOAD);
     let mut contents = fixture.runtime.block_on(load.finish())?;
     ensure!(fixture.recorder.violations().is_empty(), "violations were found before the defect was planted");
+
     let snapshot = membership::save_snapshot(&fixture.cluster, "short.db")?;
     fixture.idle().create_registers(1)?;
     contents.insert("late-0".to_owned(), 0);
@@ -296,6 +306,7 @@ fn reused_revision(seed: u64) -> Result<Vec<String>> {
     let members = fixture.cluster.voters();
     let load = fixture.load(seed)?;
     std::thread::sleep(SHORT_LOAD);
+
     let contents = fixture.runtime.block_on(load.finish())?;
     ensure!(fixture.recorder.violations().is_empty(), "violations were found before the defect was planted");
     disks::save_copies(cluster, &members)?;

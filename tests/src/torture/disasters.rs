@@ -61,6 +61,7 @@ impl IdleCluster<'_> {
             })?,
             Disaster::RemovedMembers => self.undo_by_restore(epoch, |_| self.return_removed_members())?,
         }
+
         self.cluster.forget_terms();
         self.cluster.converge(RECOVERY_TIMEOUT)?;
         self.check_restored(contents)
@@ -88,6 +89,7 @@ impl IdleCluster<'_> {
             cluster.kill(name)?;
             fs::remove_dir_all(cluster.data(name))?;
         }
+
         let file = cluster.dir().join("survivor.db").display().to_string();
         if offline {
             cluster.kill(&survivor)?;
@@ -112,6 +114,7 @@ impl IdleCluster<'_> {
         let cluster = self.cluster;
         let mut reverted = self.cluster.voters();
         let newer = reverted.pop().context("no members")?;
+
         // A slow copy causes an election. With that later term, the newer member could depose the others' leader.
         wait::until("copies without an election after them", || {
             let term = cluster.term();
@@ -123,6 +126,7 @@ impl IdleCluster<'_> {
         cluster.converge(RECOVERY_TIMEOUT)?;
         cluster.stop(&newer)?;
         self.restart_from_copies(&reverted)?;
+
         // Until the others have committed something, the newer member could win an election, and nothing would be lost.
         self.runtime
             .block_on(self.api.retry(Method::GET, RegisterObject::PATH, String::new()))?;
@@ -183,6 +187,7 @@ impl IdleCluster<'_> {
                 list.revision
             ));
         }
+
         let restored: Contents = list.items.into_iter().map(|(name, _, value)| (name, value)).collect();
         let differs = |name: &&String| restored.get(*name) != contents.get(*name);
         if let Some(name) = contents.keys().chain(restored.keys()).find(differs) {
@@ -201,6 +206,7 @@ impl IdleCluster<'_> {
         let SendOutcome::Response(response) = self.api.send(server, Method::GET, &path, "").await else {
             bail!("server {server} does not respond to a watch");
         };
+
         let event: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         if response.code != 410 && event["object"]["code"] != 410 {
             self.recorder

@@ -90,6 +90,7 @@ pub fn corrupt(cluster: &Cluster, member: &str, name: &str) -> Result<()> {
             corrupted = true;
         }
     }
+
     ensure!(corrupted, "{member} has no object {name}");
     Ok(database.flush()?)
 }

@@ -71,6 +71,7 @@ mod tests {
         times.fault_in_effect(105);
         times.record_ack(104, 303);
         assert!(times.is_pending(), "that write may have been committed before the fault");
+
         times.record_ack(304, 310);
         times.record_ack(311, 900);
         assert_eq!(times.pauses()["kill"], [Duration::from_nanos(200)]);

@@ -357,11 +357,13 @@ impl FaultPlan {
             Fault::Compact,
             Fault::MoveLeader,
         ];
+
         let [one, other, third, fourth, fifth] = std::array::from_fn(|_| member());
         bag.push(Fault::Lasting(Degradation::OneWay { is_inbound: rng.random() }, fourth));
         bag.push(Fault::Lasting(Degradation::RoundTrip(rng.random_range(100..=300)), fifth));
         bag.push(Fault::Loss(one, rng.random_range(5..30)));
         bag.push(Fault::Delay(other, rng.random_range(20..200)));
+
         let hours = if rng.random_bool(0.5) { 3 } else { -3 };
         bag.push(Fault::Clock(third, hours * 3600));
         bag.push(Fault::Disaster(Disaster::LostQuorum { offline: rng.random_bool(0.5) }));
@@ -378,6 +380,7 @@ impl Iterator for FaultPlan {
         if self.bag.is_empty() {
             self.refill();
         }
+
         let mut faults = vec![self.bag.pop()?];
         let concurrent = [1, 1, 2, 3][self.rng.random_range(0..4)];
         while faults.len() < concurrent
@@ -386,9 +389,11 @@ impl Iterator for FaultPlan {
         {
             faults.push(next);
         }
+
         let hold_ms = self.limits.hold_max.as_millis() as u64;
         // Most faults are short, some are long.
         let hold = self.rng.random_range(200..=hold_ms).min(self.rng.random_range(200..=hold_ms));
+
         let rest = [0, 500, 1000, 3000][self.rng.random_range(0..4)];
         let think = [0, 0, 5, 50][self.rng.random_range(0..4)];
         let is_lasting = matches!(faults[0], Fault::Lasting(..));

@@ -77,6 +77,7 @@ impl Outage<'_> {
             std::thread::sleep(DOWN_MIN);
             recorder.failover_times().begin(self.kind, recorder.now());
         }
+
         begin()?;
         recorder.failover_times().fault_in_effect(recorder.now());
         std::thread::sleep(hold);
@@ -131,6 +132,7 @@ impl Injector {
         if is_measured || matches!(fault, Fault::Lasting(..)) {
             cluster.converge(RECOVERY_TIMEOUT)?;
         }
+
         let outage = Outage { recorder: &self.recorder, kind: fault.kind(), is_measured };
         match fault {
             Fault::Kill(Target::AllMembers) => {
@@ -267,6 +269,7 @@ impl Injector {
                 if action.is_finished() {
                     break;
                 }
+
                 if let Some(leader) = self.claim(Target::Leader) {
                     self.cluster.kill(&leader.name)?;
                     self.cluster.start_node(&leader.name)?;
@@ -351,10 +354,12 @@ impl Injector {
             relays.push(relay);
             Ok(())
         };
+
         for other in self.cluster.voters().iter().filter(|other| *other != name) {
             redirect(host_of(other), host, self.cluster.peer_port(name))?;
             redirect(host, host_of(other), self.cluster.peer_port(other))?;
         }
+
         for front_end in front_ends {
             redirect(host_of(front_end), host, CLIENT_PORT)?;
         }
@@ -386,6 +391,7 @@ impl Injector {
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
+
         drop(file);
         fs::remove_file(ballast)?;
         Ok(())

@@ -102,6 +102,7 @@ impl Load {
         let namespace = json!({"metadata": {"name": NAMESPACE}});
         api.retry(Method::POST, "/api/v1/namespaces", namespace.to_string()).await?;
         services::create_quotas(&api).await?;
+
         let registers = History::<RegisterObject>::begin(&api, recorder.clone()).await?;
         let services = History::<ServiceObject>::begin(&api, recorder.clone()).await?;
         let start_revision = registers.last_revision();
@@ -119,17 +120,20 @@ impl Load {
         for _ in 0..size.workers {
             workers.push(tokio::spawn(objects.clone().run(seed(), stopped.clone())));
         }
+
         workers.push(tokio::spawn(lists::run(api.clone(), registers.clone(), seed(), stopped.clone())));
         workers.push(tokio::spawn(lists::run(api.clone(), services.clone(), seed(), stopped.clone())));
         for _ in 0..SERVICE_WORKERS {
             workers.push(tokio::spawn(services::run(api.clone(), services.clone(), seed(), stopped.clone())));
         }
+
         workers.push(tokio::spawn(evictions::run(api.clone(), seed(), stopped.clone())));
         let leadership = Arc::new(leases::Leadership::default());
         for id in 0..CANDIDATES {
             let candidate = leases::run(api.clone(), recorder.clone(), leadership.clone(), id, stopped.clone());
             workers.push(tokio::spawn(candidate));
         }
+
         let events = Arc::new(expiry::CreatedEvents::default());
         workers.push(tokio::spawn(expiry::run(api.clone(), recorder.clone(), events.clone(), epoch, stopped)));
         Ok(Self {
@@ -193,6 +197,7 @@ impl Load {
         for worker in self.workers {
             worker.await.context("a worker panicked")?;
         }
+
         // A request whose response was lost may still be in flight.
         tokio::time::sleep(Duration::from_millis(500)).await;
         let mut contents = Contents::new();
@@ -205,6 +210,7 @@ impl Load {
             contents = last.items.iter().map(|(name, _, value)| (name.clone(), *value)).collect();
             self.registers.record_list(last);
         }
+
         let registers = join_watchers(&self.until, &self.registers, self.register_watchers).await?;
         self.registers.check(&registers);
         let services = join_watchers(&self.service_until, &self.services, self.service_watchers).await?;
@@ -213,9 +219,11 @@ impl Load {
             quotas.finish().await?;
             events.finish().await?;
         }
+
         services::check_allocations(&self.services);
         services::check_no_leaks(&self.api, &self.services).await?;
         expiry::check_expired(&self.api, &self.recorder, &self.events).await?;
+
         let written = tokio::task::spawn_blocking(|| self.checker.join())
             .await?
             .ok()

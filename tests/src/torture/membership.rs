@@ -56,6 +56,7 @@ pub fn replace_after_volume_loss(cluster: &Cluster, name: &str, hold: Duration) 
     fs::remove_dir_all(cluster.data(name))?;
     cluster.start_node(name)?;
     std::thread::sleep(hold.min(Duration::from_secs(3)));
+
     let old = retry("list the members", id)?;
     retry("replace the member", || {
         // The member has been replaced already if only the response to the last attempt was lost.
@@ -64,6 +65,7 @@ pub fn replace_after_volume_loss(cluster: &Cluster, name: &str, hold: Duration) 
         }
         Ok(())
     })?;
+
     retry("promote the replacement member", || {
         // Restart the process if it has exited, as a service manager would.
         if cluster.has_exited(name) {
@@ -90,6 +92,7 @@ pub fn add_and_remove_member(cluster: &Cluster, hold: Duration) -> Result<()> {
             .ctl(&["member", "add", &name, "--peer-urls", &url, "--learner"])
             .map(drop)
     })?;
+
     retry("start the new member", || join(cluster, &name))?;
     retry("promote the new member", || {
         let is_learner =
@@ -140,6 +143,7 @@ pub fn remove_wrong_member(cluster: &Cluster, hold: Duration) -> Result<()> {
     let (dead, live) = voters.split_at((voters.len() - 1) / 2);
     dead.iter().try_for_each(|name| cluster.kill(name))?;
     std::thread::sleep(hold.min(Duration::from_secs(3)));
+
     let is_accepted = retry("get the rejection", || match cluster.ctl_at(live, &["member", "remove", &live[0]]) {
         Ok(_) => Ok(true),
         Err(error) if dead.iter().any(|name| format!("{error:#}").contains(name)) => Ok(false),
@@ -157,6 +161,7 @@ pub fn remove_wrong_member(cluster: &Cluster, hold: Duration) -> Result<()> {
 pub fn change_address(cluster: &Cluster, name: &str) -> Result<()> {
     cluster.stop(name)?;
     cluster.change_peer_port(name);
+
     // A member that loses its volume finds its peers through this flag.
     let flags = [format!("--initial-cluster={}", initial_cluster(cluster))];
     cluster
@@ -164,6 +169,7 @@ pub fn change_address(cluster: &Cluster, name: &str) -> Result<()> {
         .iter()
         .for_each(|voter| cluster.set_cluster_flags(voter, &flags));
     cluster.start_node(name)?;
+
     let url = cluster.peer_url(name);
     retry("update the peer URL", || {
         cluster
@@ -191,11 +197,13 @@ pub fn restore(cluster: &Cluster, epoch: impl Display, file: &str) -> Result<()>
     let members = initial_cluster(cluster);
     let token = format!("restored-{epoch}");
     cluster.set_token(&token);
+
     for name in cluster.voters() {
         let data = cluster.data(&name);
         if data.exists() {
             fs::remove_dir_all(&data)?;
         }
+
         let data = data.display().to_string();
         let restore = ["snapshot", "restore", file, "--name", &name, "--data-dir", &data];
         let into = ["--initial-cluster", &members, "--initial-cluster-token", &token];

@@ -98,6 +98,7 @@ impl Network {
         ip("link add torture type bridge")?;
         ip(&format!("addr add {}/24 dev torture", self.address(SUITE)))?;
         ip("link set torture up")?;
+
         for host in hosts {
             let name = namespace_name(*host);
             ip(&format!("netns add {name}"))?;
@@ -173,6 +174,7 @@ impl Network {
         let mut input = String::new();
         let mut output = String::new();
         let mut nat = String::new();
+
         for rule in rules {
             // Writing to a string cannot fail.
             let _ = match *rule {
@@ -187,6 +189,7 @@ impl Network {
                 }
             };
         }
+
         let mut text = "flush ruleset\n".to_owned();
         for (table, chain, rules) in [
             ("ip fault_input", "filter hook input priority 0", input),
@@ -222,6 +225,7 @@ mod tests {
             Rule::Lose { host: Host(5), percent: 20 },
             Rule::Redirect { from: Host(5), to: Host(6), port: 2380, relay: 7001 },
         ];
+
         let expected = "flush ruleset
 table ip fault_input { chain fault { type filter hook input priority 0;
 ip saddr 10.0.0.4 drop

@@ -40,6 +40,7 @@ pub fn cut(disk: &Path) -> Result<()> {
         // This commits the journal, and so makes renames and deletions durable ahead of unsynced contents.
         File::create(disk.join("journal-commit"))?.sync_all()?;
     }
+
     let path = disk.to_string_lossy();
     run_tool(&["xfs_io", "-x", "-c", "shutdown", &path], None)?;
     run_tool(&["umount", &path], None)?;
@@ -51,10 +52,12 @@ fn write_back_some_pages(path: &Path) -> Result<()> {
     if path.is_dir() {
         return fs::read_dir(path)?.try_for_each(|entry| write_back_some_pages(&entry?.path()));
     }
+
     let length = fs::metadata(path)?.len();
     let part = (length / PARTS_MAX + 1).next_multiple_of(PAGE_BYTES);
     let offsets = (0..length).step_by(part as usize).filter(|_| rand::random());
     let commands: Vec<String> = offsets.map(|offset| format!("-csync_range {offset} {part}")).collect();
+
     if !commands.is_empty() {
         let file = path.to_string_lossy();
         // The last command waits for the writes that the others have started.

@@ -57,10 +57,12 @@ impl Probes<'_> {
                 committed_at = Instant::now();
                 lock(&self.acknowledged).push((committed_at, revision_of(&serde_json::from_slice(&response.body)?)));
             }
+
             let pause = committed_at.elapsed();
             if !self.api.is_ready(server).await {
                 unready_at = Instant::now();
             }
+
             let failure = format!("has committed no write for {} s", pause.as_secs());
             ensure!(pause.min(unready_at.elapsed()) < PAUSE_MAX, "apiserver-{server} is ready, but {failure}");
             ensure!(!is_connected || pause < PAUSE_MAX, "apiserver-{server} reaches a majority, but {failure}");
@@ -92,6 +94,7 @@ impl Probes<'_> {
                 Ok(_) => return Ok(()),
                 Err(_) => {}
             }
+
             while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
                 let event: Value = serde_json::from_slice(&rest.split_to(end + 1))?;
                 if event["type"] == "ERROR" {
@@ -100,6 +103,7 @@ impl Probes<'_> {
                 }
                 *position = revision_of(&event["object"]).max(*position);
             }
+
             let missed = lock(&self.acknowledged)
                 .iter()
                 .copied()

@@ -198,6 +198,7 @@ impl Recorder {
         if server != 0 || lock(&self.graceful).is_none_or(|since| called < since) {
             return;
         }
+
         match cause {
             Cause::IdleRace => self.increment(Counter::CutOff),
             _ => self.report_violation(format!("a request failed during a graceful restart, {cause}: {message}")),

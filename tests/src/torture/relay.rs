@@ -81,12 +81,14 @@ async fn forward(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unp
                 Ok(length @ 1..) => chunk.truncate(length),
                 _ => return,
             }
+
             busy_until = busy_until.max(Instant::now()) + shape.time_per_byte * chunk.len() as u32;
             if sender.send((busy_until + shape.delay, chunk)).await.is_err() {
                 return;
             }
         }
     };
+
     let write = async move {
         while let Some((due, chunk)) = chunks.recv().await {
             sleep_until(due).await;
@@ -94,6 +96,7 @@ async fn forward(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unp
                 return;
             }
         }
+
         // The peer may have closed already.
         let _ = to.shutdown().await;
     };
@@ -114,10 +117,12 @@ mod tests {
         let (mut far, _) = target.accept().await.unwrap();
         let started = Instant::now();
         near.write_all(b"there").await.unwrap();
+
         let mut text = [0; 5];
         far.read_exact(&mut text).await.unwrap();
         far.write_all(b"again").await.unwrap();
         assert_eq!(&text, b"there");
+
         near.read_exact(&mut text).await.unwrap();
         assert_eq!(&text, b"again");
         assert!(started.elapsed() >= 4 * DELAY);

@@ -30,15 +30,18 @@ pub fn summary(seed: u64, recorder: &Recorder) -> String {
         count(Counter::NotSent),
         count(Counter::Lists),
     );
+
     text += &format!(
         "watch events: {} checked; {} streams resumed, {} expired (410)\n",
         count(Counter::Events),
         count(Counter::Resumed),
         count(Counter::Expired)
     );
+
     if count(Counter::Restores) > 0 {
         text += &format!("restores of the backup: {} checked\n", count(Counter::Restores));
     }
+
     text += &format!("failed requests: {}\nfaults: {}\n", list(&recorder.failures()), list(&recorder.faults()));
     for (&kind, pauses) in recorder.failover_times().pauses() {
         text += &format!(
@@ -49,6 +52,7 @@ pub fn summary(seed: u64, recorder: &Recorder) -> String {
             pauses.len()
         );
     }
+
     if count(Counter::CutOff) > 0 {
         text += &format!("idle connections closed under a request in graceful restarts: {}\n", count(Counter::CutOff));
     }
@@ -71,6 +75,7 @@ pub fn to_json(seed: u64, recorder: &Recorder) -> Value {
         let seconds = |percent| quantile(pauses, percent).as_secs_f64();
         by_kind.insert(kind.to_owned(), json!({"times": pauses.len(), "median": seconds(50), "longest": seconds(100)}));
     }
+
     json!({
         "seed": seed,
         "seconds": Duration::from_nanos(recorder.now()).as_secs(),

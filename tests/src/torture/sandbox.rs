@@ -27,6 +27,7 @@ pub fn check() -> Result<()> {
     for (tool, package) in [("unshare", "util-linux"), ("ip", "iproute2"), ("nft", "nftables")] {
         ensure!(find_program(tool).is_some(), "{tool} is missing (package {package})");
     }
+
     let mut trial = unshare_command();
     trial.args(["sh", "-c", "ip link add torture0 type bridge && nft add table inet torture"]);
     let mut child = trial
@@ -36,6 +37,7 @@ pub fn check() -> Result<()> {
         .spawn()?;
     let mut text = String::new();
     child.stderr.take().context("stderr")?.read_to_string(&mut text)?;
+
     let status = child.wait()?;
     ensure!(status.success(), "the kernel does not allow namespaces, bridges or nftables: {}", text.trim());
     Ok(())
@@ -92,6 +94,7 @@ pub fn run_tool(arguments: &[&str], input: Option<&str>) -> Result<String> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
+
     let mut child = command.spawn()?;
     let mut stdin = child.stdin.take().context("stdin")?;
     stdin.write_all(input.unwrap_or_default().as_bytes())?;

@@ -53,12 +53,14 @@ pub fn run(previous: &Path, load_size: LoadSize, seed: u64) -> Result<Arc<Record
         recorder: recorder.clone(),
         previous: previous.to_path_buf(),
     };
+
     if let Err(error) = upgrade
         .run_under_load(load_size, seed)
         .and_then(|()| upgrade.cluster.check_logs())
     {
         recorder.report_violation(format!("{error:#}"));
     }
+
     if !recorder.violations().is_empty() {
         let target = report::log_dir(seed);
         upgrade.cluster.keep_logs(&target)?;
@@ -74,6 +76,7 @@ impl Upgrade {
             .chain(&FRONT_ENDS)
             .for_each(|name| self.install(name, Release::Previous));
         self.cluster.start()?;
+
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -81,6 +84,7 @@ impl Upgrade {
         let api = Api::new(self.cluster.servers(), &self.cluster.pki(), self.recorder.clone())?;
         let load = runtime.block_on(Load::start(api, self.recorder.clone(), load_size, 0, seed))?;
         self.settle()?;
+
         let level = self.number(MEMBERS[0], "supportedFeatureLevel")?;
         self.wait_for_level(level)?;
         self.run_mixed_cluster(level)?;
@@ -91,9 +95,11 @@ impl Upgrade {
             .chain(&FRONT_ENDS)
             .try_for_each(|name| self.switch(name, Release::Current))?;
         self.wait_for_level(level)?;
+
         if level < SUPPORTED_LEVEL {
             self.raise_level()?;
         }
+
         let load = runtime.block_on(load.watch_transactions(seed))?;
         if level < SUPPORTED_LEVEL {
             self.check_previous_release_is_excluded(level)?;
@@ -106,6 +112,7 @@ impl Upgrade {
         let [new, old, _] = MEMBERS;
         self.switch(new, Release::Current)?;
         self.switch(FRONT_ENDS[0], Release::Current)?;
+
         for (leader, follower) in [(old, new), (new, old)] {
             self.move_leader(leader)?;
             self.expect_refused_raise(level, &format!("member {old} runs kuorum"))?;
@@ -226,6 +233,7 @@ impl Upgrade {
         // Each installed snapshot becomes a database with a new number.
         let database = || fs::read_to_string(self.cluster.data(name).join("state/CURRENT-STATE"));
         let before = database()?;
+
         for missed in MISSED_ENTRIES {
             let target = self.number(name, "raftIndex")? + missed;
             self.kill(name)?;
@@ -238,6 +246,7 @@ impl Upgrade {
                     .then_some(()))
             })?;
             self.start(name)?;
+
             if database()? != before {
                 self.recorder.record_fault("snapshot transfer");
                 return Ok(());
@@ -251,6 +260,7 @@ impl Upgrade {
         if level == SUPPORTED_LEVEL {
             return Ok(());
         }
+
         let refusal = retry("get a response to the raise", || match self.cluster.ctl(&["feature-level", "raise"]) {
             Ok(output) => Ok(format!("none: {output}")),
             Err(error) if format!("{error:#}").contains("cannot raise") => Ok(error.to_string()),

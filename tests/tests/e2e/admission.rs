@@ -30,6 +30,7 @@ fn check_service_accounts(k: &Kubectl) -> Result<()> {
     run(&["run", "a", "--image=example.com/a:1"])?;
     let pod = k.json(&["-n", "accounts", "get", "pod", "a"])?;
     ensure!(pod["spec"]["serviceAccountName"] == "default", "{pod}");
+
     let mount = &pod["spec"]["containers"][0]["volumeMounts"][0];
     ensure!(mount["mountPath"] == "/var/run/secrets/kubernetes.io/serviceaccount", "{mount}");
     ensure!(mount["name"].as_str().is_some_and(|name| name.starts_with("kube-api-access-")), "{mount}");
@@ -58,6 +59,7 @@ fn check_limit_ranges(k: &Kubectl) -> Result<()> {
     std::fs::write(file.path(), range)?;
     k.run(&["-n", "limits", "create", "-f", &file.path().display().to_string()])?;
     k.run(&["-n", "limits", "run", "a", "--image=example.com/a:1"])?;
+
     let pod = k.json(&["-n", "limits", "get", "pod", "a"])?;
     let resources = &pod["spec"]["containers"][0]["resources"];
     ensure!(resources["limits"]["cpu"] == "200m" && resources["requests"]["cpu"] == "200m", "{resources}");
@@ -74,6 +76,7 @@ fn check_pod_security(k: &Kubectl) -> Result<()> {
     let (code, _, text) = k.try_run(&["label", "namespace", "safe", levels[0], levels[1]])?;
     let warning = r#"existing pods in namespace "safe" violate the new PodSecurity enforce level "baseline:latest""#;
     ensure!(code == 0 && text.contains(warning) && text.contains("a: privileged"), "{text}");
+
     let error = k.fails(&["-n", "safe", "run", "b", "--image=i", "--privileged"])?;
     ensure!(error.contains(r#"violates PodSecurity "baseline:latest": privileged"#), "{error}");
     let (code, _, text) = k.try_run(&["-n", "safe", "create", "deployment", "d", "--image=i"])?;
@@ -95,10 +98,12 @@ fn quota_holds_across_two_front_ends() -> Result<()> {
     let two = two?;
     one.create_namespace("q")?;
     one.run(&["-n", "q", "create", "quota", "few", &format!("--hard=pods={QUOTA_PODS}")])?;
+
     let used = |k: &Kubectl| -> Result<String> {
         k.run(&["-n", "q", "get", "quota", "few", "-o", "jsonpath={.status.used.pods}"])
     };
     wait::until("the quota status", || Ok((used(&one)? == "0").then_some(())))?;
+
     let burst: Vec<Child> = (0..BURST)
         .map(|i| {
             let k = if i % 2 == 0 { &one } else { &two };
@@ -106,10 +111,12 @@ fn quota_holds_across_two_front_ends() -> Result<()> {
             run.stdout(Stdio::null()).stderr(Stdio::null()).spawn().context("start kubectl")
         })
         .collect::<Result<_>>()?;
+
     let mut created = 0;
     for mut child in burst {
         created += usize::from(child.wait()?.success());
     }
+
     ensure!(created == QUOTA_PODS, "{created} pods were created");
     ensure!(used(&two)? == QUOTA_PODS.to_string());
     let error = two.fails(&["-n", "q", "run", "late", "--image=i"])?;

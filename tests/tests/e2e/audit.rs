@@ -32,6 +32,7 @@ fn audit_log_has_every_user_and_no_secret_values() -> Result<()> {
     let _machine = lock_machine();
     let dir = tempfile::tempdir()?;
     let policy = dir.path().join("policy.yaml");
+
     let tokens = dir.path().join("tokens.csv");
     let log = dir.path().join("logs/audit.log");
     fs::write(
@@ -47,15 +48,18 @@ rules:
 ",
     )?;
     fs::write(&tokens, "alice-token,alice,alice-uid,dev\nbob-token,bob,bob-uid\n")?;
+
     let server = Dev::start(&[
         format!("--audit-policy-file={}", policy.display()),
         format!("--audit-log-path={}", log.display()),
         format!("--token-auth-file={}", tokens.display()),
     ])?;
     let k = Kubectl::newest(&server.kubeconfig())?;
+
     // Use a kubeconfig without the administrator's certificate, so that the token determines the user.
     let empty_kubeconfig = dir.path().join("nobody");
     fs::write(&empty_kubeconfig, "{apiVersion: v1, kind: Config, clusters: [], users: [], contexts: []}")?;
+
     let tokenless = k.with_kubeconfig(&empty_kubeconfig);
     let endpoint = server.endpoint().to_owned();
     let run_as = |token: &str, arguments: &[&str]| {
@@ -65,6 +69,7 @@ rules:
         all.extend(arguments);
         tokenless.try_run(&all)
     };
+
     k.run(&["create", "secret", "generic", "s", "--from-literal=password=planted"])?;
     k.run(&["create", "configmap", "c", "--from-literal=a=1"])?;
     k.run(&["create", "rolebinding", "alice", "--clusterrole=cluster-admin", "--user=alice"])?;
@@ -84,9 +89,11 @@ rules:
             .is_some_and(|agent| agent.starts_with("kubectl"))
     );
     ensure!(created[0]["responseStatus"]["code"] == 201 && created[0]["requestObject"].is_null());
+
     let created = completed_events(&all, admin, "create", "configmaps");
     ensure!(created[0]["requestObject"]["data"] == json!({"a": "1"}));
     ensure!(created[0]["responseObject"]["metadata"]["uid"].is_string());
+
     let allowed = completed_events(&all, "alice", "get", "configmaps");
     ensure!(allowed.len() == 1 && allowed[0]["annotations"]["authorization.k8s.io/decision"] == "allow");
     let reason = allowed[0]["annotations"]["authorization.k8s.io/reason"]
@@ -96,6 +103,7 @@ rules:
         reason.starts_with("RBAC: allowed by RoleBinding \"alice/default\" of ClusterRole \"cluster-admin\""),
         "{reason}"
     );
+
     let denied = completed_events(&all, "bob", "get", "secrets");
     ensure!(denied[0]["responseStatus"]["code"] == 403, "{denied:?}");
     ensure!(denied[0]["annotations"]["authorization.k8s.io/decision"] == "forbid");
@@ -103,6 +111,7 @@ rules:
         all.iter().any(|e| e["responseStatus"]["code"] == 401 && e["user"] == json!({})),
         "unauthenticated requests are logged too"
     );
+
     // Secret values are never logged, and every event has an audit ID.
     let text = fs::read_to_string(&log)?;
     ensure!(!text.contains("planted") && !text.contains("cGxhbnRlZA"));

@@ -40,6 +40,7 @@ fn read_only_user_can_list_but_not_get_pods() -> Result<()> {
         .to_string();
     let text = k.run(&["apply", "-f", &manifest])?;
     ensure!(text.lines().count() == 3 && text.lines().all(|line| line.ends_with("created")), "{text}");
+
     let role = k.json(&["get", "clusterrole", "read-only-user"])?;
     ensure!(role["metadata"].get("namespace").is_none(), "{role}");
     wait::until("the service account of kube-system", || {
@@ -57,6 +58,7 @@ fn read_only_user_can_list_but_not_get_pods() -> Result<()> {
     ensure!(can_i(&k, &["get", "pods", "-A"])?);
     ensure!(!can_i(&k, &["get", "pods", "-A", USER])?);
     ensure!(can_i(&k, &["list", "pods", "-A", USER])?);
+
     let list = k.run(&["auth", "can-i", "--list", USER])?;
     let pods = list.lines().find(|line| line.starts_with("pods ")).context("pods are listed")?;
     ensure!(pods.contains("[list]"), "{list}");
@@ -75,11 +77,13 @@ fn default_roles_are_aggregated_and_enforced() -> Result<()> {
         let user = format!("--user={user}");
         k.run(&["create", "rolebinding", "-n", "shop", &user[7..], &role, &user])?;
     }
+
     // The aggregation controller passes rules from view to edit, and from edit to admin.
     wait::until("rules of admin, edit and view", || {
         let ada_can = |verb, resource| can_i(&k, &[verb, resource, "-n", "shop", "--as=ada"]);
         Ok((ada_can("create", "roles")? && ada_can("get", "secrets")? && ada_can("get", "pods")?).then_some(()))
     })?;
+
     for (user, verb, resource, allowed) in [
         ("vera", "list", "deployments.apps", true),
         ("vera", "get", "secrets", false),
@@ -94,6 +98,7 @@ fn default_roles_are_aggregated_and_enforced() -> Result<()> {
         ensure!(can_i(&k, &arguments)? == allowed, "{user} {verb} {resource}");
         ensure!(!can_i(&k, &[verb, resource, "-n", "default", &format!("--as={user}")])?, "{user} in default");
     }
+
     // Ada can grant only the permissions that she holds.
     k.run(&["create", "rolebinding", "-n", "shop", "more", "--clusterrole=edit", "--user=bob", "--as=ada"])?;
     let error = k.fails(&[
@@ -107,6 +112,7 @@ fn default_roles_are_aggregated_and_enforced() -> Result<()> {
         "--as=ada",
     ])?;
     ensure!(error.contains("is attempting to grant RBAC permissions not currently held:"), "{error}");
+
     // `auth reconcile` adds missing rules and reports them.
     let manifest = paths::repository()
         .join("tests/manifests/read-only-user.yaml")
@@ -115,6 +121,7 @@ fn default_roles_are_aggregated_and_enforced() -> Result<()> {
     let text = k.run(&["auth", "reconcile", "-f", &manifest])?;
     ensure!(text.contains("clusterrole.rbac.authorization.k8s.io/read-only-user reconciled"), "{text}");
     k.run(&["patch", "clusterrole", "read-only-user", "--type=merge", "-p", r#"{"rules": []}"#])?;
+
     let (_, text, stderr) = k.try_run(&["auth", "reconcile", "-f", &manifest])?;
     ensure!(stderr.contains("missing rules added"), "{text}{stderr}");
     ensure!(can_i(&k, &["list", "pods", "-A", USER])?);

@@ -24,6 +24,7 @@ fn python_script(name: &str) -> Result<()> {
     client
         .arg(paths::repository().join("tests/clients").join(name))
         .arg(server.kubeconfig());
+
     let result = script::run(name, &mut client);
     server.check_alive()?;
     result.map(drop)
@@ -51,6 +52,7 @@ fn with_client<F: Future<Output = Result<()>>>(test: impl FnOnce(Client) -> F) -
         .worker_threads(2)
         .enable_all()
         .build()?;
+
     let result = runtime.block_on(async {
         let client = dev::client(&server.kubeconfig()).await?;
         tokio::time::timeout(TIMEOUT * 4, test(client))
@@ -108,9 +110,11 @@ fn kube_rs_watcher() -> Result<()> {
         for i in 0..5 {
             api.create(&PostParams::default(), &secret(&format!("before-{i}"))).await?;
         }
+
         let listing = watcher::watcher(api.clone(), watcher::Config::default().page_size(2)).boxed();
         let streaming = watcher::watcher(api.clone(), watcher::Config::default().streaming_lists()).boxed();
         let mut watchers = Vec::new();
+
         for (name, stream) in [("listing", listing), ("streaming", streaming)] {
             watchers.push(tokio::spawn(async move {
                 let mut touched = stream.applied_objects();
@@ -125,9 +129,11 @@ fn kube_rs_watcher() -> Result<()> {
                 Ok(received)
             }));
         }
+
         for i in 0..5 {
             api.create(&PostParams::default(), &secret(&format!("later-{i}"))).await?;
         }
+
         let expected: BTreeSet<String> = (0..5).flat_map(|i| [format!("before-{i}"), format!("later-{i}")]).collect();
         for watcher in watchers {
             let received = watcher.await??;
@@ -149,6 +155,7 @@ fn kube_rs_reflector() -> Result<()> {
         for i in 0..20 {
             api.create(&PostParams::default(), &config_map(&format!("cm-{i}"))).await?;
         }
+
         for i in 0..20 {
             if i % 2 == 0 {
                 api.delete(&format!("cm-{i}"), &DeleteParams::default()).await?;
@@ -157,6 +164,7 @@ fn kube_rs_reflector() -> Result<()> {
                 api.patch(&format!("cm-{i}"), &PatchParams::default(), &patch).await?;
             }
         }
+
         let converged = async {
             loop {
                 // Ignore the namespace's own ConfigMap, kube-root-ca.crt.
@@ -165,6 +173,7 @@ fn kube_rs_reflector() -> Result<()> {
                     .into_iter()
                     .filter(|cm| cm.name_any().starts_with("cm-"))
                     .collect();
+
                 let changed = |cm: &ConfigMap| cm.data.as_ref().is_some_and(|data| data["a"] == "changed");
                 if state.len() == 10 && state.iter().all(|cm| changed(cm)) {
                     return;
@@ -172,6 +181,7 @@ fn kube_rs_reflector() -> Result<()> {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
+
         tokio::time::timeout(TIMEOUT, converged)
             .await
             .context("the store did not converge")?;

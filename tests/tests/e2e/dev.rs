@@ -20,10 +20,12 @@ fn data_survives_restarts() -> Result<()> {
     println!("first start: {} ms", server.startup_time.as_millis());
     let mode = std::fs::metadata(server.kubeconfig())?.permissions().mode() & 0o777;
     ensure!(mode == 0o600, "the kubeconfig is readable by others: {mode:o}");
+
     let output = server.output();
     for line in ["endpoint:", "kubeconfig:", "kubectl --kubeconfig"] {
         ensure!(output.contains(line), "{line} is not in {output}");
     }
+
     let k = Kubectl::newest(&server.kubeconfig())?;
     k.run(&["create", "cm", "kept", "--from-literal=a=1"])?;
     let uid = k.run(&["get", "cm", "kept", "-o", "jsonpath={.metadata.uid}"])?;
@@ -55,6 +57,7 @@ fn the_log_level_follows_debug_flags_v() -> Result<()> {
         let output = server.output();
         ensure!(output.matches("patch does not apply").count() == expected_lines, "after {verbosity}: {output}");
     }
+
     ensure!(server.output().contains("request{audit_id="), "the lines of a request must carry its audit ID");
     ensure!(k.run(&["get", "--raw", "/flagz"])?.contains("\nlog-level=warn\n"), "/flagz must show --log-level");
     Ok(())
@@ -68,6 +71,7 @@ fn startup_error(data_dir: &std::path::Path, flags: &[String]) -> Result<String>
     let status = process.wait()?;
     let text = process.output();
     ensure!(!status.success(), "startup should have failed: {text}");
+
     let lines: Vec<&str> = text.lines().collect();
     ensure!(lines.len() == 1, "more than a line: {text}");
     println!("{}", lines[0]);
@@ -83,6 +87,7 @@ fn closed_stdout_prints_no_error() -> Result<()> {
         .stderr(Stdio::piped())
         .spawn()?;
     drop(process.stdout.take());
+
     let text = process.wait_with_output()?.stderr;
     ensure!(text.is_empty(), "{}", String::from_utf8_lossy(&text));
     Ok(())
@@ -107,6 +112,7 @@ fn startup_errors_are_one_line() -> Result<()> {
     let copied = Command::new("cp").arg("-a").arg(server.data_dir()).arg(&corrupted).status()?;
     ensure!(copied.success());
     std::fs::write(corrupted.join("store/FORMAT"), "kuorum-storage 99\n")?;
+
     let text = startup_error(&corrupted, &[])?;
     ensure!(text.contains("newer"), "a newer format: {text}");
     std::fs::write(corrupted.join("store/FORMAT"), "garbage")?;

@@ -28,6 +28,7 @@ pub fn files_with_marker(dir: &Path) -> Result<Vec<PathBuf>> {
     let base64 = marker_base64();
     let mut found = Vec::new();
     let mut dirs = vec![dir.to_path_buf()];
+
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(&dir)? {
             let path = entry?.path();
@@ -37,6 +38,7 @@ pub fn files_with_marker(dir: &Path) -> Result<Vec<PathBuf>> {
             }
             // A running server may delete files during the scan.
             let Ok(bytes) = fs::read(&path) else { continue };
+
             let contains = |part: &[u8]| memchr::memmem::find(&bytes, part).is_some();
             if contains(plain) || contains(&base64.as_bytes()[..40]) {
                 found.push(path);
@@ -56,6 +58,7 @@ resources:
   providers: {providers}
 "
     );
+
     // Replace the file atomically, as an operator's tools do.
     fs::write(dir.join("encryption.new"), text)?;
     fs::rename(dir.join("encryption.new"), &path)?;
@@ -99,6 +102,7 @@ fn scan_finds_unencrypted_secrets() -> Result<()> {
     let k = Kubectl::newest(&server.kubeconfig())?;
     create_secret(&k, "plain")?;
     ensure!(read_secret(&k, "plain")? == marker_base64());
+
     let server = server.restart()?;
     let files = files_with_marker(&server.data_dir())?;
     println!("without encryption: {files:?}");
@@ -132,6 +136,7 @@ fn encrypted_secrets_stay_off_disk_across_key_rotation_and_loss() -> Result<()> 
         format!("--encryption-provider-config={}", file.display()),
         "--encryption-provider-config-automatic-reload".to_owned(),
     ];
+
     let server = Dev::start(&flags)?;
     let k = Kubectl::newest(&server.kubeconfig())?;
     create_secret(&k, "kept")?;
@@ -139,6 +144,7 @@ fn encrypted_secrets_stay_off_disk_across_key_rotation_and_loss() -> Result<()> 
     k.run(&["label", "secret", "kept", "touched=yes"])?;
     k.run(&["delete", "secret", "gone"])?;
     ensure!(read_secret(&k, "kept")? == marker_base64());
+
     // Read from disk after a graceful stop and after a crash.
     let server = server.restart()?;
     let k = k.with_kubeconfig(&server.kubeconfig());
@@ -153,6 +159,7 @@ fn encrypted_secrets_stay_off_disk_across_key_rotation_and_loss() -> Result<()> 
         dir.path(),
         &format!("[{{secretbox: {{keys: [{KEY_2}]}}}}, {{aescbc: {{keys: [{KEY_1}]}}}}]"),
     )?;
+
     let report = reencrypt(&server, &file, &[])?;
     ensure!(report == Ok("secrets: 1 objects are stored with secretbox:v1:key2\n".to_owned()), "{report:?}");
     ensure!(k.run(&["get", "storageversionmigrations", "-o", "name"])?.trim().is_empty());
@@ -171,6 +178,7 @@ fn encrypted_secrets_stay_off_disk_across_key_rotation_and_loss() -> Result<()> 
         ensure!(text.contains("Internal error occurred: unable to transform key"), "{text}");
         ensure!(text.contains("/secrets/default/kept"), "{text}");
     }
+
     k.run(&["get", "configmaps", "-A"])?;
     // Restore the key without a restart.
     write_encryption_config(dir.path(), &format!("[{{secretbox: {{keys: [{KEY_1}, {KEY_2}]}}}}]"))?;
@@ -199,6 +207,7 @@ fn a_namespace_stays_until_its_secrets_with_a_lost_key_are_deleted_unsafely() ->
         ensure!(status["phase"] == "Terminating", "{status}");
         Ok(status["conditions"].to_string().contains("/secrets/going/lost").then_some(()))
     })?;
+
     let unsafely = "/api/v1/namespaces/going/secrets/lost?ignoreStoreReadErrorWithClusterBreakingPotential=true";
     k.run(&["delete", "--raw", unsafely])?;
     k.run(&["get", "secrets", "--all-namespaces"])?;
@@ -218,12 +227,14 @@ fn kms_encrypts_for_all_front_ends_and_snapshots() -> Result<()> {
     for (index, k) in [&first, &second].into_iter().cycle().take(6).enumerate() {
         create_secret(k, &format!("s{index}"))?;
     }
+
     for index in 0..6 {
         ensure!(
             read_secret(&first, &format!("s{index}"))? == marker_base64()
                 && read_secret(&second, &format!("s{index}"))? == marker_base64()
         );
     }
+
     let (encrypted, decrypted) = kms.calls();
     ensure!(encrypted == 2 && decrypted == 2, "one seed per front-end: {encrypted} encrypted, {decrypted} decrypted");
     for path in ["/healthz/kms-providers", "/readyz/kms-providers", "/livez/kms-providers"] {

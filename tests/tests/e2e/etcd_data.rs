@@ -54,6 +54,7 @@ fn the_endpoint_the_snapshot_and_the_database_have_the_keys_that_etcd_serves() -
     if !etcd::is_installed() {
         return Ok(());
     }
+
     let _machine = lock_machine();
     let mut etcd = Etcd::start()?;
     let directory = TempDir::new()?;
@@ -63,6 +64,7 @@ fn the_endpoint_the_snapshot_and_the_database_have_the_keys_that_etcd_serves() -
     for key in ["outside", "/overwritten", "/recreated", "/deleted", "/overwritten"] {
         etcd.put(key, &key.as_bytes().repeat(300), None)?;
     }
+
     etcd.ctl(&["del", "/recreated"])?;
     etcd.put("/recreated", b"again", None)?;
     let before = served(&etcd)?;
@@ -72,6 +74,7 @@ fn the_endpoint_the_snapshot_and_the_database_have_the_keys_that_etcd_serves() -
 
     let expected = served(&etcd)?;
     assert_eq!(expected.1.len(), 5);
+
     let with_history = directory.path().join("history.db");
     let compacted = directory.path().join("compacted.db");
     etcd.save(&with_history)?;
@@ -79,6 +82,7 @@ fn the_endpoint_the_snapshot_and_the_database_have_the_keys_that_etcd_serves() -
     compact(&etcd, expected.0)?;
     assert!(matches!(live_before.records(b"").next(), Some(Err(Error::Compacted(_)))));
     assert_reads(&connect(&runtime, &etcd)?, &expected)?;
+
     etcd.ctl(&["user", "add", "root:password"])?;
     etcd.save(&compacted)?;
     assert!(matches!(snapshot::Reader::open(&etcd.database()), Err(Error::InUse)));
@@ -99,9 +103,11 @@ fn etcd_restores_serves_and_maintains_a_written_snapshot() -> Result<()> {
         return Ok(());
     }
     const REVISION: u64 = 1_800_000_000_000_000;
+
     let _machine = lock_machine();
     let directory = TempDir::new()?;
     let runtime = Runtime::new()?;
+
     // Enough for two levels of branches. Keys share revisions, which are not in key order.
     let record = |index: u64| Record {
         key: format!("/keys/{index:04}").into(),
@@ -111,6 +117,7 @@ fn etcd_restores_serves_and_maintains_a_written_snapshot() -> Result<()> {
         version: 1 + index % 3,
         ttl_seconds: if index.is_multiple_of(10) { TTL_SECONDS } else { 0 },
     };
+
     let written = (REVISION, (0..3000).map(record).collect::<Vec<_>>());
     let path = directory.path().join("written.db");
     let mut writer = snapshot::Writer::create(&path)?;
@@ -128,6 +135,7 @@ fn etcd_restores_serves_and_maintains_a_written_snapshot() -> Result<()> {
     let restored = (REVISION + 1, written.1);
     ensure!(served(&etcd)? == restored, "etcd serves other keys");
     assert_reads(&connect(&runtime, &etcd)?, &restored)?;
+
     let error = etcd
         .ctl(&["get", "/keys/0001", &format!("--rev={}", REVISION - 1)])
         .unwrap_err();
@@ -140,6 +148,7 @@ fn etcd_restores_serves_and_maintains_a_written_snapshot() -> Result<()> {
     let expected = served(&etcd)?;
     assert_eq!((expected.0, expected.1.len()), (REVISION + 3, 200));
     assert_eq!((expected.1[1].create_revision, expected.1[1].version), (3, 3));
+
     etcd.save(&directory.path().join("compacted.db"))?;
     etcd.ctl(&["defrag"])?;
     etcd.save(&directory.path().join("defragmented.db"))?;
@@ -154,11 +163,13 @@ fn etcd_does_not_start_in_a_members_directory() -> Result<()> {
     if !etcd::is_installed() {
         return Ok(());
     }
+
     let _machine = lock_machine();
     let directory = TempDir::new()?;
     let dev = Dev::start(&["--controllers="])?;
     let data = directory.path().join("data");
     std::fs::create_dir(&data)?;
+
     // etcd looks only at the names at the top.
     for entry in std::fs::read_dir(dev.data_dir().join("store"))? {
         let path = entry?.path();
@@ -168,6 +179,7 @@ fn etcd_does_not_start_in_a_members_directory() -> Result<()> {
             std::fs::copy(&path, data.join(name))?;
         }
     }
+
     let error = Etcd::start_on(directory).err().context("etcd has founded a cluster")?;
     ensure!(format!("{error:#}").contains("proxy"), "{error:#}");
     Ok(())

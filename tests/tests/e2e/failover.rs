@@ -35,6 +35,7 @@ impl Client {
         self.runtime
             .block_on(self.config_maps.create(&PostParams::default(), &object))
             .context("create")?;
+
         let written = started.elapsed();
         self.read(name)?;
         println!("{name}: written after {written:?}, read after {:?}", started.elapsed());
@@ -106,6 +107,7 @@ fn killed_leader_is_replaced_without_an_election_timeout() -> Result<()> {
         killed.start()?;
         wait_until_healthy(&cluster)?;
     }
+
     client.finish(load)?;
     let logs: String = cluster.store_names().iter().map(|name| log(&cluster, name)).collect();
     ensure!(logs.contains("is gone, as a quorum confirms"), "every election waited for the timeout");

@@ -40,6 +40,7 @@ async fn write(api: &Api<ConfigMap>, round: usize) -> Result<()> {
             _ => {}
         }
     }
+
     // Marks the end of the round.
     api.create(&PostParams::default(), &config_map(&format!("end-{round}"))).await?;
     Ok(())
@@ -65,12 +66,14 @@ fn protobuf_informer_relists_after_compaction() -> Result<()> {
         .worker_threads(2)
         .enable_all()
         .build()?;
+
     let client = runtime.block_on(dev::client(&cluster.kubeconfig()))?;
     let api: Api<ConfigMap> = Api::default_namespaced(client.clone());
     let mut informer = runtime.block_on(async {
         write(&api, 0).await?;
         let mut informer = Informer::start(client, "default").await?;
         check_in_sync(&informer, &api).await?;
+
         let followed = informer.watch_until(|cache| cache.objects.contains_key("end-1"));
         let (written, followed) =
             tokio::time::timeout(TIMEOUT, async { tokio::join!(write(&api, 1), followed) }).await?;
@@ -83,6 +86,7 @@ fn protobuf_informer_relists_after_compaction() -> Result<()> {
     // While the informer is disconnected, compact the events that it missed and restart the front-end to clear its
     // watch cache.
     runtime.block_on(write(&api, 2))?;
+
     let revision = cluster.ctl(&["status"])?[0]["Status"]["revision"]
         .as_u64()
         .context("revision")?;
@@ -132,11 +136,13 @@ impl Candidate {
         if self.observed.as_ref().is_none_or(|(observed, _)| *observed != spec) {
             self.observed = Some((spec.clone(), round));
         }
+
         let holder = spec.holder_identity.as_deref().unwrap_or_default();
         let fresh = self.observed.as_ref().is_some_and(|(_, since)| round - since < LEASE_ROUNDS);
         if !holder.is_empty() && holder != self.id && fresh {
             return Ok(false);
         }
+
         let changes = holder != self.id;
         lease.spec = Some(LeaseSpec {
             holder_identity: Some(self.id.to_owned()),
@@ -146,6 +152,7 @@ impl Candidate {
             renew_time: Some(now),
             ..Default::default()
         });
+
         let written = match &lease.metadata.resource_version {
             Some(_) => self.leases.replace(LEASE, &PostParams::default(), &lease).await,
             None => self.leases.create(&PostParams::default(), &lease).await,
@@ -166,10 +173,12 @@ fn lease_elects_a_single_leader() -> Result<()> {
         .worker_threads(2)
         .enable_all()
         .build()?;
+
     runtime.block_on(async {
         let client = dev::client(&server.kubeconfig()).await?;
         let mut running = Vec::from(["a", "b", "c"].map(|id| Candidate::new(id, client.clone())));
         let mut rounds = 0..;
+
         // Stop each leader in turn until no candidate is left.
         for transitions in 0..3 {
             let mut elected = None;
@@ -182,6 +191,7 @@ fn lease_elects_a_single_leader() -> Result<()> {
                 elected = elected.or(leaders.first().copied());
                 ensure!(leaders == elected.as_slice(), "round {round}: {leaders:?} lead, {elected:?} was elected");
             }
+
             let leader = running.remove(elected.context("nobody was elected")?);
             let spec = leader.leases.get(LEASE).await?.spec.unwrap_or_default();
             ensure!(spec.holder_identity.as_deref() == Some(leader.id), "{} leads, and {spec:?}", leader.id);

@@ -39,6 +39,7 @@ impl Site {
         params.distinguished_name.push(DnType::CommonName, "ca");
         fs::write(dir.path().join("ca.crt"), params.self_signed(&key)?.pem())?;
         std::os::unix::fs::symlink(paths::kuorum(), dir.path().join("etcd"))?;
+
         let site = Self {
             dir,
             issuer: Issuer::new(params, key),
@@ -68,6 +69,7 @@ impl Site {
             reason_code: None,
             invalidity_date: None,
         };
+
         let params = CertificateRevocationListParams {
             this_update: now,
             next_update: now + Duration::DAY,
@@ -76,6 +78,7 @@ impl Site {
             revoked_certs: names.iter().map(revoked).collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
+
         let list = params.signed_by(&self.issuer)?;
         for (file, content) in [("crl.der", list.der().to_vec()), ("crl.pem", list.pem()?.into_bytes())] {
             fs::write(self.path().join("new"), content)?;
@@ -101,6 +104,7 @@ impl Site {
              --cert-file=member.crt --key-file=member.key --trusted-ca-file=ca.crt
              --peer-cert-file=member.crt --peer-key-file=member.key --peer-trusted-ca-file=ca.crt {settings}"
         );
+
         let (flags, variables): (Vec<_>, Vec<_>) = line.split_whitespace().partition(|word| word.starts_with("--"));
         let mut command = Command::new(self.path().join("etcd"));
         command
@@ -145,6 +149,7 @@ fn versions_and_cipher_suites_are_enforced() -> Result<()> {
     let aes128 = tls12("AES128-GCM-SHA256");
     let aes256 = tls12("AES256-GCM-SHA384");
     let suites = "--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+
     for (settings, admitted, rejected) in [
         ("ETCD_TLS_MIN_VERSION=TLS1.3", vec!["--tlsv1.3"], "--tls-max 1.2"),
         ("--tls-max-version=TLS1.2", vec!["--tls-max 1.2"], "--tlsv1.3"),
@@ -170,6 +175,7 @@ fn allowed_names_and_revocations_are_enforced() -> Result<()> {
     site.issue("good", "*.example.org", &[])?;
     site.issue("bad", "example.net", &[])?;
     site.revoke(&["bad"])?;
+
     for (settings, restricted, open) in [
         ("ETCD_CLIENT_CERT_ALLOWED_HOSTNAME=a.example.com,a.example.org", CLIENT, PEER),
         ("--client-cert-allowed-cn=good", CLIENT, PEER),
@@ -211,6 +217,7 @@ fn members_form_a_cluster_with_certificates_that_do_not_name_them() -> Result<()
     let site = Site::new()?;
     // With a certificate that cannot be a client's, the cluster forms only if --peer-client-cert-file is used.
     site.issue("server", "localhost", &[ExtendedKeyUsagePurpose::ServerAuth])?;
+
     let peers: Vec<_> = (0..3).map(|member| format!("m{member}={}", site.url(member, PEER))).collect();
     let settings = format!(
         "--initial-cluster={} --peer-cert-file=server.crt --peer-key-file=server.key
@@ -221,6 +228,7 @@ fn members_form_a_cluster_with_certificates_that_do_not_name_them() -> Result<()
     for (process, member) in members.iter_mut().zip(0..) {
         site.wait_until_healthy(process, member, "member")?;
     }
+
     // The others elect a leader without the first member, which then joins them again.
     members[0].terminate()?;
     site.wait_until_healthy(&mut members[1], 1, "member")?;
@@ -235,6 +243,7 @@ fn a_plaintext_url_on_loopback_announces_the_stream_limit() -> Result<()> {
     let urls = format!("{},http://127.0.0.1:{port}", site.url(0, CLIENT));
     let mut member = site.start(0, &format!("--listen-client-urls={urls} --max-concurrent-streams=77"))?;
     site.wait_until_healthy(&mut member, 0, "member")?;
+
     let mut connection = TcpStream::connect(("127.0.0.1", port))?;
     connection.set_read_timeout(Some(wait::TIMEOUT))?;
     connection.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")?;
@@ -242,6 +251,7 @@ fn a_plaintext_url_on_loopback_announces_the_stream_limit() -> Result<()> {
     connection.read_exact(&mut header)?;
     let mut settings = vec![0; header[2].into()];
     connection.read_exact(&mut settings)?;
+
     // A setting is an identifier of two bytes and a value of four. 3 is SETTINGS_MAX_CONCURRENT_STREAMS.
     ensure!(settings.chunks(6).any(|setting| setting == [0, 3, 0, 0, 0, 77]), "{settings:?}");
     Ok(())

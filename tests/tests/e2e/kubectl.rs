@@ -53,15 +53,18 @@ fn output_matches_the_transcripts() -> Result<()> {
         println!("SKIPPED: other versions of kubectl have different output");
         return Ok(());
     }
+
     for file in MANIFESTS.map(manifest) {
         k.run(&["apply", "-f", &file])?;
     }
+
     let directory = paths::repository().join("tests/transcripts");
     let mut files: Vec<_> = std::fs::read_dir(&directory)?
         .map(|entry| entry.map(|e| e.path()))
         .collect::<Result<_, _>>()?;
     files.sort();
     ensure!(!files.is_empty(), "no transcripts in {}", directory.display());
+
     let failures: Vec<String> = files
         .iter()
         .filter_map(|file| transcript::replay(&k, file).err())
@@ -93,6 +96,7 @@ fn run_session(mut server: Dev, choose: impl Fn(&Dev) -> Result<Kubectl>) -> Res
         ("errors", errors),
         ("delete", delete),
     ];
+
     // Report all failing steps, not only the first.
     let mut failures = Vec::new();
     for (name, step) in steps {
@@ -105,6 +109,7 @@ fn run_session(mut server: Dev, choose: impl Fn(&Dev) -> Result<Kubectl>) -> Res
         }
         server.check_alive()?;
     }
+
     ensure!(failures.is_empty(), "kubectl {}.{}: {}", k.version.0, k.version.1, failures.join(", "));
     Ok(())
 }
@@ -117,16 +122,19 @@ fn discovery(k: &Kubectl) -> Result<()> {
             .is_some_and(|minor| minor.starts_with("37")),
         "{version}"
     );
+
     let resources = k.run(&["api-resources"])?;
     for name in ["pods", "deployments", "horizontalpodautoscalers", "priorityclasses", "csidrivers", "leases"] {
         ensure!(resources.contains(name), "{name} is not in {resources}");
     }
+
     ensure!(
         resources
             .lines()
             .any(|line| line.starts_with("configmaps") && line.contains("cm")),
         "{resources}"
     );
+
     let names = k.run(&["api-resources", "--namespaced=false", "-o", "name"])?;
     ensure!(names.lines().any(|line| line == "clusterroles.rbac.authorization.k8s.io"), "{names}");
     ensure!(!names.lines().any(|line| line == "pods"), "{names}");
@@ -134,6 +142,7 @@ fn discovery(k: &Kubectl) -> Result<()> {
     for version in ["v1", "apps/v1", "autoscaling/v2", "batch/v1", "rbac.authorization.k8s.io/v1"] {
         ensure!(versions.lines().any(|line| line == version), "{version} is not in {versions}");
     }
+
     ensure!(k.run(&["get", "--raw", "/"])?.contains("/api/v1"));
     ensure!(k.run(&["get", "--raw", "/readyz"])? == "ok");
     ensure!(k.run(&["get", "--raw", "/readyz?verbose"])?.contains("[+]ping ok"));
@@ -141,6 +150,7 @@ fn discovery(k: &Kubectl) -> Result<()> {
     for name in ["default", "kube-system", "kube-public", "kube-node-lease"] {
         ensure!(namespaces.contains(&format!("namespace/{name}")), "{namespaces}");
     }
+
     ensure!(k.run(&["get", "svc", "kubernetes"])?.contains("ClusterIP"));
     ensure!(k.run(&["get", "endpointslices", "kubernetes"])?.contains("IPv4"));
     k.run(&["cluster-info"]).map(drop)
@@ -152,18 +162,21 @@ fn apply(k: &Kubectl) -> Result<()> {
         let output = k.run(&["apply", "-f", file])?;
         ensure!(output.lines().all(|line| line.ends_with("created")), "{file}: {output}");
     }
+
     for file in &files {
         // kubectl sends a patch for every list that has defaults. No such patch may change anything, not even the
         // resourceVersion.
         let versions = "jsonpath={range .items[*]}{.kind}/{.metadata.name} {.metadata.resourceVersion}{\"\\n\"}{end}";
         let before = k.run(&["get", "-f", file, "-o", versions])?;
         k.run(&["apply", "-f", file])?;
+
         let after = k.run(&["get", "-f", file, "-o", versions])?;
         let changed: Vec<_> = before.lines().zip(after.lines()).filter(|(old, new)| old != new).collect();
         ensure!(changed.is_empty() && !before.is_empty(), "{file}, applied again: {changed:?}");
         let (code, difference, output) = k.try_run(&["diff", "-f", file])?;
         ensure!(code == 0, "{file} differs after it was applied: {difference}{output}");
     }
+
     let service = k.json(&["get", "-n", "shop", "svc", "web"])?;
     ensure!(service["spec"]["clusterIP"].as_str().is_some_and(|ip| ip.starts_with("10.")), "{service}");
     let ports = k.json(&["get", "-n", "shop", "svc", "web-public"])?;
@@ -173,6 +186,7 @@ fn apply(k: &Kubectl) -> Result<()> {
             .is_some_and(|port| port >= 30_000),
         "{ports}"
     );
+
     let secret = k.json(&["get", "-n", "shop", "secret", "web-tls"])?;
     ensure!(secret["data"]["password"] == "Y29ycmVjdCBob3JzZSBiYXR0ZXJ5IHN0YXBsZQ==", "stringData becomes data");
     Ok(())
@@ -184,6 +198,7 @@ fn read(k: &Kubectl) -> Result<()> {
     let header: Vec<&str> = lines.next().unwrap_or_default().split_whitespace().collect();
     ensure!(header == ["NAME", "READY", "UP-TO-DATE", "AVAILABLE", "AGE"], "{table}");
     ensure!(lines.next().unwrap_or_default().split_whitespace().nth(1) == Some("0/3"), "{table}");
+
     let wide = k.run(&["get", "-n", "shop", "deploy", "web", "-o", "wide"])?;
     ensure!(wide.contains("nginx,exporter") && wide.contains("app=web"), "{wide}");
     ensure!(
@@ -191,10 +206,12 @@ fn read(k: &Kubectl) -> Result<()> {
             .contains("kind: Deployment")
     );
     ensure!(k.run(&["get", "-n", "shop", "deploy", "web", "-o", "name"])?.trim() == "deployment.apps/web");
+
     let image = "jsonpath={.spec.template.spec.containers[0].image}";
     ensure!(k.run(&["get", "-n", "shop", "deploy", "web", "-o", image])? == "nginx:1.27");
     let template = "go-template={{.spec.replicas}}";
     ensure!(k.run(&["get", "-n", "shop", "deploy", "web", "-o", template])? == "3");
+
     let columns = "custom-columns=NAME:.metadata.name,REPLICAS:.spec.replicas";
     ensure!(k.run(&["get", "-n", "shop", "deploy", "-o", columns])?.contains("REPLICAS"));
     ensure!(k.run(&["get", "all", "-n", "shop"])?.contains("deployment.apps/web"));
@@ -203,6 +220,7 @@ fn read(k: &Kubectl) -> Result<()> {
             .contains("shop.example.com")
     );
     ensure!(k.run(&["get", "pods", "-A"])?.contains("shell"));
+
     let labels = k.run(&["get", "pods", "-A", "--show-labels", "--sort-by=.metadata.name"])?;
     ensure!(labels.contains("purpose=debugging"), "{labels}");
     for (namespace, object) in [
@@ -225,6 +243,7 @@ fn read(k: &Kubectl) -> Result<()> {
         let output = k.run(&["describe", "-n", namespace, object])?;
         ensure!(output.contains("Name:"), "{object}: {output}");
     }
+
     ensure!(
         k.run(&["describe", "node", "worker-0"])?
             .contains("topology.kubernetes.io/zone=a")
@@ -252,6 +271,7 @@ fn server_side_apply(k: &Kubectl) -> Result<()> {
     k.run(&["apply", "-f", &one])?;
     let output = k.run(&["apply", "--server-side", "-f", &two])?;
     ensure!(output.contains("serverside-applied"), "{output}");
+
     // kubectl before 1.21 has no such flag and always prints managedFields.
     let owned = k
         .json(&["get", "deploy", "owned", "--show-managed-fields"])
@@ -259,6 +279,7 @@ fn server_side_apply(k: &Kubectl) -> Result<()> {
     let owners = owned["metadata"]["managedFields"].as_array().context("managedFields")?;
     ensure!(owned["spec"]["replicas"] == 2, "{owned}");
     ensure!(owners.iter().any(|o| o["manager"] == "kubectl" && o["operation"] == "Apply"), "{owners:?}");
+
     let version = |k: &Kubectl| k.run(&["get", "deploy", "owned", "-o", "jsonpath={.metadata.resourceVersion}"]);
     let before = version(k)?;
     k.run(&["apply", "--server-side", "-f", &two])?;
@@ -276,6 +297,7 @@ fn server_side_apply(k: &Kubectl) -> Result<()> {
     k.run(&["apply", "--server-side", "--force-conflicts", "-f", &two])?;
     let owned = k.json(&["get", "deploy", "owned"])?;
     ensure!(owned["spec"]["replicas"] == 2, "{owned}");
+
     let (flag_status, ..) = k.try_run(&["get", "deploy", "owned", "--show-managed-fields"])?;
     ensure!(
         flag_status != 0 || owned["metadata"].get("managedFields").is_none(),
@@ -294,9 +316,11 @@ fn edit(k: &Kubectl) -> Result<()> {
     run(&["annotate", "cm", "notes", "example.com/owner=jane"])?;
     run(&["patch", "cm", "notes", "--type=merge", "-p", r#"{"data":{"b":"2"}}"#])?;
     run(&["patch", "cm", "notes", "--type=json", "-p", r#"[{"op":"remove","path":"/data/a"}]"#])?;
+
     let notes = k.json(&["-n", "shop", "get", "cm", "notes"])?;
     ensure!(notes["data"] == serde_json::json!({"b": "2"}), "{notes}");
     ensure!(notes["metadata"]["labels"]["stage"] == "final", "{notes}");
+
     // Containers are merged by name: the exporter stays.
     let strategic = r#"{"spec":{"template":{"spec":{"containers":[{"name":"nginx","image":"nginx:1.28"}]}}}}"#;
     run(&["patch", "deploy", "web", "-p", strategic])?;
@@ -304,11 +328,13 @@ fn edit(k: &Kubectl) -> Result<()> {
     let containers = &web["spec"]["template"]["spec"]["containers"];
     ensure!(containers[0]["image"] == "nginx:1.28" && containers[1]["name"] == "exporter", "{containers}");
     ensure!(web["metadata"]["generation"].as_u64() > Some(1), "{}", web["metadata"]);
+
     // `kubectl edit` with an editor that changes one word.
     let mut edit = k.command(&["-n", "shop", "edit", "cm", "notes"]);
     let edited = edit.env("KUBE_EDITOR", "sed -i s/jane/joe/").output()?;
     ensure!(edited.status.success(), "{}", String::from_utf8_lossy(&edited.stderr));
     ensure!(run(&["get", "cm", "notes", "-o", "yaml"])?.contains("joe"));
+
     // A replace with a stale resourceVersion is rejected.
     let path = std::env::temp_dir().join(format!("kuorum-notes-{}.json", std::process::id()));
     std::fs::write(&path, notes.to_string())?;
@@ -323,6 +349,7 @@ fn pods(k: &Kubectl) -> Result<()> {
     let pod = k.json(&["get", "pod", "one"])?;
     ensure!(pod["status"]["phase"] == "Pending" && pod["status"]["qosClass"] == "BestEffort", "{}", pod["status"]);
     ensure!(pod["spec"]["containers"][0]["imagePullPolicy"] == "Always", "{}", pod["spec"]);
+
     // The pod has no node, so the server must respond promptly without contacting a kubelet.
     let (_, _, output) = k.try_run(&["logs", "one"])?;
     ensure!(!output.contains("Internal") && !output.contains("panic"), "{output}");
@@ -331,6 +358,7 @@ fn pods(k: &Kubectl) -> Result<()> {
         k.run(&["patch", "pod", "one", "--subresource=status", "--type=strategic", "-p", status])?;
         k.run(&["wait", "--for=condition=Ready", "pod/one", "--timeout=10s"])?;
     }
+
     k.run(&["expose", "pod", "one", "--port=80", "--name=one-svc"])?;
     k.run(&["delete", "pod", "one", "--force", "--grace-period=0"])?;
     ensure!(k.fails(&["get", "pod", "one"])?.contains("NotFound"));
@@ -345,9 +373,11 @@ fn scale_and_roll_out(k: &Kubectl) -> Result<()> {
     k.run(&["-n", "shop", "set", "image", "deploy/web", "nginx=nginx:1.29"])?;
     k.run(&["-n", "shop", "set", "env", "deploy/web", "COLOR=blue"])?;
     k.run(&["-n", "shop", "rollout", "restart", "deploy/web"])?;
+
     let web = k.json(&["-n", "shop", "get", "deploy", "web"])?;
     let template = &web["spec"]["template"];
     ensure!(template["metadata"]["annotations"]["kubectl.kubernetes.io/restartedAt"].is_string(), "{template}");
+
     // No Deployment controller is running, so create the rollout history (an owned ReplicaSet) manually.
     let history = serde_json::json!({
         "apiVersion": "apps/v1", "kind": "ReplicaSet",
@@ -361,6 +391,7 @@ fn scale_and_roll_out(k: &Kubectl) -> Result<()> {
     });
     let path = std::env::temp_dir().join(format!("kuorum-history-{}.json", std::process::id()));
     std::fs::write(&path, history.to_string())?;
+
     let created = k.run(&["create", "-f", &path.display().to_string()]);
     std::fs::remove_file(&path)?;
     created?;
@@ -381,12 +412,15 @@ fn watch_and_wait(k: &Kubectl) -> Result<()> {
             Ok(watch.output().contains(&format!("configmap/seen-{i}")).then_some(()))
         })?;
     }
+
     drop(watch);
     std::fs::remove_file(&log)?;
+
     // `kubectl wait --for=delete` must end once the object is deleted.
     let mut waiting = k.spawn(&["wait", "--for=delete", "cm/seen-1", "--timeout=30s"], &log)?;
     k.run(&["delete", "cm", "seen-0", "seen-1", "seen-2", "seen-3"])?;
     wait::until("the end of kubectl wait", || waiting.poll_exit())?;
+
     let output = waiting.output();
     // If kubectl starts after the deletion, some versions report an error and others print nothing.
     let reported = ["condition met", "NotFound", "no matching resources"]
@@ -406,6 +440,7 @@ fn pages_and_selectors(k: &Kubectl) -> Result<()> {
             .trim()
             .is_empty()
     );
+
     let field = "--field-selector=metadata.name=shell,status.phase=Pending";
     ensure!(k.run(&["get", "pods", "-A", field, "-o", "name"])?.trim() == "pod/shell");
     ensure!(
@@ -428,6 +463,7 @@ fn custom_resources(k: &Kubectl) -> Result<()> {
     let file = manifest("custom-resources.yaml");
     k.apply_crds(&["-f", &file])?;
     k.run(&["wait", "--for=condition=established", "--timeout=30s", "-f", &file])?;
+
     let certificate = |spec: &str| {
         let head = "apiVersion: pki.example.com/v1\nkind: Certificate\nmetadata: {name: web, namespace: default}";
         format!("{head}\nspec: {{secretName: web-tls, issuerRef: {{name: ca}}{spec}}}\n")
@@ -440,6 +476,7 @@ fn custom_resources(k: &Kubectl) -> Result<()> {
     std::fs::write(&path, certificate(", dnsNames: [b.example.com]"))?;
     ensure!(k.run(&["apply", "-f", &path_arg])?.trim() == "certificate.pki.example.com/web configured");
     std::fs::remove_file(&path)?;
+
     let created = k.json(&["get", "cert", "web"])?;
     let spec = &created["spec"];
     ensure!(spec["privateKey"]["algorithm"] == "RSA" && spec["dnsNames"][0] == "b.example.com", "{created}");
@@ -456,6 +493,7 @@ fn custom_resources(k: &Kubectl) -> Result<()> {
             .trim()
             .is_empty()
     );
+
     let output = k.run(&["explain", "certificate.spec"])?;
     ensure!(output.contains("dnsNames") && output.contains("The Secret that the certificate is kept in."), "{output}");
     ensure!(k.run(&["describe", "cert", "web"])?.contains("Secret Name:"));
@@ -473,6 +511,7 @@ fn custom_resources(k: &Kubectl) -> Result<()> {
     k.run(&["scale", "monitor", "web", "--replicas=3"])?;
     ensure!(k.run(&["get", "monitor", "web", "-o", "jsonpath={.spec.replicas}"])? == "3");
     k.run(&["delete", "-f", &file, "--timeout=60s"])?;
+
     // kubectl's discovery cache may still list the kind.
     let gone = k.fails(&["get", "cert"])?;
     ensure!(gone.contains("doesn't have a resource type") || gone.contains("could not find the requested"), "{gone}");
@@ -490,6 +529,7 @@ fn proxy(k: &Kubectl) -> Result<()> {
     })?;
     let mut curl = Command::new("curl");
     curl.args(["-sf", "-m", "10", &format!("http://{address}/api/v1/namespaces/default")]);
+
     let response = curl.output()?;
     std::fs::remove_file(&log)?;
     let response: serde_json::Value = serde_json::from_slice(&response.stdout).context("through kubectl proxy")?;
@@ -509,6 +549,7 @@ fn errors(k: &Kubectl) -> Result<()> {
             .contains(r#"namespaces "nowhere" not found"#)
     );
     ensure!(k.fails(&["create", "cm", "Not_A_Name"])?.contains("RFC 1123"));
+
     let output = create_from_stdin(k, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndatas: {a: b}\n")?;
     ensure!(output.contains("datas"), "an unknown field is rejected: {output}");
     let output = create_from_stdin(k, "apiVersion: v1\nkind: Service\nmetadata: {name: x}\nspec: {type: Nonsense}\n")?;
@@ -520,6 +561,7 @@ fn errors(k: &Kubectl) -> Result<()> {
 fn create_from_stdin(k: &Kubectl, text: &str) -> Result<String> {
     use std::io::Write;
     use std::process::Stdio;
+
     let mut create = k.command(&["create", "-f", "-"]);
     let mut child = create
         .stdin(Stdio::piped())
@@ -527,6 +569,7 @@ fn create_from_stdin(k: &Kubectl, text: &str) -> Result<String> {
         .stderr(Stdio::piped())
         .spawn()?;
     child.stdin.take().context("stdin")?.write_all(text.as_bytes())?;
+
     let mut output = String::new();
     child.stderr.take().context("stderr")?.read_to_string(&mut output)?;
     let status = child.wait()?;
@@ -538,6 +581,7 @@ fn delete(k: &Kubectl) -> Result<()> {
     k.run(&["-n", "data", "delete", "sts", "postgres", "--cascade=orphan", "--timeout=60s"])?;
     ensure!(k.fails(&["-n", "data", "get", "sts", "postgres"])?.contains("NotFound"));
     k.run(&["delete", "-f", &manifest("platform.yaml"), "--timeout=60s"])?;
+
     // Deleting a namespace deletes its contents.
     k.run(&["delete", "ns", "shop", "data", "--timeout=60s"])?;
     ensure!(k.fails(&["get", "ns", "shop"])?.contains("NotFound"));
@@ -546,6 +590,7 @@ fn delete(k: &Kubectl) -> Result<()> {
             .trim()
             .is_empty()
     );
+
     let error = k.fails(&["delete", "ns", "default"])?;
     ensure!(error.contains("forbidden"), "{error}");
     Ok(())

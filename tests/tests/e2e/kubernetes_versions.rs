@@ -51,6 +51,7 @@ fn a_cluster_keeps_its_version_until_it_is_raised_and_loses_no_field_meanwhile()
 
     emulate(&cluster, "apiserver-1", "1.37")?.start()?;
     assert_eq!([served_minor(&first)?, served_minor(&second)?], ["37", "36"]);
+
     cluster.wait_for_log("apiserver-2", "was raised; restart this front-end")?;
     create_stateful_set(&cluster, &first, "new")?;
     create_stateful_set(&cluster, &second, "old")?;
@@ -77,6 +78,7 @@ fn ctl_raises_the_version_and_a_forgotten_flag_does_not_undo_a_rollback() -> Res
         ensure!(result.as_ref().is_err_and(|error| error.to_string().contains(text)), "{result:?}");
         Ok(())
     };
+
     operator.shell(r#"kuorum ctl snapshot save "$SNAPSHOT""#, "")?;
     fails("--etcd-prefix /other", "no cluster has the prefix /other")?;
     assert_eq!(version()?, "1.36");
@@ -92,6 +94,7 @@ fn ctl_raises_the_version_and_a_forgotten_flag_does_not_undo_a_rollback() -> Res
     let [_, stop, restore, _] = runbook::steps("disaster-recovery.md", "Restore from a backup")?;
     operator.run_on_all(&stop)?;
     operator.run_on_all(&restore)?;
+
     let wait_for_exit = |text| {
         cluster.wait_for_log("apiserver-1", text)?;
         cluster.wait_for_exit("apiserver-1")

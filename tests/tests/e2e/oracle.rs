@@ -74,11 +74,13 @@ fn replay(mode: &str, only: &str) -> Result<()> {
     for server in &servers {
         check.args(["--server", server.endpoint()]);
     }
+
     check.args(["--extended-server", extended.endpoint()]);
     servers.push(extended);
     if std::env::var_os("KUORUM_ORACLE_VERBOSE").is_some() {
         check.arg("-v");
     }
+
     let result = script::run("recorded responses", &mut check);
     servers.iter_mut().try_for_each(Dev::check_alive)?;
     result.map(drop)
@@ -94,6 +96,7 @@ fn streams_match_the_recordings() -> Result<()> {
             command
         };
         script::run("certificates", streams().arg("pki").arg(pki.path()))?;
+
         let mut server = start(pki.path(), &[&KUBELET_FLAGS, &["--controllers=-*"]])?;
         let mut replay = streams();
         replay.arg("replay").arg(paths::repository().join("tests/oracle/streams"));

@@ -32,6 +32,7 @@ fn try_it(terminal: &mut Terminal) -> Result<Process> {
     let [run, test] = make.as_slice() else {
         bail!("expected two commands: {make:?}")
     };
+
     ensure!(recipe(terminal, test)?.contains("deploy/scripts/test"));
     let server = recipe(terminal, run)?;
     let dev = start(terminal, "dev.log", server.trim_start_matches("exec "), "next:")?;
@@ -95,6 +96,7 @@ fn snapshot_file_and_stopped_data_directory_have_the_history() -> Result<()> {
         let mut terminal = Terminal::new()?;
         let mut dev = try_it(&mut terminal)?;
         terminal.run("kubectl create configmap kept --from-literal=a=1")?;
+
         let moment = terminal.run("sleep 0.01; date -u +%FT%T.%3NZ; sleep 0.01")?.trim().to_owned();
         terminal.run(r#"kubectl patch configmap kept -p '{"data": {"a": "2"}}'; kubectl delete configmap kept"#)?;
         terminal.run("kuorum ctl snapshot save saved.db")?;
@@ -106,6 +108,7 @@ fn snapshot_file_and_stopped_data_directory_have_the_history() -> Result<()> {
         terminal
             .run("kuorum ctl compact $(kuorum ctl status -w json | grep -oP '\"revision\":\\K\\d+' | head -n 1)")?;
         expect_failure(&mut terminal, "kuorum ctl recover cm/kept --yes", "--backup")?;
+
         for source in ["saved.db", "stopped", "stopped/store"] {
             ensure!(
                 terminal

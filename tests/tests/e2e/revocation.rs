@@ -17,6 +17,7 @@ fn a_revoked_certificate_loses_its_watch_and_gets_401() -> Result<()> {
     let mut issue = Command::new(paths::kuorum());
     issue.args(["kubeconfig", "--user=jane", "--group=system:masters", "--server", server.endpoint()]);
     script::run("kubeconfig", issue.arg("--pki-dir").arg(&pki).arg("--output").arg(&leaked))?;
+
     let admin = Kubectl::newest(&server.kubeconfig())?;
     let jane = admin.with_kubeconfig(&leaked);
     let mut watch = jane.spawn(&["get", "--raw", "/api/v1/namespaces?watch=true"], &leaked.with_extension("log"))?;
@@ -30,6 +31,7 @@ fn a_revoked_certificate_loses_its_watch_and_gets_401() -> Result<()> {
             .arg("--user=jane"),
     )?;
     wait::until("the end of the watch", || watch.poll_exit())?;
+
     let expect_401_for_jane_alone = || {
         let error = jane.fails(&["get", "--raw", "/api"])?;
         ensure!(error.contains("Unauthorized"), "{error}");

@@ -84,6 +84,7 @@ impl Saved {
         let server = Dev::start(&[&encryption_flag])?;
         let k = Kubectl::newest(&server.kubeconfig())?;
         create_secret(&k, "password")?;
+
         let token = k.run(&["create", "token", "default"])?;
         let [objects, own, of_etcd] = ["objects.yaml", "kuorum.db", "etcd.db"].map(|name| text(&dir.path().join(name)));
         fs::write(&objects, OBJECTS.replace("PORT", &ports.base.to_string()))?;
@@ -115,6 +116,7 @@ fn a_snapshot_is_served_for_reading_and_reaches_nothing() -> Result<()> {
     let saved = Saved::new()?;
     let backend = TcpListener::bind(("127.0.0.1", saved.ports.base))?;
     backend.set_nonblocking(true)?;
+
     for name in ["etcd.db", "kuorum.db"] {
         let before = fs::read(saved.file(name))?;
         let (copy, k) = open(&saved.file(name), &[&saved.encryption_flag])?;
@@ -156,6 +158,7 @@ fn a_backup_is_served_as_it_was_at_a_revision() -> Result<()> {
             Ok((last["last"]["revision"].as_u64() >= Some(revision)).then_some(revision))
         })
     };
+
     wait_for(1)?;
     let first = kuorum_tests::backup::create(&k, "first")?;
     wait_for(kuorum_tests::backup::create(&k, "second")?)?;
@@ -182,6 +185,7 @@ fn a_hangup_removes_the_copy() -> Result<()> {
         .arg(saved.file("kuorum.db"))
         .arg("--data-dir")
         .arg(saved.file("copy"));
+
     let mut copy = Process::start("the copy", command, &saved.file("copy.log"))?;
     wait::until("the copy", || Ok(copy.output().contains("is ready").then_some(())))?;
     ensure!(saved.file("copy/store").exists());
@@ -227,6 +231,7 @@ fn custom_resources_are_listed_in_their_stored_version() -> Result<()> {
         server = server.restart()?;
         apply(&server, &json!({"apiVersion": "example.com/v1", "kind": "Machine", "metadata": {"name": version}}))?;
     }
+
     let service = json!({"namespace": "default", "name": "converter"});
     let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": {"service": service}});
     let mut crd = machine_crd("v2");
@@ -294,6 +299,7 @@ fn a_damaged_or_foreign_file_is_named_and_check_finds_a_missing_key() -> Result<
     };
     let (code, report) = check(&[&saved.encryption_flag])?;
     assert_eq!((code, &report["blockers"]), (Some(0), &0.into()), "{report}");
+
     ensure!(report["requirements"]["objects"].as_u64() > Some(100), "{report}");
     let (code, report) = check(&[])?;
     assert_eq!((code, &report["blockers"]), (Some(1), &1.into()), "{report}");

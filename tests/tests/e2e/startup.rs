@@ -28,6 +28,7 @@ fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> 
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     let file = cluster.dir().join("large");
     std::fs::write(&file, "x".repeat(900_000))?;
+
     let from_file = format!("--from-file={}", file.display());
     let mut count = 0;
     wait::until("NOSPACE", || {
@@ -35,6 +36,7 @@ fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> 
         let (_, _, error) = kubectl.try_run(&["create", "configmap", &format!("large-{count}"), &from_file])?;
         Ok(error.contains("database space exceeded").then_some(()))
     })?;
+
     cluster.crash("apiserver-1")?.start()?;
     wait_for(&cluster, "/readyz", "200")?;
     wait_for(&cluster, "/livez", "200")?;
@@ -56,6 +58,7 @@ fn without_a_store_a_front_end_is_live_and_responds_429_until_the_store_starts()
     wait_for(&cluster, "/livez", "200")?;
     wait_for(&cluster, "/readyz", "500")?;
     wait_for(&cluster, "/api/v1/pods", "429")?;
+
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     // An administrator is authorized without RBAC objects, and must not get a 404 for a CRD that is merely not loaded
     // yet.
@@ -85,6 +88,7 @@ fn a_front_end_waits_for_a_kms_plugin_that_starts_later() -> Result<()> {
     front_end.spawn()?;
     wait_for(&cluster, "/livez", "200")?;
     wait_for(&cluster, "/readyz", "500")?;
+
     let _kms = Kms::start(&socket)?;
     wait_for(&cluster, "/readyz", "200")?;
     Kubectl::newest(&cluster.kubeconfig_of(1))?

@@ -28,6 +28,7 @@ fn front_ends_have_addresses_and_readiness_and_members_a_fault_tolerance() -> Re
                 .all(|&index| state["frontEnds"][index]["readiness"] == expected[index])
         }
     };
+
     let state = wait_for_state(&kubectl, "two ready front-ends", readiness_is(["ready", "ready"]))?;
     ensure!(state["frontEnds"][0]["address"] == state["address"], "{state}");
     signal(cluster.pid("apiserver-2")?, Signal::SIGTERM)?;

@@ -133,6 +133,7 @@ impl<T: AsRef<MatchCriteria>> Index<T> {
                 .current(set.generation, || from_manifests(&set.objects))
                 .find(review, &skip, &mut matched);
         }
+
         if !is_exempt {
             self.from_api.current(generation, from_api).find(review, &skip, &mut matched);
         }
@@ -172,6 +173,7 @@ impl<T: AsRef<MatchCriteria>> IndexSnapshot<T> {
         if self.all.is_empty() {
             return;
         }
+
         let version = |hook: &Arc<T>| {
             (**hook)
                 .as_ref()
@@ -191,6 +193,7 @@ impl<T: AsRef<MatchCriteria>> IndexSnapshot<T> {
         if let Some(cached) = self.by_resource.read().get(&key) {
             return cached.clone();
         }
+
         let candidates: Candidates<T> = self
             .all
             .iter()

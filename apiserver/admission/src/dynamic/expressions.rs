@@ -95,6 +95,7 @@ impl<'a> Inputs<'a> {
         if results.contains(&Ok(Value::Bool(false))) {
             return Ok(false);
         }
+
         let mut errors: Vec<_> = results.into_iter().filter_map(Result::err).collect();
         errors.dedup();
         if errors.len() > 1 {
@@ -111,6 +112,7 @@ impl<'a> Inputs<'a> {
         if expressions.is_empty() {
             return Ok(Vec::new());
         }
+
         let VersionedRequest { object, old, request, .. } = self.versioned;
         let inputs = [
             ("object", object),
@@ -119,6 +121,7 @@ impl<'a> Inputs<'a> {
             ("params", self.params),
             ("namespaceObject", self.namespace),
         ];
+
         let mut decisions = Vec::new();
         // Evaluation restarts after each authorizer check. A check is so costly that the budget allows only a few
         // iterations.
@@ -145,6 +148,7 @@ async fn authorize(review: &Review<'_>, check: &AuthorizationCheck) -> Result<De
         User::new(&format!("system:serviceaccount:{namespace}:{name}"), &group_names(namespace))
     });
     let user = account.as_ref().unwrap_or(review.user);
+
     let base = if check.inherits_request { **review } else { Attributes::default() };
     let attributes = match &check.path {
         Some(path) => Attributes::for_path(user, &check.verb, path),
@@ -163,6 +167,7 @@ async fn authorize(review: &Review<'_>, check: &AuthorizationCheck) -> Result<De
             )
         },
     };
+
     Ok(match review.request.base.authorize(&attributes).await? {
         authorizer::Decision::Allow(reason) => Decision { allowed: true, reason: reason.to_string(), error: None },
         authorizer::Decision::Deny(denial) | authorizer::Decision::NoOpinion(denial) => {

@@ -79,6 +79,7 @@ impl Manifests {
         self.load(app, &files.contents())
             .context(plugin)
             .map_err(ConfigError::load(FLAG))?;
+
         let this = self.clone();
         let shared = app.clone();
         let task = supervise("admission-manifests", move || this.clone().watch(shared.clone(), files.clone()));
@@ -129,6 +130,7 @@ impl Manifests {
             hash: files.hash(),
         });
         self.current.store(set.clone());
+
         let info = |set: &ManifestSet| {
             let labels = [("plugin", plugin.to_owned()), ("hash", set.hash.clone())];
             metrics::gauge!("apiserver_manifest_admission_config_controller_last_config_info", &labels)
@@ -136,6 +138,7 @@ impl Manifests {
         if previous.generation > 0 {
             info(&previous).set(0);
         }
+
         info(&set).set(1);
         tracing::info!(plugin, directory = %self.directory.display(), objects = count, "admission manifests loaded");
         Ok(())

@@ -179,6 +179,7 @@ pub async fn get_namespace(review: &Review<'_>) -> Result<Option<Arc<Object>>, A
     if let cached @ Some(_) = namespaces.get("", review.namespace) {
         return Ok(cached);
     }
+
     fence(review.request.app, review.request.deadline).await?;
     namespaces
         .get("", review.namespace)
@@ -227,12 +228,14 @@ impl Rule {
         if !spans_groups && !matches_any(&self.groups, descriptor.group) {
             return None;
         }
+
         let served = review.request.app.kinds.load();
         let groups = served
             .registry
             .groups()
             .iter()
             .filter(|group| matches_any(&self.groups, &group.name));
+
         let mut kinds = groups.flat_map(|group| group.kinds().iter().chain(group.unserved()));
         let has_subresource =
             |kind: &Kind| review.subresource.is_empty() || kind.descriptor.subresource(review.subresource).is_some();

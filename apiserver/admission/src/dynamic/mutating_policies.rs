@@ -94,6 +94,7 @@ async fn mutate(
     for invocation in invocations.iter_mut().filter(|invocation| !invocation.has_custom_params) {
         drop_type_meta(&mut invocation.params);
     }
+
     review.policies.begin_pass(Some(object));
     let mut pass = MutationPass {
         object,
@@ -102,6 +103,7 @@ async fn mutate(
         denials,
         patched: false,
     };
+
     for invocation in &invocations {
         let id = format!("{}/{}", invocation.binding.name, object_meta(&invocation.params).name());
         // Even a policy that is not reinvoked fails if its match conditions cannot be evaluated on the mutated object.
@@ -109,6 +111,7 @@ async fn mutate(
         {
             continue;
         }
+
         if pass.apply(review, invocation).await? {
             review.policies.object_changed();
         }
@@ -116,6 +119,7 @@ async fn mutate(
             review.policies.add_reinvocable(id);
         }
     }
+
     if pass.patched {
         // Unlike a webhook, a policy is also reinvoked after its own patch.
         review.policies.object_changed();
@@ -163,6 +167,7 @@ impl<'a> MutationPass<'a> {
                 .inputs(review, &versioned)
                 .evaluate(std::slice::from_ref(expression))
                 .await;
+
             let patched = match evaluated {
                 Ok(mut results) => results
                     .pop()
@@ -171,9 +176,11 @@ impl<'a> MutationPass<'a> {
                 Err(error) => Err(error.into_failure()?),
             };
             invocation.record_metrics("mutating", patched.as_ref().err(), None, started.elapsed());
+
             let Ok(patched) = patched.map_err(|error| self.record_failure(invocation, error)) else {
                 continue;
             };
+
             let (mutated, unknown) = versioned.decode(patched)?;
             if !unknown.is_empty() {
                 return Err(ApiError::internal(format!("strict decoding error: {}", unknown.join(", "))));
@@ -195,6 +202,7 @@ impl<'a> MutationPass<'a> {
             Some(binding) => format!("policy '{policy}' with binding '{binding}' denied request: {message}"),
             None => format!("policy {policy:?} denied request: {message}"),
         };
+
         let first = self.denials.first()?;
         let descriptor = &review.kind.descriptor;
         let rejection = ApiError::bad_request(text(first))
@@ -226,6 +234,7 @@ fn apply_configuration(versioned: &VersionedRequest, mut configuration: Value) -
         .ok_or("error applying patch: the object has no schema")?;
     fields::validate(schema, &configuration)
         .map_err(|reason| format!("error applying patch: failed to convert patch object to typed object: {reason}"))?;
+
     let atomics = fields::atomic_paths(schema, &configuration).join(", ");
     if !atomics.is_empty() {
         return Err(format!(

@@ -80,6 +80,7 @@ impl MutatingWebhooks {
             else {
                 continue;
             };
+
             let changed = self
                 .mutate(&hook, review, &mut versions, &versioned, object.as_deref_mut())
                 .await;
@@ -91,10 +92,12 @@ impl MutatingWebhooks {
                 review.webhooks.object_changed();
                 review.request_reinvocation();
             }
+
             if hook.reinvoke_if_needed {
                 review.webhooks.add_reinvocable(id());
             }
         }
+
         review.webhooks.end_pass(object.as_deref());
         Ok(())
     }
@@ -116,10 +119,12 @@ impl MutatingWebhooks {
                 return Ok(false);
             }
         };
+
         let Some(object) = object else {
             let reason = "attempted to modify the object, which is not supported for this operation";
             return Err(ApiError::internal(format!("admission webhook {:?} {reason}", hook.name)));
         };
+
         let (mutated, _) = versioned.decode(patch.apply(versioned.object.clone()).map_err(ApiError::internal)?)?;
         // A patch can contain Secret data, so it is audited only at levels that include the request object.
         self.annotate(hook, review, "patch", |record| {

@@ -42,6 +42,7 @@ pub async fn param_kind(request: &ResourceRequest<'_>, reference: &ParamKind) ->
     if let Some(kind) = find() {
         return Ok(kind);
     }
+
     custom::catch_up(request.app, request.deadline).await?;
     find().ok_or_else(|| format!("failed to find resource referenced by paramKind: '{}'", format_gvk(reference)).into())
 }
@@ -64,6 +65,7 @@ impl ParamRef {
         let objects = ObjectStorage::new(&request)?;
         let mut params = self.find(review, &resource).await?;
         let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);
+
         if params.is_empty() && (self.required || is_named()) {
             objects.fence().await?;
             params = self.find(review, &resource).await?;
@@ -73,6 +75,7 @@ impl ParamRef {
                     .into());
             }
         }
+
         conversion::ensure_converted(&request, &params).await?;
         let as_param = |object: &Arc<Object>| {
             let mut param = objects.as_serialized(object)?;
@@ -100,6 +103,7 @@ impl ParamRef {
                     .into());
             }
         };
+
         // A parameter that this front-end cannot decrypt is no failure of the policy.
         let unreadable = |error: StoreError| Undecided::Unavailable(error.to_string());
         if !self.name.is_empty() {
@@ -112,6 +116,7 @@ impl ParamRef {
             }
             return Ok(object.into_iter().collect());
         }
+
         resource.check_all_readable(namespace).map_err(unreadable)?;
         let selector = self.selector.as_ref().map_err(String::clone)?;
         let is_selected = |object: &Object| selector.matches(&LabelView(object.labels()));

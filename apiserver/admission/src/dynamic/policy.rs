@@ -124,6 +124,7 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
         if review.kind.descriptor.backend == Backend::Review {
             return None;
         }
+
         let labels = LazyCell::new(|| object_labels(review, object, old));
         let skip = |criteria: &MatchCriteria| criteria.excludes_labels(&*labels);
         let generation = self.policies.generation() + self.bindings.generation();
@@ -132,6 +133,7 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
             .source
             .gate
             .is_some_and(|gate| !review.request.app.features().enabled(gate));
+
         // Policies in the API do not apply to each other, so that a broken one can always be repaired.
         let is_exempt = is_gated_off || review.kind.descriptor.configures_policies;
         self.index
@@ -165,6 +167,7 @@ impl<R: for<'a> From<&'a Value>> Policy<R> {
     fn compile(policy: &Value) -> Arc<Self> {
         // Mutating policies have these fields too.
         let spec = ValidatingAdmissionPolicy::of(policy).spec();
+
         // A variable that does not compile causes an error in the expressions that use it.
         let variable =
             |variable: &Variable| Some((variable.name().to_owned(), Program::parse(variable.expression()).ok()?));
@@ -232,6 +235,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
         if !policy.criteria.matches_selectors(labels).await? {
             return Ok(());
         }
+
         let kind = match &policy.param_kind {
             Some(reference) => Some(param_kind(review.request, ParamKind::of(reference)).await?),
             None => None,
@@ -242,6 +246,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
         } else {
             Value::Null
         };
+
         for binding in bound
             .bindings
             .iter()
@@ -253,6 +258,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
                 (Ok(true), Some(params), Some(kind)) => params.collect(review, kind).await,
                 (Ok(true), ..) => Ok(vec![Value::Null]),
             };
+
             let invocation = |params| Invocation {
                 policy,
                 binding,
@@ -261,6 +267,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
                 has_custom_params,
                 namespace: namespace.clone(),
             };
+
             match params {
                 Ok(params) => self.invocations.extend(params.into_iter().map(invocation)),
                 Err(error) => {
@@ -331,6 +338,7 @@ impl<'a, R> Invocation<'a, R> {
             Some(EvaluationError::OverBudget) => "out_of_budget",
             Some(EvaluationError::Invalid(_)) => "invalid_error",
         };
+
         let mut labels = vec![
             ("policy", self.policy.name.clone()),
             ("policy_binding", self.binding.name.clone()),
@@ -358,6 +366,7 @@ mod tests {
                 NoRules
             }
         }
+
         let example = "{apiVersion: apiserver.config.k8s.io/v1, kind: TestConfiguration, staticManifestsDir: /a}";
         assert_fields_have_effects(&shape::<Settings>(), &[example], |settings| {
             let plugin = Policies::<NoRules>::new(&SOURCE, Some(settings)).ok()?;

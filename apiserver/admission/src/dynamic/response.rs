@@ -30,12 +30,15 @@ impl<'a> WebhookResponse<'a> {
         if !response.is_object() {
             return Ok(None);
         }
+
         let text = |field, value| typed_field(field, value, "string", Value::as_str).map(Option::unwrap_or_default);
         typed_field("auditAnnotations", response.audit_annotations().raw(), "map[string]string", Value::as_object)?;
         typed_field("warnings", response.warnings().raw(), "[]string", Value::as_array)?;
+
         let annotations = Entries::<&Value>::of(response.audit_annotations().raw())
             .iter()
             .map(|(key, value)| text("auditAnnotations", value).map(|value| (key, value)));
+
         let warnings = response.warnings().as_slice().iter().map(|warning| text("warnings", warning));
         Ok(Some(WebhookResponse {
             uid: typed_field("uid", &response[AdmissionResponse::UID], "types.UID", Value::as_str)?.unwrap_or_default(),
@@ -64,6 +67,7 @@ impl<'a> WebhookResponse<'a> {
         if format_gvk(review) != TYPE {
             return Err(format!("expected webhook response of {TYPE}, got {}", format_gvk(review)));
         }
+
         let error = match (phase, self.patch.first(), self.patch_type) {
             (Phase::Validate, Some(_), _) => "validating webhook may not return response.patch",
             (Phase::Validate, _, Some(_)) => "validating webhook may not return response.patchType",
@@ -80,6 +84,7 @@ impl<'a> WebhookResponse<'a> {
         if self.patch.is_empty() {
             return Ok(None);
         }
+
         let patch = JsonPatch::decode_from_webhook(&self.patch)
             .map_err(|reason| format!("received undecodable patch in webhook response: {reason}"))?;
         match self.patch_type {
@@ -95,6 +100,7 @@ fn decode_status(status: &Value) -> Result<Value, String> {
     if status.is_null() {
         return Ok(Value::Null);
     }
+
     let schema = catalog()
         .kind("admission.k8s.io", "v1", "AdmissionReview")
         .ok_or("the catalog has no AdmissionReview")?;
@@ -131,6 +137,7 @@ fn patch_bytes(patch: &Value) -> Result<Vec<u8>, String> {
             .map(|number| byte(number).map(Option::unwrap_or_default))
             .collect();
     }
+
     decode_base64(typed_field("patch", patch, "[]uint8", Value::as_str)?.unwrap_or_default()).map_err(|error| {
         let offset = if let base64::DecodeError::InvalidByte(offset, _) = error {
             offset

@@ -144,6 +144,7 @@ async fn validate(
         annotations: BTreeMap::new(),
         started: Instant::now(),
     };
+
     let mut versions = VersionedRequests::default();
     for invocation in &invocations {
         results.started = Instant::now();
@@ -156,6 +157,7 @@ async fn validate(
             results.handle_error(invocation, 0, &error.into_failure()?);
         }
     }
+
     results
         .annotations
         .into_iter()
@@ -164,6 +166,7 @@ async fn validate(
         let failures = format!("[{}]", results.audited.join(","));
         review.annotate("validation.policy.admission.k8s.io/validation_failure", failures);
     }
+
     results
         .denials
         .first()
@@ -191,6 +194,7 @@ impl<'a> PolicyResults<'a> {
         if !inputs.match_conditions(&policy.conditions).await? {
             return Ok(());
         }
+
         let checked = inputs.evaluate(&policy.rules.checks).await?;
         for (index, (result, failure_message)) in checked.into_iter().zip(&policy.rules.failure_messages).enumerate() {
             match result {
@@ -201,6 +205,7 @@ impl<'a> PolicyResults<'a> {
                 Err(error) => self.handle_error(invocation, index, &error),
             }
         }
+
         for (result, key) in inputs
             .evaluate(&policy.rules.annotations)
             .await?
@@ -242,6 +247,7 @@ impl<'a> PolicyResults<'a> {
         let policy = &invocation.policy.name;
         let binding = &invocation.binding.name;
         let actions = &invocation.binding.actions;
+
         for action in actions.iter().map(String::as_str) {
             invocation.record_metrics("validating", reason.err(), Some(action), self.started.elapsed());
             match action {
@@ -272,6 +278,7 @@ fn denial_to_error(review: &Review<'_>, object: Option<&Value>, denial: &Denial<
         .binding
         .map(|binding| format!(" with binding '{binding}'"))
         .unwrap_or_default();
+
     let message = format!("ValidatingAdmissionPolicy '{}'{binding} denied request: {}", denial.policy, denial.message);
     let reason = denial.reason.unwrap_or("Invalid");
     let code = match reason {

@@ -69,6 +69,7 @@ impl ValidatingWebhooks {
             let Some(versioned) = hook.request_if_matching(review, &version, &mut versions, object, old).await? else {
                 continue;
             };
+
             let index = calls.len();
             calls.push(async move {
                 if let WebhookOutcome::FailedOpen = hook.invoke(review, &versioned).await? {
@@ -80,6 +81,7 @@ impl ValidatingWebhooks {
                 Ok(())
             });
         }
+
         // Wait for every webhook, so that all warnings and audit annotations are recorded.
         calls.collect::<Vec<_>>().await.into_iter().collect()
     }

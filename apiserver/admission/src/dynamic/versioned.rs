@@ -48,6 +48,7 @@ impl VersionedRequests {
         if let Some(cached) = self.0.iter().find(|cached| Arc::ptr_eq(&cached.version, version)) {
             return Ok(cached.clone());
         }
+
         let versioned = Arc::new(
             VersionedRequest::new(review, version, object, old)
                 .await
@@ -75,6 +76,7 @@ impl VersionedRequests {
         {
             return Ok(false);
         }
+
         self.0.clear();
         restore_invalid_managed_fields(review, &mut mutated, object);
         if has_resource_kind(review) {
@@ -97,6 +99,7 @@ impl VersionedRequests {
                 .push(Arc::new(VersionedRequest { object: mutated.clone(), ..versioned.clone() }));
             mutated = codec::decode_value(&mutated, schema).map_err(ApiError::internal)?.value;
         }
+
         *object = mutated;
         Ok(true)
     }
@@ -115,6 +118,7 @@ impl VersionedRequest {
         } else {
             kuorum_schema::catalog().kind(group, body_version, kind)
         };
+
         let mut versioned = VersionedRequest {
             version: version.clone(),
             schema,
@@ -142,6 +146,7 @@ impl VersionedRequest {
         };
         let mut text = Vec::with_capacity(8 << 10);
         codec::encode(object, schema, &mut text);
+
         // A policy reads few parts, and a webhook gets the text.
         let parsed = String::from_utf8(text)
             .ok()
@@ -154,6 +159,7 @@ impl VersionedRequest {
         let Some(schema) = &self.schema else {
             return Ok((patched, Vec::new()));
         };
+
         // A webhook that re-encodes the object with its own types may lose these. A Go type implies them.
         let original = PartialObjectMetadata::of(&self.object);
         if patched.is_object() && !self.is_unstructured {
@@ -161,6 +167,7 @@ impl VersionedRequest {
             patched.api_version_mut().set_default(original.api_version());
             patched.kind_mut().set_default(original.kind());
         }
+
         let result = PartialObjectMetadata::of(&patched);
         if !result.is_object() || (result.api_version(), result.kind()) != (original.api_version(), original.kind()) {
             return Err(ApiError::internal(format!(
@@ -169,9 +176,11 @@ impl VersionedRequest {
                 format_gvk(&patched)
             )));
         }
+
         // Decode from text, because only that path enforces the nesting limit.
         let mut text = Vec::with_capacity(8 << 10);
         codec::print_verbatim(&patched, &mut text);
+
         let decoded = codec::decode_json(&text, schema).map_err(ApiError::internal)?;
         if self.version.is_unstructured() {
             // A part that the patch has moved must not pass for a stored one, which is already defaulted and pruned.
@@ -226,6 +235,7 @@ fn admission_request(review: &Review<'_>, version: &Kind) -> Value {
             RESOURCE: descriptor.plural
         })
     };
+
     let descriptor = &version.descriptor;
     let user = review.user;
     let user = object!(UserInfo {
@@ -234,6 +244,7 @@ fn admission_request(review: &Review<'_>, version: &Kind) -> Value {
         GROUPS: user.groups,
         EXTRA: user.extra
     });
+
     let mut request = omit_empty(object!(AdmissionRequest {
         KIND: kind(if has_resource_kind(review) {
             (descriptor.group, descriptor.version, descriptor.kind)
@@ -262,6 +273,7 @@ fn options(review: &Review<'_>) -> Value {
         Operation::Update => WriteOperation::Update,
         Operation::Delete | Operation::Connect => return review.delete_options.cloned().unwrap_or_default(),
     };
+
     let query = review.request.query;
     omit_empty(json!({
         "apiVersion": "meta.k8s.io/v1",

@@ -59,6 +59,7 @@ impl Webhooks {
         if !file.is_empty() && std::path::Path::new(&file).is_relative() {
             settings::warn_refused(source.plugin, "kubeConfigFile must be an absolute path");
         }
+
         let credentials = if file.is_empty() {
             HostCredentials::default()
         } else {
@@ -79,12 +80,14 @@ impl Webhooks {
         {
             return None;
         }
+
         let from_manifests = |objects: &[Value]| objects.iter().flat_map(|object| self.compile(object)).collect();
         let from_api = || {
             self.configurations
                 .compiled(|configuration| self.compile(configuration))
                 .concat()
         };
+
         // Webhooks in the API apply to no admission configuration, so that a broken one can always be repaired.
         let is_exempt = review.kind.descriptor.configures_admission;
         // Selectors are evaluated later, because one webhook can add a label that the next one selects.
@@ -116,6 +119,7 @@ impl Webhooks {
             reinvoke_if_needed: hook.reinvocation_policy() == Some("IfNeeded"),
             _series: SeriesOwner::AdmissionWebhook(hook.name().to_owned()).guard(),
         };
+
         MutatingWebhookConfiguration::of(configuration)
             .webhooks()
             .iter()
@@ -172,21 +176,25 @@ impl Hook {
         {
             return Ok(None);
         }
+
         let versioned = versions.get(review, version, object, old).await?;
         if self.conditions.is_empty() {
             return Ok(Some(versioned));
         }
+
         let started = Instant::now();
         let labels = self.labels(review, [("kind", "webhook".to_owned())]);
         let satisfied = Inputs::new(review, &versioned).match_conditions(&self.conditions).await;
         metrics::histogram!("apiserver_admission_match_condition_evaluation_seconds", &labels)
             .record(started.elapsed());
+
         let (counter, error) = match satisfied {
             Ok(true) => return Ok(Some(versioned)),
             Ok(false) => ("apiserver_admission_match_condition_exclusions_total", None),
             Err(error) => ("apiserver_admission_match_condition_evaluation_errors_total", Some(error.into_failure()?)),
         };
         metrics::counter!(counter, &labels).increment(1);
+
         let Some(cause) = error.filter(|_| !self.fails_open) else {
             return Ok(None);
         };
@@ -200,6 +208,7 @@ impl Hook {
         if review.dry_run && !self.supports_dry_run {
             return Err(ApiError::bad_request(format!("admission webhook {name:?} does not support dry run")));
         }
+
         let (outcome, code, error_type) = match self.call(review, versioned).await {
             Ok(outcome) => {
                 let code = outcome.as_ref().map_or_else(|denial| denial.code().as_u16(), |_| 200);
@@ -214,6 +223,7 @@ impl Hook {
                 (Err(error), code, "apiserver_internal_error")
             }
         };
+
         let code = code.min(600).to_string();
         let rejected = ("rejected", outcome.is_err().to_string());
         metrics::histogram!(
@@ -226,6 +236,7 @@ impl Hook {
             &self.labels(review, [rejected, ("code", code.clone())])
         )
         .increment(1);
+
         if outcome.is_err() {
             let labels = self.labels(review, [("error_type", error_type.to_owned()), ("rejection_code", code)]);
             metrics::counter!("apiserver_admission_webhook_rejection_count", &labels).increment(1);
@@ -239,6 +250,7 @@ impl Hook {
             tracing::warn!(webhook, cause, "admission webhook failed; rejecting the request (failurePolicy Fail)");
             return Err(ApiError::internal(format!("failed calling webhook {webhook:?}: {cause}")));
         }
+
         tracing::warn!(webhook, cause, "admission webhook failed; admitting the request (failurePolicy Ignore)");
         let labels = [("name", webhook.clone()), ("type", self.type_label().to_owned())];
         metrics::counter!("apiserver_admission_webhook_fail_open_count", &labels).increment(1);
@@ -261,11 +273,13 @@ impl Hook {
         let request = review.request;
         let uid = new_uid();
         request.base.release_seats();
+
         let span = request.base.span.call(match self.phase {
             Phase::Admit => "Call mutating webhook",
             Phase::Validate => "Call validating webhook",
         });
         span.set_text("webhook", &self.name);
+
         let wait = request.base.excluded_time.begin_wait();
         let body = server
             .post(request.base, admission_review(version, &uid, versioned), self.timeout, request.deadline, &span)
@@ -284,13 +298,16 @@ impl Hook {
         if version == "v1" {
             response.verify(&body, &uid, self.phase).map_err(invalid)?;
         }
+
         for (key, value) in &response.audit_annotations {
             review.annotate(format!("{}/{key}", self.name), *value);
         }
+
         response.warnings.iter().for_each(|warning| request.warnings.add(*warning));
         if !response.allowed {
             return Ok(Err(self.denial(Status::of(&response.status))));
         }
+
         Ok(Ok(match self.phase {
             Phase::Admit => response
                 .json_patch(version)?
@@ -306,6 +323,7 @@ impl Hook {
             Some(cause) => format!("{denied}: {cause}"),
             None => format!("{denied} without explanation"),
         };
+
         let code = status
             .code()
             .max(400)
@@ -345,6 +363,7 @@ fn admission_review(version: &str, uid: &str, versioned: &VersionedRequest) -> V
     request.set_member(AdmissionRequest::UID, uid.into());
     request["object"] = versioned.object.clone();
     request["oldObject"] = versioned.old.clone();
+
     let mut body =
         format!(r#"{{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/{version}","request":"#).into_bytes();
     codec::print_verbatim(&request, &mut body);
@@ -363,6 +382,7 @@ mod tests {
         const SOURCE: Source = Source { plugin: "Test", resources: &[], gate: None };
         let kubeconfig = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(kubeconfig.path(), "users: [{name: a, user: {token: b}}]").unwrap();
+
         let path = kubeconfig.path();
         let example = format!(
             "{{apiVersion: apiserver.config.k8s.io/v1, kind: WebhookAdmissionConfiguration,

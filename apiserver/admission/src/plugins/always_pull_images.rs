@@ -68,6 +68,7 @@ fn force_pull_policy(spec: &mut PodSpec) {
             container.image_pull_policy_mut().set(ALWAYS);
         }
     }
+
     for volume in spec.volumes_mut().items() {
         if let Some(image) = volume.image_mut().existing() {
             image.pull_policy_mut().set(ALWAYS);
@@ -87,6 +88,7 @@ fn validate_pull_policies(spec: &PodSpec) -> Vec<String> {
                 error(format!("spec.{list}[{index}].imagePullPolicy"), &container[Container::IMAGE_PULL_POLICY])
             })
     });
+
     let volumes = spec.volumes().iter().enumerate().filter_map(|(index, volume)| {
         let policy = &volume.image().present()?[ImageVolumeSource::PULL_POLICY];
         error(format!("spec.volumes[{index}].image.pullPolicy"), policy)
@@ -113,6 +115,7 @@ mod tests {
             "spec.containers[0].imagePullPolicy: Unsupported value: \"IfNotPresent\": supported values: \"Always\""
         );
         assert_eq!(validate_pull_policies(PodSpec::of(&spec)).len(), 4);
+
         force_pull_policy(PodSpec::of_mut(&mut spec));
         assert!(validate_pull_policies(PodSpec::of(&spec)).is_empty(), "{spec}");
         assert_eq!(spec["volumes"][1], json!({"name": "w", "emptyDir": {}}));

@@ -47,6 +47,7 @@ impl Plugin for SignerCheck {
         if !updates_subresource || !review.is_kind("certificates.k8s.io", "CertificateSigningRequest") {
             return None;
         }
+
         // Use the stored signer name: the one in the request is arbitrary, because this update does not persist it.
         let new = object?;
         let old = old?;
@@ -54,6 +55,7 @@ impl Plugin for SignerCheck {
         if !(self.needs_permission)(new, old) {
             return None;
         }
+
         Some(Box::pin(async move {
             if permission::is_authorized_for_signer(review.request, self.verb, signer).await? {
                 return Ok(());

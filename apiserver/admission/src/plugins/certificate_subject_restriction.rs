@@ -31,6 +31,7 @@ impl Plugin for CertificateSubjectRestriction {
         if !review.creates("certificates.k8s.io", "CertificateSigningRequest") {
             return None;
         }
+
         let csr = object
             .map(CertificateSigningRequest::of)
             .filter(|csr| csr.spec().signer_name() == SIGNER)?;
@@ -75,6 +76,7 @@ mod tests {
         for organization in organizations {
             params.distinguished_name.push(DnType::OrganizationName, *organization);
         }
+
         params.distinguished_name.push(DnType::CommonName, "alice");
         STANDARD.encode(params.serialize_request(&key).unwrap().pem().unwrap())
     }

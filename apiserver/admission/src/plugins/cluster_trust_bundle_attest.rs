@@ -22,11 +22,13 @@ impl Plugin for ClusterTrustBundleAttest {
         if !review.is_operation_on(&operations, "certificates.k8s.io", "ClusterTrustBundle") {
             return None;
         }
+
         let bundle = object?;
         let signer = bundle[SPEC][SIGNER_NAME].as_str().unwrap_or_default();
         if signer.is_empty() || old.is_some_and(|old| changes_only_gc_fields(bundle, old)) {
             return None;
         }
+
         Some(Box::pin(async move {
             if permission::is_authorized_for_signer(review.request, "attest", signer).await? {
                 return Ok(());

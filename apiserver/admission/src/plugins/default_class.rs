@@ -68,6 +68,7 @@ impl Plugin for DefaultClass {
         if !review.creates(self.group, self.kind) {
             return None;
         }
+
         let object = object.filter(|object| !self.has_class(object))?;
         match self.classes.list_containing(review.request, self.marker) {
             Ok(classes) => {

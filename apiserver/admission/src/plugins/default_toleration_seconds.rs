@@ -72,6 +72,7 @@ mod tests {
             (json!([{"key": unreachable}]), vec![not_ready]),
             (json!([{"key": "other"}]), vec![not_ready, unreachable]),
         ];
+
         for (existing, added) in cases {
             let before = existing.as_array().map_or(0, Vec::len);
             let mut pod = json!({"spec": {"tolerations": existing}});
@@ -79,6 +80,7 @@ mod tests {
             let after = Pod::of(&pod).spec().tolerations().as_slice();
             let keys: Vec<&str> = after[before..].iter().map(|t| Toleration::of(t).key()).collect();
             assert_eq!(keys, added, "{existing}");
+
             let seconds = |t: &Value| if t["key"] == NOT_READY { 60 } else { 70 };
             let added = after[before..].iter();
             assert!(

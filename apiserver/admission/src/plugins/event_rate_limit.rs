@@ -60,12 +60,14 @@ impl EventRateLimit {
         if settings.is_some() && limits.is_empty() {
             bail!("limits: Invalid value: must not be empty");
         }
+
         if settings.is_none() {
             settings::warn_refused("EventRateLimit", "it has no configuration, and limits nothing");
         }
         if let Some(index) = limits.iter().position(|limit| limit.qps == 0 || limit.burst == 0) {
             bail!("limits[{index}]: qps and burst must be positive");
         }
+
         let enforcer = |limit: Limit| Enforcer { buckets: Mutex::default(), limit };
         Ok(EventRateLimit(limits.into_iter().map(enforcer).collect()))
     }
@@ -98,6 +100,7 @@ impl Plugin for EventRateLimit {
         if review.dry_run || !review.is_operation_on(&[Operation::Create, Operation::Update], "", "Event") {
             return None;
         }
+
         let event = object?;
         let key = |kind| match kind {
             LimitType::Server => String::new(),
@@ -155,6 +158,7 @@ impl Buckets {
         self.by_use.remove(&bucket.last_use);
         bucket.last_use = self.uses;
         self.by_use.insert(self.uses, key.to_owned());
+
         let seconds = now.saturating_duration_since(bucket.last_refill).as_secs_f64();
         bucket.tokens = (bucket.tokens + seconds * f64::from(limit.qps)).min(burst);
         bucket.last_refill = now;
@@ -162,6 +166,7 @@ impl Buckets {
         if allowed {
             bucket.tokens -= 1.0;
         }
+
         let capacity = if limit.cache_size == 0 {
             DEFAULT_CACHE_SIZE
         } else {
@@ -204,6 +209,7 @@ mod tests {
         assert_eq!(try_acquire("b", 0), Ok(()));
         assert!(try_acquire("a", 499).is_err());
         assert!(try_acquire("a", 1000).is_ok());
+
         // Tokens never accumulate beyond the burst size.
         for _ in 0..3 {
             assert!(try_acquire("a", 1_000_000).is_ok());

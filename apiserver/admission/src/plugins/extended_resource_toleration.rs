@@ -38,6 +38,7 @@ fn add_tolerations(spec: &mut PodSpec) {
         .filter(|name| is_extended(name))
         .map(str::to_owned)
         .collect();
+
     let existing: HashSet<Value> = spec.tolerations().as_slice().iter().cloned().collect();
     for name in requested {
         let toleration = object!(Toleration { KEY: name, OPERATOR: "Exists", EFFECT: "NoSchedule" });

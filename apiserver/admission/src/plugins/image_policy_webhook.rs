@@ -85,6 +85,7 @@ impl ImagePolicyWebhook {
             backoff.initial_delay,
             5 * minute,
         )?;
+
         Ok(ImagePolicyWebhook {
             client: Client::from_kubeconfig(&kubeconfig)?,
             backoff: Backoff { initial_delay, ..backoff },
@@ -113,9 +114,11 @@ impl ImagePolicyWebhook {
                 Err(error) => return Err(review.forbidden(error.into_failure()?)),
             },
         };
+
         for (key, value) in status["auditAnnotations"].as_object().into_iter().flatten() {
             review.annotate(format!("{AUDIT_PREFIX}{key}"), value.as_str().unwrap_or_default());
         }
+
         match (status["allowed"] == true, status["reason"].as_str().unwrap_or_default()) {
             (true, _) => Ok(()),
             (false, "") => Err(review.forbidden("one or more images rejected by webhook backend")),
@@ -151,6 +154,7 @@ impl Plugin for ImagePolicyWebhook {
         if !is_write || !review.is_kind("", "Pod") {
             return None;
         }
+
         let lists: &[Name] = match review.subresource {
             "" => &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS],
             "ephemeralcontainers" => &[PodSpec::EPHEMERAL_CONTAINERS],
@@ -229,6 +233,7 @@ mod tests {
             clusters: [{name: a, cluster: {server: 'http://127.0.0.1:1'}}]}";
         let kubeconfig = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(kubeconfig.path(), text).unwrap();
+
         let path = kubeconfig.path();
         let example = format!(
             "imagePolicy: {{kubeConfigFile: {path:?}, allowTTL: 1, denyTTL: 1, retryBackoff: 1, defaultAllow: true}}"

@@ -70,6 +70,7 @@ impl Plugin for NamespaceLifecycle {
         if review.operation != Operation::Create || !is_namespaced(review.request) {
             return None;
         }
+
         Some(Box::pin(async move {
             let (_, namespaces) = review.request.app.resource_named("", "v1", "namespaces")?;
             let namespace = active_namespace(review.request, review.name).await?;
@@ -110,6 +111,7 @@ async fn active_namespace(request: &ResourceRequest<'_>, object: &str) -> Result
     if !namespace.deleting() {
         return Ok(namespace);
     }
+
     let descriptor = &request.kind.descriptor;
     let name = namespace.name();
     let reason = format!("unable to create new content in namespace {name} because it is being terminated");

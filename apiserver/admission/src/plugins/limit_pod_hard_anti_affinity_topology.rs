@@ -24,6 +24,7 @@ impl Plugin for LimitPodHardAntiAffinityTopology {
         if !review.is_operation_on(&[Operation::Create, Operation::Update], "", "Pod") {
             return None;
         }
+
         let key = disallowed_topology_key(Pod::of(object?))?;
         let reason = format!(
             "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {key} but only key {HOSTNAME} is allowed"
@@ -55,6 +56,7 @@ mod tests {
             let terms: Vec<Value> = keys.iter().map(|key| json!({"topologyKey": key})).collect();
             json!({"spec": {"affinity": {"podAntiAffinity": {kind: terms}}}})
         };
+
         let required = "requiredDuringSchedulingIgnoredDuringExecution";
         assert_eq!(disallowed_topology_key(Pod::of(&json!({"spec": {}}))), None);
         assert_eq!(disallowed_topology_key(Pod::of(&pod(required, &[HOSTNAME]))), None);

@@ -34,6 +34,7 @@ impl Plugin for LimitRanger {
         if !review.is_kind("", "Pod") || !is_limited(review, old) {
             return None;
         }
+
         let pod = Pod::of_mut(object?);
         match LIMIT_RANGES.list_in::<Value>(review.request, review.namespace) {
             Ok(ranges) => {
@@ -57,6 +58,7 @@ impl Plugin for LimitRanger {
         if !is_limited(review, old) {
             return None;
         }
+
         let object = object?;
         let is_pod = review.is_kind("", "Pod");
         check_with_fresh_retry(review.request, move || {
@@ -103,6 +105,7 @@ fn set_defaults(pod: &mut Pod, range: &LimitRange) {
     if requests.is_empty() && default_limits.is_empty() {
         return;
     }
+
     let mut notes = Vec::new();
     let Some(spec) = pod.spec_mut().existing() else { return };
     for (list, container_type) in [(PodSpec::CONTAINERS, "container"), (PodSpec::INIT_CONTAINERS, "init container")] {
@@ -118,6 +121,7 @@ fn set_defaults(pod: &mut Pod, range: &LimitRange) {
             }
         }
     }
+
     if notes.is_empty() {
         return;
     }
@@ -184,10 +188,12 @@ fn validate_claim(claim: &PersistentVolumeClaim, range: &LimitRange) -> Vec<Stri
     const KIND: &str = "PersistentVolumeClaim";
     let requests = resource_list::parse(claim.spec().resources().requests().raw());
     let mut errors = Vec::new();
+
     for limit in limits(range, KIND) {
         for (name, bound) in resource_list::parse(limit.min().raw()) {
             errors.extend(min_constraint(KIND, &name, bound, requests.get(&name), None));
         }
+
         for (name, bound) in resource_list::parse(limit.max().raw()) {
             let prefix = format!("maximum {name} usage per {KIND} is {bound}");
             match requests.get(&name) {
@@ -248,6 +254,7 @@ fn ratio_constraint(
     let Some(limit) = limit.filter(|l| !l.is_zero()) else {
         return Some(format!("{prefix}, but no limit is specified or limit is 0"));
     };
+
     let fits_milli = request.value().max(limit.value()) <= MILLI_VALUE_MAX;
     let number = |q: &Quantity| if fits_milli { q.milli_value() as f64 } else { q.value() as f64 };
     let observed = number(limit) / number(request);
@@ -279,6 +286,7 @@ mod tests {
             {"type": "Container", "default": {"cpu": "500m", "memory": "1Gi"}, "defaultRequest": {"cpu": "200m"}},
             {"type": "Pod", "default": {"cpu": "9"}},
         ]));
+
         let mut bare = json!({"metadata": {}, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "i", "resources": {"limits": {"cpu": "1"}, "requests": {"cpu": "1"}}}]}});
         set_defaults(Pod::of_mut(&mut bare), LimitRange::of(&range));
         assert_eq!(
@@ -290,6 +298,7 @@ mod tests {
             bare["metadata"]["annotations"][ANNOTATION],
             "LimitRanger plugin set: cpu request for container c; cpu, memory limit for container c; memory limit for init container i"
         );
+
         let mut full = pod(json!({"limits": {"cpu": "1", "memory": "1"}, "requests": {"cpu": "1"}}));
         let before = full.clone();
         set_defaults(Pod::of_mut(&mut full), LimitRange::of(&range));
@@ -334,6 +343,7 @@ mod tests {
                 ],
             ),
         ];
+
         for (resources, expected) in cases {
             assert_eq!(
                 validate_pod(Pod::of(&pod(resources.clone())), LimitRange::of(&range(json!([bounds])))),
@@ -352,9 +362,11 @@ mod tests {
             validate_pod(Pod::of(&two), LimitRange::of(&range)),
             ["maximum cpu usage per Pod is 3, but limit is 4"]
         );
+
         let with_init_container =
             json!({"spec": {"containers": [{"resources": cpu("2")}], "initContainers": [{"resources": cpu("2")}]}});
         assert!(validate_pod(Pod::of(&with_init_container), LimitRange::of(&range)).is_empty());
+
         let pod_level = json!({"spec": {"resources": cpu("4"), "containers": [{"resources": cpu("1")}]}});
         assert_eq!(
             validate_pod(Pod::of(&pod_level), LimitRange::of(&range)),

@@ -30,6 +30,7 @@ impl Plugin for NamespaceExists {
         if review.operation == Operation::Connect || !is_namespace_missing(review) {
             return None;
         }
+
         Some(Box::pin(async move {
             fence(review.request.app, review.request.deadline).await?;
             if is_namespace_missing(review) {

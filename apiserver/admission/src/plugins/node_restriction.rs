@@ -71,6 +71,7 @@ impl Plugin for NodeRestriction {
         if !matches!(review.operation, Operation::Create | Operation::Update) {
             return None;
         }
+
         let node = node_name(review.request.user)?;
         let review: &'a Review<'_> = review;
         if review.is_kind("", "ServiceAccount") && review.subresource == "token" && !node.is_empty() {
@@ -115,6 +116,7 @@ fn admit_node_request(
     if node.is_empty() {
         return forbid(format!("could not determine node from user {:?}", review.request.user.name));
     }
+
     let descriptor = &review.kind.descriptor;
     let object = object.unwrap_or(&Value::Null);
     let result = match (descriptor.group, descriptor.plural, review.subresource) {
@@ -171,6 +173,7 @@ fn admit_node(review: &Review<'_>, node: &str, new: &Value, old: Option<&Value>)
     if name != node {
         return Err(format!("node {node:?} is not allowed to modify node {name:?}"));
     }
+
     match (review.operation, old) {
         (Operation::Create, _) => admit_node_create(node, Node::of(new)),
         (Operation::Update, Some(old)) => admit_node_update(node, Node::of(new), Node::of(old)),
@@ -182,6 +185,7 @@ fn admit_node_create(node: &str, new: &Node) -> Result<(), String> {
     if new.spec().config_source().is_object() {
         return Err(format!("node {node:?} is not allowed to create pods with a non-nil configSource"));
     }
+
     let labels = forbidden_labels(new.metadata().labels().raw(), &Value::Null);
     if labels.is_empty() {
         return Ok(());
@@ -201,6 +205,7 @@ fn admit_node_update(node: &str, new: &Node, old: &Node) -> Result<(), String> {
     if !equality::equal_field(new.metadata(), old.metadata(), OWNER_REFERENCES) {
         return Err(format!("node {node:?} is not allowed to modify ownerReferences"));
     }
+
     let labels = forbidden_labels(new.metadata().labels().raw(), old.metadata().labels().raw());
     if labels.is_empty() {
         Ok(())
@@ -234,6 +239,7 @@ fn admit_pvc_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), 
     let Some(old) = old else {
         return Err("unexpected operation \"CREATE\"".to_owned());
     };
+
     let without_node_fields = |claim: &Value| {
         let mut claim = claim.clone();
         let status = PersistentVolumeClaim::of_mut(&mut claim).status_mut().or_insert();
@@ -241,11 +247,13 @@ fn admit_pvc_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), 
         status.conditions_mut().remove();
         status.allocated_resource_statuses_mut().remove();
         status.allocated_resources_mut().remove();
+
         let meta = object_meta_mut(&mut claim);
         meta.resource_version_mut().remove();
         meta.managed_fields_mut().remove();
         claim
     };
+
     let new = without_node_fields(new);
     let old = without_node_fields(old);
     let new = PersistentVolumeClaim::of(&new);
@@ -253,6 +261,7 @@ fn admit_pvc_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), 
     if equality::equal(new, old) {
         return Ok(());
     }
+
     let differing = [METADATA, SPEC, STATUS]
         .into_iter()
         .filter(|part| !equality::equal_field(new, old, *part));
@@ -281,6 +290,7 @@ fn admit_token_request<'a>(
         }
         audiences::unreferenced_audience(review, request, Pod::of(&pod)).map_err(|reason| review.forbidden(reason))
     });
+
     match unreferenced {
         Ok(None) => None,
         Ok(Some(audience)) => Some(Box::pin(audiences::authorize_audience(review, audience))),
@@ -299,6 +309,7 @@ fn bound_pod(review: &Review<'_>, node: &str, request: &TokenRequest) -> Result<
     if uid.is_empty() {
         return forbid("node requested token with a pod binding without a uid");
     }
+
     let pod = pods::get_pod(review, name)?;
     if object_meta(&pod).uid() != uid {
         return forbid(&format!(
@@ -343,6 +354,7 @@ fn admit_csr(review: &Review<'_>, node: &str, csr: &CertificateSigningRequest) -
     if review.operation != Operation::Create || !is_node_signer || is_exempt {
         return Ok(());
     }
+
     let name = common_name(csr.spec().request()).map_err(|reason| format!("unable to parse csr: {reason}"))?;
     let expected = format!("{USER_PREFIX}{node}");
     if name == expected {
@@ -418,12 +430,14 @@ mod tests {
                 "modify ownerReferences",
             ),
         ];
+
         for (new, part) in cases {
             let result = admit_node_update("n", Node::of(&new), Node::of(&old));
             assert_eq!(result.is_ok(), part.is_empty(), "{new}");
             assert!(result.err().unwrap_or_default().contains(part), "{new}");
         }
         assert!(admit_node_create("n", Node::of(&labels(json!({"kubernetes.io/os": "linux"})))).is_ok());
+
         let reason = admit_node_create("n", Node::of(&labels(json!({"x.kubernetes.io/y": ""})))).unwrap_err();
         assert_eq!(reason, "node \"n\" is not allowed to set the following labels: x.kubernetes.io/y");
     }

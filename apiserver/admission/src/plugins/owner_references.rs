@@ -34,6 +34,7 @@ impl Plugin for OwnerReferencesPermissionEnforcement {
         if review.is_kind("", "Pod") && review.subresource == "status" {
             return None;
         }
+
         let object = object?;
         if !changes_owner_references(object, old) {
             return None;
@@ -50,6 +51,7 @@ fn changes_owner_references(new: &Value, old: Option<&Value>) -> bool {
 async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), ApiError> {
     let user = review.request.user;
     let forbid = |reason: String| Err(review.forbidden_for(new, reason));
+
     // A create is exempt: its owner references can only cause the deletion of the user's own object.
     let delete = Attributes { verb: Verb::Delete.as_str(), ..**review };
     if review.operation == Operation::Update
@@ -58,6 +60,7 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
         return forbid(format!("cannot set an ownerRef on a resource you can't delete: {reason}, <nil>"));
     }
     let blocking = newly_blocking(new, old);
+
     // A user who may set finalizers on everything may also name an owner whose kind is not served yet.
     let any_finalizers = Attributes {
         version: "*",
@@ -68,6 +71,7 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
     if blocking.is_empty() || review.request.base.authorize(&any_finalizers).await?.is_allowed() {
         return Ok(());
     }
+
     for owner in blocking {
         let api_version = owner.api_version();
         let kind = owner.kind();
@@ -78,6 +82,7 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
                 "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for APIVersion {api_version} Kind {kind}: no matches for kind {kind:?} in version {api_version:?}"
             ));
         };
+
         let finalizers = Attributes {
             version,
             // An owner is either in its dependent's namespace or cluster-scoped.

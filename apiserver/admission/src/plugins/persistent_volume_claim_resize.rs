@@ -37,6 +37,7 @@ impl Plugin for PersistentVolumeClaimResize {
         {
             return None;
         }
+
         check_with_fresh_retry(review.request, move || {
             let class = match storage_class_name(claim) {
                 "" => None,
@@ -56,6 +57,7 @@ fn validate_expansion(
     if old.status().phase() != "Bound" {
         return Err("Only bound persistent volume claims can be expanded");
     }
+
     if storage_class_name(claim).is_empty()
         || storage_class_name(claim) != storage_class_name(old)
         || !class_is_expandable

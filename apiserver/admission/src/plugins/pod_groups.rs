@@ -75,6 +75,7 @@ fn workload_problem(workload: Option<Value>, name: &str, template: &str) -> Opti
     if PartialObjectMetadata::of(&workload).metadata().deletion_timestamp().is_some() {
         return Some(format!("Workload {name} is being deleted"));
     }
+
     let has_template = Items::<&Value>::of(&workload[SPEC][POD_GROUP_TEMPLATES])
         .iter()
         .any(|own| own[NAME] == template);
@@ -98,6 +99,7 @@ impl Plugin for JobValidation {
         if !review.is_kind("batch", "Job") || review.operation != Operation::Update || !review.subresource.is_empty() {
             return None;
         }
+
         let features = review.request.app.features();
         let job = Job::of(object?);
         let old = Job::of(old?);
@@ -105,6 +107,7 @@ impl Plugin for JobValidation {
         if !applies || job.spec().parallelism() == old.spec().parallelism() {
             return None;
         }
+
         check_with_fresh_retry(review.request, move || match gang_of(review, old)? {
             None => Ok(()),
             Some(gang) => {

@@ -62,6 +62,7 @@ impl Plugin for PodNodeSelector {
         if !review.creates("", "Pod") {
             return None;
         }
+
         let pod = Pod::of_mut(object?);
         let result = self.namespace_selector(review).and_then(|selected| {
             check_conflict(pod, &selected).map_err(|reason| review.forbidden_for(pod, reason))?;
@@ -82,6 +83,7 @@ impl Plugin for PodNodeSelector {
         if !review.creates("", "Pod") {
             return None;
         }
+
         let pod = Pod::of(object?);
         let result = self.namespace_selector(review).and_then(|selected| {
             check_conflict(pod, &selected).map_err(|reason| review.forbidden(reason))?;

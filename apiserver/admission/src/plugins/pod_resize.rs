@@ -37,6 +37,7 @@ impl Plugin for PodResizeValidator {
         if pod.metadata().generation() == old.metadata().generation() {
             return None;
         }
+
         check_with_fresh_retry(review.request, move || {
             let node = get_node(review, pod)?;
             check_platform(Node::of(&node))
@@ -63,10 +64,12 @@ impl Plugin for NodeDeclaredFeatureValidator {
         if !changes_bound_pod(review, pod, &["", "resize"]) || pod.spec().is_shared_with(old.spec()) {
             return None;
         }
+
         let required = required_features(pod, old);
         if required.is_empty() {
             return None;
         }
+
         check_with_fresh_retry(review.request, move || {
             let node = get_node(review, pod)?;
             let declared = Node::of(&node).status().declared_features();
@@ -74,6 +77,7 @@ impl Plugin for NodeDeclaredFeatureValidator {
             if missing.is_empty() {
                 return Ok(());
             }
+
             let name = pod.spec().node_name();
             Err(review.forbidden(format!(
                 "pod update requires features {} which are not available on node {name:?}",
@@ -108,6 +112,7 @@ fn check_fits_node(pod: &Pod, node: &Node) -> Result<(), String> {
             errors.push(format!("{name}, requested: {requested}, allocatable: {allocatable}"));
         }
     }
+
     if errors.is_empty() {
         return Ok(());
     }
@@ -130,6 +135,7 @@ fn required_features(new: &Pod, old: &Pod) -> Vec<&'static str> {
     if !resources_equal(new.spec().resources(), old.spec().resources()) {
         required.push("InPlacePodLevelResourcesVerticalScaling");
     }
+
     let after = new.spec().init_containers();
     let resized = |(index, container): (usize, &Container)| {
         let resources = Container::of(&after.raw()[index]).resources();
@@ -138,6 +144,7 @@ fn required_features(new: &Pod, old: &Pod) -> Vec<&'static str> {
     if old.spec().init_containers().iter().enumerate().any(resized) {
         required.push("InPlacePodVerticalScalingInitContainers");
     }
+
     if new
         .spec()
         .volumes()

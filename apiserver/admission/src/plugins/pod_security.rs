@@ -81,6 +81,7 @@ impl Plugin for PodSecurity {
         if !matches!(review.operation, Operation::Create | Operation::Update) {
             return None;
         }
+
         let result = if review.is_kind("", "Namespace") {
             self.validate_namespace(review, object?, old)
         } else if review.is_kind("", "Pod") {
@@ -103,6 +104,7 @@ impl PodSecurity {
         if !review.subresource.is_empty() {
             return Ok(());
         }
+
         let name = object_meta(new).name();
         let (policy, errors) = self.namespace_policy(new);
         let Some(old) = old else {
@@ -113,6 +115,7 @@ impl PodSecurity {
                 Err(invalid(name, &errors))
             };
         };
+
         let (before, errors_before) = self.namespace_policy(old);
         // Existing invalid labels do not block unrelated updates.
         if !errors.is_empty() && errors != errors_before {
@@ -124,6 +127,7 @@ impl PodSecurity {
         if self.warn_if_ignored(review, name, new, &policy) || self.exemptions.namespaces.iter().any(|n| n == name) {
             return Ok(());
         }
+
         for warning in self.evaluate_existing_pods(review, name, policy.enforce)? {
             review.request.warnings.add(warning);
         }
@@ -142,6 +146,7 @@ impl PodSecurity {
         if !exempt || policy.is_privileged() || policy.equivalent(&self.defaults) {
             return false;
         }
+
         let labels = object_meta(namespace).labels();
         let modes = [("enforce", policy.enforce), ("audit", policy.audit), ("warn", policy.warn)];
         let configured: Vec<String> = modes
@@ -154,6 +159,7 @@ impl PodSecurity {
             })
             .map(|(mode, level_version)| format!("{mode}={level_version}"))
             .collect();
+
         review.request.warnings.add(format!(
             "namespace {name:?} is exempt from Pod Security, and the policy ({}) will be ignored",
             configured.join(", ")
@@ -174,6 +180,7 @@ impl PodSecurity {
         while let Some(pod) = cursor.next_object() {
             all.push(pod.clone());
         }
+
         Ok(evaluate_pods(
             &all,
             name,
@@ -188,6 +195,7 @@ impl PodSecurity {
         if IGNORED_SUBRESOURCES.contains(&review.subresource) || self.is_exempt(review) {
             return Ok(());
         }
+
         let (policy, errors) = self.effective_policy(review)?;
         if errors.is_empty() && policy.is_privileged() {
             annotate(review, "enforce-policy", policy.enforce);
@@ -197,6 +205,7 @@ impl PodSecurity {
         if old.is_some_and(|old| !is_significant_update(pod, old)) {
             return Ok(());
         }
+
         let pod = Pod::of(pod);
         self.evaluate_pod(review, &pod, &policy, &errors, true)
     }
@@ -205,6 +214,7 @@ impl PodSecurity {
         if !template.is_object() || self.is_exempt(review) {
             return Ok(());
         }
+
         // A template is never denied: enforcement happens when its pods are created.
         let effective = self
             .effective_policy(review)
@@ -213,6 +223,7 @@ impl PodSecurity {
         if errors.is_empty() && policy.audit_and_warn_are_privileged() {
             return Ok(());
         }
+
         let pod = Pod::of(template);
         self.evaluate_pod(review, &pod, &policy, &errors, false)
     }
@@ -262,10 +273,12 @@ impl PodSecurity {
             record_exemption(review, "runtimeClass");
             return Ok(());
         }
+
         if !errors.is_empty() {
             let texts: Vec<String> = errors.iter().map(|e| field_error(e).full_message()).collect();
             annotate(review, "error", format!("Failed to parse policy: {}", crate::aggregate(&texts)));
         }
+
         let release = review.request.app.features().release();
         let enforced = enforce.then(|| {
             annotate(review, "enforce-policy", policy.enforce);
@@ -276,19 +289,23 @@ impl PodSecurity {
             Some(enforce_result) if level_version == policy.enforce => enforce_result.clone(),
             _ => evaluate(level_version, release, pod),
         };
+
         if let Some(result) = &enforced {
             record_evaluation(review, "enforce", policy.enforce, result.is_allowed());
         }
+
         let audit = result_for(policy.audit);
         if !audit.is_allowed() {
             record_evaluation(review, "audit", policy.audit, false);
             let text = format!("would violate PodSecurity {:?}: {}", policy.audit.to_string(), audit.details());
             annotate(review, "audit-violations", text);
         }
+
         if let Some(denied) = enforced.as_ref().filter(|result| !result.is_allowed()) {
             let reason = format!("violates PodSecurity {:?}: {}", policy.enforce.to_string(), denied.details());
             return Err(review.forbidden(reason));
         }
+
         let warn = result_for(policy.warn);
         if !warn.is_allowed() {
             record_evaluation(review, "warn", policy.warn, false);
@@ -315,6 +332,7 @@ fn metric_labels(review: &Review<'_>) -> Vec<metrics::Label> {
     } else {
         "update"
     };
+
     let resource = if review.is_kind("", "Pod") { "pod" } else { "controller" };
     vec![
         metrics::Label::new("request_operation", operation),
@@ -357,6 +375,7 @@ fn is_significant_update(new: &Value, old: &Value) -> bool {
     {
         return true;
     }
+
     let before: HashMap<&str, &str> = old.ephemeral_containers().iter().rev().map(|c| (c.name(), c.image())).collect();
     new.ephemeral_containers()
         .iter()
@@ -379,6 +398,7 @@ fn evaluate_pods(
             .iter()
             .any(|c| c == Pod::of(pod).spec.runtime_class_name().unwrap_or_default())
     });
+
     let mut controllers: BTreeSet<String> = BTreeSet::new();
     let mut queue = Vec::new();
     let mut replicas = Vec::new();
@@ -386,9 +406,11 @@ fn evaluate_pods(
         let is_replica = controller_uid(&pod).is_some_and(|uid| !controllers.insert(uid.to_owned()));
         if is_replica { replicas.push(pod) } else { queue.push(pod) }
     }
+
     queue.append(&mut replicas);
     let total = queue.len();
     queue.truncate(NAMESPACE_PODS_MAX);
+
     let mut checked = queue.len();
     let mut violations: BTreeMap<String, (String, usize)> = BTreeMap::new();
     for (index, pod) in queue.iter().enumerate() {
@@ -401,23 +423,27 @@ fn evaluate_pods(
             }
             *count += 1;
         }
+
         if Instant::now() >= deadline {
             checked = index + 1;
             break;
         }
     }
+
     let mut warnings = Vec::new();
     if checked < total {
         warnings.push(format!(
             "new PodSecurity enforce level only checked against the first {checked} of {total} existing pods"
         ));
     }
+
     if !violations.is_empty() {
         warnings.push(format!(
             "existing pods in namespace {namespace:?} violate the new PodSecurity enforce level {:?}",
             enforce.to_string()
         ));
     }
+
     let mut lines: Vec<String> = violations
         .into_iter()
         .map(|(reasons, (first, count))| match count {

@@ -36,6 +36,7 @@ impl PodTolerationRestriction {
         for (field, list) in [("default", &plugin.default), ("whitelist", &plugin.whitelist)] {
             validate_tolerations(Items::of(&Value::from(list.clone())), false, &Path::new(field), &mut errors);
         }
+
         errors
             .iter()
             .for_each(|error| settings::warn_refused(plugin.name(), &error.full_message()));
@@ -47,6 +48,7 @@ impl PodTolerationRestriction {
         if tolerations.is_empty() {
             return Ok(());
         }
+
         let (allowed, scope) = match namespace_tolerations(review, WHITELIST_ANNOTATION)? {
             Some(from_namespace) => (from_namespace, "namespace"),
             None => (self.whitelist.clone(), "cluster"),
@@ -54,6 +56,7 @@ impl PodTolerationRestriction {
         if are_allowed(tolerations, &allowed) {
             return Ok(());
         }
+
         Err(ApiError::plain_500(format!(
             "pod tolerations (possibly merged with namespace default tolerations) conflict with its {scope} whitelist"
         )))
@@ -96,6 +99,7 @@ impl Plugin for PodTolerationRestriction {
         if !review.is_operation_on(&[Operation::Create, Operation::Update], "", "Pod") {
             return None;
         }
+
         let pod = Pod::of_mut(object?);
         let mut added = Vec::new();
         if review.operation == Operation::Create {
@@ -104,6 +108,7 @@ impl Plugin for PodTolerationRestriction {
                 Err(error) => return Some(reject(error)),
             }
         }
+
         add_tolerations(pod, added, review.request.app.features());
         // As in kube-apiserver, the pod is rejected before later plugins and webhooks see it.
         self.check_allowed(review, pod).err().map(reject)
@@ -131,6 +136,7 @@ fn add_tolerations(pod: &mut Pod, mut added: Vec<Value>, features: Features) {
             EFFECT: "NoSchedule"
         }));
     }
+
     if !added.is_empty() {
         let tolerations = merge(pod.spec().tolerations().as_slice(), &added);
         pod.spec_mut().or_insert().tolerations_mut().set(tolerations);

@@ -30,6 +30,7 @@ impl Plugin for PodTopologyLabels {
         if review.operation != Operation::Create || !review.is_kind("", "Pod") {
             return None;
         }
+
         let object = object?;
         // The labels of a Binding are later copied to its pod.
         let target = Binding::of(object).target();
@@ -41,6 +42,7 @@ impl Plugin for PodTopologyLabels {
         if node.is_empty() || !review.request.app.features().enabled(Gate::PodTopologyLabelsAdmission) {
             return None;
         }
+
         match NODES.get::<PartialObject>(review.request, node) {
             Ok(node) => {
                 copy_topology_labels(object, &node?.metadata);
@@ -73,6 +75,7 @@ mod tests {
             "metadata": {"labels": {"topology.kubernetes.io/zone": "z", "other": "x"}}
         }))
         .unwrap();
+
         let cases = [(none, zone("z")), (zone("mine"), zone("z"))];
         for (mut object, expected) in cases {
             copy_topology_labels(&mut object, &node.metadata);

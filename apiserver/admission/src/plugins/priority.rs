@@ -59,6 +59,7 @@ impl Plugin for Priority {
         if !review.is_kind("", "Pod") || !review.subresource.is_empty() {
             return None;
         }
+
         let pod = Pod::of_mut(object?);
         match review.operation {
             Operation::Create => {
@@ -89,10 +90,12 @@ impl Plugin for Priority {
             let reason = "this is a system priority class and cannot be deleted";
             return SYSTEM_CLASSES.contains(&review.name).then(|| reject(review.forbidden(reason)));
         }
+
         let class = scheduling_v1::PriorityClass::of(object?);
         if !class.global_default() {
             return None;
         }
+
         // Always read after a fence: this write is rare, and a stale cache could admit a second default.
         Some(Box::pin(async move {
             fence(review.request.app, review.request.deadline).await?;
@@ -160,6 +163,7 @@ fn resolve(pod: &mut Pod, lookup: ClassLookup) -> Result<(), String> {
             "the integer value of priority ({specified}) must not be provided in pod spec; priority admission controller computed {priority} from the given PriorityClass name"
         ));
     }
+
     if let (Some(policy), Some(specified)) = (&policy, pod.spec().preemption_policy())
         && policy != specified
     {
@@ -167,10 +171,12 @@ fn resolve(pod: &mut Pod, lookup: ClassLookup) -> Result<(), String> {
             "the string value of PreemptionPolicy ({specified}) must not be provided in pod spec; priority admission controller computed {policy} from the given PriorityClass name"
         ));
     }
+
     let spec = pod.spec_mut().or_insert();
     if let Some(name) = default_name {
         spec.priority_class_name_mut().set(name);
     }
+
     spec.priority_mut().set(priority);
     if let Some(policy) = policy {
         spec.preemption_policy_mut().set(policy);
@@ -183,6 +189,7 @@ fn admit_group<'a>(review: &'a Review<'_>, group: &'a mut Value, noun: &'a str) 
     if !features.enabled(Gate::WorkloadAwarePreemption) && !features.has(Change::POD_GROUP_ADMISSION) {
         return None;
     }
+
     check_with_fresh_retry(review.request, move || {
         let class = lookup_class(review.request, group)?;
         let has_policy = features.enabled(Gate::PodGroupPreemptionPolicy);
@@ -200,6 +207,7 @@ fn resolve_group(group: &mut Value, lookup: ClassLookup, noun: &str, has_policy:
             "priority set in the {noun} ({specified}) must match the priority computed ({priority}) based on the priority class set in the spec"
         ));
     }
+
     if let (Some(policy), Some(specified)) = (&policy, spec[PREEMPTION_POLICY].as_str())
         && policy != specified
     {
@@ -207,6 +215,7 @@ fn resolve_group(group: &mut Value, lookup: ClassLookup, noun: &str, has_policy:
             "the string value of PreemptionPolicy ({specified}) must not be provided in {noun} spec; priority admission controller computed {policy} from the given PriorityClass name"
         ));
     }
+
     spec[PRIORITY] = priority.into();
     for (field, value) in [(PRIORITY_CLASS_NAME, default_name), (PREEMPTION_POLICY, policy)] {
         if let Some(value) = value {
@@ -254,6 +263,7 @@ mod tests {
                 json!({"priorityClassName": "high", "priority": 1000, "preemptionPolicy": "Never"}),
             ),
         ];
+
         for (spec, lookup, expected) in cases {
             let mut pod = json!({ "spec": spec });
             resolve(Pod::of_mut(&mut pod), lookup).unwrap();
@@ -275,6 +285,7 @@ mod tests {
             ),
             (json!({"priorityClassName": "no"}), ClassLookup::NotFound, "no PriorityClass with name no", "was found"),
         ];
+
         for (spec, lookup, start, part) in cases {
             let mut pod = json!({ "spec": spec });
             let before = pod.clone();

@@ -71,10 +71,12 @@ impl Plugin for ResourceQuota {
         if review.namespace.is_empty() || descriptor.scope != KindScope::Namespaced || !descriptor.is_stored() {
             return None;
         }
+
         let evaluator = Evaluator::for_resource(descriptor)?;
         if !evaluator.handles(review.operation, review.subresource, object, old) {
             return None;
         }
+
         let has_no_quotas = review
             .request
             .app
@@ -86,6 +88,7 @@ impl Plugin for ResourceQuota {
         if has_no_quotas && self.limited.is_empty() {
             return None;
         }
+
         Some(Box::pin(async move {
             let creates_claim = evaluator == Evaluator::ResourceClaims && old.is_none() && !review.dry_run;
             if let Some(pod) = devices::owning_pod(object).filter(|_| creates_claim) {
@@ -93,6 +96,7 @@ impl Plugin for ResourceQuota {
                 let key = format!("resourceclaims/{}/{}", review.namespace, pod.uid());
                 transaction.hold_lock(review.request.app.key_locks.lock(key).await);
             }
+
             let charge = self.charge(review, evaluator, object, old)?;
             // A request that no quota counts does not wait for those that one does.
             if charge.check().await? {
@@ -117,6 +121,7 @@ impl ResourceQuota {
         let name = review.name.to_owned();
         let subresource = review.subresource.to_owned();
         let context = evaluator.context(review.request.app)?;
+
         // Evaluators read the storage version, whose fields a beta version may have in other places.
         let as_stored = |object: &Value| {
             let mut stored = object.clone();
@@ -125,6 +130,7 @@ impl ResourceQuota {
             }
             stored
         };
+
         let object = as_stored(object);
         let old = old.map(as_stored);
         StatusCharge::new(review.request, ("", "resourcequotas"), move |quotas| {
@@ -139,6 +145,7 @@ impl ResourceQuota {
                 old,
                 context: &context,
             };
+
             let parsed: Vec<Quota> = quotas.iter().map(Quota::parse).collect();
             let updates = check::check_request(&request, &parsed, &limited).map_err(|error| match error {
                 QuotaError::Forbidden(reason) => {

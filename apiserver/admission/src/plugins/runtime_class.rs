@@ -30,6 +30,7 @@ impl Plugin for RuntimeClass {
         if !review.creates("", "Pod") {
             return None;
         }
+
         let pod = object.map(Pod::of_mut).filter(|pod| class_name(pod).is_some())?;
         let review: &'a Review<'_> = review;
         check_with_fresh_retry(review.request, move || {
@@ -74,6 +75,7 @@ fn apply(pod: &mut Pod, class: Option<&node_v1::RuntimeClass>) -> Result<(), Str
     if has_overhead && from_pod.is_object() && !resource_lists_equal(overhead, from_pod) {
         return Err(OVERHEAD_MISMATCH.to_owned());
     }
+
     let selector = class.scheduling().node_selector();
     for (key, value) in selector.iter() {
         if let Some(from_pod) = pod.spec().node_selector().get(key).filter(|from_pod| *from_pod != value) {
@@ -82,6 +84,7 @@ fn apply(pod: &mut Pod, class: Option<&node_v1::RuntimeClass>) -> Result<(), Str
             ));
         }
     }
+
     // All checks have passed, so the pod can now be mutated.
     let spec = pod.spec_mut().or_insert();
     if has_overhead && overhead.is_object() {
@@ -105,6 +108,7 @@ fn validate_overhead(pod: &Pod, class: Option<&node_v1::RuntimeClass>) -> Result
     if class.is_none() && class_name(pod).is_some() {
         return Err(not_found(pod));
     }
+
     let from_pod = pod.spec().as_sent(PodSpec::OVERHEAD);
     match class.map(|c| c.overhead()).filter(|o| o.is_object()) {
         Some(overhead) if !resource_lists_equal(overhead.pod_fixed().raw(), from_pod) => {
@@ -138,6 +142,7 @@ mod tests {
             "overhead": {"podFixed": {"cpu": "100m"}},
             "scheduling": {"nodeSelector": {"k": "v"}, "tolerations": [{"key": "t", "operator": "Exists"}]},
         });
+
         let cases = [
             (
                 json!({}),
@@ -151,6 +156,7 @@ mod tests {
                 }),
             ),
         ];
+
         for (mut spec, mut expected) in cases {
             spec["runtimeClassName"] = json!("c");
             expected["runtimeClassName"] = json!("c");
@@ -176,6 +182,7 @@ mod tests {
                 "conflict: runtimeClass.scheduling.nodeSelector[k] = v; pod.spec.nodeSelector[k] = w",
             ),
         ];
+
         for (spec, class, reason) in cases {
             let mut pod = json!({ "spec": spec });
             let before = pod.clone();
@@ -197,6 +204,7 @@ mod tests {
             (json!({"runtimeClassName": "c"}), Some(&with), Some(OVERHEAD_MISMATCH)),
             (json!({"runtimeClassName": "c"}), Some(&without), None),
         ];
+
         for (spec, class, expected) in cases {
             assert_eq!(
                 validate_overhead(Pod::of(&json!({ "spec": spec })), class.map(node_v1::RuntimeClass::of))

@@ -74,6 +74,7 @@ impl Plugin for ServiceAccount {
         if is_mirror(pod) {
             return check_mirror(pod).err().map(|reason| reject(review.forbidden_for(pod, reason)));
         }
+
         let review: &'a Review<'_> = review;
         if pod.spec().service_account_name().is_empty() {
             let spec = pod.spec_mut().or_insert();
@@ -81,6 +82,7 @@ impl Plugin for ServiceAccount {
             spec.service_account_name_mut().set(DEFAULT_ACCOUNT);
             spec.service_account_mut().set(DEFAULT_ACCOUNT);
         }
+
         let name = pod.spec().service_account_name().to_owned();
         Some(Box::pin(async move {
             let account = get_account(review, &name)
@@ -103,15 +105,18 @@ impl Plugin for ServiceAccount {
         if !adds_container && !review.creates("", "Pod") {
             return None;
         }
+
         let pod = Pod::of(object?);
         if !adds_container && is_mirror(pod) {
             return check_mirror(pod).err().map(|reason| reject(review.forbidden(reason)));
         }
+
         let name = pod.spec().service_account_name();
         if name.is_empty() {
             let reason = format!("no service account specified for pod {}/{}", review.namespace, review.name);
             return Some(reject(review.forbidden(reason)));
         }
+
         let check = move |account: &Account| match adds_container {
             true => check_ephemeral_secrets(pod, account),
             false => check_secrets(pod, account),
@@ -120,6 +125,7 @@ impl Plugin for ServiceAccount {
         if let Ok(Some(cached)) = cached_account(review.request, review.namespace, name) {
             return check(&cached).err().map(|reason| reject(review.forbidden(reason)));
         }
+
         Some(Box::pin(async move {
             let account = get_account(review, name).await.map_err(|reason| review.forbidden(reason))?;
             check(&account).map_err(|reason| review.forbidden(reason))
@@ -141,6 +147,7 @@ async fn get_account(review: &Review<'_>, name: &str) -> Result<Account, String>
     if let Some(account) = lookup()? {
         return Ok(account);
     }
+
     // The account may have just been created through another front-end.
     let mut revision = fence(request.app, request.deadline).await.map_err(|e| failed(&e))?;
     let until = if name == DEFAULT_ACCOUNT {
@@ -148,6 +155,7 @@ async fn get_account(review: &Review<'_>, name: &str) -> Result<Account, String>
     } else {
         Instant::now()
     };
+
     loop {
         if let Some(account) = lookup()? {
             return Ok(account);
@@ -184,6 +192,7 @@ fn apply_account(pod: &mut Pod, account: &Account) {
     if automount.or(account.automount_service_account_token).unwrap_or(true) {
         mount_token(spec);
     }
+
     if spec.image_pull_secrets().is_empty() && !account.image_pull_secrets.is_empty() {
         let secrets: Vec<Value> = account
             .image_pull_secrets
@@ -205,6 +214,7 @@ fn mount_token(spec: &mut PodSpec) {
     let name = existing.clone().unwrap_or_else(|| generate_name(VOLUME_PREFIX));
     let mount = object!(VolumeMount { NAME: name, READ_ONLY: true, MOUNT_PATH: MOUNT_PATH });
     let mut used = false;
+
     for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
         for container in container_list_mut(spec, list) {
             if !container.volume_mounts().iter().any(|mount| mount.mount_path() == MOUNT_PATH) {
@@ -213,6 +223,7 @@ fn mount_token(spec: &mut PodSpec) {
             }
         }
     }
+
     if used && existing.is_none() {
         spec.volumes_mut().push(token_volume(&name));
     }
@@ -267,6 +278,7 @@ fn check_secrets(pod: &Pod, account: &Account) -> Result<(), String> {
     if !account.enforces_secrets() {
         return Ok(());
     }
+
     let owner = &account.metadata.name;
     let mountable: BTreeSet<&str> = account.secrets.iter().map(|s| s.name.as_str()).collect();
     for volume in pod.spec().volumes() {
@@ -278,6 +290,7 @@ fn check_secrets(pod: &Pod, account: &Account) -> Result<(), String> {
             ));
         }
     }
+
     check_environment(pod.spec().init_containers(), "init container", &mountable, owner)?;
     check_environment(pod.spec().containers(), "container", &mountable, owner)?;
     let pullable: BTreeSet<&str> = account.image_pull_secrets.iter().map(|s| s.name.as_str()).collect();
@@ -297,6 +310,7 @@ fn check_ephemeral_secrets(pod: &Pod, account: &Account) -> Result<(), String> {
     if !account.enforces_secrets() {
         return Ok(());
     }
+
     let mountable: BTreeSet<&str> = account.secrets.iter().map(|s| s.name.as_str()).collect();
     check_environment(
         container_list(pod.spec(), PodSpec::EPHEMERAL_CONTAINERS),
@@ -326,6 +340,7 @@ fn check_environment(
                 return reject(format!("envVar {}", variable.name()), secret);
             }
         }
+
         for source in container.env_from() {
             let reference = source.secret_ref();
             let secret = reference.name();
@@ -356,6 +371,7 @@ mod tests {
         mount_token(PodSpec::of_mut(&mut spec));
         let name = spec["volumes"][0]["name"].as_str().unwrap_or_default().to_owned();
         assert!(name.starts_with(VOLUME_PREFIX) && name.len() == VOLUME_PREFIX.len() + 5, "{name}");
+
         let mount = json!([{"name": name, "readOnly": true, "mountPath": MOUNT_PATH}]);
         assert_eq!(
             (&spec["initContainers"][0]["volumeMounts"], &spec["containers"][0]["volumeMounts"]),
@@ -363,6 +379,7 @@ mod tests {
         );
         assert_eq!(spec["containers"][1]["volumeMounts"][0]["name"], "own");
         assert_eq!(spec["volumes"][0], token_volume(&name));
+
         // Admission is idempotent: a pod that already has the volume does not get a second one.
         let before = spec.clone();
         mount_token(PodSpec::of_mut(&mut spec));
@@ -377,6 +394,7 @@ mod tests {
             (Some(true), Some(false), true),
             (Some(false), Some(true), false),
         ];
+
         for (pod_setting, account_setting, expected) in cases {
             let mut pod = json!({"spec": {"containers": [{"name": "c"}], "automountServiceAccountToken": pod_setting}});
             apply_account(
@@ -386,6 +404,7 @@ mod tests {
             assert_eq!(pod["spec"]["volumes"].is_set(), expected, "{pod_setting:?} {account_setting:?}");
             assert_eq!(pod["spec"]["imagePullSecrets"], json!([{"name": "p"}]));
         }
+
         let mut with_own_secrets = json!({"spec": {"imagePullSecrets": [{"name": "mine"}]}});
         apply_account(Pod::of_mut(&mut with_own_secrets), &account(json!({"imagePullSecrets": [{"name": "p"}]})));
         assert_eq!(with_own_secrets["spec"]["imagePullSecrets"], json!([{"name": "mine"}]));
@@ -414,6 +433,7 @@ mod tests {
             "metadata": {"name": "sa", "annotations": {ENFORCE_SECRETS_ANNOTATION: "true"}},
             "secrets": [{"name": "ok"}], "imagePullSecrets": [{"name": "pull"}],
         }));
+
         let env =
             |name: &str| json!([{"name": "c", "env": [{"name": "V", "valueFrom": {"secretKeyRef": {"name": name}}}]}]);
         let env_from = |name: &str| json!([{"name": "c", "envFrom": [{"secretRef": {"name": name}}]}]);
@@ -422,6 +442,7 @@ mod tests {
                 "{container_type} referencing secret.secretName=\"{name}\" is not allowed because service account sa does not reference that secret"
             )
         };
+
         let cases = [
             (json!({"containers": env("ok"), "imagePullSecrets": [{"name": "pull"}]}), None),
             (json!({"containers": env("no")}), Some(message("container c with envVar V", "no"))),
@@ -435,6 +456,7 @@ mod tests {
                 Some("imagePullSecrets[0].name=\"ok\" is not allowed because service account sa does not reference that imagePullSecret".to_owned()),
             ),
         ];
+
         for (spec, expected) in cases {
             let pod = json!({"spec": spec});
             assert_eq!(check_secrets(Pod::of(&pod), &strict).err(), expected, "{pod}");
@@ -446,6 +468,7 @@ mod tests {
                 Ok(())
             );
         }
+
         let debug = json!({"spec": {"ephemeralContainers": env("no")}});
         assert_eq!(
             check_ephemeral_secrets(Pod::of(&debug), &strict),

@@ -68,6 +68,7 @@ impl Throttle {
                 self.tokens -= 1.0;
                 return;
             }
+
             let seconds = (1.0 - self.tokens) / self.rate;
             tokio::time::sleep(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::from_secs(1))).await;
         }
@@ -84,6 +85,7 @@ pub async fn next_batch(
     let deadline = Instant::now() + config.max_wait;
     let mut bytes = first.len();
     let mut batch = vec![first];
+
     while batch.len() < config.max_size && bytes < bytes_max {
         let event = match queue.try_recv() {
             Ok(event) => Some(event),

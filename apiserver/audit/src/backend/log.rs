@@ -85,12 +85,14 @@ impl Writer {
             backups_max: config.max_backups,
             compress: config.compress,
         };
+
         let is_stdout = config.path.as_os_str() == "-";
         let mut file = (!is_stdout).then(|| RotatingFile::open(&config.path, limits)).transpose()?;
         let write = move |lines: &[u8]| match &mut file {
             Some(file) => file.write(lines),
             None => io::stdout().write_all(lines).and_then(|()| io::stdout().flush()),
         };
+
         let (queue, pending) = mpsc::channel();
         std::thread::Builder::new()
             .name("audit-log".to_owned())
@@ -126,6 +128,7 @@ fn write_pending(queue: mpsc::Receiver<Pending>, mut write: impl FnMut(&[u8]) ->
             }
             batch.push(pending);
         }
+
         let result = match &*batch {
             [only] => write(&only.lines),
             batch => write(&batch.iter().map(|pending| &*pending.lines).collect::<Vec<_>>().concat()),
@@ -153,6 +156,7 @@ mod tests {
             result
         });
         drop(queue);
+
         let mut writes = Vec::new();
         write_pending(pending, |lines| {
             writes.push(lines.len());

@@ -47,6 +47,7 @@ impl RotatingFile {
         if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
             fs::create_dir_all(dir)?;
         }
+
         let file = open(path)?;
         let inode = file.metadata()?.ino();
         let (cleanup, requests) = mpsc::channel::<()>();
@@ -58,6 +59,7 @@ impl RotatingFile {
                 }
             }
         })?;
+
         let file = RotatingFile { path: path.to_owned(), limits, file, inode, cleanup };
         // Clean up backups left by an earlier process.
         let _ = file.cleanup.send(());
@@ -75,6 +77,7 @@ impl RotatingFile {
             let message = format!("write length {len} exceeds maximum file size {max}");
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
         }
+
         let written = self.lock_with_room(len).and_then(|()| self.file.write_all(lines));
         let _ = self.file.unlock();
         written
@@ -91,6 +94,7 @@ impl RotatingFile {
                 fs::rename(&self.path, backup_name(&self.path, SystemTime::now()))?;
                 let _ = self.cleanup.send(());
             }
+
             self.file = open(&self.path)?;
             self.inode = self.file.metadata()?.ino();
         }
@@ -126,9 +130,11 @@ fn clean_up_backups(path: &Path, limits: RotationLimits, now: SystemTime) -> io:
     let directory = File::open(dir)?;
     let _ = directory.lock();
     let oldest = (!limits.age_max.is_zero()).then(|| now.checked_sub(limits.age_max)).flatten();
+
     // These timestamps sort chronologically as strings.
     let oldest = oldest.map(|time| timestamp(time, 3).trim_end_matches('Z').replace(':', "-"));
     let mut backups: Vec<(String, PathBuf)> = Vec::new();
+
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         let name = path
@@ -141,6 +147,7 @@ fn clean_up_backups(path: &Path, limits: RotationLimits, now: SystemTime) -> io:
             backups.push((stamp.to_owned(), path));
         }
     }
+
     backups.sort();
     backups.reverse();
     for (index, (stamp, path)) in backups.iter().enumerate() {
@@ -191,6 +198,7 @@ mod tests {
         let path = dir.path().join("logs/audit.log");
         let mut file =
             RotatingFile::open(&path, RotationLimits { bytes_max: 100, ..RotationLimits::default() }).unwrap();
+
         for i in 0..30 {
             file.write(format!("line {i:02} {}\n", "x".repeat(20)).as_bytes()).unwrap();
             // Backup names have millisecond resolution.
@@ -201,8 +209,10 @@ mod tests {
         }
         assert!(file.write(&[b'x'; 101]).is_err());
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+
         let names = names(&dir.path().join("logs"));
         assert_eq!(names.len(), 10, "{names:?}");
+
         let text: String = names[..9]
             .iter()
             .chain([&"audit.log".to_owned()])
@@ -216,6 +226,7 @@ mod tests {
         let mut sorted = lines.clone();
         sorted.sort();
         assert_eq!((lines.len(), &lines), (30, &sorted));
+
         // Reopening appends to the file.
         drop(file);
         let mut file =
@@ -223,6 +234,7 @@ mod tests {
         let before = fs::metadata(&path).unwrap().len();
         file.write(b"y\n").unwrap();
         assert_eq!(fs::metadata(&path).unwrap().len(), before + 2);
+
         // Without a size limit the file is never rotated.
         let mut file = RotatingFile::open(&path, RotationLimits::default()).unwrap();
         file.write(&[b'z'; 200]).unwrap();
@@ -237,6 +249,7 @@ mod tests {
         for line in 0..4 {
             writers[line % 2].write(format!("{line}\n").as_bytes()).unwrap();
         }
+
         let read = |name| fs::read_to_string(dir.path().join(name)).unwrap();
         assert_eq!(Vec::from_iter(names(dir.path()).into_iter().map(read)), ["0\n1\n", "2\n3\n"]);
     }
@@ -253,17 +266,21 @@ mod tests {
         for other in ["audit.log", "audit-notes.log", "other-2026-01-31T10-20-30.123.log"] {
             fs::write(dir.path().join(other), "kept").unwrap();
         }
+
         clean_up_backups(&path, RotationLimits { age_max: day * 5, ..RotationLimits::default() }, now).unwrap();
         assert_eq!(names(dir.path()).len(), 6);
+
         clean_up_backups(&path, RotationLimits { backups_max: 2, compress: true, ..RotationLimits::default() }, now)
             .unwrap();
         let remaining = names(dir.path());
         let compressed: Vec<&String> = remaining.iter().filter(|name| name.ends_with(".log.gz")).collect();
         assert_eq!((remaining.len(), compressed.len()), (5, 2), "{remaining:?}");
+
         let mut text = String::new();
         let newest = File::open(dir.path().join(compressed[1])).unwrap();
         io::Read::read_to_string(&mut flate2::read::GzDecoder::new(newest), &mut text).unwrap();
         assert_eq!(text, "1 days\n");
+
         // A second run changes nothing.
         clean_up_backups(&path, RotationLimits { backups_max: 2, compress: true, ..RotationLimits::default() }, now)
             .unwrap();

@@ -66,6 +66,7 @@ impl Drop for Write {
         if progress.as_mut().now_or_never().is_some() {
             return;
         }
+
         match self.background.clone().try_acquire_owned() {
             Ok(permit) => drop(runtime.spawn(progress.map(|_| drop(permit)))),
             Err(_) => record_failure(self.name, "too many events wait for the backend", 1),
@@ -97,6 +98,7 @@ impl Sink {
             worker: Mutex::default(),
             background,
         };
+
         if mode == Mode::Batch {
             let (sender, receiver) = mpsc::channel(batch.buffer_size.max(1));
             *sink.queue.lock() = Some(sender);
@@ -117,6 +119,7 @@ impl Sink {
             record_failure(name, "event is too large even after truncating", 1);
             return None;
         };
+
         if self.mode == Mode::Batch {
             let queued = self.queue.lock().as_ref().map(|queue| queue.try_send(bytes));
             if !matches!(queued, Some(Ok(()))) {
@@ -124,6 +127,7 @@ impl Sink {
             }
             return None;
         }
+
         let destination = self.destination.clone();
         let is_strict = self.mode == Mode::BlockingStrict;
         let progress = Box::pin(async move { destination.write(vec![bytes]).await });
@@ -188,10 +192,12 @@ async fn write_batches(
     let bytes_max = truncate.map_or(usize::MAX, |truncate| truncate.batch_bytes_max);
     let destination = Arc::new(destination);
     let mut sending = tokio::task::JoinSet::new();
+
     while let Some(events) = batch::next_batch(&mut queue, &config, bytes_max).await {
         if let Some(throttle) = &mut throttle {
             throttle.wait().await;
         }
+
         match &*destination {
             Destination::Log { .. } => drop(destination.write(events).await),
             Destination::Webhook { .. } => {

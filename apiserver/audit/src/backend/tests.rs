@@ -91,6 +91,7 @@ fn begin(auditor: &Arc<Auditor>, id: &str) -> Record {
         resource: "secrets",
         ..Attributes::default()
     };
+
     let details = || RequestDetails {
         audit_id: id.to_owned(),
         request_uri: "/api/v1/namespaces/default/secrets".to_owned(),
@@ -124,16 +125,19 @@ async fn log_records_every_stage_with_objects_by_level() {
             auditor(&format!("rules: [{{level: {level}}}]"), vec![Sink::log(&log(&path, Mode::Blocking)).unwrap()]);
         let record = begin(&auditor, "one");
         assert!(record.emit_received().await);
+
         record.fill_object_ref(&kuorum_schema::json!({"name": "s", "namespace": "other", "uid": "u"}));
         record.set_request_object(br#"{"data":{"planted":"1"}}"#);
         record.set_response_object(br#"{"data":{"planted":"2"}}"#);
         record.annotate("authorization.k8s.io/decision", "allow");
         record.annotate("authorization.k8s.io/decision", "forbid");
         record.emit_completed(code(201)).await;
+
         let lines = lines(&path);
         assert_eq!(lines.len(), 2);
         assert_eq!(lines[0]["stage"], "RequestReceived");
         assert_eq!(lines[0]["requestReceivedTimestamp"], lines[0]["stageTimestamp"]);
+
         let done = &lines[1];
         assert_eq!((&done["stage"], &done["level"]), (&"ResponseComplete".into(), &level.into()));
         assert_eq!(done["responseStatus"]["code"], 201);
@@ -155,10 +159,12 @@ async fn cancellations_panics_rejections_and_watches_are_recorded() {
     drop(begin(&auditor, "gone"));
     begin(&auditor, "panic").emit_panic("deliberate").await;
     begin(&auditor, "nobody").emit_early_rejection(code(401)).await;
+
     let watch = begin(&auditor, "watch");
     watch.emit_response_started(200).await;
     watch.emit_stream_ended();
     auditor.close().await;
+
     let events: Vec<_> = lines(&path)
         .iter()
         .map(|e| {
@@ -193,10 +199,12 @@ async fn batches_are_bounded_and_flushed_on_close() {
     for i in 0..10 {
         begin(&auditor, &i.to_string()).emit_completed(code(200)).await;
     }
+
     auditor.close().await;
     assert_eq!(server.batches().iter().sum::<usize>(), 10);
     assert!(server.batches().iter().all(|len| *len <= 4), "{:?}", server.batches());
     assert_eq!(lines(&path).len(), 10);
+
     let list = server.received.lock()[0].clone();
     assert_eq!((&list["kind"], &list["apiVersion"]), (&"EventList".into(), &"audit.k8s.io/v1".into()));
     // Events submitted after closing are dropped without blocking.
@@ -211,6 +219,7 @@ async fn webhook_is_retried_up_to_five_attempts() {
     let record = begin(&auditor, "one");
     assert!(record.emit_received().await);
     assert_eq!(server.batches(), [1]);
+
     server.errors.lock().extend(["502"; 5]);
     let record = begin(&auditor, "two");
     assert!(!record.emit_received().await, "strict mode rejects a request that cannot be audited");
@@ -244,6 +253,7 @@ async fn objects_are_removed_from_oversized_events() {
         record.set_request_object(format!("{{\"data\":\"{}\"}}", "x".repeat(len)).as_bytes());
         record.emit_completed(code(200)).await;
     }
+
     let record = begin(&auditor, "oversized");
     record.annotate("long", &"x".repeat(2000));
     record.emit_completed(code(200)).await;
@@ -260,11 +270,13 @@ async fn a_request_waits_for_a_blocked_log_until_its_deadline_and_loses_no_event
     let path = dir.path().join("audit.log");
     let sink = Sink::log(&LogConfig { max_size: 1, ..log(&path, Mode::Blocking) }).unwrap();
     let auditor = auditor("rules: [{level: Metadata}]", vec![sink]);
+
     // The writer waits for this lock, as for a disk that hangs. This runtime has one thread, which it must not block.
     let blocker = std::fs::File::open(&path).unwrap();
     blocker.lock().unwrap();
     let record = begin(&auditor, "one");
     assert!(!record.emit_received().await);
+
     record.emit_completed(code(504)).await;
     drop(blocker);
     auditor.close().await;

@@ -28,6 +28,7 @@ pub fn encode_within_limit(
     if event.level < Level::Request {
         return None;
     }
+
     let truncated = encode(&event.truncated());
     (truncated.len() <= event_bytes_max).then(|| truncated.into())
 }

@@ -42,6 +42,7 @@ pub fn event_list(events: &[Bytes]) -> Bytes {
         }
         body.extend_from_slice(event);
     }
+
     body.extend_from_slice(b"]}");
     body.into()
 }
@@ -55,6 +56,7 @@ pub async fn send(sender: &Sender, body: Bytes, initial_backoff: Duration) -> Re
         if result.is_ok() || attempt >= ATTEMPTS_MAX {
             return result;
         }
+
         attempt += 1;
         let jitter = 1.0 + rand::random::<f64>() * BACKOFF_JITTER;
         tokio::time::sleep(backoff.mul_f64(jitter)).await;

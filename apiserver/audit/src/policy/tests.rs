@@ -64,6 +64,7 @@ fn rules_match_by_each_of_their_fields() {
     let node = || get(["", "nodes", "", "", "n1"]);
     let scale = || get(["apps", "deployments", "scale", "default", "web"]);
     let anonymous = || TestRequest { user: "", groups: Vec::new(), ..pods() };
+
     // rule without its level, request, whether it matches
     let table = [
         ("", pods(), true),
@@ -105,6 +106,7 @@ fn rules_match_by_each_of_their_fields() {
         ("nonResourceURLs: ['*']", path("/metrics"), true),
         ("nonResourceURLs: ['*']", pods(), false),
     ];
+
     for (rule, request, want) in table {
         let fields = if rule.is_empty() { String::new() } else { format!(", {rule}") };
         let policy = parse(&format!("rules: [{{level: Metadata{fields}}}]")).unwrap();
@@ -130,6 +132,7 @@ fn first_matching_rule_wins_and_default_level_is_none() {
     let bob = |request: TestRequest| TestRequest { user: "bob", ..request };
     assert_eq!(level(&policy, &get(["", "pods", "", "", ""])), Level::None);
     assert_eq!(level(&policy, &bob(get(["apps", "deployments", "", "", ""]))), Level::RequestResponse);
+
     let update = TestRequest {
         verb: "update",
         ..bob(get(["apps", "deployments", "", "", ""]))
@@ -153,6 +156,7 @@ rules:
     let overridden = decide("a");
     assert!(overridden.omit_stages.contains(Stage::RequestReceived) && overridden.omit_stages.contains(Stage::Panic));
     assert!(!overridden.omit_stages.contains(Stage::ResponseComplete) && !overridden.omit_managed_fields);
+
     let inherited = decide("b");
     assert!(inherited.omit_stages.contains(Stage::RequestReceived) && !inherited.omit_stages.contains(Stage::Panic));
     assert!(inherited.omit_managed_fields);
@@ -174,6 +178,7 @@ fn invalid_policies_are_rejected() {
         ("rules: {}", "failed decoding: rules: invalid type: map"),
         ("rules: [{level: None, verbs: get}]", "failed decoding: rules[0].verbs: invalid type: string"),
     ];
+
     for (text, want) in table {
         let message = parse(text).unwrap_err().to_string();
         assert!(message.contains(want), "{text}: {message}");
@@ -214,12 +219,14 @@ rules:
   resources: [{group: apps, resources: [deployments], resourceNames: [a]}]
   omitStages: [ResponseStarted]
   omitManagedFields: false";
+
     let mut shape = shape::<PolicyFile>();
     // These describe the file, and are no settings. As in kube-apiserver, the kind may be left out.
     shape
         .as_object_mut()
         .unwrap()
         .retain(|name, _| !["kind", "metadata"].contains(&name.as_str()));
+
     let other_stage = example.replace("Panic", "ResponseComplete");
     assert_fields_have_effects(&shape, &[example, &other_stage], |document| {
         Some(format!("{:?}", Policy::parse(document.to_string().as_bytes()).ok()?))

@@ -72,6 +72,7 @@ fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Resu
     if secret.kind != SECRET_TYPE {
         return Err("the secret has the wrong type");
     }
+
     let stored = secret.text("token-secret");
     if stored.is_empty() || !constant_time_eq(stored.as_bytes(), presented.as_bytes()) {
         return Err("token-secret does not match");
@@ -79,6 +80,7 @@ fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Resu
     if secret.text("token-id") != id {
         return Err("token-id does not match");
     }
+
     let expiration = secret.text("expiration");
     let expires = match expiration.as_str() {
         "" => None,
@@ -88,9 +90,11 @@ fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Resu
             Err(_) => return Err("malformed expiration"),
         },
     };
+
     if secret.text("usage-bootstrap-authentication") != "true" {
         return Err("usage-bootstrap-authentication is not true");
     }
+
     let mut groups = vec![GROUP.to_owned()];
     for group in secret.text("auth-extra-groups").split(',').filter(|g| !g.is_empty()) {
         if !is_bootstrap_group(group) {
@@ -100,6 +104,7 @@ fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Resu
             groups.push(group.to_owned());
         }
     }
+
     groups.sort();
     let user = User {
         name: format!("{USER_PREFIX}{id}"),
@@ -115,6 +120,7 @@ fn is_bootstrap_group(group: &str) -> bool {
     let Some(rest) = group.strip_prefix("system:bootstrappers:") else {
         return false;
     };
+
     (1..=256).contains(&rest.len())
         && rest
             .bytes()

@@ -26,12 +26,14 @@ pub fn parse(text: &str) -> Result<Vec<Record>, CsvError> {
     let mut rest = text.strip_suffix('\r').unwrap_or(&text);
     let mut line = 1;
     let mut records = Vec::new();
+
     while !rest.is_empty() {
         if let Some(next) = rest.strip_prefix('\n') {
             rest = next;
             line += 1;
             continue;
         }
+
         let mut record = Record { line, columns: Vec::new() };
         loop {
             let (column, after) = match rest.strip_prefix('"') {
@@ -45,6 +47,7 @@ pub fn parse(text: &str) -> Result<Vec<Record>, CsvError> {
                 }
             };
             record.columns.push(column);
+
             match after.strip_prefix(',') {
                 Some(next) => rest = next,
                 None => {
@@ -53,6 +56,7 @@ pub fn parse(text: &str) -> Result<Vec<Record>, CsvError> {
                 }
             }
         }
+
         records.push(record);
         line += 1;
     }

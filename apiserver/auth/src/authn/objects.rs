@@ -106,6 +106,7 @@ pub fn object_info(object: &Object) -> ObjectInfo {
         uid: String,
         deletion_timestamp: Option<String>,
     }
+
     let envelope: Envelope = serde_json::from_slice(&object.json()).unwrap_or_default();
     let deleted_at = envelope.metadata.deletion_timestamp.map(|text| {
         // An unparsable timestamp counts as deleted long ago.

@@ -79,15 +79,18 @@ impl Oidc {
         {
             return Ok(None);
         }
+
         let invalid = |reason: String| AuthnError::invalid(format!("oidc: {reason}"));
         self.provider
             .check_initialized()
             .map_err(|error| error.map(|e| format!("oidc: {e}")))?;
+
         let verified = self.verify(&self.provider, &jwt, now).await;
         let (mut claims, expires) = verified.map_err(|e| invalid(format!("verify token: {e}")))?;
         self.resolve_distributed_claims(&mut claims, now)
             .await
             .map_err(|error| error.map(|e| format!("oidc: could not expand distributed claims: {e}")))?;
+
         let user = self.map_user(claims).map_err(invalid)?;
         Ok(Some(Authenticated {
             expires: Some(expires),
@@ -102,6 +105,7 @@ impl Oidc {
             let got = jwt.algorithm();
             return Err(format!("oidc: malformed jwt: unexpected signature algorithm {got:?}; expected {expected:?}"));
         }
+
         let payload = provider
             .verify(jwt)
             .await
@@ -113,6 +117,7 @@ impl Oidc {
             let expected = provider.issuer();
             return Err(format!("oidc: id token issued by a different provider, expected {expected:?} got {issuer:?}"));
         }
+
         let expires = time_claim(&claims, "exp")?.unwrap_or(0);
         if has_passed(expires, now) {
             let at = kuorum_schema::time::Timestamp { seconds: expires, nanos: 0 }.to_rfc3339();
@@ -121,6 +126,7 @@ impl Oidc {
         if time_claim(&claims, "nbf")?.is_some_and(|at| now.saturating_add(NOT_BEFORE_LEEWAY_SECONDS) < at) {
             return Err("oidc: current time is before the nbf (not before) time".to_owned());
         }
+
         let audiences = one_or_many(claims.get("aud").unwrap_or(&Value::Null)).unwrap_or_default();
         if !audiences.iter().any(|a| self.spec.audiences.contains(a)) {
             let expected = &self.spec.audiences;
@@ -138,12 +144,14 @@ impl Oidc {
             return Ok(());
         }
         let Some(names) = claims.get("_claim_names") else { return Ok(()) };
+
         let sources = claims.get("_claim_sources").ok_or("oidc: no claim sources".to_owned())?;
         let names = Option::<HashMap<&str, &str>>::deserialize(names);
         let names = names.map_err(|e| format!("oidc: error parsing distributed claim names: {e}"))?;
         let Some(source) = names.and_then(|mut names| names.remove(claim)) else {
             return Ok(());
         };
+
         let endpoint = sources
             .get(source)
             .ok_or_else(|| format!("id token _claim_names contained a source {source} missing in _claims_sources"))?;
@@ -151,6 +159,7 @@ impl Oidc {
         let Some(url) = endpoint["endpoint"].as_str().filter(|u| !u.is_empty()) else {
             return Ok(());
         };
+
         let access = endpoint["access_token"].as_str().filter(|t| !t.is_empty());
         let token = self.provider.fetch_claim(url, access).await;
         let token = token.map_err(|error| error.map(|e| format!("while getting distributed claim {claim:?}: {e}")))?;
@@ -159,6 +168,7 @@ impl Oidc {
             .unverified_issuer()
             .ok_or("distributed claim token has no issuer".to_owned())?;
         let issuer = canonical_issuer(&issuer);
+
         let other;
         let provider = if issuer == self.provider.issuer() {
             &self.provider
@@ -167,6 +177,7 @@ impl Oidc {
             other.discover().await.map_err(|e| e.to_string())?;
             &other
         };
+
         let verified = self.verify(provider, &jwt, now).await;
         let (mut distributed, _) = verified.map_err(|e| format!("verify distributed claim token: {e}"))?;
         let value = distributed.remove(claim).ok_or_else(|| {
@@ -183,6 +194,7 @@ impl Oidc {
         for rule in &self.spec.claim_rules {
             rule.check(&claims)?;
         }
+
         if !self.spec.user_rules.is_empty() {
             let variable = user_value(&user);
             for rule in &self.spec.user_rules {

@@ -105,14 +105,17 @@ impl Verifier {
         if !legacy && !self.issuers.contains(&issuer) {
             return Ok(None);
         }
+
         if let (Some(signer), Some(id)) = (&self.signer, jwt.key_id()) {
             signer.ensure_key(id).await;
         }
+
         let claims: Claims = self.verify_claims(&jwt)?;
         // The issuer used above was read before the signature was verified.
         if claims.issuer != issuer {
             return Err(AuthnError::invalid(format!("token issuer {:?} is invalid", claims.issuer)));
         }
+
         let mut annotations = Vec::new();
         let audiences = self.intersect_audiences(&claims, requested, &mut annotations)?;
         let mut dependencies = ObjectDependencies::default();
@@ -121,6 +124,7 @@ impl Verifier {
         } else {
             bound::validate(self, &claims, now, &mut dependencies, &mut annotations).await?
         };
+
         let user = Arc::new(user.authenticated());
         let warning = legacy::warning(&annotations);
         let authenticated = Authenticated {
@@ -144,6 +148,7 @@ impl Verifier {
         if keys.peek().is_none() {
             return Err(AuthnError::invalid("invalid signature, no keys found"));
         }
+
         let mut errors: Vec<String> = Vec::new();
         for key in keys {
             match jwt.verify(key) {
@@ -177,6 +182,7 @@ impl Verifier {
             &claims.audiences
         };
         let common: Vec<String> = token_audiences.iter().filter(|a| requested.contains(a)).cloned().collect();
+
         if common.is_empty() && !self.audiences.is_empty() {
             let token_audiences = quoted(token_audiences);
             let requested = quoted(requested);

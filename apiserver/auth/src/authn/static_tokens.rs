@@ -54,12 +54,14 @@ impl StaticTokens {
                 tracing::warn!(line, "skipping token file record with an empty token");
                 continue;
             }
+
             if rest.len() > 1 {
                 tracing::warn!(
                     line,
                     "token file columns after the fourth are ignored; put the groups in double quotes"
                 );
             }
+
             let groups = rest.first().map(|groups| groups.split(',').map(str::to_owned).collect());
             let user = User {
                 name: name.clone(),
@@ -104,6 +106,7 @@ mod tests {
             "t1,ann,u1,\"dev,ops\"\nt2, bob ,u2,\"dev, ops\",more\n\nt3,cat,u3\n,eve,u4\nt4,old,u5\nt4,new,u6\n",
         )
         .unwrap();
+
         let expected =
             |name: &str, groups: &[&str]| Some((name.to_owned(), groups.iter().map(|g| (*g).to_owned()).collect()));
         assert_eq!(user(&tokens, "t1"), expected("ann", &["dev", "ops"]));
@@ -135,6 +138,7 @@ mod tests {
             std::fs::write(&path, bytes).unwrap();
             assert!(StaticTokens::load(&path).unwrap().get("t1").is_some());
         }
+
         std::fs::write(&path, b"t1,ann,u1\nt2,ren\xe9,u2\n").unwrap();
         let reason = StaticTokens::load(&path).err().unwrap().to_string();
         assert!(

@@ -42,6 +42,7 @@ impl TokenChain {
         if let Some(authenticated) = self.cache.get(token, &self.objects) {
             return Ok(authenticated);
         }
+
         // Boxed so that the rarely used slow path does not enlarge every request's future.
         let (authenticated, dependencies) =
             Box::pin(self.run_authenticators(token, &self.audiences, &client.to_string()))
@@ -79,6 +80,7 @@ impl TokenChain {
                 ObjectDependencies::default(),
             ));
         }
+
         if let Some(verifier) = &self.service_accounts {
             match verifier.authenticate(token, requested, now).await {
                 Ok(Some(verified)) => return Ok((verified.authenticated, verified.dependencies)),
@@ -86,6 +88,7 @@ impl TokenChain {
                 Err(error) => errors.add(error),
             }
         }
+
         if for_this_api && let Some(authenticated) = self.run_audience_agnostic(token, now, &mut errors).await {
             return Ok((Authenticated { audiences: api_audiences, ..authenticated }, ObjectDependencies::default()));
         }
@@ -109,6 +112,7 @@ impl TokenChain {
                 Err(undecided) => errors.add(undecided),
             }
         }
+
         let issuers = self.oidc.load_full();
         for issuer in issuers.iter() {
             if let Some(authenticated) = errors.record(issuer.authenticate(token, now).await) {

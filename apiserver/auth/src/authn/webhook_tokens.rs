@@ -58,6 +58,7 @@ impl WebhookTokens {
         if !matches!(version, "v1" | "v1beta1") {
             return Err(SetupError::Version(version.to_owned()));
         }
+
         Ok(WebhookTokens {
             client,
             version: version.to_owned(),
@@ -88,6 +89,7 @@ impl WebhookTokens {
                 response
             }
         };
+
         match response {
             ReviewResult::Authenticated(authenticated) => Ok(Some(authenticated)),
             ReviewResult::Unauthenticated(None) => Ok(None),
@@ -106,10 +108,12 @@ impl WebhookTokens {
         if !requested.is_empty() {
             TokenReviewSpec::of_mut(&mut spec).audiences_mut().set(requested);
         }
+
         let review = json!({
             "kind": "TokenReview", "apiVersion": format!("authentication.k8s.io/{}", self.version),
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"user": {}},
         });
+
         let status = self
             .client
             .review(owner, &review, TIMEOUT, self.backoff)
@@ -131,6 +135,7 @@ fn parse_status(status: &TokenReviewStatus, requested: &[String], api_audiences:
     if audiences.is_empty() {
         audiences = api_audiences.to_vec();
     }
+
     audiences.retain(|a| requested.contains(a));
     if audiences.is_empty() && !requested.is_empty() {
         return ReviewResult::Unauthenticated(None);
@@ -138,6 +143,7 @@ fn parse_status(status: &TokenReviewStatus, requested: &[String], api_audiences:
     if !status.authenticated() {
         return ReviewResult::Unauthenticated(status[TokenReviewStatus::ERROR].as_str().map(str::to_owned));
     }
+
     let user = status.user();
     let user = User {
         name: user.username().to_owned(),
@@ -182,6 +188,7 @@ mod tests {
         server
             .responses
             .set("/review", 201, json!({"status": {"authenticated": true, "user": user}}));
+
         for _ in 0..3 {
             let authenticated = hook.authenticate("t", &api(), &api(), "client").await.unwrap().unwrap();
             assert_eq!((authenticated.user.name.as_str(), authenticated.user.uid.as_str()), ("bob", "7"));
@@ -189,6 +196,7 @@ mod tests {
             assert_eq!(authenticated.user.extra["k"], ["v"]);
             assert_eq!(authenticated.audiences, api());
         }
+
         let requests = server.responses.requests();
         assert_eq!(requests.len(), 1, "the response is cached");
         assert_eq!(requests[0].body["apiVersion"], "authentication.k8s.io/v1");
@@ -217,6 +225,7 @@ mod tests {
         let (hook, server) = hook(Duration::ZERO).await;
         let yes = json!({"username": "bob"});
         let malformed = "json: cannot unmarshal";
+
         for (status, expected) in [
             (json!({"authenticated": false}), Ok(false)),
             (json!({"authenticated": false, "error": "expired"}), Err("expired")),

@@ -56,6 +56,7 @@ impl PolicySpec {
             let version = text("apiVersion");
             bail!("no kind {kind:?} is registered for version {version:?}");
         }
+
         let raw_spec = if versioned {
             policy.get("spec").cloned().unwrap_or_default()
         } else {
@@ -66,6 +67,7 @@ impl PolicySpec {
         {
             tracing::warn!(fields = StrictError::join(&unknown), "fields of an ABAC policy are ignored");
         }
+
         let mut spec: PolicySpec = match raw_spec {
             Value::Null => PolicySpec::default(),
             raw_spec => kuorum_schema::value::from_value(&raw_spec)?,
@@ -73,6 +75,7 @@ impl PolicySpec {
         if !versioned {
             spec.apply_unversioned_defaults();
         }
+
         if spec.user == "*" || spec.group == "*" {
             spec.user.clear();
             spec.group = AUTHENTICATED.to_owned();
@@ -88,11 +91,13 @@ impl PolicySpec {
         if self.namespace.is_empty() && self.resource.is_empty() {
             self.non_resource_path = "*".to_owned();
         }
+
         for field in [&mut self.namespace, &mut self.resource] {
             if field.is_empty() {
                 *field = "*".to_owned();
             }
         }
+
         if !matches!(self.api_group.as_str(), "" | "*") {
             tracing::warn!("the apiGroup of an ABAC policy without an apiVersion is ignored");
         }
@@ -110,12 +115,14 @@ impl PolicySpec {
         if !self.matches_subject(a.user) || self.readonly && !a.api_verb().is_some_and(Verb::is_read) {
             return false;
         }
+
         let matches = |pattern: &str, value: &str| pattern == "*" || pattern == value;
         if a.is_resource {
             return matches(&self.namespace, a.namespace)
                 && matches(&self.resource, a.resource)
                 && matches(&self.api_group, a.group);
         }
+
         let pattern = &self.non_resource_path;
         matches(pattern, a.path) || pattern.ends_with('*') && a.path.starts_with(pattern.trim_end_matches('*'))
     }
@@ -160,6 +167,7 @@ impl Authorizer for Abac {
                     ..PolicyRule::default()
                 }));
             }
+
             if !policy.non_resource_path.is_empty() {
                 let urls = vec![policy.non_resource_path.clone()];
                 list.rules.push(Arc::new(PolicyRule { verbs, urls, ..PolicyRule::default() }));
@@ -199,6 +207,7 @@ mod tests {
         let allows = |attributes: Attributes<'_>| {
             matches!(abac.authorize(&attributes), MaybeDecision::Ready(Decision::Allow(_)))
         };
+
         // Columns: user, group, verb, API group, resource, namespace, allowed.
         for (name, group, verb, api_group, resource, namespace, allowed) in [
             ("alice", "", "delete", "apps", "deployments", "x", true),
@@ -220,6 +229,7 @@ mod tests {
             };
             assert_eq!(allows(request), allowed, "{name} {verb} {resource} {namespace}");
         }
+
         for (name, group, verb, path, allowed) in [
             ("carol", "ops", "get", "/metrics/x", true),
             ("carol", "ops", "post", "/metrics", false),
@@ -231,6 +241,7 @@ mod tests {
             let subject = user(name, &[group]);
             assert_eq!(allows(Attributes::for_path(&subject, verb, path)), allowed, "{name} {verb} {path}");
         }
+
         let mut list = RuleList::default();
         abac.rules(&user("bob", &["ops"]), "a", &mut list);
         let formatted: Vec<String> = list.rules.iter().map(|rule| rule.compact_string()).collect();

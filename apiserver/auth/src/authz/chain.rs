@@ -44,6 +44,7 @@ fn merge(all: &mut Denial, one: Denial) {
         }
         all.reason.push_str(&one.reason);
     }
+
     if let Some(error) = one.error {
         all.error = Some(match all.error.take() {
             None => error,
@@ -81,11 +82,13 @@ mod tests {
         let user = User { name: "u".into(), ..User::default() };
         let root = User::loopback();
         assert!(root.is_in(MASTERS));
+
         let chain = Chain::new(vec![Box::new(Masters), Box::new(AlwaysDeny)]);
         assert!(decide(&chain, &root).await.is_allowed());
         assert!(
             matches!(decide(&chain, &user).await, Decision::NoOpinion(r) if r.reason == "Everything is forbidden.")
         );
+
         let fixed = |d: Decision| -> Box<dyn Authorizer> { Box::new(FixedAuthorizer(d)) };
         let failed = Denial { reason: "b".into(), error: Some("down".into()) };
         let chain = Chain::new(vec![
@@ -99,6 +102,7 @@ mod tests {
         };
         assert_eq!(denial.reason, "a\nb\nb\nEverything is forbidden.");
         assert_eq!(denial.error.as_deref(), Some("[down, down]"));
+
         // One authorizer's error does not stop a later one from allowing the request.
         let chain = Chain::new(vec![fixed(Decision::NoOpinion(failed)), Box::new(AlwaysAllow)]);
         assert!(decide(&chain, &user).await.is_allowed());

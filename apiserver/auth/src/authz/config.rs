@@ -116,6 +116,7 @@ pub fn chain(modes: &[Mode], shared: &AuthorizerState) -> Result<Chain, SetupErr
                 Box::new(Webhook::new(webhook.name.clone(), client, webhook.settings, conditions))
             }
         };
+
         let name = match mode {
             Mode::Webhook(webhook) => webhook.name.clone(),
             other => other.name().to_lowercase(),
@@ -205,23 +206,28 @@ pub fn parse(text: &[u8], policy_file: Option<&Path>) -> Result<Vec<Mode>, Vec<S
         let version = &file.api_version;
         return Err(one(format!("no kind {kind:?} is registered for version {version:?}")));
     }
+
     if file.authorizers.is_empty() {
         return Err(one("authorizers: Required value: at least one authorization mode must be defined".to_owned()));
     }
+
     let mut errors = Vec::new();
     let mut types = BTreeSet::new();
     let mut names = BTreeSet::new();
     let mut modes = Vec::new();
+
     for (i, entry) in file.authorizers.iter().enumerate() {
         let field_path = format!("authorizers[{i}]");
         if entry.r#type != "Webhook" && !types.insert(&entry.r#type) {
             errors.push(format!("{field_path}.type: Duplicate value: {:?}", entry.r#type));
         }
+
         if entry.name.is_empty() {
             errors.push(format!("{field_path}.name: Required value"));
         } else if !names.insert(&entry.name) {
             errors.push(format!("{field_path}.name: Duplicate value: {:?}", entry.name));
         }
+
         for message in kuorum_schema::names::validate_dns1123_subdomain(&entry.name)
             .iter()
             .filter(|_| !entry.name.is_empty())
@@ -231,11 +237,13 @@ pub fn parse(text: &[u8], policy_file: Option<&Path>) -> Result<Vec<Mode>, Vec<S
                 entry.name
             ));
         }
+
         if entry.webhook.is_some() && entry.r#type != "Webhook" {
             errors.push(format!(
                 "{field_path}.webhook: Invalid value: \"non-null\": may only be specified when type=Webhook"
             ));
         }
+
         match parse_mode(entry, &field_path, policy_file) {
             Ok(mode) => {
                 let expected = mode.name().to_lowercase();
@@ -295,6 +303,7 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
             Duration::ZERO
         }
     };
+
     let timeout = time("timeout", &hook.timeout);
     let or = |text: &Option<String>, default: &str| match text.as_deref() {
         Some("") => {
@@ -304,11 +313,13 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
         Some(text) if parse_duration(text) != Ok(Duration::ZERO) => text.to_owned(),
         _ => default.to_owned(),
     };
+
     let authorized_ttl = time("authorizedTTL", &or(&hook.authorized_ttl, "5m"));
     let unauthorized_ttl = time("unauthorizedTTL", &or(&hook.unauthorized_ttl, "30s"));
     if timeout > TIMEOUT_MAX {
         errors.push(format!("{field_path}.timeout: Invalid value: {:?}: must be <= 30s", hook.timeout));
     }
+
     let version =
         one_of(field_path, "subjectAccessReviewVersion", &hook.subject_access_review_version, &["v1", "v1beta1"]);
     let version = version.map_err(|message| errors.push(message)).unwrap_or("v1");
@@ -318,10 +329,12 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
         Err(message) if !given.is_empty() => warn_refused(&message),
         _ => {}
     }
+
     let policy = one_of(field_path, "failurePolicy", &hook.failure_policy, &["NoOpinion", "Deny"]);
     let policy = policy.map_err(|message| errors.push(message)).unwrap_or("Deny");
     let connection = one_of(field_path, "connectionInfo.type", &hook.connection_info.r#type, &["KubeConfigFile"]);
     errors.extend(connection.err());
+
     let kubeconfig = hook.connection_info.kube_config_file.clone();
     if kubeconfig.as_ref().is_none_or(|path| !path.is_absolute()) {
         errors.push(format!("{field_path}.connectionInfo.kubeConfigFile: Required value: must be an absolute path"));
@@ -329,6 +342,7 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
     if hook.match_conditions.len() > CONDITIONS_MAX {
         errors.push(format!("{field_path}.matchConditions: Too many: must have at most {CONDITIONS_MAX} items"));
     }
+
     let conditions: Vec<String> = hook.match_conditions.iter().map(|c| c.expression.trim().to_owned()).collect();
     for (i, condition) in conditions.iter().enumerate() {
         let field_path = format!("{field_path}.matchConditions[{i}].expression");
@@ -340,9 +354,11 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
             errors.push(format!("{field_path}: Invalid value: {condition:?}: {error}"));
         }
     }
+
     if !errors.is_empty() {
         return Err(errors);
     }
+
     let ttl = |on: Option<bool>, ttl: Duration| if on.unwrap_or(true) { ttl } else { Duration::ZERO };
     Ok(WebhookMode {
         name: name.to_owned(),
@@ -414,6 +430,7 @@ authorizers:
     fn a_file_lists_authorizers_in_order() {
         let modes = parse(FILE.as_bytes(), None).unwrap();
         assert_eq!(modes.iter().map(Mode::name).collect::<Vec<_>>(), ["Webhook", "Node", "RBAC"]);
+
         let Mode::Webhook(hook) = &modes[0] else {
             panic!("expected a webhook first")
         };
@@ -462,8 +479,10 @@ authorizers:
             let errors = parse(FILE.replace(from, to).as_bytes(), None).unwrap_err();
             assert_eq!(errors, [message], "{to}");
         }
+
         let unknown = parse(FILE.replace("timeout:", "timeOut:").as_bytes(), None).unwrap_err();
         assert!(unknown[0].contains("unknown field \"authorizers[0].webhook.timeOut\""), "{unknown:?}");
+
         let none = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthorizationConfiguration\n";
         assert_eq!(
             parse(none.as_bytes(), None).unwrap_err(),
@@ -476,6 +495,7 @@ authorizers:
         let shared = AuthorizerState::default();
         let user = User::default();
         let attributes = Attributes::for_resource(&user, "get", "", "pods");
+
         let build = |modes: &[Mode]| chain(modes, &shared).unwrap();
         assert!(
             !build(&[Mode::Node, Mode::Rbac])

@@ -11,6 +11,7 @@ pub fn forbidden(attributes: &Attributes<'_>, reason: &str) -> String {
         user, verb, group, resource, subresource, namespace, path, ..
     } = attributes;
     let mut text = format!("User {} cannot {verb} ", quote(&user.name));
+
     // Writing to a string cannot fail.
     let _ = if attributes.is_resource {
         let combined = if subresource.is_empty() {
@@ -27,6 +28,7 @@ pub fn forbidden(attributes: &Attributes<'_>, reason: &str) -> String {
     } else {
         write!(text, "path {}", quote(path))
     };
+
     if !reason.is_empty() {
         text.push_str(": ");
         text.push_str(reason);
@@ -50,6 +52,7 @@ mod tests {
             forbidden(&Attributes { namespace: "kube-system", name: "x", ..pods }, ""),
             r#"User "system:serviceaccount:default:read-only-user" cannot get resource "pods" in API group "" in the namespace "kube-system""#
         );
+
         let user = User { name: "a\"\n".into(), ..User::default() };
         let scale = Attributes::for_resource(&user, "update", "apps", "deployments");
         assert_eq!(

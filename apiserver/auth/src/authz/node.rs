@@ -53,6 +53,7 @@ impl NodeAuthorizer {
         if !a.is_resource {
             return self.authorize_by_rules(a);
         }
+
         match (a.group, a.resource) {
             ("", "secrets") => self.authorize_read(node, Referenced::Secret, a),
             ("", "configmaps") => self.authorize_read(node, Referenced::ConfigMap, a),
@@ -125,6 +126,7 @@ impl NodeAuthorizer {
             }
             return self.authorize_read(node, Referenced::ServiceAccount, a);
         }
+
         if a.api_verb() != Some(Verb::Create) || a.name.is_empty() {
             return not_allowed("can only create tokens for individual service accounts");
         }
@@ -138,6 +140,7 @@ impl NodeAuthorizer {
         if !a.subresource.is_empty() {
             return not_allowed("cannot authorize ResourceSlice subresources");
         }
+
         match a.api_verb() {
             // NodeRestriction checks the node name, because the object is not available here.
             Some(Verb::Create) => Ok(()),
@@ -166,6 +169,7 @@ impl NodeAuthorizer {
         if !a.subresource.is_empty() {
             return not_allowed("nodes may not access the status subresource of PodCertificateRequests");
         }
+
         match a.api_verb() {
             // NodeRestriction checks the node and the pod, because the object is not available here.
             Some(Verb::Create) => Ok(()),
@@ -226,6 +230,7 @@ fn authorize_csi_node(node: &str, a: &Attributes<'_>, features: Features) -> Nod
     } else if !a.subresource.is_empty() {
         return not_allowed("cannot authorize CSINode subresources");
     }
+
     if a.api_verb() != Some(Verb::Create) && a.name != node {
         return not_allowed("can only access CSINode with the same name as the requesting node");
     }

@@ -107,6 +107,7 @@ pub fn objects(features: Features) -> Result<Vec<PolicyObject>, BootstrapPolicyE
             rules.retain(|rule| rule.when.holds(features));
         }
     }
+
     let mut objects = Vec::with_capacity(160);
     let mut bindings = Vec::with_capacity(64);
     for role in &policy.cluster_roles {
@@ -118,15 +119,18 @@ pub fn objects(features: Features) -> Result<Vec<PolicyObject>, BootstrapPolicyE
             bindings.push(cluster_binding(&role.name, subjects));
         }
     }
+
     for role in &policy.controller_roles {
         let name = format!("system:controller:{}", role.name);
         let account = format!("ServiceAccount/{CONTROLLER_NAMESPACE}/{}", role.name);
         objects.push(PolicyObject { kind: Kind::ClusterRole, object: role_object(&name, role) });
         bindings.push(cluster_binding(&name, &[account]));
     }
+
     for role in &policy.roles {
         objects.push(PolicyObject { kind: Kind::Role, object: role_object(&role.name, role) });
     }
+
     objects.append(&mut bindings);
     for b in &policy.role_bindings {
         let object = binding_object("RoleBinding", &b.name, Some(&b.namespace), ("Role", &b.role), &b.subjects);
@@ -161,12 +165,14 @@ fn role_object(name: &str, role: &Role) -> Value {
             .labels_mut()
             .insert(aggregate_label(to), "true");
     }
+
     let kind = if role.namespace.is_some() { "Role" } else { "ClusterRole" };
     let mut object = object!(ClusterRole {
         API_VERSION: format!("{GROUP}/v1"),
         KIND: kind,
         METADATA: metadata
     });
+
     if role.aggregates {
         let selector = object!(LabelSelector { MATCH_LABELS: {(aggregate_label(name)): "true"} });
         ClusterRole::of_mut(&mut object)
@@ -175,6 +181,7 @@ fn role_object(name: &str, role: &Role) -> Value {
             .cluster_role_selectors_mut()
             .push(selector);
     }
+
     object[ClusterRole::RULES] = match &role.rules {
         Some(rules) => rules.iter().map(rule_object).collect(),
         None => Value::Null,
@@ -276,6 +283,7 @@ mod tests {
             rules.retain(|rule| rule.contains("devicetaintrules"));
             rules
         };
+
         let expected = [
             r#"system:kube-scheduler ["devicetaintrules"]"#,
             r#"system:controller:device-taint-eviction-controller ["devicetaintrules"]"#,
@@ -289,6 +297,7 @@ mod tests {
         let objects = objects(Features::defaults(Release::new(36))).unwrap();
         let count = |kind: Kind| objects.iter().filter(|o| o.kind == kind).count();
         assert_eq!(Kind::ALL.map(count), [7, 69, 7, 50]);
+
         let find =
             |kind: Kind, name: &str| &objects.iter().find(|o| o.kind == kind && o.name() == name).unwrap().object;
         let edit = find(Kind::ClusterRole, "edit");
@@ -297,10 +306,12 @@ mod tests {
             edit["aggregationRule"]["clusterRoleSelectors"][0]["matchLabels"],
             json!({"rbac.authorization.k8s.io/aggregate-to-edit": "true"})
         );
+
         let bound = find(Kind::ClusterRoleBinding, "system:controller:job-controller");
         let account = json!([{"kind": "ServiceAccount", "name": "job-controller", "namespace": "kube-system"}]);
         assert_eq!(bound["subjects"], account);
         assert!(find(Kind::ClusterRoleBinding, "system:node").get("subjects").is_none());
+
         // Every binding references a role of the policy, and every role has rules or an aggregation rule.
         for o in &objects {
             match o.kind {

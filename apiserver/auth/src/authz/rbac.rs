@@ -136,6 +136,7 @@ impl Authorizer for Rbac {
             }
             granted.is_none()
         });
+
         MaybeDecision::Ready(match granted {
             Some(grant) => Decision::Allow(Reason::Grant(grant)),
             None if errors.is_empty() => Decision::none(),
@@ -168,6 +169,7 @@ impl fmt::Display for Grant {
         } else {
             ("RoleBinding", quote(&format!("{}/{}", b.name, b.namespace)))
         };
+
         let role = if b.role_is_cluster { "ClusterRole" } else { "Role" };
         write!(f, "RBAC: allowed by {kind} {name} of {role} {}", quote(&b.role))?;
         match b.subjects.get(self.subject) {

@@ -92,10 +92,12 @@ impl Webhook {
             Ok(false) => return Ok(Decision::none()),
             Err(error) => return Ok(self.apply_failure_policy(error.to_string())),
         }
+
         let key = is_cacheable(attributes).then(|| spec.to_string());
         if let Some(cached) = key.as_deref().and_then(|key| self.cache.get(key)) {
             return Ok(cached);
         }
+
         let review = json!({
             "apiVersion": format!("authorization.k8s.io/{}", self.settings.version),
             "kind": "SubjectAccessReview",
@@ -103,6 +105,7 @@ impl Webhook {
             "spec": self.to_configured_version(spec),
             "status": {"allowed": false},
         });
+
         let evaluation = Evaluation::start(&self.name);
         let Settings { timeout, backoff, failure_policy, .. } = self.settings;
         let status = match self.client.review(&attributes.user.name, &review, timeout, backoff).await {
@@ -115,6 +118,7 @@ impl Webhook {
             }
         };
         evaluation.finish(None, false);
+
         let decision = parse_status(SubjectAccessReviewStatus::of(&status));
         if let Some(key) = key {
             let settings = &self.settings;
@@ -133,6 +137,7 @@ impl Webhook {
         if self.conditions.is_empty() {
             return Ok(true);
         }
+
         let request = with_empty_fields(spec);
         let started = Instant::now();
         let mut failure = None;
@@ -213,12 +218,14 @@ fn review_spec(a: &Attributes<'_>) -> Value {
     spec.uid_mut().set(non_empty(&a.user.uid));
     spec.groups_mut().set(non_empty(&a.user.groups));
     spec.extra_mut().set(non_empty(&a.user.extra));
+
     if !a.is_resource {
         let attributes = spec.non_resource_attributes_mut().or_insert();
         attributes.path_mut().set(non_empty(a.path));
         attributes.verb_mut().set(non_empty(a.verb));
         return value;
     }
+
     let attributes = spec.resource_attributes_mut().or_insert();
     attributes.namespace_mut().set(non_empty(a.namespace));
     attributes.verb_mut().set(non_empty(a.verb));
@@ -227,6 +234,7 @@ fn review_spec(a: &Attributes<'_>) -> Value {
     attributes.resource_mut().set(non_empty(a.resource));
     attributes.subresource_mut().set(non_empty(a.subresource));
     attributes.name_mut().set(non_empty(a.name));
+
     for field in Selector::field_requirements(&a.fields).iter() {
         attributes
             .field_selector_mut()
@@ -234,6 +242,7 @@ fn review_spec(a: &Attributes<'_>) -> Value {
             .requirements_mut()
             .push(requirement(field));
     }
+
     for label in Selector::label_requirements(&a.labels).iter() {
         attributes
             .label_selector_mut()
@@ -257,6 +266,7 @@ fn with_empty_fields(spec: &Value) -> Value {
     spec.uid_mut().set_default("");
     spec.groups_mut().set_default(json!([]));
     spec.extra_mut().set_default(json!({}));
+
     if let Some(attributes) = spec.resource_attributes_mut().existing() {
         attributes.namespace_mut().set_default("");
         attributes.verb_mut().set_default("");
@@ -266,6 +276,7 @@ fn with_empty_fields(spec: &Value) -> Value {
         attributes.subresource_mut().set_default("");
         attributes.name_mut().set_default("");
     }
+
     if let Some(attributes) = spec.non_resource_attributes_mut().existing() {
         attributes.path_mut().set_default("");
         attributes.verb_mut().set_default("");

@@ -184,6 +184,7 @@ impl PublicKey {
         if jwk["use"].as_str().is_some_and(|u| u != "sig") {
             return Ok(None);
         }
+
         let part = |name: &str| {
             let text = jwk[name]
                 .as_str()
@@ -193,6 +194,7 @@ impl PublicKey {
                 .decode(text)
                 .map_err(|source| KeyError::Jwk { name: name.to_owned(), source })
         };
+
         let mut key = match jwk["kty"].as_str() {
             Some("RSA") => Self::rsa(&part("n")?, &part("e")?)?,
             Some("EC") => {
@@ -202,6 +204,7 @@ impl PublicKey {
                     Some("P-521") => Curve::P521,
                     _ => return Ok(None),
                 };
+
                 let mut point = vec![4];
                 for coordinate in [part("x")?, part("y")?] {
                     let missing = curve.bytes().saturating_sub(coordinate.len());
@@ -212,6 +215,7 @@ impl PublicKey {
             }
             _ => return Ok(None),
         };
+
         if let Some(id) = jwk["kid"].as_str() {
             key.id = id.to_owned();
         }

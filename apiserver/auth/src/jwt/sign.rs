@@ -89,6 +89,7 @@ impl SigningKey {
             }
             Material::Ec(pair) => pair.sign(&SystemRandom::new(), token.as_bytes()).ok()?.as_ref().to_vec(),
         };
+
         token.push('.');
         token.push_str(&super::base64url(&signature));
         Some(token)

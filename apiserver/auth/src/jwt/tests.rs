@@ -40,16 +40,19 @@ fn signatures_verify_with_every_form_of_the_key() {
         let signing = key(private);
         assert_eq!(signing.public().algorithm(), algorithm);
         assert_eq!(signing.public().id(), key(other_form).public().id(), "{algorithm}");
+
         let text = signing.sign(&json!({"sub": "x"})).unwrap();
         let jwt = Jwt::parse(&text).unwrap();
         assert_eq!(jwt.algorithm(), algorithm);
         assert_eq!(jwt.key_id(), Some(signing.public().id()));
         let from_jwk = PublicKey::from_jwk(&signing.public().jwk()).unwrap().unwrap();
         assert_eq!(from_jwk.id(), signing.public().id());
+
         for verifier in [&public(public_pem), &public(private), &from_jwk] {
             assert_eq!(verifier.id(), signing.public().id(), "{algorithm}");
             assert_eq!(jwt.verify(verifier), Ok(&br#"{"sub":"x"}"#[..]), "{algorithm}");
         }
+
         // A modified payload does not verify.
         let (signed, signature) = text.rsplit_once('.').unwrap();
         let (header, _) = signed.split_once('.').unwrap();
@@ -75,6 +78,7 @@ fn only_the_keys_algorithms_are_accepted() {
     let claims = json!({"sub": "system:admin"});
     let rsa = public(RSA_PUBLIC);
     let p256 = public(P256_PUBLIC);
+
     // Algorithm confusion: an HMAC keyed with the public key, which anyone can compute.
     let secret = aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA256, RSA_PUBLIC.as_bytes());
     let header = json!({"alg": "HS256", "kid": rsa.id()});
@@ -83,6 +87,7 @@ fn only_the_keys_algorithms_are_accepted() {
     let tag = aws_lc_rs::hmac::sign(&secret, signed.as_bytes());
     let confused = token(&header, &claims, tag.as_ref());
     assert_eq!(Jwt::parse(&confused).unwrap().verify(&rsa), Err(VerifyError::Algorithm));
+
     for algorithm in ["none", "None", "", "HS256", "HS512", "ES256", "EdDSA"] {
         let text = token(&json!({"alg": algorithm}), &claims, b"");
         assert_eq!(Jwt::parse(&text).unwrap().verify(&rsa), Err(VerifyError::Algorithm), "{algorithm}");
@@ -91,6 +96,7 @@ fn only_the_keys_algorithms_are_accepted() {
         let text = token(&json!({"alg": algorithm}), &claims, &[0; 64]);
         assert_eq!(Jwt::parse(&text).unwrap().verify(&p256), Err(VerifyError::Algorithm), "{algorithm}");
     }
+
     // All-zero signatures of valid and invalid lengths.
     for length in [0, 1, 63, 64, 65, 1000] {
         let text = token(&json!({"alg": "ES256"}), &claims, &vec![0; length]);

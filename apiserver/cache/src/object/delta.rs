@@ -37,6 +37,7 @@ impl Delta {
             for number in [literal_len, start, position] {
                 runs.extend_from_slice(&u32::try_from(number).ok()?.to_le_bytes());
             }
+
             runs.extend_from_slice(literal);
             text = &rest[position - start..];
         }
@@ -57,6 +58,7 @@ impl Delta {
             let [start, end] = [wanted.start, wanted.end].map(|bound| bound.clamp(offset, offset + len) - offset);
             (start < end).then_some(start..end)
         };
+
         while offset < wanted.end
             && let Some((header, rest)) = runs.split_first_chunk::<HEADER_BYTES>()
         {
@@ -68,6 +70,7 @@ impl Delta {
             if let Some(range) = overlap(offset + literal_len, end - start) {
                 visit(Part::Base(start + range.start..start + range.end));
             }
+
             offset += literal_len + end - start;
             runs = &rest[literal_len..];
         }
@@ -125,8 +128,10 @@ mod tests {
                 let len = random.random_range(0..600);
                 text.splice(start..end, noise(random, len, letters));
             }
+
             let delta = Delta::new(&base, &text, usize::MAX).unwrap();
             assert_eq!(read(&delta, &base, 0..text.len()), text);
+
             let start = random.random_range(0..=text.len());
             let end = random.random_range(start..=text.len());
             assert_eq!(read(&delta, &base, start..end), text[start..end]);

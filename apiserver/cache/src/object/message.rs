@@ -70,12 +70,14 @@ impl Object {
         if let Some(cached) = self.cached_message(&self.message_lengths.whole) {
             return cached;
         }
+
         let value = self.decoded(schema).unwrap_or_default();
         let mut message = Vec::with_capacity(self.json_len());
         match previous.and_then(|old| Some((old.cached_fields()?, old.decoded(schema).ok()?))) {
             Some((old_fields, old)) => protobuf::encode_update(&value, schema, &old, &old_fields, &mut message),
             None => protobuf::encode(&value, schema, &mut message),
         }
+
         remember(&self.message_lengths.whole, message.len());
         if let Some(cached) = CachedMessage::new(&message, self) {
             // The first field, `metadata`, is a PartialObjectMetadata message by itself.
@@ -184,6 +186,7 @@ impl CachedMessage {
         if object.json_len() > COMPARED_BYTES_MAX && message.len() > bytes_max {
             return None;
         }
+
         let base = match object.json_line.shared_template() {
             Some(template) => shared_message(template, message)?,
             None => object.json_line.base().text().as_bytes(),
@@ -253,6 +256,7 @@ mod tests {
         let encoded = [object.metadata_message(), object.message(&schema)];
         let cached = [object.metadata_message(), object.message(&schema)];
         assert!(!encoded.iter().any(is_cached) && cached.iter().all(is_cached));
+
         let [metadata, whole] = cached.each_ref().map(bytes);
         assert_eq!(encoded.each_ref().map(bytes), [&metadata[..], &whole]);
         assert_eq!((object.metadata_message_len(), object.message_len(&schema)), (metadata.len(), whole.len()));
@@ -274,6 +278,7 @@ mod tests {
         let previous = pod("a", "Pending");
         previous.message(&schema);
         assert!(previous.cached_fields().is_some());
+
         for (image, phase) in [("a", "Pending"), ("a", "Running"), ("b", "Pending"), ("b", "")] {
             let reused = bytes(&pod(image, phase).message_after(Some(&previous), &schema));
             assert_eq!(reused, bytes(&pod(image, phase).message(&schema)), "{image} {phase}");
@@ -302,6 +307,7 @@ mod tests {
             let offset = codec::encode_stored(&pod, &schema, &mut json);
             Object::decode(node, &value::pack(&json, offset), revision, revision, &[]).unwrap()
         });
+
         for pod in &pods {
             let encoded = [pod.metadata_message(), pod.message(&schema)].each_ref().map(bytes);
             assert_eq!([pod.metadata_message(), pod.message(&schema)].each_ref().map(bytes), encoded);

@@ -54,6 +54,7 @@ impl SelectableAttributes {
         let Ok(object) = stored::parse(json) else {
             return SelectableAttributes::default();
         };
+
         let metadata = PartialObjectMetadata::of(&object).metadata();
         let mut labels = String::new();
         metadata

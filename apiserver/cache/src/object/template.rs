@@ -45,6 +45,7 @@ impl Template {
             template.has_replicas.store(true, Ordering::Relaxed);
             return Some((template, Some(delta)));
         }
+
         let document = document.clone();
         let message = OnceLock::new();
         let has_replicas = AtomicBool::new(false);
@@ -94,6 +95,7 @@ mod tests {
         let (first, no_delta) = find("a", 1);
         let (second, delta) = find("b", 2);
         assert!(Arc::ptr_eq(&first, &second) && no_delta.is_none() && delta.unwrap().memory_bytes() < 64);
+
         let shape = first.shape;
         drop(first);
         assert!(TEMPLATES.lock().contains_key(&shape));

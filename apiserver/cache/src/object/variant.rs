@@ -59,6 +59,7 @@ impl Object {
             .filter(|cached| cached.has_form(form))
             .for_each(|replaced| replaced.retained = None);
         variants.retain(|cached| cached.form.strong_count() > 0 && cached.json.strong_count() > 0);
+
         let json = Arc::new(json);
         let retained = BUDGET.reserve(json.len()).map(|reservation| (json.clone(), reservation));
         variants.push(CachedVariant {

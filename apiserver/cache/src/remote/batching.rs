@@ -97,6 +97,7 @@ mod tests {
         let mut in_flight = Vec::new();
         let mut latencies = Vec::new();
         let mut messages = 0;
+
         while latencies.len() < REQUESTS {
             tokio::time::advance(TICK).await;
             let now = Instant::now();
@@ -105,6 +106,7 @@ mod tests {
                 waiting.push(now);
                 batcher.record_arrival(waiting.len() + in_flight.len());
             }
+
             let is_due = batcher.is_complete(waiting.len(), in_flight.len())
                 || poll_fn(|cx| batcher.poll_elapsed(cx, interval)).now_or_never().is_some();
             if is_due && !waiting.is_empty() {
@@ -115,6 +117,7 @@ mod tests {
                 messages += 1;
             }
         }
+
         latencies.sort();
         Outcome { median: latencies[REQUESTS / 2], messages }
     }
@@ -151,6 +154,7 @@ mod tests {
         batcher.record_arrival(3);
         batcher.record_arrival(1);
         assert!(!batcher.is_complete(2, 1) && batcher.is_complete(3, 1));
+
         batcher.record_arrival(128);
         assert!(!batcher.is_complete(BATCH_ENOUGH - 1, 1) && batcher.is_complete(BATCH_ENOUGH, 1));
         batcher.record_send(1);

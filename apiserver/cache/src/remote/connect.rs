@@ -196,6 +196,7 @@ mod tests {
         for url in ["http://127.0.0.1:2379", "http://localhost:1", "http://[::1]:2379"] {
             assert!(PlainText::check(url).is_ok(), "{url}");
         }
+
         for url in
             ["http://192.0.2.1:2379", "http://localhost.example:1", "http://127.0.0.1@example:1", "https://127.0.0.1:1"]
         {
@@ -223,6 +224,7 @@ mod tests {
         let key = dir.path().join("key");
         std::fs::write(&cert, pair.cert.pem()).unwrap();
         std::fs::write(&key, pair.signing_key.serialize_pem()).unwrap();
+
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let files = TlsFiles::new(cert.clone(), cert, key);
         let connecting = files.connect(format!("https://{}", silent.local_addr().unwrap()));

@@ -120,6 +120,7 @@ impl Fences {
         let mut state = self.state.lock();
         state.session += 1;
         state.retry();
+
         let first = v1::SessionRequest { request: Some(v1::session_request::Request::Open(open)) };
         SessionRequests {
             fences: self.clone(),
@@ -152,17 +153,20 @@ impl Fences {
         if state.in_flight_id != id {
             return;
         }
+
         self.contact.record();
         let done = std::mem::take(&mut state.in_flight);
         state.last_batch_size = done.len();
         if let Some(sent) = state.batcher.sent_at() {
             metrics::histogram!("kuorum_store_fence_duration_seconds").record(sent.elapsed());
         }
+
         metrics::counter!("kuorum_store_fenced_reads_total").increment(done.len() as u64);
         state.in_flight_id = 0;
         state.waiting_since = (!state.waiting.is_empty()).then(Instant::now);
         let waker = if state.waiting.is_empty() { None } else { state.waker.take() };
         drop(state);
+
         // Send the next fence before waking the readers of this one.
         waker.into_iter().for_each(Waker::wake);
         for waiter in done {
@@ -198,24 +202,29 @@ impl Stream for SessionRequests {
         if let Some(first) = this.first.take() {
             return Poll::Ready(Some(first));
         }
+
         let mut state = this.fences.state.lock();
         if state.session != this.session {
             return Poll::Ready(None);
         }
+
         state.waker = Some(cx.waker().clone());
         let readers = state.waiting.len();
         if state.in_flight_id != 0 || readers == 0 {
             return Poll::Pending;
         }
+
         if state.last_batch_size >= BUSY_READERS_MIN {
             ready!(state.batcher.poll_elapsed(cx, BUSY_INTERVAL));
         } else if !state.batcher.is_complete(readers, 0) {
             ready!(state.batcher.poll_elapsed(cx, BATCH_INTERVAL));
         }
+
         state.batcher.record_send(readers);
         state.last_id += 1;
         state.in_flight_id = state.last_id;
         state.in_flight = std::mem::take(&mut state.waiting);
+
         let fence = v1::session_request::Fence {
             id: state.in_flight_id,
             served_kubernetes_minor: state.served_minor,

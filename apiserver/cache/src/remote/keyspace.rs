@@ -46,6 +46,7 @@ impl Keyspace {
         if self.prefix.is_default() {
             return;
         }
+
         let written = txn.ops.iter_mut().filter_map(|op| op.op.as_mut()).map(|op| match op {
             v1::op::Op::Put(put) => &mut put.key,
             v1::op::Op::Delete(key) => key,
@@ -67,6 +68,7 @@ impl Keyspace {
         if self.prefix.is_default() {
             return;
         }
+
         for key in keys {
             if let Some(rest) = key.strip_prefix(self.prefix.as_bytes()) {
                 *key = [REGISTRY.as_bytes(), rest].concat().into();

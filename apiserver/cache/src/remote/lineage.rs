@@ -56,6 +56,7 @@ impl Lineage {
         if members.configured().len() == 1 {
             return Ok(None);
         }
+
         let reports = collect_reports(members).await;
         let histories: Vec<_> = reports.iter().map(|report| (report.url.as_str(), report.history)).collect();
         if let Some(conflict) = HistoryIdentity::find_conflict(&histories) {
@@ -63,11 +64,13 @@ impl Lineage {
                 "the members in --storage-servers are not of one cluster: {conflict}; stop or remove the wrong ones"
             ));
         }
+
         self.own_urls.clear();
         for report in &reports {
             let listed = report.members.iter().flat_map(|member| &member.client_urls);
             listed.chain([&report.url]).for_each(|url| self.record_own(members, url));
         }
+
         Ok(reports
             .iter()
             .map(|report| report.history)
@@ -106,6 +109,7 @@ impl Lineage {
         if other.first_revision <= revision && !self.is_predecessor(&other) {
             return Err("it is another cluster, a newly founded one, or an earlier state, and not a later restore");
         }
+
         let mut reports = collect_reports(members).await;
         // The refusal is a report too, and a quorum has confirmed it.
         if !reports.iter().any(|report| report.url == url && report.history == other) {
@@ -134,6 +138,7 @@ impl Lineage {
                 && report.history.cluster_id == other.cluster_id
                 && successors.iter().any(|successor| successor.leader_id == report.leader_id)
         };
+
         let ours: Vec<_> = reports
             .iter()
             .filter(|report| !report.history.conflicts_with(&own) && !lags(report))
@@ -141,6 +146,7 @@ impl Lineage {
         if ours.iter().any(|report| report.leader_id != 0) {
             return Err("this front-end's history still has a leader");
         }
+
         let voters = |report: &&Report| report.members.iter().filter(|member| !member.learner).count();
         if ours
             .iter()
@@ -150,6 +156,7 @@ impl Lineage {
         {
             return Err("a majority of this front-end's members still runs");
         }
+
         // An address that is not configured was learned from the store itself.
         let was_member = |report: &&Report| self.own_urls.contains(&report.url) || !configured.contains(&report.url);
         if successors.iter().any(was_member) || 2 * successors.len() > configured.len() {
@@ -169,6 +176,7 @@ async fn collect_reports(members: &Members) -> Vec<Report> {
             members,
         })
     };
+
     join_all(members.urls().iter().map(report))
         .await
         .into_iter()
@@ -191,6 +199,7 @@ mod tests {
             leader_id,
             members: vec![Member::default(); 3],
         };
+
         let lineage = Lineage { own_urls: HashSet::from(["a".into()]), ..Lineage::default() };
         let configured = ["a", "b", "c"].map(String::from);
         lineage

@@ -26,6 +26,7 @@ pub(super) async fn query_all(members: &Members) -> Vec<MemberState> {
             })
             .collect();
     };
+
     let statuses: Vec<_> = responses.iter().flatten().map(|(status, _)| status).collect();
     join_all(listed.iter().map(|member| member_state(members, member, &statuses))).await
 }
@@ -73,6 +74,7 @@ pub(super) async fn query(
                 .members,
         ))
     };
+
     tokio::time::timeout(timeout, request)
         .await
         .unwrap_or_else(|_| Err(format!("no response from {url}")))

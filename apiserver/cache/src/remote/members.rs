@@ -77,6 +77,7 @@ impl Members {
                 learned.push(url.clone());
             }
         }
+
         let is_known = |url: &String| self.config.members.contains(url) || learned.contains(url);
         self.channels.lock().retain(|url, _| is_known(url));
         self.reports().retain(is_known);
@@ -262,6 +263,7 @@ pub(super) mod tests {
         let grown = ["https://a", "https://b", "http://plaintext"].map(String::from);
         assert_eq!(learn(&grown), ["https://a", "https://b"]);
         assert_eq!(learn(&["https://c".to_owned()]), ["https://a", "https://c"]);
+
         let many: Vec<String> = (0..1000).map(|i| format!("https://{i}")).collect();
         assert_eq!(learn(&many).len(), 1 + LEARNED_MAX);
     }
@@ -274,6 +276,7 @@ pub(super) mod tests {
         members.set_leader_hint(&leader(1, 4, "http://a"));
         members.set_leader_hint(&leader(2, 5, "http://alias-of-b"));
         assert_eq!(url(), "http://b");
+
         members.clear_leader_hint("http://b");
         members.set_leader_hint(&leader(1, 4, "http://a"));
         assert_eq!(url(), "http://a");

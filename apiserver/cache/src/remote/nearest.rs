@@ -167,6 +167,7 @@ impl Reports {
                 .find(|url| is_named(url))
                 .or_else(|| named.iter().map(String::as_str).find(is_leader))
         });
+
         let mut choice = named_leader
             .or(current.filter(|url| is_named(url)))
             .or_else(|| self.nearest(is_named))
@@ -176,6 +177,7 @@ impl Reports {
         if let Some(current) = current.filter(|current| is_undecided || self.is_nearer(current, choice, 2)) {
             choice = current;
         }
+
         Some(
             self.nearest(|_| true)
                 .filter(|nearest| self.is_nearer(nearest, choice, 1))
@@ -285,6 +287,7 @@ mod tests {
             tokio::time::advance(Duration::from_secs(1)).await;
             assert_eq!(choice(&reports, &URLS, "leader"), "b");
         }
+
         for expected in ["b", "leader"] {
             reports.record("b", Some(answer(2, 200)), true, 11);
             assert_eq!(choice(&reports, &URLS, "leader"), expected);

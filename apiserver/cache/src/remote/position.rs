@@ -53,6 +53,7 @@ impl Position {
             .iter()
             .map(|kv| Fingerprint::new(kv.mod_revision, &kv.key, &kv.value))
             .collect();
+
         let mut loaded = self.0.lock();
         let known = loaded
             .as_ref()

@@ -77,6 +77,7 @@ impl Remote {
         if revision < oldest {
             return Err(SnapshotError::Compacted { requested: revision, oldest });
         }
+
         let unavailable = |reason: &str| SnapshotError::Store(StoreError::Unavailable(reason.to_owned()));
         let mut session = self.members.session();
         let attempts = async {
@@ -95,6 +96,7 @@ impl Remote {
                     // `self` owns the sender, so this cannot fail.
                     _ = session.changed() => continue,
                 };
+
                 failures += 1;
                 match outcome {
                     Err(status) if status.code() != Code::OutOfRange && failures < ATTEMPTS_MAX => {
@@ -104,6 +106,7 @@ impl Remote {
                 }
             }
         };
+
         match self
             .contact
             .unless_silent(Instant::now() + DURATION_MAX, || None, Box::pin(attempts))
@@ -146,6 +149,7 @@ async fn read_events(mut client: ReadClient, request: v1::HistoryRequest) -> Res
         room = room.saturating_sub(batch.events.iter().map(v1::Event::data_bytes).sum());
         events.extend(batch.events);
     }
+
     let reached = events.last().filter(|_| room == 0).map_or(up_to, |event| event.revision);
     Ok(PastEvents { events, reached })
 }

@@ -76,6 +76,7 @@ impl Rotation {
         if !hint.url.is_empty() && (is_newer || !self.tried.contains(&hint.url)) {
             return Some(hint.url);
         }
+
         let mut urls = members.urls();
         let after_last = urls.iter().position(|url| *url == self.last).map_or(0, |index| index + 1);
         urls.rotate_left(after_last);
@@ -103,8 +104,10 @@ mod tests {
         for expected in ["http://b", "http://c", "http://a"] {
             assert_eq!(rotation.next(&members).now_or_never().as_deref(), Some(expected));
         }
+
         let mut next = std::pin::pin!(rotation.next(&members));
         assert_eq!(next.as_mut().now_or_never(), None);
+
         members.set_leader_hint(&leader(3, 2, "http://c"));
         assert_eq!(next.now_or_never().as_deref(), Some("http://c"));
     }

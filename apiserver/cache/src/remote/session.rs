@@ -96,6 +96,7 @@ pub(crate) async fn run(
         tracing::error!("store has no configured member; set --storage-servers");
         return;
     }
+
     let mut rotation = Rotation::new(BACKOFF_MIN, BACKOFF_MAX);
     let mut chosen = None;
     loop {
@@ -109,10 +110,12 @@ pub(crate) async fn run(
         let end = session.follow(&url).await;
         members.set_session(None);
         session.fences.close(&end.to_string());
+
         let has_worked = session.revision() > revision || session.contact.elapsed() < started.elapsed();
         if has_worked {
             rotation.reset();
         }
+
         match &end {
             SessionEnd::Dropped => return,
             SessionEnd::Move(target) => {
@@ -190,6 +193,7 @@ impl Session {
             self.check_resumable(&mut client).await?;
             self.reload(&mut client).await?;
         }
+
         let after_revision = self.revision();
         let position = self.position.with_fingerprints();
         let prefix = self.keyspace.prefix.key("");
@@ -201,6 +205,7 @@ impl Session {
             .unless_superseded(url, opening)
             .await
             .ok_or(SessionEnd::Move(None))??;
+
         let mut responses = self
             .store
             .upgrade()
@@ -208,6 +213,7 @@ impl Session {
             .context
             .negotiation
             .accept(response);
+
         let opened_at = Instant::now();
         let mut member = Current {
             url,
@@ -216,13 +222,16 @@ impl Session {
             heard_at: opened_at,
             leader: (0, opened_at),
         };
+
         let mut checks = tokio::time::interval_at(opened_at + SEARCH_INTERVAL, SEARCH_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut housekeeping = tokio::time::interval_at(opened_at + HOUSEKEEPING_INTERVAL, HOUSEKEEPING_INTERVAL);
         housekeeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let registered = self.store.upgrade().ok_or(SessionEnd::Dropped)?.registered.clone();
         let mut probe = tokio::time::interval(PROBE_INTERVAL);
         let reader = self.reader(&client);
+
         loop {
             let has_room = self.background.has_room();
             let message = tokio::select! {
@@ -258,12 +267,14 @@ impl Session {
                     continue;
                 }
             };
+
             let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
             match message.response {
                 Some(Response::Events(mut batch)) => {
                     if batch.events.iter().any(|event| event.key == self.keyspace.incomplete_key) {
                         return Err(self.suspend());
                     }
+
                     // Fingerprints are of the store's keys.
                     self.position.advance(&batch.events);
                     self.keyspace.map_events(&mut batch.events);
@@ -287,6 +298,7 @@ impl Session {
                     self.writer.clear_failure();
                     store.context.progress.set_ready(true);
                     metrics::counter!("kuorum_store_sessions_total").increment(1);
+
                     // Resources may have been registered while there was no session.
                     registered.notify_one();
                     tracing::info!(%url, member = member.id, after_revision, "store session established");
@@ -324,6 +336,7 @@ impl Session {
         if waited.min(member.heard_at.elapsed()) >= FENCE_TIMEOUT && self.members.urls().len() > 1 {
             return Err(SessionEnd::Fence(format!("no response to a fence within {FENCE_TIMEOUT:?}")));
         }
+
         self.fences.set_compression(self.members.reports().is_far(member.url));
         let may_move = member.opened_at.elapsed() >= MOVE_INTERVAL;
         match may_move.then(|| self.members.choose(Some((member.id, member.url)))).flatten() {

@@ -39,9 +39,11 @@ pub(super) async fn run(
 ) {
     let mut ticks = tokio::time::interval(SEARCH_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     // Each member has at most one request, and one that hangs does not delay the others.
     let mut asked = HashSet::new();
     let mut requests = FuturesUnordered::new();
+
     loop {
         tokio::select! {
             biased;
@@ -76,6 +78,7 @@ async fn ask(members: &Members, contact: &LeaderContact, position: &Position, ur
     if matches!(answer, Ok(None)) {
         members.discard(&url);
     }
+
     let mut answer = answer
         .ok()
         .flatten()
@@ -86,6 +89,7 @@ async fn ask(members: &Members, contact: &LeaderContact, position: &Position, ur
     if let Some(Answer { status, .. }) = answer.as_ref().filter(|answer| answer.leads()) {
         members.confirm_leader(status.leader_id, status.term, &url);
     }
+
     let needs_probes = is_sample && members.reports().needs_probes(&url);
     if let Some(answer) = answer
         .as_mut()
@@ -93,6 +97,7 @@ async fn ask(members: &Members, contact: &LeaderContact, position: &Position, ur
     {
         let _ = tokio::time::timeout(PROBES_TIMEOUT, probe(members, &url, &mut answer.round_trip)).await;
     }
+
     members.reports().record(&url, answer, is_sample, revision);
     url
 }

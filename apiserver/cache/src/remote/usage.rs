@@ -22,6 +22,7 @@ impl Remote {
         if let Some((_, report)) = last.as_ref().filter(|(at, _)| at.elapsed() < REPORT_LIFETIME) {
             return Ok(UsageReport::clone(report));
         }
+
         let fetched = tokio::time::timeout(TIMEOUT, self.fetch_usage()).await;
         let report = fetched
             .map_err(|_| "the member took too long")?

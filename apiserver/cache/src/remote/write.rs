@@ -130,9 +130,11 @@ impl TxnWriter {
         if deadline <= Instant::now() {
             return Err(StoreError::Deadline);
         }
+
         self.keyspace.map_to_store(&mut txn);
         let maybe_applied = Arc::new(AtomicBool::new(false));
         let (seq, mut receiver) = self.enqueue(txn, maybe_applied.clone())?;
+
         // The wait goes on while other transactions are decided, because the store is slow but working.
         let mut received = self.contact.unless_silent(deadline, || self.decided(), &mut receiver).await;
         if received.is_none() {
@@ -142,6 +144,7 @@ impl TxnWriter {
                 .await
                 .ok();
         }
+
         match received {
             Some(Ok(outcome)) => to_commit_outcome(outcome, &self.keyspace, store).await,
             _ => {
@@ -149,6 +152,7 @@ impl TxnWriter {
                 if let Ok(outcome) = receiver.try_recv() {
                     return to_commit_outcome(outcome, &self.keyspace, store).await;
                 }
+
                 let last_error = self.last_error();
                 match maybe_applied.load(Ordering::SeqCst) {
                     true => Err(StoreError::OutcomeUnknown(last_error)),
@@ -173,9 +177,11 @@ impl TxnWriter {
         if state.pending.len() >= PENDING_MAX {
             return Err(StoreError::Overloaded(format!("{PENDING_MAX} transactions are waiting")));
         }
+
         if state.pending.is_empty() {
             state.busy_since = Some(Instant::now());
         }
+
         state.last_seq += 1;
         let seq = state.last_seq;
         txn.seq = seq;
@@ -190,6 +196,7 @@ impl TxnWriter {
                 is_last_attempt: false,
             },
         );
+
         let outstanding = state.pending.len();
         state.batcher.record_arrival(outstanding);
         let waker = state.waker.take();
@@ -270,11 +277,13 @@ impl TxnWriter {
         state.last_error = last_error.to_owned();
         state.progress = None;
         state.failing_since.get_or_insert_with(Instant::now);
+
         let sent_through = std::mem::take(&mut state.sent_through);
         for (_, pending) in state.pending.range_mut(..=sent_through) {
             pending.unknown |= proposed && pending.maybe_applied.load(Ordering::SeqCst);
             pending.maybe_applied.store(pending.unknown, Ordering::SeqCst);
         }
+
         state.pending.retain(|_, pending| !pending.is_last_attempt);
         let waker = state.waker.take();
         drop(state);
@@ -326,6 +335,7 @@ impl TxnWriter {
                 }
                 continue;
             }
+
             decided = true;
             if let Some(pending) = state.pending.remove(&result.seq) {
                 // A leader checks the quota before it looks for an earlier attempt, which may have been applied.
@@ -336,10 +346,12 @@ impl TxnWriter {
                 let _ = pending.done.send(outcome);
             }
         }
+
         if decided {
             state.decided = Some(Instant::now());
             state.progress = None;
         }
+
         // The next message may have waited only for this round.
         let waker = if state.has_complete_batch() { state.waker.take() } else { None };
         drop(state);
@@ -395,6 +407,7 @@ impl Stream for WriteRequests {
         if state.stream != this.stream {
             return Poll::Ready(None);
         }
+
         let state = &mut *state;
         if state.unsent() == 0
             || (!state.has_complete_batch() && state.batcher.poll_elapsed(cx, BATCH_INTERVAL).is_pending())
@@ -402,23 +415,28 @@ impl Stream for WriteRequests {
             state.waker = Some(cx.waker().clone());
             return Poll::Pending;
         }
+
         state.batcher.record_send(state.pending.len());
         let mut txns = Vec::new();
         let mut bytes = 0;
         let mut abandoned = Vec::new();
+
         for (seq, pending) in state.pending.range(state.sent_through + 1..) {
             if txns.len() >= BATCH_TXNS_MAX || (bytes + pending.bytes > BATCH_BYTES_MAX && !txns.is_empty()) {
                 break;
             }
+
             state.sent_through = *seq;
             pending.maybe_applied.store(true, Ordering::SeqCst);
             if pending.done.is_closed() {
                 abandoned.push(*seq);
                 continue;
             }
+
             bytes += pending.bytes;
             txns.push(pending.txn.clone());
         }
+
         for seq in abandoned {
             state.pending.remove(&seq);
         }
@@ -426,6 +444,7 @@ impl Stream for WriteRequests {
             state.waker = Some(cx.waker().clone());
             return Poll::Pending;
         }
+
         let acked_below = state.pending.first_key_value().map_or(state.last_seq + 1, |(seq, _)| *seq);
         let position = match std::mem::take(&mut this.is_first) {
             true => this.writer.position.with_fingerprints(),

@@ -38,6 +38,7 @@ impl Resource {
             tracing::error!(key = %String::from_utf8_lossy(key), "store key does not name an object; ignoring it");
             return DecodedValue::Foreign;
         };
+
         self.decode(name, key, value, (created, modified)).map_or_else(
             |error| {
                 let prefix = &spec.prefix;
@@ -48,6 +49,7 @@ impl Resource {
                     reason,
                     "stored value is unreadable; requests for it fail until it is repaired or deleted"
                 );
+
                 // The value is a slice of a larger message.
                 let stored = (!self.drops_bodies()).then(|| Bytes::copy_from_slice(value));
                 let revision = modified;
@@ -79,6 +81,7 @@ impl Resource {
             }
             return Ok((stored.clone(), 0));
         };
+
         let (plaintext, key_tag) = transformer.decrypt(&self.spec().prefix, key, stored)?;
         Ok((plaintext.map_or_else(|| stored.clone(), Bytes::from), key_tag))
     }

@@ -51,6 +51,7 @@ impl Resource {
                 DecodedValue::Foreign => {}
             }
         }
+
         let index: HashSet<ByKey> = objects.iter().cloned().map(ByKey).collect();
         let nodes = NodeIndex::new(&self.shared.spec.fields, &objects);
         let state = Arc::new(ResourceState::new(objects, revision));
@@ -117,15 +118,18 @@ impl Resource {
                     (None, None) => {}
                 }
             }
+
             // Swap inside the lock, so that a get never returns a newer object than a subsequent list.
             self.shared.state.store(state);
         }
+
         let removed = changes.iter().filter_map(|change| change.before.as_ref());
         let added = changes.iter().filter_map(|change| change.after.as_ref());
         // Only now, so that no reader finds a repaired object neither among the objects nor among the unreadable values.
         self.shared
             .unreadable
             .remove_repaired(added.clone().map(|object| (object.key(), object.revision())));
+
         let bytes = self.cached_bytes() + cached_bytes(added.clone());
         self.shared.charge.set(bytes.saturating_sub(cached_bytes(removed.clone())));
         self.shared.pins.record(removed, added);

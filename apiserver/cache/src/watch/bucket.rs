@@ -183,6 +183,7 @@ impl Bucket {
         if state.waiting < COALESCE_WATCHERS_MIN {
             return Delivery::Now;
         }
+
         let watchers = u32::try_from(state.waiting).unwrap_or(u32::MAX);
         let due = state.delivered + INTERVAL_PER_WATCHER.saturating_mul(watchers).min(INTERVAL_MAX);
         if due <= now {
@@ -210,6 +211,7 @@ impl Bucket {
             state.events.pop_front();
             state.first += 1;
         }
+
         let remaining = state.events.len();
         if state.events.capacity() > 4 * (remaining + 1) {
             state.events.shrink_to(2 * remaining);
@@ -245,6 +247,7 @@ impl Bucket {
         if position < state.first {
             return BucketPoll::Evicted { caught_up: state.caught_up };
         }
+
         if position == state.end() {
             match &mut state.slots[slot] {
                 Some(waker) => waker.clone_from(cx.waker()),
@@ -253,11 +256,13 @@ impl Bucket {
                     state.waiting += 1;
                 }
             }
+
             if state.waiting == state.watchers() {
                 state.shared.clear();
             }
             return BucketPoll::Empty;
         }
+
         if let Some(shared) = state.shared.iter().find(|s| Some(s.format) == format && s.from == position) {
             return BucketPoll::Shared(shared.clone());
         }

@@ -68,12 +68,14 @@ impl EventCursor {
                 if let Some(reason) = self.subscription.bucket.ended() {
                     return Poll::Ready(Err(self.explain(reason)));
                 }
+
                 let batch = ready!(batch)?;
                 self.revision = batch.reached;
                 if !batch.events.is_empty() {
                     return Poll::Ready(Ok(Next::Missed(batch)));
                 }
             }
+
             let Subscription { bucket, slot, position, .. } = &mut self.subscription;
             match bucket.poll(cx, *slot, *position, format, limits) {
                 BucketPoll::Empty => return Poll::Pending,
@@ -89,6 +91,7 @@ impl EventCursor {
                         self.fall_behind(incomplete.after);
                         continue;
                     }
+
                     *position += events.len() as u64;
                     let reached = events.last().map_or(0, |event| event.revision());
                     self.revision = self.revision.max(reached);
@@ -151,6 +154,7 @@ impl EventCursor {
         };
         let batch = ready!(Pin::new(read).poll(cx)).unwrap_or(Err(WatchError::Closed));
         self.read = None;
+
         if let Err(WatchError::Expired { .. }) = batch {
             self.source.watcher_terminated();
         }

@@ -67,6 +67,7 @@ impl Event {
         let Some(before) = self.before().filter(|before| !before.has_body()) else {
             return false;
         };
+
         match (self.after(), inspects) {
             (None, _) | (_, Inspects::Body) => true,
             // An object that is no longer selected is sent in its previous version.

@@ -73,6 +73,7 @@ impl Hub {
             let HubState { recent, buckets } = &mut *self.state.lock();
             publish();
             let mut touched: Vec<Arc<Bucket>> = Vec::new();
+
             for change in changes {
                 let after = change.whole.as_ref().or(change.after.as_ref());
                 let event = Event::new(change.revision, change.before.clone(), after.cloned());
@@ -84,6 +85,7 @@ impl Hub {
                 });
                 recent.push(event);
             }
+
             let now = Instant::now();
             for bucket in touched {
                 match bucket.publish(now) {
@@ -92,6 +94,7 @@ impl Hub {
                     Delivery::Scheduled => {}
                 }
             }
+
             recent.evict(|event| buckets.evict(event));
             self.charge.set(recent.ring_bytes());
         }
@@ -166,6 +169,7 @@ impl Hub {
         if !namespace.is_empty() && !buckets.by_namespace.is_empty() {
             count += buckets.by_namespace.get(namespace).map_or(0, |bucket| bucket.watchers());
         }
+
         if !name.is_empty() && !buckets.by_object.is_empty() {
             let key = if namespace.is_empty() {
                 name.into()
@@ -191,6 +195,7 @@ fn wake(watchers: Vec<Waker>) {
     if watchers.len() <= WAKEUPS_AT_ONCE {
         return watchers.into_iter().for_each(Waker::wake);
     }
+
     tokio::spawn(async move {
         for step in watchers.chunks(WAKEUPS_PER_STEP) {
             step.iter().for_each(Waker::wake_by_ref);
@@ -217,12 +222,14 @@ impl Buckets {
         let Some(object) = event.after().or(event.before()) else {
             return;
         };
+
         if !self.by_namespace.is_empty() {
             self.by_namespace.get(object.namespace()).into_iter().for_each(&mut visit);
         }
         if !self.by_object.is_empty() {
             self.by_object.get(object.key()).into_iter().for_each(&mut visit);
         }
+
         if event.has_unknown_past() {
             return self
                 .by_field
@@ -231,9 +238,11 @@ impl Buckets {
                 .chain(self.by_label.values())
                 .for_each(visit);
         }
+
         if !self.by_label.is_empty() {
             self.with_labels_of(event).for_each(&mut visit);
         }
+
         for (index, buckets) in self.by_field.iter().enumerate().filter(|(_, buckets)| !buckets.is_empty()) {
             let value = object.field(index);
             buckets.get(value).into_iter().for_each(&mut visit);

@@ -103,6 +103,7 @@ impl EventIndex {
             .get(first + EXAMINED_MAX)
             .map_or(range, |entry| range.until(entry.revision))
             .up_to;
+
         let mut matching = (self
             .entries
             .range(first..)
@@ -116,6 +117,7 @@ impl EventIndex {
         let Some((mut last, entry)) = matching.next() else {
             return Revisions { after: end, up_to: end };
         };
+
         let mut run = Revisions { after: entry.revision - 1, up_to: entry.revision };
         for (position, entry) in matching {
             if position - last > GAP_ENTRIES_MAX + 1 || entry.revision - run.up_to > GAP_REVISIONS_MAX {
@@ -186,6 +188,7 @@ mod tests {
         assert_eq!(run(&index, &node("z"), 0, 4), (4, 4));
         assert_eq!(run(&index, &BucketKey::Object("b".into()), 0, 3), (1, 2));
         assert_eq!(run(&index, &BucketKey::Field(1, "x".into()), 1, 4), (1, 4));
+
         index.push_unreadable(1000);
         assert_eq!(run(&index, &node("y"), 0, 1000), (1, 4));
         assert_eq!(run(&index, &node("z"), 0, 1000), (999, 1000));
@@ -215,12 +218,14 @@ mod tests {
             (11..=15).for_each(|revision| older.push(&event(revision, "a", ["x", "y"])));
             older
         };
+
         let mut index = EventIndex::new(Some(0), 20);
         (21..)
             .take(ENTRIES_MAX - 7)
             .for_each(|revision| index.push_unreadable(revision));
         index.prepend(older(), 19);
         assert_eq!((index.horizon(), index.is_full()), (20, false));
+
         // Only one of the two entries of revision 12 fits.
         index.prepend(older(), 20);
         assert_eq!((index.horizon(), index.is_full()), (12, true));

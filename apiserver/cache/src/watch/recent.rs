@@ -128,10 +128,12 @@ impl RecentEvents {
                 Missed::Unindexed(range)
             };
         }
+
         let run = self.index.next_run(bucket, range);
         if run.after < run.up_to.min(self.horizon) {
             return Missed::InStore(run.until(self.horizon));
         }
+
         let mut events = whole_revisions(self.in_ring(run), ChunkLimits::default());
         let reached = events.last().map_or(run.up_to, |event| event.revision());
         events.retain(|event| bucket.matches(event));

@@ -143,6 +143,7 @@ impl Watcher {
             ready!(self.poll_batch(cx))?;
             return Poll::Ready(Ok(self.initial_chunk(format, limits)));
         }
+
         let mut examined = 0;
         loop {
             let (bytes, revision) = ready!(self.poll_events(cx, format, limits, &mut examined))?;
@@ -181,6 +182,7 @@ impl Watcher {
             if self.staging {
                 return Poll::Pending;
             }
+
             let shared_format = self.selection.shareable.then(|| format.id());
             match ready!(self.cursor.poll_next(cx, shared_format, limits))? {
                 Next::Encoded(shared) => return Poll::Ready(Ok((shared.bytes, shared.revision))),
@@ -195,6 +197,7 @@ impl Watcher {
                 Next::Live(batch) | Next::Missed(batch) => self.set_backlog(batch),
             }
         }
+
         let events = self.take_backlog(limits);
         *examined += events.len();
         let revision = events.last().map_or(0, |event| event.revision());
@@ -227,6 +230,7 @@ impl Watcher {
         {
             self.set_backlog(batch);
         }
+
         let mut initial = self.initial.clone();
         let mut objects: Vec<_> = std::iter::from_fn(|| initial.as_mut()?.next_object().cloned()).collect();
         objects.extend(
@@ -256,21 +260,25 @@ impl Watcher {
         let mut out = Vec::new();
         let mut remaining = limits.events;
         let mut initial_end = None;
+
         if let Some(cursor) = &mut self.initial {
             // One more than there are objects, so that the chunk finds the end.
             remaining = remaining.min(cursor.remaining() + 1);
+
             // Without a filter, passing over an object costs next to nothing.
             let mut examinable = if self.selection.filter.is_some() {
                 EXAMINED_MAX
             } else {
                 usize::MAX
             };
+
             while remaining > 0 && out.len() < limits.bytes && examinable > 0 {
                 examinable -= 1;
                 let Some(object) = cursor.next_object() else {
                     initial_end = self.later_batches.is_none().then(|| cursor.snapshot().revision());
                     break;
                 };
+
                 if self.selection.selects(object) {
                     if out.is_empty() {
                         // The last object of a chunk exceeds the limit.
@@ -282,6 +290,7 @@ impl Watcher {
                 }
             }
         }
+
         if initial_end.is_some() {
             self.initial = None;
             self.pinned = None;

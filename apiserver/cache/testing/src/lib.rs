@@ -200,6 +200,7 @@ impl MemoryBackend {
         if compares.len().max(ops.len()) > kuorum_proto::codec::TXN_OPS_MAX {
             return Err(StoreError::TooLarge("too many operations in one transaction".to_owned()));
         }
+
         for (index, compare) in compares.iter().enumerate() {
             let current = data.current.get(&compare.key);
             let holds = match compare.mod_revision {
@@ -211,6 +212,7 @@ impl MemoryBackend {
                 return self.caches.conflict(index, current.cloned(), data.revision);
             }
         }
+
         let mut events = Vec::with_capacity(ops.len());
         for op in ops.into_iter().filter_map(|op| op.op) {
             let revision = data.revision + 1 + if data.shares_revisions { 0 } else { events.len() as u64 };
@@ -219,9 +221,11 @@ impl MemoryBackend {
                 v1::op::Op::Delete(key) => events.extend(data.delete(key, revision)),
             }
         }
+
         let Some(revision) = events.last().map(|last| last.revision) else {
             return Ok(CommitOutcome::Committed(data.revision));
         };
+
         data.revision = revision;
         data.events.extend(events.iter().cloned());
         match &mut data.held_events {
@@ -235,6 +239,7 @@ impl MemoryBackend {
         self.round_trip().await?;
         let mut data = self.data.lock();
         data.check_not_compacted(revision)?;
+
         let mut kvs = BTreeMap::new();
         for event in data.events.iter().take_while(|event| event.revision <= revision) {
             if !keys.contains(&event.key) {
@@ -245,6 +250,7 @@ impl MemoryBackend {
                 v1::event::Kind::Delete => kvs.remove(&event.key),
             };
         }
+
         let mut bytes = 0;
         let has_room = |kv: &v1::KeyValue| {
             bytes += kv.data_bytes();
@@ -265,6 +271,7 @@ impl MemoryBackend {
         self.round_trip().await?;
         let mut data = self.data.lock();
         data.check_not_compacted(after)?;
+
         let mut past = PastEvents { events: Vec::new(), reached: up_to };
         let mut bytes = 0;
         let later = &data.events[data.events.partition_point(|event| event.revision <= after)..];
@@ -272,12 +279,14 @@ impl MemoryBackend {
             if event.revision > past.reached {
                 break;
             }
+
             past.events.push(event.clone());
             bytes += event.data_bytes();
             if bytes >= bytes_max as u64 {
                 past.reached = event.revision;
             }
         }
+
         data.past_reads.rows += past.events.len();
         Ok(past)
     }
@@ -347,6 +356,7 @@ impl Backend for MemoryBackend {
                 tokio::time::sleep(latency / 2).await;
             }
         };
+
         Box::pin(async move {
             if let Some(release) = release {
                 release.await;
@@ -354,6 +364,7 @@ impl Backend for MemoryBackend {
             if interleaves {
                 tokio::task::yield_now().await;
             }
+
             travel().await;
             let outcome = self.apply(txn);
             travel().await;
@@ -410,6 +421,7 @@ impl MemoryData {
             mod_revision: revision,
             version: prev.as_ref().map_or(1, |kv| kv.version + 1),
         };
+
         let event = v1::Event {
             kind: v1::event::Kind::Put.into(),
             key: kv.key.clone(),

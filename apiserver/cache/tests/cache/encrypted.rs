@@ -31,6 +31,7 @@ impl ValueTransformer for CaesarCipher {
         if key == u8::MAX {
             return Err("no key".into());
         }
+
         let mut ciphertext = b"k8s:enc:rotor:".to_vec();
         ciphertext.push(key);
         ciphertext.extend(value.iter().map(|byte| byte.wrapping_add(key)));
@@ -71,6 +72,7 @@ fn fixture(key: u8) -> Fixture {
     let store = Store::memory();
     let cipher = Arc::new(CaesarCipher { key: AtomicU8::new(key) });
     store.set_transformer(cipher.clone());
+
     let secrets = store.register(ResourceSpec {
         prefix: SECRETS.to_owned(),
         namespaced: true,
@@ -119,6 +121,7 @@ async fn encrypted_values_are_read_transparently() {
     assert_eq!(object.json(), format!(r#"{{"metadata":{{"resourceVersion":"{first}","name":"a"}}}}"#).as_bytes());
     assert_eq!(object.stored(), packed("a"), "compared with what would be written, in plaintext");
     assert!(!f.secrets.is_stale(&object));
+
     f.secrets.check_readable("default", "a").unwrap();
     f.secrets.check_all_readable("").unwrap();
 
@@ -158,10 +161,12 @@ async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
     assert_eq!(unreadable(fresh.check_readable("default", "a")), DECRYPT_ERROR);
     assert_eq!(unreadable(fresh.check_all_readable("")), DECRYPT_ERROR);
     assert_eq!(unreadable(fresh.check_all_readable("default")), DECRYPT_ERROR);
+
     fresh.check_all_readable("other").unwrap();
     fresh.check_readable("default", "b").unwrap();
     assert_eq!(fresh.unreadable("default", "a").unwrap().revision, first);
     assert!(fresh.get("default", "a").is_none());
+
     let watch = fresh.watch(WatchStart::State, Scope::default(), None, deadline()).await;
     assert!(matches!(watch, Err(WatchError::Store(StoreError::Unreadable { .. }))));
     let past = f.secrets.snapshot_at(first - 1, deadline()).await.err();
@@ -195,6 +200,7 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
         .watch(WatchStart::State, Scope::default(), None, deadline())
         .await
         .unwrap();
+
     let limits = Default::default();
     let lines = kuorum_cache::watch::JsonLines;
     let next = std::future::poll_fn(|cx| watcher.poll_chunk(cx, &lines, limits)).await.unwrap();
@@ -214,8 +220,10 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
     assert!(std::future::poll_fn(|cx| watcher.poll_chunk(cx, &lines, limits)).await.is_err());
     assert!(unreadable(f.secrets.check_readable("default", "a")).contains("no matching key"));
     assert!(f.secrets.get("default", "a").is_none());
+
     let past = f.secrets.snapshot_at(second, deadline()).await;
     assert!(past.is_ok(), "the current revision is served from memory");
+
     let after = f
         .secrets
         .watch(WatchStart::After(first - 1), Scope::default(), None, deadline())
@@ -249,6 +257,7 @@ async fn an_unreadable_value_among_evicted_bodies_fails_alone_until_its_key_retu
         f.cipher.key.store(key, Ordering::SeqCst);
         f.create(name).await;
     }
+
     f.store.unregister(SECRETS);
     let secrets = f
         .store

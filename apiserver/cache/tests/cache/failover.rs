@@ -65,9 +65,11 @@ async fn loads_watches_and_reads_past_revisions() {
     let (store, resource) = front_end(&cluster);
     store.wait_ready().await;
     assert_eq!(resource.snapshot().len(), 10);
+
     let revision = cluster.put("/registry/core/things/b", packed("b"));
     assert_eq!(store.fence(deadline()).await, Ok(revision));
     assert_eq!(resource.get("", "b").unwrap().revision(), revision);
+
     // Older than anything in memory.
     let past = resource.snapshot_at(4, deadline()).await.unwrap();
     assert_eq!(past.iter().map(|o| o.name().to_owned()).collect::<Vec<_>>(), ["a0", "a1", "a2", "a3"]);
@@ -81,6 +83,7 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
     let cluster = Cluster::new();
     let (store, resource) = front_end(&cluster);
     store.wait_ready().await;
+
     let mut watcher = watch(&resource, WatchStart::After(0)).await;
     let done = Arc::new(AtomicBool::new(false));
     let chaos = {
@@ -93,10 +96,12 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
                 cluster.disconnect(round % 3);
                 tokio::time::sleep(Duration::from_millis(15)).await;
             }
+
             cluster.drop_responses(false);
             done.store(true, Ordering::SeqCst);
         })
     };
+
     let mut tasks = Vec::new();
     for writer in 0..8 {
         let store = store.clone();
@@ -120,14 +125,17 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
             committed
         }));
     }
+
     let mut committed = BTreeMap::new();
     for task in tasks {
         committed.extend(task.await.unwrap());
     }
+
     chaos.await.unwrap();
     let seen = read(&mut watcher, committed.len()).await;
     assert!(seen.is_sorted_by_key(|(_, _, revision)| *revision));
     assert!(seen.iter().all(|(kind, _, _)| kind == "ADDED"));
+
     let seen: BTreeMap<_, _> = seen.into_iter().map(|(_, name, revision)| (name, revision)).collect();
     assert_eq!(seen, committed);
 }
@@ -138,6 +146,7 @@ async fn requests_fail_without_quorum_and_recover() {
     let (store, resource) = front_end(&cluster);
     store.wait_ready().await;
     cluster.set_down(&[0, 1, 2]);
+
     let short = || Instant::now() + Duration::from_millis(200);
     let create = |name: &str| Txn::create(resource.key("", name), packed(name));
     let rejected = store.commit(create("a"), short()).await;
@@ -145,6 +154,7 @@ async fn requests_fail_without_quorum_and_recover() {
     assert!(matches!(rejected, Err(StoreError::Unavailable(_) | StoreError::OutcomeUnknown(_))), "{rejected:?}");
     assert!(matches!(store.commit(create("b"), short()).await, Err(StoreError::Unavailable(_))));
     assert!(matches!(store.fence(short()).await, Err(StoreError::Unavailable(_))));
+
     // A rejected transaction is not applied later.
     cluster.set_down(&[]);
     assert!(matches!(store.commit(create("c"), deadline()).await, Ok(CommitOutcome::Committed(_))));
@@ -162,6 +172,7 @@ async fn lost_response_is_retried_or_reported_unknown() {
     let create = |name: &str| Txn::create(resource.key("", name), packed(name));
     let lost = store.commit(create("a"), Instant::now() + Duration::from_millis(300)).await;
     assert!(matches!(lost, Err(StoreError::OutcomeUnknown(_))), "{lost:?}");
+
     let (retried, _) = tokio::join!(store.commit(create("b"), deadline()), async {
         wait::until_true("a retry", async || cluster.duplicate_count() > 0).await;
         cluster.drop_responses(false);
@@ -188,15 +199,18 @@ async fn compacted_events_cause_relist() {
     store.wait_ready().await;
     let mut watcher = watch(&resource, WatchStart::State).await;
     assert_eq!(read(&mut watcher, 1).await.len(), 1);
+
     cluster.set_down(&[0, 1, 2]);
     let revisions = [0, 1, 2, 3, 4].map(|i| cluster.put(&format!("/registry/core/things/b{i}"), packed("b")));
     let last = revisions[4];
     cluster.compact();
     cluster.set_down(&[]);
+
     // The watcher missed events, so it expires.
     while watcher.chunk(&JsonLines, ChunkLimits::default()).await.is_ok() {}
     assert_eq!(store.fence(deadline()).await, Ok(last));
     assert_eq!(resource.snapshot().len(), 6);
+
     let old = resource.watch(WatchStart::After(2), Scope::default(), None, deadline()).await;
     assert!(old.is_err());
 }
@@ -213,6 +227,7 @@ async fn register_under_load(store: &Store) {
     for i in 0..20 {
         create(i).await.unwrap();
     }
+
     // A resource is loaded at the cache's revision, which may trail an acknowledged write.
     store.fence(deadline()).await.unwrap();
     let resource = store.register(spec(PREFIX));
@@ -221,6 +236,7 @@ async fn register_under_load(store: &Store) {
             create(i).await.unwrap();
         }
     };
+
     let load = async {
         resource.wait_loaded(deadline()).await.unwrap();
         let snapshot = resource.snapshot();
@@ -232,6 +248,7 @@ async fn register_under_load(store: &Store) {
     store.fence(deadline()).await.unwrap();
     let all: Vec<_> = resource.snapshot().iter().map(|object| object.name().to_owned()).collect();
     assert_eq!(all, (0..200).map(|i| format!("w{i:04}")).collect::<Vec<_>>());
+
     let names: Vec<_> = all
         .iter()
         .map(|name| resource.get("", name).map(|object| object.revision()))
@@ -264,10 +281,12 @@ async fn a_lost_quorum_is_noticed_without_any_request() {
     let (store, _) = front_end(&cluster);
     store.wait_ready().await;
     assert!(store.available());
+
     cluster.set_down(&[0, 1, 2]);
     wait::until_true("the loss of the quorum", async || !store.available()).await;
     // Requests now fail without waiting for their deadline.
     assert!(matches!(store.fence(deadline()).await, Err(StoreError::Unavailable(_))));
+
     let rejected = store
         .commit(Txn::create("/registry/core/things/a", packed("a")), deadline())
         .await;
@@ -316,6 +335,7 @@ async fn past_snapshot_is_not_reused_before_a_deletion() {
         fields: Vec::new(),
     });
     store.start();
+
     let key = "/registry/core/things/a";
     let mut revisions = Vec::new();
     for txn in [Txn::create(key, packed("a")), Txn::new().delete(key), Txn::create(key, packed("a"))] {

@@ -111,17 +111,20 @@ impl Cluster {
         let router = Server::builder()
             .add_service(StoreServer::new(service.clone()))
             .add_service(StatusService(service));
+
         let incoming = stream::once(async { Ok::<_, std::io::Error>(far) }).chain(stream::pending());
         {
             let mut data = self.data.lock().unwrap();
             if data.down.contains(&member) {
                 return Err(unavailable());
             }
+
             tokio::spawn(router.serve_with_incoming(incoming));
             // Aborting the copy breaks the connection at both ends.
             let wire = tokio::spawn(data.links.get(&member).copied().unwrap_or_default().carry(near_end, far_end));
             data.connections.push((member, wire.abort_handle()));
         }
+
         let mut near = Some(TokioIo::new(until_silent(near)));
         let connector = tower::service_fn(move |_| {
             let near = near.take();
@@ -251,6 +254,7 @@ impl ClusterState {
                 return Outcome::Failed(v1::txn_result::CompareFailed { index, current, revision: self.revision });
             }
         }
+
         self.revision += 1;
         let revision = self.revision;
         for op in txn.ops {
@@ -268,6 +272,7 @@ impl ClusterState {
                 version,
             };
             self.current.insert(key.clone(), kv);
+
             let prev_revision = prev.as_ref().map_or(0, |kv| kv.mod_revision);
             let prev_value = prev.map(|kv| kv.value).unwrap_or_default();
             let kind = v1::event::Kind::Put.into();
@@ -323,6 +328,7 @@ impl Store for Member {
         let data = self.cluster.data.clone();
         let mut revision = self.cluster.revision.subscribe();
         data.lock().unwrap().session_member = self.id;
+
         let id = self.id;
         let member_id = self.id as u64 + 1;
         let leader = self.leader();
@@ -331,11 +337,13 @@ impl Store for Member {
             else {
                 return;
             };
+
             let admitted = data.lock().unwrap().admit(open.position.as_ref());
             if let Err(refusal) = admitted {
                 let _ = out.send(Err(refusal)).await;
                 return;
             }
+
             let send = async |response| out.send(Ok(v1::SessionResponse { response: Some(response) })).await.is_ok();
             let mut position = open.after_revision;
             let (now, compact_revision) = {
@@ -346,6 +354,7 @@ impl Store for Member {
                 send(ResponseKind::Compacted(v1::session_response::Compacted { compact_revision })).await;
                 return;
             }
+
             let opened = v1::session_response::Opened {
                 member_id,
                 revision: now,
@@ -355,6 +364,7 @@ impl Store for Member {
             send(ResponseKind::Opened(opened)).await;
             send(ResponseKind::Leader(leader)).await;
             send(ResponseKind::Members(v1::session_response::Members { members: vec![Default::default(); 3] })).await;
+
             loop {
                 let events: Vec<v1::Event> = {
                     let data = data.lock().unwrap();
@@ -366,6 +376,7 @@ impl Store for Member {
                         return;
                     }
                 }
+
                 tokio::select! {
                     _ = revision.changed() => {}
                     request = requests.message() => {
@@ -409,12 +420,14 @@ impl Store for Member {
         if !is_leader && !forwards {
             return Ok(Response::new(Box::pin(stream::iter([Ok(refusal)]))));
         }
+
         let mut requests = request.into_inner();
         let (out, responses) = mpsc::channel(16);
         let mut response: Response<Self::WriteStream> = Response::new(Box::pin(ReceiverStream::new(responses)));
         if forwards {
             response.metadata_mut().insert(FORWARD_KEY, 1.into());
         }
+
         tokio::spawn(async move {
             while let Ok(Some(request)) = requests.message().await {
                 let response = {
@@ -432,10 +445,12 @@ impl Store for Member {
                                 results.push(recorded);
                                 continue;
                             }
+
                             let result = v1::TxnResult { seq, outcome: Some(data.apply(txn)) };
                             data.responses.insert(request_id, result.clone());
                             results.push(result);
                         }
+
                         cluster.revision.send_replace(data.revision);
                         (!data.drop_responses).then_some(v1::WriteResponse { results, ..Default::default() })
                     }
@@ -444,6 +459,7 @@ impl Store for Member {
                     cluster.disconnect(id);
                     return;
                 };
+
                 let ended = response.not_leader.is_some();
                 if out.send(Ok(response)).await.is_err() || ended {
                     return;
@@ -458,6 +474,7 @@ impl Store for Member {
         let mut data = self.cluster.data.lock().unwrap();
         data.admit(request.position.as_ref())?;
         data.range_starts.push(request.start.clone());
+
         let history = Some(data.history);
         let mut held = self.cluster.held_range.subscribe();
         let start = request.start.clone();
@@ -465,11 +482,13 @@ impl Store for Member {
         if request.revision != 0 && request.revision < data.compacted {
             return Err(Status::out_of_range("compacted"));
         }
+
         let revision = if request.revision == 0 { data.revision } else { request.revision };
         let mut snapshot = BTreeMap::new();
         if revision == data.revision {
             snapshot.clone_from(&data.current);
         }
+
         for event in data
             .log
             .iter()
@@ -484,11 +503,13 @@ impl Store for Member {
             };
             snapshot.insert(event.key.clone(), kv);
         }
+
         let end = if request.end.is_empty() {
             [&request.start, &b"\0"[..]].concat().into()
         } else {
             request.end
         };
+
         let kvs: Vec<_> = snapshot.range(request.start..end).map(|(_, kv)| kv.clone()).collect();
         let chunks: Vec<_> = if kvs.is_empty() {
             vec![Ok(v1::RangeResponse { revision, history, ..Default::default() })]
@@ -507,11 +528,13 @@ impl Store for Member {
             Some(ReadFault::Hang) => std::future::pending().await,
             None => {}
         }
+
         let request = request.into_inner();
         let data = self.cluster.data.lock().unwrap();
         if request.after_revision < data.compacted {
             return Err(Status::out_of_range("compacted"));
         }
+
         let in_range = |event: &&v1::Event| {
             event.key.starts_with(&request.prefix)
                 && event.revision > request.after_revision

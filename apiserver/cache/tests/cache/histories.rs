@@ -35,6 +35,7 @@ async fn start() -> (Cluster, Store, Resource, Watcher) {
     let resource = store.register(spec);
     store.start();
     store.wait_ready().await;
+
     let watcher = resource
         .watch(WatchStart::After(revision), Scope::default(), None, deadline())
         .await
@@ -54,6 +55,7 @@ async fn nothing_of_the_old_history_outlives_a_restore() {
     resource.retain(&first_page);
     let old_revision = store.revision();
     cluster.set_down(&[0]);
+
     // The transaction is queued at the first poll, before the member is back.
     let in_flight = store.commit(Txn::create("/registry/core/things/in-flight", object()), deadline());
     let (outcome, ()) = tokio::join!(biased; in_flight, async {
@@ -68,6 +70,7 @@ async fn nothing_of_the_old_history_outlives_a_restore() {
         .await
         .unwrap();
     assert_eq!(store.fence(deadline()).await, Ok(1001));
+
     let snapshot = resource.snapshot();
     assert_eq!(snapshot.iter().map(|object| object.key()).collect::<Vec<_>>(), ["kept", "new"]);
     let next_page = resource.snapshot_at(old_revision, deadline()).await;

@@ -98,6 +98,7 @@ async fn kubelets_share_one_pass_and_then_read_only_their_own_events() {
     let cache = Fixture::new();
     cache.churn(300, 100, LARGE).await;
     let mut watchers = join_all((0..500).map(|node| cache.watch(0, Some(node)))).await;
+
     for (node, seen) in (0..).zip(join_all(watchers.iter_mut().map(drain)).await) {
         assert_eq!(
             seen,
@@ -109,6 +110,7 @@ async fn kubelets_share_one_pass_and_then_read_only_their_own_events() {
         );
     }
     assert!(watchers.iter_mut().all(|watcher| watcher.synced_revision() == Some(300)));
+
     let reads = cache.backend().take_past_reads();
     assert!(reads.rows < 2 * 300 && reads.concurrent_max <= 32, "{reads:?}");
 }
@@ -140,6 +142,7 @@ async fn stalled_watchers_hold_few_large_batches_and_no_turn() {
     let cache = Fixture::new();
     cache.pods();
     cache.churn(200, 1, LARGE).await;
+
     // Watchers at the same revision would share their read.
     let mut stalled = join_all((1..=100).map(|after| cache.watch(after, None))).await;
     for watcher in &mut stalled {
@@ -150,6 +153,7 @@ async fn stalled_watchers_hold_few_large_batches_and_no_turn() {
         );
     }
     assert_eq!(drain(&mut cache.watch(0, None).await).await.len(), 200);
+
     let reads = cache.backend().take_past_reads();
     assert_eq!(reads.rows - reads.requests, 32 * 5, "32 batches have six events, and the others one");
 }
@@ -172,6 +176,7 @@ async fn a_converting_watcher_is_shown_each_missed_object_before_its_event() {
     let cache = Fixture::new();
     let mut watcher = cache.watch(0, None).await;
     cache.churn(100, 1, LARGE).await;
+
     let mut staged = Vec::new();
     let mut delivered = Vec::new();
     while staged.len() < 100 {
@@ -207,6 +212,7 @@ async fn a_watcher_waits_for_an_unavailable_store() {
         let mut watcher = cache.watch(0, node).await;
         assert_eq!((drain(&mut watcher).await, watcher.synced_revision()), (Vec::new(), None));
         assert!(cache.backend().take_past_reads().requests <= 31);
+
         cache.backend().set_reads_unavailable(false);
         assert_eq!(drain(&mut watcher).await, [1, 2, 3]);
     }

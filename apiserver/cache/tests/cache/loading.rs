@@ -33,6 +33,7 @@ async fn loading_pods() -> (Cluster, Store, Resource) {
     for (prefix, name) in [(LEASES, "old"), (PODS, "a"), (PODS, "b")] {
         put(&cluster, prefix, name);
     }
+
     cluster.hold_range(Some(PODS));
     let store = connect(&cluster);
     let [_, pods] = [LEASES, PODS].map(|prefix| register(&store, prefix));
@@ -54,12 +55,14 @@ async fn a_load_delays_nothing_else_and_misses_no_event() {
     cluster.delete(&format!("{PODS}a"));
     put(&cluster, LEASES, "new");
     put(&cluster, "/registry/example.com/things/", "custom");
+
     let revision = put(&cluster, PODS, "c");
     assert_eq!(store.fence(deadline()).await, Ok(revision));
     assert_eq!(loaded_names(&register(&store, LEASES)).await, ["new", "old"]);
     assert_eq!(loaded_names(&register(&store, "/registry/example.com/things/")).await, ["custom"]);
     assert_eq!(pods.read("", "c", deadline()).await.unwrap().unwrap().revision(), revision);
     assert!(store.is_deferred(&pods));
+
     cluster.hold_range(None);
     assert_eq!(loaded_names(&pods).await, ["b", "c"]);
 }

@@ -28,6 +28,7 @@ async fn observers_run_before_and_event_handlers_after_publication() {
         fields: vec![],
     });
     store.start();
+
     let new_observer = || Arc::new(CountingObserver(resource.clone(), Mutex::default()));
     let before = new_observer();
     let after = new_observer();
@@ -61,6 +62,7 @@ async fn resources_are_observed_whenever_they_are_registered() {
     };
     let store = Store::memory();
     store.register(spec("early"));
+
     let seen = Arc::new(RecordingObserver::default());
     let observer = seen.clone();
     store.add_event_handlers(move |resource| {
@@ -70,6 +72,7 @@ async fn resources_are_observed_whenever_they_are_registered() {
     for name in ["late", "other", "early"] {
         store.register(spec(name));
     }
+
     for key in ["/registry/g/early/a", "/registry/g/late/b", "/registry/g/other/c"] {
         let value = value::pack(br#"{"metadata":{"name":"x"}}"#, 13);
         store.commit(Txn::create(key, value), Instant::now()).await.unwrap();

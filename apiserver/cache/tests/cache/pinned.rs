@@ -86,6 +86,7 @@ async fn compare_with_snapshots(steps: Vec<PinStep>) {
             PinStep::Release(which) if !held.is_empty() => drop(held.remove(which.index(held.len()))),
             PinStep::Release(_) => {}
         }
+
         let current = revisions(&cache.resource.snapshot());
         let versions = held.iter().flat_map(|(_, snapshot)| snapshot.iter());
         let old = versions.filter(|object| !current.contains(&object.revision()));
@@ -106,6 +107,7 @@ async fn an_evicted_snapshot_is_read_from_the_store() {
         lists.push((snapshot.revision(), revisions(&snapshot)));
     }
     assert_eq!(cache.store.pinned().evictions, 7);
+
     for (revision, expected) in lists {
         assert_eq!(revisions(&cache.resource.snapshot_at(revision, deadline()).await.unwrap()), expected);
         assert!(cache.store.pinned().bytes < 250 * KIB);
@@ -149,6 +151,7 @@ async fn initial_events_are_charged_until_they_are_delivered() {
     let mut watcher = cache.watch(WatchStart::State).await;
     cache.rewrite().await;
     assert!(cache.store.pinned().bytes > 100 * KIB);
+
     while watcher
         .chunk(&JsonLines, ChunkLimits::default())
         .await
@@ -164,12 +167,14 @@ async fn a_stalled_watcher_does_not_hold_the_ring() {
     let cache = Fixture::with_budget(usize::MAX);
     let start = cache.store.revision();
     cache.put(0, 1024 * KIB).await;
+
     let version: Weak<Object> = Arc::downgrade(&cache.resource.get_key("0").unwrap());
     let mut stalled = cache.watch(WatchStart::After(start)).await;
     for _ in 0..10 {
         cache.put(0, 1024 * KIB).await;
     }
     assert_eq!(version.strong_count(), 0);
+
     for revision in start + 1..=cache.store.revision() {
         assert_eq!(stalled.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().revision, revision);
     }
@@ -184,6 +189,7 @@ async fn few_initial_events_pin_no_snapshot() {
     let mut watcher = cache.resource.watch(WatchStart::State, scope, None, deadline()).await.unwrap();
     cache.rewrite().await;
     assert_eq!(cache.store.pinned().bytes, 0);
+
     let chunk = watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();
     assert_eq!((chunk.bytes.len() / KIB, chunk.initial_end), (10, Some(snapshot.revision())));
 }

@@ -45,6 +45,7 @@ async fn keys_are_mapped_in_both_directions() {
     for key in ["/t/a/core/things/loaded", "/t/a/core/lates/late", "/t/ab/core/things/x", "/registry/core/things/y"] {
         cluster.put(key, object());
     }
+
     let (store, resource) = start(&cluster);
     store.wait_ready().await;
     store
@@ -59,6 +60,7 @@ async fn keys_are_mapped_in_both_directions() {
         .await
         .unwrap();
     assert!(matches!(conflict, CommitOutcome::Conflict { current: Some(current), .. } if current.key() == "loaded"));
+
     let late = register(&store, "lates");
     late.wait_loaded(deadline()).await.unwrap();
     assert_eq!(names(&late), ["late"]);
@@ -70,6 +72,7 @@ async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore()
     let before = cluster.put("/t/a/core/things/old", object());
     let (store, resource) = start(&cluster);
     store.wait_ready().await;
+
     let watch = async |after| {
         resource
             .watch(WatchStart::After(after), Scope::default(), None, deadline())
@@ -82,6 +85,7 @@ async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore()
     let next = timeout_at(deadline(), watcher.chunk(&JsonLines, ChunkLimits::default())).await;
     assert!(matches!(next, Ok(Err(WatchError::HistoryLost))));
     assert!(!store.ready());
+
     let (starting, _) = start(&cluster);
     for store in [&store, &starting] {
         // The transaction has no effect, and is refused once the front-end has seen the mark.
@@ -99,6 +103,7 @@ async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore()
     timeout_at(deadline(), store.wait_ready()).await.unwrap();
     assert_eq!(names(&resource), ["new"]);
     assert!(matches!(watch(before).await, Err(WatchError::Expired { .. })));
+
     store
         .commit(Txn::create("/registry/core/things/resumed", object()), deadline())
         .await

@@ -87,6 +87,7 @@ fn step() -> impl Strategy<Value = ModelStep> {
     let thing = prop::option::weighted(0.7, (letter(), letter()).prop_map(|(label, field)| Thing { label, field }));
     let writes =
         prop::collection::btree_map(key, thing, 1..4).prop_map(|ops| ModelStep::Write(ops.into_iter().collect()));
+
     let selection = (
         prop::option::of((0..3u8).prop_map(|n| format!("ns{n}"))),
         prop::option::weighted(0.3, (0..4u8).prop_map(|n| format!("o{n}"))),
@@ -101,6 +102,7 @@ fn step() -> impl Strategy<Value = ModelStep> {
             label,
             label_source,
         });
+
     let steps = prop_oneof![
         8 => writes,
         2 => (selection, prop::option::of(0..40u64)).prop_map(|(s, back)| ModelStep::Watch(s, back)),
@@ -213,6 +215,7 @@ impl Fixture {
             namespaced: true,
             fields: vec![field],
         };
+
         let resource = store.register_with(spec, policy);
         store.start();
         Fixture {
@@ -269,13 +272,16 @@ impl Fixture {
                 }
                 None => txn = txn.delete(store_key),
             }
+
             if before.is_some() || thing.is_some() {
                 entries.push((revision, key, before, thing));
             }
         }
+
         self.model.revision = entries.last().map_or(self.model.revision, |last| last.0);
         let outcome = self.store.commit(txn, deadline()).await.unwrap();
         assert!(matches!(outcome, CommitOutcome::Committed(at) if at == self.model.revision));
+
         for watcher in &mut self.watchers {
             let model = &self.model;
             watcher
@@ -292,6 +298,7 @@ impl Fixture {
             name: selection.name.clone(),
             field: selection.field.map(|field| (0, field.to_string())),
         };
+
         let expected = match start {
             None => {
                 let selected = self
@@ -308,6 +315,7 @@ impl Fixture {
                 later.filter_map(|entry| self.model.expected(&selection, entry)).collect()
             }
         };
+
         let start = start.map_or(WatchStart::State, WatchStart::After);
         let watcher = self.resource.watch(start, scope, selection.filter(), deadline()).await.unwrap();
         self.watchers
@@ -382,11 +390,13 @@ async fn slow_watcher_catches_up_without_delaying_others() {
     fixture.watch(Selection::default(), None).await;
     let mut slow = fixture.watchers.pop().unwrap();
     slow.read(1);
+
     // More old versions than the ring may hold.
     let thing = Thing { label: 'x', field: 'y' };
     for _ in 0..20_000 {
         fixture.write(vec![("ns0/o0".into(), Some(thing.clone()))]).await;
     }
+
     slow.catch_up(1000).await;
     // A new watcher that starts before the ring reads everything from the store.
     fixture.watch(Selection::default(), Some(20_000)).await;
@@ -406,16 +416,19 @@ async fn narrow_watchers_resume_from_before_the_ring() {
     for _ in 0..20_000 {
         fixture.write(vec![("ns0/o0".into(), on('y'))]).await;
     }
+
     for field in ['x', 'z'] {
         fixture
             .watch(Selection { field: Some(field), ..Selection::default() }, Some(u64::MAX))
             .await;
     }
+
     let named = Selection {
         namespace: Some("ns0".into()),
         name: Some("o2".into()),
         ..Selection::default()
     };
+
     fixture.watch(named, Some(u64::MAX)).await;
     assert_eq!(
         fixture
@@ -438,6 +451,7 @@ async fn the_node_index_serves_only_the_current_snapshot() {
     let scope = Scope { field: Some((0, "x".into())), ..Scope::default() };
     let old = fixture.resource.snapshot();
     assert_eq!(fixture.resource.node_cursor(&old, &scope, "").unwrap().remaining(), 2);
+
     fixture.write(vec![("ns0/o0".into(), on('y'))]).await;
     assert!(fixture.resource.node_cursor(&old, &scope, "").is_none());
     assert_eq!(
@@ -457,6 +471,7 @@ async fn compacted_revisions_are_rejected() {
     for _ in 0..20_000 {
         fixture.write(vec![("ns0/o0".into(), Some(thing.clone()))]).await;
     }
+
     fixture.store.memory_backend().unwrap().compact(100);
     let watch = |after| {
         fixture
@@ -478,6 +493,7 @@ async fn lagging_watcher_reuses_encoded_chunks() {
             .resource
             .watch(WatchStart::After(fixture.store.revision()), Scope::default(), None, deadline())
     };
+
     let mut first = watch().await.unwrap();
     let mut second = watch().await.unwrap();
     let mut encoded = Vec::new();
@@ -487,6 +503,7 @@ async fn lagging_watcher_reuses_encoded_chunks() {
             .await;
         encoded.push(first.chunk(&JsonLines, ChunkLimits::default()).await.unwrap());
     }
+
     for chunk in &encoded {
         assert_eq!(
             second.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().bytes.as_ptr(),

@@ -54,6 +54,7 @@ async fn writes_go_through_a_follower_while_the_leader_is_unreachable() {
         assert!(store.available());
         sleep(Duration::from_secs(1)).await;
     }
+
     cluster.set_down(&[]);
     wait_for_entrance(&cluster, &store, 0).await;
 }
@@ -68,6 +69,7 @@ async fn followers_that_cannot_forward_leave_a_front_end_unready_until_it_reache
     store.fence(deadline()).await.unwrap();
     let error = put(&store).await.unwrap_err().to_string();
     assert!(error.contains("the leader at http://member-0 is unreachable"), "{error}");
+
     cluster.set_down(&[]);
     wait::until_true("the recovery to be noticed without a write", async || store.available()).await;
 }
@@ -98,6 +100,7 @@ async fn caches_are_stale_only_after_a_long_outage_and_watches_then_resume() {
     cluster.set_down(&[0, 1, 2]);
     wait::until_true("stale caches", async || store.is_stale()).await;
     assert!((9..=11).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
+
     let missed = cluster.put(KEY, packed("a"));
     cluster.set_down(&[]);
     wait::until_true("current caches", async || !store.is_stale()).await;

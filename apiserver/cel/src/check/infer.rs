@@ -35,6 +35,7 @@ impl<'a> Checker<'a> {
             types: vec![Ty::Error; node_count],
             calls: vec![Vec::new(); node_count],
         };
+
         let unifier = Unifier::default();
         let errors = Vec::new();
         Checker {
@@ -110,6 +111,7 @@ impl<'a> Checker<'a> {
                     }
                     value = Some(self.join(value, ty));
                 }
+
                 let key = key.unwrap_or_else(|| self.unifier.param());
                 Ty::map(key, value.unwrap_or_else(|| self.unifier.param()))
             }
@@ -117,6 +119,7 @@ impl<'a> Checker<'a> {
                 for field in &message.fields {
                     self.check_node(field);
                 }
+
                 match message.name.as_str() {
                     _ if self.extensions != Extensions::Mutations => self.undeclared(node.offset, &message.name),
                     "Object" => Ty::Message("Object"),
@@ -127,6 +130,7 @@ impl<'a> Checker<'a> {
             }
             Expr::Comprehension(comprehension) => self.check_comprehension(comprehension),
         };
+
         let ty = if self.unifier.is_bounded(&ty) { ty } else { Ty::Error };
         self.checked.types[node.id] = ty.clone();
         ty
@@ -136,6 +140,7 @@ impl<'a> Checker<'a> {
         if let Some((_, ty)) = self.scope.iter().rev().find(|(variable, _)| *variable == name) {
             return ty.clone();
         }
+
         match type_named(name) {
             Some(ty) => Ty::TypeOf(Arc::new(ty)),
             None if self.lenient => Ty::Dyn,
@@ -181,6 +186,7 @@ impl<'a> Checker<'a> {
             Ty::Optional(value) => ((*value).clone(), true),
             other => (other, false),
         };
+
         let undefined = |this: &mut Self| this.report(offset, format!("undefined field '{field}'"));
         let field_type = match &operand {
             Ty::Map(types) => types.1.clone(),
@@ -217,6 +223,7 @@ impl<'a> Checker<'a> {
                 Ty::Dyn
             }
         };
+
         if optional || was_optional {
             Ty::optional(field_type)
         } else {
@@ -233,6 +240,7 @@ impl<'a> Checker<'a> {
             self.checked.calls[node.id] = declarations::overloads(&call.function, self.extensions).iter().collect();
             return self.unifier.resolve(&field_type, false);
         }
+
         let mut arg_types = Vec::with_capacity(call.args.len() + 1);
         for arg in &call.args {
             arg_types.push(self.check_node(arg));
@@ -241,10 +249,12 @@ impl<'a> Checker<'a> {
             let target = self.check_node(target);
             arg_types.insert(0, target);
         }
+
         let overloads = declarations::overloads(&call.function, self.extensions);
         if overloads.is_empty() {
             return self.undeclared(node.offset, &call.function);
         }
+
         if matches!(call.function.as_str(), operators::AND | operators::OR) {
             let mut fits = true;
             for (arg, ty) in call.args.iter().zip(&arg_types) {
@@ -253,6 +263,7 @@ impl<'a> Checker<'a> {
                     fits = false;
                 }
             }
+
             self.checked.calls[node.id] = overloads.iter().collect();
             return if fits { Ty::Bool } else { Ty::Error };
         }
@@ -266,12 +277,14 @@ impl<'a> Checker<'a> {
             if overload.method != call.target.is_some() || overload.args.len() != arg_types.len() {
                 continue;
             }
+
             let first = self.unifier.params(overload.params);
             let expected: Vec<Ty> = overload.args.iter().map(|arg| arg.instantiate(first)).collect();
             let pairs: Vec<(&Ty, &Ty)> = arg_types.iter().zip(&expected).collect();
             if !self.unifier.unify(&pairs) {
                 continue;
             }
+
             self.checked.calls[node.id].push(overload);
             let result_type = self.unifier.resolve(&overload.result.instantiate(first), false);
             result = Some(match result {
@@ -282,6 +295,7 @@ impl<'a> Checker<'a> {
                 Some(_) => Ty::Dyn,
             });
         }
+
         result.unwrap_or_else(|| {
             let formatted: Vec<String> =
                 arg_types.iter().map(|ty| self.unifier.resolve(ty, true).to_string()).collect();
@@ -312,18 +326,21 @@ impl<'a> Checker<'a> {
                 (Ty::Error, Ty::Error)
             }
         };
+
         let depth = self.scope.len();
         self.scope.push((&comprehension.accumulator, start.clone()));
         self.scope.push((&comprehension.variable, first));
         if let Some(name) = &comprehension.second_variable {
             self.scope.push((name, second));
         }
+
         for (node, expected) in [(&comprehension.condition, &Ty::Bool), (&comprehension.step, &start)] {
             let actual = self.check_node(node);
             if !self.unifier.unify(&[(expected, &actual)]) {
                 self.mismatch(node.offset, expected, &actual);
             }
         }
+
         self.scope.truncate(depth + 1);
         let result = self.check_node(&comprehension.result);
         self.scope.truncate(depth);

@@ -48,6 +48,7 @@ fn validate_homogeneous(node: &Node, checked: &CheckedTypes, errors: &mut Vec<Ch
         Ty::Optional(value) if optional => (**value).clone(),
         ty => ty.clone(),
     };
+
     match &node.expr {
         Expr::Call(call) if call.function == "format" => return,
         Expr::List(items) => {
@@ -87,6 +88,7 @@ fn validate_format_call(node: &Node, call: &Call, checked: &CheckedTypes) -> Opt
     if call.function != "format" {
         return None;
     }
+
     let mut count = 0;
     for clause in format::clauses(text) {
         match clause {
@@ -102,6 +104,7 @@ fn validate_format_call(node: &Node, call: &Call, checked: &CheckedTypes) -> Opt
         }
         count += 1;
     }
+
     let given = items.len();
     let reason = || format!("too many arguments supplied to string.format (expected {count}, got {given})");
     (given > count).then(|| (node.offset, reason()))
@@ -127,6 +130,7 @@ fn validate_format_argument(verb: char, value: &Node, checked: &CheckedTypes) ->
         ('x' | 'X', Ty::String | Ty::Bytes) | ('f' | 'e', Ty::Double | Ty::String) => true,
         _ => false,
     };
+
     if fits {
         Ok(())
     } else {

@@ -34,6 +34,7 @@ fn expressions_have_types() {
     ] {
         assert_eq!(check_error(source, &[Type::Bool]), message, "{source}");
     }
+
     let patches = [Type::List(Box::new(Type::Patch))];
     for (source, message) in [
         ("[JSONPatch{op: 'remove', path: '/x'}]", ""),

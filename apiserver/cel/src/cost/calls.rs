@@ -30,6 +30,7 @@ impl<'a> Estimator<'a> {
             self.record_sizes(node, None, entry);
             return (condition.saturating_add(*if_true.max(if_false)), Some(yes.size().union(no.size())));
         }
+
         let (call_cost, size) = match (cost, target, args) {
             (Cost::Concat | Cost::ConcatLists, _, [a, b]) => {
                 let entry = self.entry(a.node).zip(self.entry(b.node)).map(|(a, b)| a.union(b));
@@ -102,6 +103,7 @@ fn estimate_from_sizes(cost: Cost, target: Option<&Operand<'_>>, args: &[Operand
         let steps = target.plus(SizeEstimate::exactly(1)).cost(TRAVERSAL_COST);
         steps.saturating_mul(arg(0).cost(REGEX_COST))
     };
+
     // The cost of building a list of `size` items at `per_item` each.
     let list = |per_item: f64, size: SizeEstimate| (size.cost(per_item).saturating_add(1 + LIST_COST), Some(size));
     match cost {
@@ -163,6 +165,7 @@ fn estimate_from_sizes(cost: Cost, target: Option<&Operand<'_>>, args: &[Operand
             if network {
                 cost += ADDRESS.cost(TRAVERSAL_COST) + 1;
             }
+
             (
                 if text {
                     arg(0).cost(TRAVERSAL_COST).saturating_add(cost)
@@ -209,6 +212,7 @@ fn replaced_size(text: SizeEstimate, old: SizeEstimate, new: SizeEstimate) -> Si
     } else {
         ((text.max as f64 / old.min as f64).ceil() as u64, 0)
     };
+
     let (shortest, kept_least) = if old.max == 0 {
         (text.min.saturating_add(1), text.min)
     } else if old.max <= new.min {

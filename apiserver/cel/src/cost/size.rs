@@ -99,6 +99,7 @@ impl<'a> ValuePath<'a> {
             }
             return ValuePath { steps: path.steps.clone(), length, capacity: path.capacity };
         }
+
         let mut steps = path.steps.borrow()[..path.length].to_vec();
         steps.push(step);
         ValuePath {

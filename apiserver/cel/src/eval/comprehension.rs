@@ -28,10 +28,12 @@ impl<'a> Evaluator<'a, '_> {
             }
             return self.with_bound([(comprehension.accumulator.as_str(), value)], &comprehension.result);
         }
+
         let range = self.eval(&comprehension.range)?;
         if let Some(collect_step) = as_collect_step(comprehension) {
             return self.eval_collect(comprehension, &range, &collect_step);
         }
+
         let mut result = self.eval(&comprehension.init);
         for (first, second) in items(comprehension, &range)? {
             self.budget.spend_steps(read_steps(&first, second.as_ref()))?;
@@ -40,12 +42,14 @@ impl<'a> Evaluator<'a, '_> {
             self.variables.push((&comprehension.variable, Ok(first)));
             self.variables
                 .extend(comprehension.second_variable.as_deref().zip(second.map(Ok)));
+
             let condition = self.eval(&comprehension.condition);
             let step = match &condition {
                 Ok(Value::Bool(false)) | Err(_) => None,
                 Ok(_) => Some(self.eval(&comprehension.step)),
             };
             self.variables.truncate(depth + 1);
+
             let before = self.variables.pop().map(|(_, value)| value);
             condition?;
             match step {
@@ -92,6 +96,7 @@ impl<'a> Evaluator<'a, '_> {
             self.variables.truncate(depth);
             result?;
         }
+
         self.spend(1)?;
         let is_list = matches!(collect_step.added, Addition::Item(_));
         Ok(if is_list {
@@ -114,6 +119,7 @@ impl<'a> Evaluator<'a, '_> {
                 _ => return Err(Error::no_overload()),
             }
         }
+
         // One unit for reading the accumulator and one for the call that extends it.
         self.spend(2)?;
         let budget = self.budget;
@@ -123,6 +129,7 @@ impl<'a> Evaluator<'a, '_> {
                 Err(Error::new(format!("insert failed: key {} already exists", crate::functions::format_value(&key))))
             }
         };
+
         match collect_step.added {
             Addition::Item(item) => {
                 if !self.plan.constant[item.id] {
@@ -181,11 +188,13 @@ fn as_collect_step(comprehension: &Comprehension) -> Option<CollectStep<'_>> {
     if !is_empty || !is_accumulator(&comprehension.result) {
         return None;
     }
+
     let (filter, step) = match &comprehension.step.expr {
         Expr::Call(call) if call.function == operators::CONDITIONAL => (call.args.first(), call.args.get(1)?),
         _ => (None, &comprehension.step),
     };
     let Expr::Call(call) = &step.expr else { return None };
+
     let added = match (call.function.as_str(), call.args.as_slice()) {
         (operators::ADD, [before, item]) if is_accumulator(before) => match &item.expr {
             Expr::List(items) => Addition::Item(&items.first()?.value),

@@ -54,11 +54,13 @@ pub(super) fn argument_cost(cost: Cost, args: &[&Value<'_>], budget: &Budget) ->
     let length = |at: usize| args.get(at).map_or(0, |arg| length(arg));
     let search = |text: u64, pattern: u64| scaled(text + 1, TRAVERSAL_COST).saturating_mul(scaled(pattern, REGEX_COST));
     let list = |factor: f64, size: u64| ((size as f64 * factor) as u64).saturating_add(1 + LIST_COST);
+
     // Items are compared with each other.
     let compared = |at: usize| {
         let strings = matches!(args.get(at).and_then(|list| first(list)), Some(Value::String(_) | Value::Bytes(_)));
         list(if strings { 2.0 + TRAVERSAL_COST } else { 2.0 }, length(at).saturating_mul(length(at)))
     };
+
     Ok(match cost {
         Cost::Fixed(cost) => cost,
         Cost::Copy | Cost::Format | Cost::ToBytes | Cost::ToString | Cost::Quote | Cost::Affix => {

@@ -27,6 +27,7 @@ pub(super) fn no_overload(function: &str, args: &[&Value<'_>]) -> Error {
             return Error::NoOverload(format!("no such overload: {function}({})", types.join(", ")));
         }
     };
+
     let receives_any_call = matches!(args.first(), Some(Value::String(_) | Value::Time(..) | Value::Duration(_)));
     if receives_any_call || supported_by.contains(&first) {
         return Error::no_overload();

@@ -23,6 +23,7 @@ pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &
         }
         None => Err(Error::no_overload()),
     };
+
     match operator {
         operators::EQUALS => Ok(Value::Bool(a.equals(b, budget)?)),
         operators::NOT_EQUALS => Ok(Value::Bool(!a.equals(b, budget)?)),

@@ -103,6 +103,7 @@ impl<'a> ReferenceEvaluator<'a> {
         let function = call.function.as_str();
         let is = |operand: &EvalResult<'a>, value_expected: bool| matches!(operand, Ok(Value::Bool(value)) if *value == value_expected);
         let decisive = function == names::OR;
+
         match (function, operands.as_slice()) {
             (names::CONDITIONAL, [condition, yes, _]) if is(condition, true) => return yes.clone(),
             (names::CONDITIONAL, [condition, _, no]) if is(condition, false) => return no.clone(),
@@ -114,6 +115,7 @@ impl<'a> ReferenceEvaluator<'a> {
             ("or" | "orValue", [target, _]) => return target.clone(),
             _ => {}
         }
+
         let values = operands.into_iter().collect::<Result<Vec<_>, _>>()?;
         match (function, values.as_slice()) {
             (names::INDEX, [operand, key]) => self.index(operand, key, false),
@@ -149,9 +151,11 @@ impl<'a> ReferenceEvaluator<'a> {
             Value::Map(map) => map.entries().collect(),
             _ => return Err(Error::no_overload()),
         };
+
         let with = |result: &EvalResult<'a>| {
             [scope.clone(), vec![(comprehension.accumulator.as_str(), result.clone())]].concat()
         };
+
         let mut result = self.eval(&comprehension.init, scope);
         for (first, second) in items {
             let mut scope = with(&result);

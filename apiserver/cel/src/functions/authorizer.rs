@@ -31,6 +31,7 @@ fn with_attribute(mut check: AuthorizationCheck, call: &FunctionCall<'_, '_>) ->
             .as_text()
             .map(str::to_owned)
     };
+
     let first = text(0)?;
     let slot = match call.function {
         "serviceAccount" if !names::validate_dns1123_subdomain(&text(1)?).is_empty() => {

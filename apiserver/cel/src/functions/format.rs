@@ -40,6 +40,7 @@ pub fn clauses(text: &str) -> impl Iterator<Item = Result<Clause<'_>, String>> {
             rest = after;
             return Some(Ok(Clause::Text("%")));
         }
+
         let result = parse_style(after);
         rest = result.as_ref().map_or("", |(_, after)| after);
         Some(result.map(|(style, _)| Clause::Value(style)))
@@ -50,6 +51,7 @@ fn parse_style(text: &str) -> Result<(Style, &str), String> {
     if text.is_empty() {
         return Err("unexpected end of string".to_owned());
     }
+
     let error = |reason: String| format!("could not parse formatting clause: {reason}");
     let (precision, rest) = match text.strip_prefix('.') {
         None => (None, text),
@@ -65,6 +67,7 @@ fn parse_style(text: &str) -> Result<(Style, &str), String> {
             (Some(number.min(PRECISION_MAX)), rest)
         }
     };
+
     match rest.chars().next() {
         Some(verb @ ('s' | 'd' | 'f' | 'e' | 'b' | 'x' | 'X' | 'o')) => Ok((Style { verb, precision }, &rest[1..])),
         other => Err(error(format!("unrecognized formatting clause \"{}\"", other.unwrap_or_default()))),
@@ -97,6 +100,7 @@ pub fn format(format: &str, values: &List<'_>, budget: &Budget) -> Result<String
             out.push_str(text);
             continue;
         }
+
         let value = values
             .get(count)
             .ok_or_else(|| Error::new(format!("index {count} out of range")))?;
@@ -186,6 +190,7 @@ fn format_fixed(number: f64, precision: usize) -> String {
     if let Some(text) = non_finite(number) {
         return text;
     }
+
     let text = format!("{number:.precision$}");
     let (sign, text) = text.strip_prefix('-').map_or(("", text.as_str()), |digits| ("-", digits));
     let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
@@ -204,6 +209,7 @@ fn format_scientific(number: f64) -> String {
     if let Some(text) = non_finite(number) {
         return text;
     }
+
     let text = format!("{number:.DEFAULT_PRECISION$e}");
     let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let (sign, exponent) = exponent.strip_prefix('-').map_or(("", exponent), |rest| ("⁻", rest));

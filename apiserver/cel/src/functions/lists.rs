@@ -88,6 +88,7 @@ fn list_method<'a>(list: &List<'a>, function: &str, arguments: &[Value<'a>], bud
         list.iter()
             .try_for_each(|item| budget.spend_steps(item.valid()?.read_steps()))?;
     }
+
     match (function, arguments) {
         ("join", rest) => join(list, rest.first(), budget),
         ("isSorted", []) => is_sorted(list).map(Value::Bool),
@@ -152,6 +153,7 @@ fn sort_by<'a>(list: &List<'a>, keys: &List<'a>, budget: &Budget) -> EvalResult<
     if pairs.first().is_some_and(|(key, _)| key.compare(key).is_none()) {
         return Err(Error::new("list elements must be comparable"));
     }
+
     // NaN comes last: sorting panics without a total order.
     let is_nan = |key: &Value<'a>| key.compare(key).is_none();
     pairs.sort_by(|(a, _), (b, _)| a.compare(b).unwrap_or_else(|| is_nan(a).cmp(&is_nan(b))));
@@ -188,6 +190,7 @@ fn is_sorted(list: &List<'_>) -> Result<bool, Error> {
         let (Some(a), Some(b)) = (list.get(at - 1), list.get(at)) else {
             break;
         };
+
         match a.compare(&b) {
             Some(Ordering::Greater) => return Ok(false),
             Some(_) => {}

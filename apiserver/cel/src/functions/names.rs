@@ -52,11 +52,13 @@ fn validate<'a>(format: &str, value: &Value<'a>) -> EvalResult<'a> {
         Some(start) => format!("{start}a"),
         None => text.to_owned(),
     };
+
     let openapi_format = |format: &str, message: &str| match formats::validator(format).is_some_and(|check| check(text))
     {
         true => Vec::new(),
         false => vec![message.to_owned()],
     };
+
     let errors = match format {
         "dns1123Label" => names::validate_dns1123_label(text),
         "dns1123Subdomain" => names::validate_dns1123_subdomain(text),

@@ -43,6 +43,7 @@ fn parse_ip(text: &str) -> Result<IpAddr, String> {
     if text.contains('%') {
         return Err(format!("IP address {} with zone value is not allowed", quote(text)));
     }
+
     let address = address::parse(text).map_err(|reason| error(&reason))?;
     match address {
         IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some() => {
@@ -100,6 +101,7 @@ fn query<'a>(url: &Url, budget: &Budget) -> EvalResult<'a> {
         budget.spend_steps(ITEM_STEPS + (name.len() + value.len()) as u64)?;
         parameters.entry(name).or_default().push(Value::text(value));
     }
+
     let mut entries = Entries::default();
     for (name, values) in parameters {
         entries.insert(Value::text(name), Value::list(values), budget)?;

@@ -11,6 +11,7 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     if let Some(Value::Quantity(quantity, is_whole)) = call.target {
         return quantity_method(quantity, *is_whole, call.function, call.arguments);
     }
+
     Some(match (call.target, call.function, call.arguments) {
         (None, "int", [value]) => to_int(value),
         (None, "uint", [value]) => to_uint(value),
@@ -89,6 +90,7 @@ fn math<'a>(function: &str, arguments: &[Value<'a>], budget: &Budget) -> Option<
             given => given.to_vec(),
         };
         budget.spend_steps(items.iter().map(Value::read_steps).sum())?;
+
         let mut items = items.into_iter();
         let first = items
             .next()
@@ -98,6 +100,7 @@ fn math<'a>(function: &str, arguments: &[Value<'a>], budget: &Budget) -> Option<
             None => Err(Error::no_overload()),
         })
     };
+
     Some(match (function, arguments) {
         ("greatest", _) => extreme(std::cmp::Ordering::Greater),
         ("least", _) => extreme(std::cmp::Ordering::Less),
@@ -153,6 +156,7 @@ fn is_whole_in_go(text: &str) -> bool {
     if let Some(power) = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"].iter().position(|binary| *binary == suffix) {
         return fraction.is_empty() && digits + 3 * (power + 1) < 15;
     }
+
     let named = ["", "k", "M", "G", "T", "P", "E"].iter().position(|decimal| *decimal == suffix);
     let exponent = named.map(|power| 3 * power).or_else(|| suffix.get(1..)?.parse::<usize>().ok());
     digits <= 18 && exponent.is_some_and(|exponent| exponent >= fraction.len())
@@ -169,6 +173,7 @@ fn quantity_method<'a>(
         Value::Int(number) => Some(Quantity::from_i64(*number, Format::DecimalSi)),
         _ => None,
     };
+
     let integer = quantity.as_i64().filter(|_| is_whole);
     let stays_whole = is_whole && !matches!(arguments, [Value::Quantity(_, false)]);
     Some(Ok(match (function, arguments) {

@@ -15,6 +15,7 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     if let (None, "matches", [Value::String(text), pattern]) = (call.target, call.function, call.arguments) {
         return Some(search(call, text, pattern, |regex| Value::Bool(regex.is_match(text))));
     }
+
     match (call.function, call.arguments) {
         ("base64.encode", [Value::Bytes(bytes)]) => return Some(Ok(Value::text(STANDARD.encode(bytes)))),
         ("base64.decode", [Value::String(text)]) => {
@@ -26,6 +27,7 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
         ("strings.quote", [Value::String(text)]) => return Some(Ok(Value::text(quote(text)))),
         _ => {}
     }
+
     let Some(Value::String(text)) = call.target else { return None };
     method(call, text)
 }
@@ -132,6 +134,7 @@ fn index_of<'a>(function: &str, text: &str, part: &str, from: &[Value<'a>]) -> E
             Some((start, _)) => Some(start),
         },
     };
+
     let found = if function == "indexOf" {
         let start = start.unwrap_or(0);
         text[start..].find(part).map(|at| start + at)
@@ -155,6 +158,7 @@ fn substring<'a>(text: &str, start: i64, end: &[Value<'a>]) -> EvalResult<'a> {
             return Err(Error::new(format!("index out of range: {at}")));
         }
     }
+
     Ok(Value::text(
         text.chars()
             .skip(start as usize)

@@ -54,16 +54,19 @@ fn component<'a>(time: Timestamp, function: &str, zone: &[Value<'a>]) -> Option<
     let Some(offset) = parse_fixed_offset(zone).or_else(|| time_zones::offset(zone, time.seconds)) else {
         return Some(Err(Error::new(format!("unknown time zone {zone}"))));
     };
+
     let seconds = time.seconds.saturating_add(offset);
     let days = seconds.div_euclid(DAY_SECONDS);
     let of_day = seconds.rem_euclid(DAY_SECONDS);
     let text = Timestamp { seconds, nanos: 0 }.to_rfc3339();
+
     // The text is `2006-01-02T…`, because timestamps are limited to four-digit years.
     let number = |from: usize, to: usize| text.get(from..to).and_then(|digits| digits.parse::<i64>().ok()).unwrap_or(0);
     let first_of_year = || {
         let start = Timestamp::parse(&format!("{}-01-01T00:00:00Z", text.get(..4).unwrap_or("1970")));
         start.map_or(0, |start| start.seconds.div_euclid(DAY_SECONDS))
     };
+
     Some(Ok(Value::Int(match function {
         "getFullYear" => number(0, 4),
         "getMonth" => number(5, 7) - 1,
@@ -85,6 +88,7 @@ fn parse_fixed_offset(zone: &str) -> Option<i64> {
     if matches!(zone, "UTC" | "") {
         return Some(0);
     }
+
     let (sign, rest) = match zone.strip_prefix('-') {
         Some(rest) => (-1, rest),
         None => (1, zone.strip_prefix('+').unwrap_or(zone)),

@@ -73,6 +73,7 @@ pub fn tokenize(source: &str, errors: &mut Errors) -> Vec<(Range<usize>, Token)>
         };
         offset = skip_whitespace(source, offset + length);
     }
+
     tokens.push((source.len()..source.len(), Token::End));
     tokens
 }
@@ -119,6 +120,7 @@ fn lex_word(rest: &str) -> (Token, usize) {
         .bytes()
         .position(|b| !b.is_ascii_alphanumeric() && b != b'_')
         .unwrap_or(rest.len());
+
     let token = match &rest[..length] {
         "true" => Token::Literal(Literal::Bool(true)),
         "false" => Token::Literal(Literal::Bool(false)),
@@ -148,15 +150,18 @@ fn lex_number(source: &str) -> (Token, usize) {
         }
         return (Token::Int(source[..end].to_owned()), end);
     }
+
     let mut end = digits(0, u8::is_ascii_digit);
     if is_uint(end) {
         return (uint(&source[..end], 10), end + 1);
     }
+
     let mut is_integer = true;
     if rest.get(end) == Some(&b'.') && rest.get(end + 1).is_some_and(u8::is_ascii_digit) {
         is_integer = false;
         end += 1 + digits(end + 1, u8::is_ascii_digit);
     }
+
     if matches!(rest.get(end), Some(b'e' | b'E')) {
         let sign = usize::from(matches!(rest.get(end + 1), Some(b'+' | b'-')));
         let exponent = rest
@@ -167,6 +172,7 @@ fn lex_number(source: &str) -> (Token, usize) {
             end += 1 + sign + exponent;
         }
     }
+
     let text = &source[..end];
     if is_integer {
         return (Token::Int(text.to_owned()), end);

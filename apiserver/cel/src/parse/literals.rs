@@ -29,11 +29,13 @@ fn lex_quoted(source: &str, prefix: Prefix) -> Lexed {
     let rest = &source[prefix..];
     let single = &rest[..1];
     let triple = rest.get(..3).filter(|quote| *quote == single.repeat(3));
+
     // Triple quotes that are not closed begin with an empty string.
     let (quote, end) = match triple.map(|quote| (quote, find_closing_quote(rest, quote, raw))) {
         Some((quote, Ok(end))) => (quote, end),
         _ => (single, find_closing_quote(rest, single, raw).map_err(|at| prefix + at)?),
     };
+
     let content = &rest[quote.len()..end];
     let token = match (bytes, raw) {
         (false, true) => Token::Literal(Literal::String(content.to_owned())),
@@ -117,6 +119,7 @@ fn unescape(content: &str) -> Option<String> {
         });
         rest = &after[length..];
     }
+
     out.push_str(rest);
     Some(out)
 }
@@ -135,6 +138,7 @@ fn unescape_bytes(content: &str) -> Option<Vec<u8>> {
         }
         rest = &after[length..];
     }
+
     out.extend_from_slice(rest.as_bytes());
     Some(out)
 }

@@ -326,11 +326,13 @@ fn if_present(
     let Expr::Ident(variable) = &args[0].expr else {
         return Err(SyntaxError::offset(args[0].offset, message));
     };
+
     let variable = variable.clone();
     target.visit(&mut |node| builder.parser.copied += 1 + text_bytes(node) / size_of::<Node>());
     if builder.parser.copied > COPIED_NODES_MAX {
         return Err(SyntaxError::offset(builder.offset, format!("expression has more than {COPIED_NODES_MAX} parts")));
     }
+
     let target_copy = builder.copy(&target);
     let present = builder.method("hasValue", target, Vec::new());
     let value = builder.method("value", target_copy, Vec::new());
@@ -362,6 +364,7 @@ fn sort_by(builder: &mut MacroBuilder<'_>, target: Node, args: Vec<Node>) -> Exp
         let message = "sortBy can only be applied to a list, identifier, comprehension, call or select expression";
         return Err(SyntaxError::offset(target.offset, message));
     }
+
     let input = builder.ident(SORT_INPUT);
     let keys = map(builder, input, args)?;
     let input = builder.ident(SORT_INPUT);

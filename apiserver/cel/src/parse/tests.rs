@@ -57,6 +57,7 @@ fn operator_precedence() {
         let Expr::Call(call) = root(source) else { panic!("{source}") };
         assert_eq!(call.function, function, "{source}");
     }
+
     // A double negation cancels out.
     assert!(matches!(root("!!a"), Expr::Ident(_)));
     assert!(matches!(root("google.protobuf.Timestamp"), Expr::Ident(_)));
@@ -109,6 +110,7 @@ fn excessive_nesting_is_rejected() {
     for source in [deep("(", ")"), deep("[", "]"), deep("!(", ")"), chain(".a"), chain("[0]"), chain("+a"), doubled] {
         assert!(parse(&source, Extensions::None).is_err(), "{}", &source[..20]);
     }
+
     // These long expressions yield shallow trees.
     parse(&chain(" && a"), Extensions::None).map(drop).unwrap();
     parse(&("!".repeat(5000) + "a"), Extensions::None).map(drop).unwrap();

@@ -104,6 +104,7 @@ impl Tokens {
     pub fn no_viable_alternative(&mut self) -> SyntaxError {
         let first = self.get(0).0.clone();
         let second = self.get(1).0.clone();
+
         // The message omits text that is no token.
         let gap = self.source[first.end..second.start]
             .split(|c: char| !c.is_ascii_whitespace())

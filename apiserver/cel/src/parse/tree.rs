@@ -99,6 +99,7 @@ impl Parser {
                 nodes: children.nodes.max(nodes),
             };
         });
+
         let is_operation = match &node.expr {
             Expr::Select(_) | Expr::Comprehension(_) => true,
             Expr::Call(call) => call.target.is_some() || is_deepening(&call.function),
@@ -141,6 +142,7 @@ impl Parser {
         if self.depth > DEPTH_MAX {
             return Err(SyntaxError::offset(offset, format!("expression recursion limit exceeded: {DEPTH_MAX}")));
         }
+
         self.tokens.enter(follow);
         let result = self.conditional();
         self.depth -= 1;
@@ -153,6 +155,7 @@ impl Parser {
         let Some(offset) = self.tokens.take("?") else {
             return Ok(condition);
         };
+
         let yes = self.disjunction(&[":"])?;
         self.tokens.expect(":", EXPRESSION)?;
         let no = self.expression(&[OUTER])?;
@@ -189,6 +192,7 @@ impl Parser {
         if offsets.is_empty() {
             return terms.swap_remove(0);
         }
+
         let middle = offsets.len() / 2;
         let right = terms.split_off(middle + 1);
         let left = self.balanced(function, terms, &offsets[..middle]);
@@ -202,6 +206,7 @@ impl Parser {
         self.tokens.enter(AFTER_OPERAND);
         let operand = self.unary();
         let mut left = self.leave(start, operand)?;
+
         while let Some((operator_level, function)) = precedence(self.tokens.kind(0))
             && operator_level >= level
         {
@@ -224,6 +229,7 @@ impl Parser {
             "-" if !matches!(self.tokens.kind(1), "NUM_INT" | "NUM_FLOAT") => operators::NEGATE,
             _ => return self.member(),
         };
+
         let mut is_negated = false;
         while self.tokens.kind(0) == symbol {
             let next = self.tokens.kind(1);
@@ -234,6 +240,7 @@ impl Parser {
             self.tokens.skip_to(EXPRESSION);
             is_negated = !is_negated;
         }
+
         let operand = self.member()?;
         Ok(if is_negated {
             self.operation(offset, function, vec![operand])
@@ -248,6 +255,7 @@ impl Parser {
         self.tokens.enter(AFTER_PRIMARY);
         let primary = self.primary();
         let mut value = self.leave(start, primary)?;
+
         loop {
             value = self.check_depth(value)?;
             value = match self.tokens.kind(0) {
@@ -268,6 +276,7 @@ impl Parser {
         if !matches!(self.tokens.kind(1), "?" | "IDENTIFIER" | "ESC_IDENTIFIER") {
             return Err(self.tokens.no_viable_alternative());
         }
+
         let offset = self.tokens.offset();
         self.tokens.advance();
         let optional = self.tokens.take("?").is_some();
@@ -279,6 +288,7 @@ impl Parser {
         let Some(open) = self.tokens.take("(") else {
             return Ok(self.select(offset, value, name));
         };
+
         let args = self.arguments()?;
         self.method(open, value, name, args)
     }
@@ -302,6 +312,7 @@ impl Parser {
         let offset = self.tokens.offset();
         self.tokens.advance();
         self.tokens.require(&[EXPRESSION, &["?"]])?;
+
         let function = if self.tokens.take("?").is_some() {
             operators::OPTIONAL_INDEX
         } else {
@@ -327,6 +338,7 @@ impl Parser {
             let expansion = expand(&mut macros::MacroBuilder { parser: self, offset }, target, args);
             return self.resume_after_macro(expansion);
         }
+
         let namespaced = target.qualified_name().map(|namespace| format!("{namespace}.{name}"));
         if let Some(function) = namespaced.filter(|function| declarations::is_namespaced(function, self.extensions)) {
             return Ok(self.node(offset, Expr::Call(Call { function, target: None, args })));
@@ -354,6 +366,7 @@ impl Parser {
             args.push(self.expression(&[",", ")"])?);
             has_more = self.tokens.take(",").is_some();
         }
+
         self.tokens.expect(")", AFTER_PRIMARY)?;
         Ok(args)
     }
@@ -368,6 +381,7 @@ impl Parser {
             (kind, _) if !EXPRESSION.contains(&kind) => return Err(SyntaxError::Reported),
             _ => {}
         }
+
         let offset = self.tokens.offset();
         let sign = if self.tokens.take("-").is_some() { "-" } else { "" };
         let literal = match self.tokens.advance() {
@@ -396,6 +410,7 @@ impl Parser {
         let Some(open) = self.tokens.take("(") else {
             return Ok(self.node(offset, Expr::Ident(name)));
         };
+
         let args = self.arguments()?;
         if name == "has" && args.len() == 1 {
             let expansion = macros::has(&mut macros::MacroBuilder { parser: self, offset: open }, args);
@@ -416,6 +431,7 @@ impl Parser {
         let begins_entry = |kind: &str| kind == "?" || first.contains(&kind);
         let mut entries = Vec::new();
         let mut has_more = begins_entry(self.tokens.kind(0));
+
         while has_more {
             let optional = self.tokens.take("?").is_some();
             self.tokens.enter(end);
@@ -425,9 +441,11 @@ impl Parser {
                 self.tokens.recover(end);
                 break;
             }
+
             entries.push(result?);
             has_more = begins_entry(self.tokens.kind(1)) && self.tokens.take(",").is_some();
         }
+
         self.tokens.require(&[end])?;
         self.tokens.take(",");
         self.tokens.expect(end[0], AFTER_PRIMARY)?;

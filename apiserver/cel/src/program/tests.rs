@@ -147,6 +147,7 @@ fn schemas_give_types() {
     let schema = Schema::from_openapi(&schema, false).unwrap();
     let object = json!({"t": "2020-01-01T00:00:00Z", "d": "90s", "a-b": 1, "x": 2, "port": "http", "set": ["a", "b"],
         "unknown": 1});
+
     for (source, value) in [
         ("self.t < timestamp('2021-01-01T00:00:00Z')", "true"),
         ("self.d.getMinutes()", "1"),
@@ -173,6 +174,7 @@ fn objects_of_a_schema_compare_as_upstream() {
     let schema = Schema::from_openapi(&schema, false).unwrap();
     let object = json!({"open": [{"x": [1]}, {"x": [1]}, {"x": [2]}, {"y": [1]}, {"s": null}], "map": {"k": null},
         "keyed": [{"a-b": "1"}, {"a-b": "2"}], "set": ["a", "b"]});
+
     for (source, value) in [
         // Undeclared members count.
         ("self.open.map(o, o == self.open[0])", "[true, true, false, false, false]"),
@@ -219,10 +221,12 @@ fn runtime_costs_match_upstream() {
         "li": {"type": "array", "items": {"type": "integer"}}, "m": {"type": "object", "additionalProperties": text()},
         "o": {"type": "object", "properties": {"a": {"type": "integer"}}},
         "lo": {"type": "array", "items": {"type": "object", "properties": {"a": {"type": "integer"}}}}}});
+
     let object = json!({"s": "hello world 123456789012345678901234567890", "n": 3, "b": true, "l": ["a", "bb", "ccc"],
         "li": [3, 1, 2], "m": {"k": "v", "k2": "v2"}, "o": {"a": 1}, "lo": [{"a": 1}, {"a": 2}]});
     let schema = Schema::from_openapi(&schema, false).unwrap();
     let mut failures = Vec::new();
+
     for (source, cost, value) in RECORDED_COSTS {
         let program = Program::parse_rule(source, &schema, false).unwrap();
         let budget = Budget::new(1_000_000);

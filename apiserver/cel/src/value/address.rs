@@ -29,12 +29,14 @@ fn check_v4(text: &str) -> SyntaxResult<'_> {
     let mut digits = 0;
     let mut dots = 0;
     let mut before = '.';
+
     for (at, c) in text.char_indices() {
         match c {
             '0'..='9' => {
                 if digits == 1 && value == 0 {
                     return Err(("IPv4 field has octet with leading zero", ""));
                 }
+
                 value = value * 10 + (c as u32 - '0' as u32);
                 digits += 1;
                 if value > 255 {
@@ -64,6 +66,7 @@ fn check_v6(text: &str) -> SyntaxResult<'_> {
         if digits == 0 {
             return Err(("each colon-separated field must have at least one digit", rest));
         }
+
         if rest[digits..].starts_with('.') {
             if !shortened && bytes != 12 {
                 return Err(("embedded IPv4 address must replace the final 2 fields of the address", rest));
@@ -71,11 +74,13 @@ fn check_v6(text: &str) -> SyntaxResult<'_> {
             if bytes > 12 {
                 return Err(("too many hex fields to fit an embedded IPv4 at the end of the address", rest));
             }
+
             check_v4(rest)?;
             rest = "";
             bytes += 4;
             break;
         }
+
         rest = &rest[digits..];
         bytes += 2;
         let Some(after) = rest.strip_prefix(':') else {
@@ -87,6 +92,7 @@ fn check_v6(text: &str) -> SyntaxResult<'_> {
         if after.is_empty() {
             return Err(("colon must be followed by more characters", rest));
         }
+
         rest = after;
         if let Some(after) = rest.strip_prefix(':') {
             if shortened {
@@ -96,6 +102,7 @@ fn check_v6(text: &str) -> SyntaxResult<'_> {
             shortened = true;
         }
     }
+
     match (rest, bytes, shortened) {
         ("", 16, true) => Err(("the :: must expand to at least one field of zeros", "")),
         ("", 16, false) | ("", _, true) => Ok(()),

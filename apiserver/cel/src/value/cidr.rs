@@ -22,6 +22,7 @@ impl Cidr {
         if address.contains('%') {
             return Err(error("IPv6 zones cannot be present in a prefix"));
         }
+
         let address = address::parse(address).map_err(|reason| error(&reason))?;
         let legal = digits.bytes().all(|b| b.is_ascii_digit()) && (digits.len() == 1 || !digits.starts_with('0'));
         let bits = digits.parse::<u32>().ok().filter(|_| legal);

@@ -41,6 +41,7 @@ impl<'a> Entries<'a> {
             self.entries[at].1 = value;
             return Ok(false);
         }
+
         self.entries.push((key, value));
         if self.entries.len() > UNINDEXED_MAX {
             let indexed = if self.index.is_empty() { 0 } else { self.entries.len() - 1 };

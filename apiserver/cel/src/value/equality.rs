@@ -73,6 +73,7 @@ impl<'a> Map<'a> {
         if self.len() != other.len() {
             return Ok(false);
         }
+
         // Expressions cannot read the members that an object's schema does not declare, but `self == oldSelf` must
         // notice when they change (upstream's `unstructuredMap.Equal`).
         if let (Map::Json { members, schema }, Map::Json { members: others, .. }) = (self, other)
@@ -84,6 +85,7 @@ impl<'a> Map<'a> {
                 Value::from_json(value, schema).equals(&Value::from_json(other, schema), budget)
             });
         }
+
         all(self.entries(), |(key, value)| {
             other.get(&key, budget)?.map_or(Ok(false), |other| value.equals(&other, budget))
         })
@@ -119,6 +121,7 @@ impl<'a> List<'a> {
         if in_order || *self.kind() == ListKind::Atomic {
             return Ok(in_order);
         }
+
         let others = self.by_identity(other.iter(), budget)?;
         all(self.iter(), |item| {
             others
@@ -140,6 +143,7 @@ impl<'a> List<'a> {
         let (ListKind::Map(keys), Value::Map(fields)) = (self.kind(), item) else {
             return Ok(item.clone());
         };
+
         let value = |key: &String| {
             let name = Value::text(escape(key).unwrap_or_else(|| key.clone()));
             fields.get(&name, budget).map(Value::optional)

@@ -31,10 +31,12 @@ impl Version {
         if text.is_empty() {
             return Err("Version string empty".to_owned());
         }
+
         let mut parts = text.splitn(3, '.');
         let (Some(major), Some(minor), Some(rest)) = (parts.next(), parts.next(), parts.next()) else {
             return Err("No Major.Minor.Patch elements found".to_owned());
         };
+
         let (rest, build) = rest.split_once('+').map_or((rest, None), |(rest, build)| (rest, Some(build)));
         let (patch, pre) = rest.split_once('-').map_or((rest, None), |(patch, pre)| (patch, Some(pre)));
         let numbers = [parse_number("Major", major)?, parse_number("Minor", minor)?, parse_number("Patch", patch)?];
@@ -48,12 +50,14 @@ impl Version {
             }
             pre_release.push(parse_identifier("prerelease", part)?);
         }
+
         for part in build.into_iter().flat_map(|build| build.split('.')) {
             if part.is_empty() {
                 return Err("Build meta data is empty".to_owned());
             }
             parse_identifier("build meta data", part)?;
         }
+
         Ok(Version {
             numbers,
             pre_release,
@@ -71,6 +75,7 @@ fn normalized(text: &str) -> Result<String, String> {
         let begins = digits.starts_with(|c: char| c.is_ascii_digit());
         *part = if begins { digits.to_owned() } else { format!("0{digits}") };
     }
+
     if parts.len() < 3 && parts.last().is_some_and(|last| last.contains(['+', '-'])) {
         return Err("short version cannot contain PreRelease/Build meta data".to_owned());
     }
@@ -85,6 +90,7 @@ fn parse_number(name: &str, text: &str) -> Result<u64, String> {
     if text.len() > 1 && text.starts_with('0') {
         return Err(format!("{name} number must not contain leading zeroes {}", quote(text)));
     }
+
     let reason = if text.is_empty() { "invalid syntax" } else { "value out of range" };
     text.parse()
         .map_err(|_| format!("strconv.ParseUint: parsing {}: {reason}", quote(text)))
@@ -111,6 +117,7 @@ impl Ord for Version {
             (Err(_), Ok(_)) => Ordering::Greater,
             _ => a.cmp(b),
         };
+
         let pre_release = || match (self.pre_release.is_empty(), other.pre_release.is_empty()) {
             (true, true) => Ordering::Equal,
             // A release sorts after its pre-releases.
@@ -133,6 +140,7 @@ impl fmt::Display for Version {
         if !self.pre_release.is_empty() {
             write!(f, "-{}", self.pre_release.join("."))?;
         }
+
         if self.build.is_empty() {
             Ok(())
         } else {

@@ -128,6 +128,7 @@ mod tests {
         let text = |format: &str| json!({"type": "string", "format": format});
         let list = |items: Json| json!({"type": "array", "items": items});
         let either = || json!({"x-kubernetes-int-or-string": true});
+
         for (schema, value, source, expected) in [
             (text("duration"), json!("2 days"), "self.getHours()", "48"),
             (

@@ -48,6 +48,7 @@ pub async fn reconcile(app: &App, client: &Client, port: u16) -> Result<(), Cont
     if app.config.endpoint_reconciler_type == EndpointReconciler::None {
         return ensure_service(app, client, port).await;
     }
+
     let address = app.config.advertised_address();
     // Endpoints may not contain loopback addresses, which other hosts could not use.
     if !address.is_loopback() {
@@ -55,6 +56,7 @@ pub async fn reconcile(app: &App, client: &Client, port: u16) -> Result<(), Cont
         let txn = Txn::new().put_with_ttl([PREFIX, &name].concat(), value::named(&name), LEASE_SECONDS);
         app.store.commit(txn, Instant::now() + TIMEOUT).await?;
     }
+
     let front_ends = read_leases(app).await?;
     ensure_service(app, client, front_ends.as_ref().map_or(port, |front_ends| front_ends.port)).await?;
     match front_ends {
@@ -68,6 +70,7 @@ pub async fn deregister(app: &App, client: &Client, port: u16) -> Result<(), Con
     if app.config.endpoint_reconciler_type == EndpointReconciler::None {
         return Ok(());
     }
+
     let name = SocketAddr::new(app.config.advertised_address(), port).to_string();
     let txn = Txn::new().delete([PREFIX, &name].concat());
     app.store.commit(txn, Instant::now() + TIMEOUT).await?;
@@ -148,6 +151,7 @@ async fn publish(client: &Client, front_ends: &FrontEnds) -> Result<(), Controll
         SUBSETS: front_ends.subsets(),
     });
     ensure_matches(client, ENDPOINTS, &endpoints, &[Endpoints::SUBSETS]).await?;
+
     let slice = object!(EndpointSlice {
         API_VERSION: "discovery.k8s.io/v1", KIND: "EndpointSlice",
         METADATA: ObjectMeta {
@@ -165,6 +169,7 @@ async fn ensure_matches(client: &Client, path: &str, desired: &Value, fields: &[
     if ensure(client, path, "kubernetes", desired).await? {
         return Ok(());
     }
+
     let path = format!("{path}/kubernetes");
     let current = client.get(&path).await?;
     // A slice's `addressType` is immutable. Delete the slice; the next reconciliation recreates it.
@@ -172,6 +177,7 @@ async fn ensure_matches(client: &Client, path: &str, desired: &Value, fields: &[
         requests::delete(client, &path, &current).await?;
         return Ok(());
     }
+
     match repaired(&current, desired, fields) {
         Some(object) => Ok(client.put(&path, &object).await.map(drop)?),
         None => Ok(()),
@@ -208,6 +214,7 @@ async fn ensure_service(app: &App, client: &Client, port: u16) -> Result<(), Con
     if ensure(client, SERVICES, "kubernetes", &service).await? {
         return Ok(());
     }
+
     let path = format!("{SERVICES}/kubernetes");
     let current = client.get(&path).await?;
     match repaired_service(&current, &ports) {
@@ -225,6 +232,7 @@ fn repaired_service(current: &Value, ports: &Value) -> Option<Value> {
     if spec.r#type() == "ClusterIP" && *spec.ports().raw() == accepted {
         return None;
     }
+
     let mut object = current.clone();
     let spec = Service::of_mut(&mut object).spec_mut().or_insert();
     spec.type_mut().set("ClusterIP");
@@ -253,6 +261,7 @@ mod tests {
             }])
         );
         assert_eq!(two.endpoints()[1]["addresses"], json!(["10.0.0.2"]));
+
         // Two front-ends on one host: the address appears once, with a valid port.
         let same = front_ends(&["10.0.0.1:6444", "10.0.0.1:6443"]).unwrap();
         assert_eq!((same.addresses.len(), same.port), (1, 6443));
@@ -266,6 +275,7 @@ mod tests {
         let desired = json!({"metadata": {"labels": {"a": "1"}}, "subsets": [1]});
         let mut object = json!({"metadata": {"name": "kubernetes", "labels": {"a": "1", "own": "x"}}, "subsets": [1]});
         assert_eq!(repaired(&object, &desired, &[Endpoints::SUBSETS]), None);
+
         object["subsets"] = json!([1, 2]);
         object["metadata"]["labels"]["a"] = "2".into();
         let repaired = repaired(&object, &desired, &[Endpoints::SUBSETS]).unwrap();

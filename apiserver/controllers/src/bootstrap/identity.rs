@@ -43,6 +43,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
     if !app.features().enabled(Gate::APIServerIdentity) {
         return Ok(());
     }
+
     let name = lease_name(app, port);
     let now = unix_now();
     let spec = object!(LeaseSpec {
@@ -50,10 +51,12 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
         LEASE_DURATION_SECONDS: LEASE_SECONDS,
         RENEW_TIME: Timestamp { seconds: now, nanos: 0 }.to_rfc3339_micro(),
     });
+
     let mut labels = json!({IDENTITY_LABEL: "kube-apiserver"});
     if let Some(host) = hostname() {
         labels["kubernetes.io/hostname"] = host.into();
     }
+
     let mut annotations = state(app);
     annotations.push((ADDRESS_ANNOTATION, serving_address(app, port)));
     let mut lease = object!(Lease {
@@ -63,6 +66,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
         SPEC: spec,
     });
     annotate(&mut lease, &annotations);
+
     if !ensure(client, LEASES, &name, &lease).await? {
         let path = format!("{LEASES}/{name}");
         let mut current = client.get(&path).await?;
@@ -85,10 +89,12 @@ pub async fn is_another_ready(app: &Arc<App>, port: u16) -> bool {
     if !app.store.ready() {
         return false;
     }
+
     let path = format!("{LEASES}?resourceVersion=0&labelSelector={IDENTITY_LABEL}%3Dkube-apiserver");
     let Ok(list) = Client::new(app.clone()).get(&path).await else {
         return false;
     };
+
     let own = lease_name(app, port);
     Items::<&Lease>::of(&list[ITEMS])
         .iter()

@@ -29,6 +29,7 @@ pub async fn ensure(client: &Client, features: Features) -> Result<(), LoopbackE
     let (aggregated, roles): (Vec<_>, Vec<_>) = roles
         .into_iter()
         .partition(|role| ClusterRole::of(&role.object).aggregation_rule().present().is_some());
+
     for phase in [roles, aggregated, bindings] {
         let work = phase.into_iter().map(|object| async move {
             match ensure_one(client, &object).await {
@@ -52,6 +53,7 @@ async fn ensure_one(client: &Client, desired: &PolicyObject) -> Result<(), Loopb
     };
     let path = format!("{collection}/{}", desired.name());
     let mut attempt = 1;
+
     loop {
         let existing = find(client, &path).await?;
         let result = match reconcile(existing.as_ref(), &desired.object) {
@@ -75,6 +77,7 @@ async fn ensure_one(client: &Client, desired: &PolicyObject) -> Result<(), Loopb
                 client.post(&collection, &desired.object).await.map(drop)
             }
         };
+
         match result {
             // Conflict with another front-end or client.
             Err(api_error) if api_error.code == 409 && attempt < ATTEMPTS_MAX => attempt += 1,

@@ -35,6 +35,7 @@ pub async fn reconcile_until_shutdown(app: Arc<App>, port: u16) {
         return;
     }
     let deregister = tokio::time::timeout(DEREGISTER_TIMEOUT, endpoints::deregister(&app, &client, port));
+
     // If the last renewal fails, the status page shows this front-end as not responding instead of stopped.
     let last_renewal = tokio::time::timeout(DEREGISTER_TIMEOUT, identity::renew(&app, &client, port));
     match tokio::join!(deregister, last_renewal).0 {

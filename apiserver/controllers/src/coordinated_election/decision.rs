@@ -116,6 +116,7 @@ pub fn next_step<'a>(
     if all.is_empty() || !needs_election(&all, holder, now) {
         return Step::Wait;
     }
+
     let is_recent = |time| is_within(time, ELECTION_TIME, now);
     let (present, absent): (Vec<&Candidate>, Vec<_>) = all.iter().partition(|candidate| is_recent(candidate.renewed));
     let unasked: Vec<_> = absent
@@ -125,6 +126,7 @@ pub fn next_step<'a>(
     if !unasked.is_empty() {
         return Step::Ping(unasked);
     }
+
     let may_respond = all
         .iter()
         .any(|candidate| !candidate.has_responded() && is_recent(candidate.pinged));
@@ -182,6 +184,7 @@ fn decide(
     let mut decided = current.to_value();
     let spec = LeaseSpec::of_mut(&mut decided);
     spec.strategy_mut().set(strategy);
+
     match winner(strategy, candidates).map(|winner| winner.name.as_str()) {
         Some(winner) if current.holder_identity() == Some(winner) => {}
         // The holder sees this when it renews the Lease, and steps down.

@@ -55,12 +55,14 @@ impl Entry {
         let value = object.value();
         let stored = CustomResourceDefinition::of(&value);
         let requested = stored.spec().names().to_value();
+
         // The versions make up most of a CRD, and have no part in its names.
         let crd = object!(CustomResourceDefinition {
             METADATA: stored.metadata(),
             SPEC: CustomResourceDefinitionSpec { GROUP: stored.spec().group(), NAMES: requested },
             STATUS: stored.status(),
         });
+
         let accepted = CustomResourceDefinition::of(&crd).status().accepted_names();
         Entry {
             created: object.create_revision(),
@@ -83,6 +85,7 @@ impl Entry {
                 .map(str::to_owned)
                 .collect()
         };
+
         let kinds = |names: &CustomResourceDefinitionNames| vec![names.kind().to_owned(), names.list_kind().to_owned()];
         let shares = |names: &dyn Fn(&CustomResourceDefinitionNames) -> Vec<String>| {
             let theirs: HashSet<String> =
@@ -108,6 +111,7 @@ impl NameIndex {
         let Some(entry) = group.get(name).filter(|entry| !entry.settled) else {
             return SyncState::Settled;
         };
+
         let older = |other: &&Entry| other.created < entry.created && !other.decided;
         match group.values().filter(older).any(|other| other.conflicts_with(entry)) {
             true => SyncState::BlockedByOlder,
@@ -133,6 +137,7 @@ impl NameIndex {
         if let Some(entry) = entry {
             group.insert(name.to_owned(), entry);
         }
+
         if !same {
             // A name may have become available to a CRD that is waiting for it.
             group
@@ -140,6 +145,7 @@ impl NameIndex {
                 .filter(|(_, entry)| !entry.settled)
                 .for_each(|(waiting, _)| self.queue.add(waiting));
         }
+
         if group.is_empty() {
             groups.remove(group_of(name));
         }
@@ -200,6 +206,7 @@ mod tests {
         };
         let resource = store.register(spec);
         store.start();
+
         let queue = Queue::new("crd");
         let _open = queue.open();
         let names = Arc::new(NameIndex::new(queue.clone()));
@@ -207,11 +214,14 @@ mod tests {
         for (plural, kind) in [("z", "Same"), ("a", "Same"), ("b", "Other")] {
             write(&store, &resource, plural, kind, json!({})).await;
         }
+
         let states = || ["z.example.com", "a.example.com", "b.example.com"].map(|name| names.sync_state(name));
         assert_eq!(states(), [SyncState::Ready, SyncState::BlockedByOlder, SyncState::Ready]);
+
         for _ in 0..3 {
             queue.finish(queue.next().await, Ok(crate::runtime::Action::Done));
         }
+
         // Once the older CRD has its names, the newer one is queued again and finds them taken.
         let conditions =
             json!([{"type": "NamesAccepted", "status": "True"}, {"type": "Established", "status": "True"}]);

@@ -82,6 +82,7 @@ impl Mirror {
                 let resource = self.resource.collection_path("");
                 tracing::warn!(resource, error, "failed to watch a resource of an extension API server; retrying");
             }
+
             // A server that passes its check again is not kept waiting.
             let _ = tokio::time::timeout(pause, server_changes.changed()).await;
             pause = PAUSE_MAX.min(2 * pause);
@@ -106,6 +107,7 @@ impl Mirror {
             })
         });
         let Some(mut version) = listed.await? else { return Ok(()) };
+
         unlisted.iter().for_each(|key| self.remove(key, listener));
         self.state.lock().is_current = true;
         listener.listed();
@@ -128,6 +130,7 @@ impl Mirror {
             Some("BOOKMARK") => {}
             _ => return Err(format!("the watch failed: {}", Status::of(object).message()).into()),
         }
+
         object_meta(object).resource_version().clone_into(version);
         Ok(())
     }
@@ -141,6 +144,7 @@ impl Mirror {
         if bytes > BYTES_MAX {
             return Err(format!("the metadata of its objects exceeds {BYTES_MAX} bytes").into());
         }
+
         state.bytes = bytes;
         let before = state.objects.insert(key.clone(), after.clone());
         drop(state);

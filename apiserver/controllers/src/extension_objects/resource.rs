@@ -88,6 +88,7 @@ impl ExtensionResource {
                     .map(|found| Self::new(extension, found)),
             );
         }
+
         all.sort_by(Self::by_name_and_preference);
         all.dedup_by(|a, b| (a.group(), &a.plural) == (b.group(), &b.plural));
         all
@@ -158,6 +159,7 @@ impl ExtensionResource {
         let server = self.server(app)?;
         let collection = self.collection_path(namespace);
         let mut path = format!("{collection}?limit={PAGE_SIZE}");
+
         for page in 0..PAGES_MAX {
             let list = match server.send_as(user, Method::GET, &path, ACCEPT_LIST, None).await {
                 Ok(response) => parse(&response)?,
@@ -165,6 +167,7 @@ impl ExtensionResource {
                 Err(error) => return Err(error),
             };
             list[ITEMS].as_array().into_iter().flatten().try_for_each(&mut each)?;
+
             let meta = ListMeta::of(&list[METADATA]);
             if meta.r#continue().is_empty() {
                 return Ok(Some(meta.resource_version().to_owned()));
@@ -204,6 +207,7 @@ impl ExtensionResource {
     pub fn summarize(&self, object: &Value) -> Bytes {
         const FIELDS: [&str; 7] =
             ["namespace", "name", "uid", "resourceVersion", "deletionTimestamp", "finalizers", "ownerReferences"];
+
         let fields = FIELDS.into_iter().map(|field| (field, object[METADATA][field].clone()));
         let metadata: Value = fields.filter(|(_, value)| !value.is_null()).collect();
         let summary = object!(PartialObjectMetadata {
@@ -226,6 +230,7 @@ fn split_events(
         if line.len() > EVENT_BYTES_MAX {
             return Err(format!("a watch event is longer than {EVENT_BYTES_MAX} bytes").into());
         }
+
         if part.ends_with(b"\n") {
             let event = std::mem::take(line);
             if !event.trim_ascii().is_empty() {

@@ -31,6 +31,7 @@ impl AvailabilityChecker {
                 .or_else(|| from_list(&serde_json::from_slice(resource_list).ok()?)),
             None => None,
         };
+
         self.update_documents(|documents| {
             documents.current = resources.is_some();
             if let Some(resources) = resources {
@@ -46,6 +47,7 @@ impl AvailabilityChecker {
         let document = fetch_json(server, "/apis", ACCEPT_AGGREGATED)
             .await
             .filter(|document| document[KIND] == "APIGroupDiscoveryList")?;
+
         let (group, version) = self.extension.group_version();
         let groups = Items::<&APIGroupDiscovery>::of(&document[ITEMS])
             .iter()
@@ -65,6 +67,7 @@ impl AvailabilityChecker {
             if let Some(v2) = v2 {
                 documents.v2 = Arc::new(v2);
             }
+
             if let Some(v3) = v3 {
                 let paths = Entries::<&Value>::of(&v3["paths"]).iter().filter(|(path, _)| {
                     path.starts_with("apis/") && !path.contains("..") && encode_path(path) == *path
@@ -139,6 +142,7 @@ fn from_list(list: &Value) -> Option<Vec<DiscoveryResource>> {
             resources.len() - 1
         });
         let resource = &mut resources[index];
+
         if subresource.is_empty() {
             let singular_resource = entry.singular_name().to_owned();
             *resource = DiscoveryResource {

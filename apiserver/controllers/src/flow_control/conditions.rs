@@ -59,6 +59,7 @@ pub fn desired(schema: &Value, level_exists: bool, now: &str) -> Option<Value> {
         true => ("False", "Found", format!("{prefix} and it exists")),
         false => ("True", "NotFound", format!("{prefix} but there is no such object")),
     };
+
     let current = FlowSchema::of(schema)
         .status()
         .conditions()
@@ -69,6 +70,7 @@ pub fn desired(schema: &Value, level_exists: bool, now: &str) -> Option<Value> {
     {
         return None;
     }
+
     Some(object!(FlowSchemaCondition {
         TYPE: "Dangling",
         STATUS: status,

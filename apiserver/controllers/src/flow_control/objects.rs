@@ -73,6 +73,7 @@ fn reconciled(bootstrap_object: &BootstrapObject, object: &Value) -> Option<Valu
     if annotated == Some(managed) && !spec_differs {
         return None;
     }
+
     let mut object = object.clone();
     object_meta_mut(&mut object)
         .annotations_mut()
@@ -110,6 +111,7 @@ mod tests {
             .object
             .clone();
         object["metadata"]["generation"] = generation.into();
+
         match annotation {
             Some(text) => object["metadata"]["annotations"][AUTO_UPDATE] = text.into(),
             None => object["metadata"]["annotations"] = Value::Null,
@@ -124,6 +126,7 @@ mod tests {
             assert_eq!(next_write(Some(level), Some(stored(level.name, Some("true"), 1))), None);
             assert_eq!(next_write(Some(level), None), Some(Write::Create(level.object.clone())));
         }
+
         // Columns: name, annotation, generation, whether the shares were edited, whether the spec is restored,
         // resulting annotation.
         for (name, annotated, generation, changed, corrected_spec, expected_annotation) in [
@@ -140,6 +143,7 @@ mod tests {
             if changed {
                 object["spec"]["limited"]["nominalConcurrencyShares"] = 77.into();
             }
+
             let result = reconciled(bootstrap_object, &object).unwrap_or_else(|| object.clone());
             let context = format!("{name} {annotated:?} {generation}");
             assert_eq!(result["metadata"]["annotations"][AUTO_UPDATE], expected_annotation, "{context}");

@@ -33,6 +33,7 @@ impl GarbageCollector {
         if self.graph.was_deleted(owner, namespace) {
             return false;
         }
+
         let kind = self.kind_of(owner).filter(|kind| kind.descriptor.scope == Scope::Namespaced);
         let Some(Ok(resource)) = kind.map(|kind| self.app.resource(&kind)) else {
             return false;

@@ -33,6 +33,7 @@ impl Listener for OwnerGraph {
         if let Some(gone) = before.filter(|before| after.as_ref().is_none_or(|after| after.uid != before.uid)) {
             self.owner_deleted(&gone.uid);
         }
+
         let after = after.unwrap_or_default();
         self.link(&key, after.owner_references);
         if !after.finalizers.is_empty() {
@@ -85,6 +86,7 @@ impl GarbageCollector {
         let Some(resource) = ExtensionResource::of_kind(extension, |kind| owner.has_kind(kind)) else {
             return Ok(OwnerState::Unknown);
         };
+
         let namespace = if resource.namespaced { item.namespace() } else { "" };
         // A name such as `a/proxy` would make the collector request a subresource.
         if (resource.namespaced && namespace.is_empty()) || !validate_path_segment_name(&owner.name).is_empty() {
@@ -135,6 +137,7 @@ impl GarbageCollector {
         {
             return Err(ControllerError::Extension(format!("the APIService {} is unavailable", unknown.name).into()));
         }
+
         for resource in ExtensionResource::followed(&self.app) {
             for dependent in self.list_dependents(&resource, owner).await? {
                 self.orphan(&dependent, owner).await?;
@@ -149,6 +152,7 @@ impl GarbageCollector {
         let blocks = |reference: &OwnerReference| {
             reference.uid == owner.meta.uid && reference.block_owner_deletion == Some(true)
         };
+
         for resource in ExtensionResource::followed(&self.app) {
             let dependents = self.list_dependents(&resource, owner).await.unwrap_or_default();
             if dependents
@@ -178,6 +182,7 @@ impl GarbageCollector {
                 {
                     dependents.extend(GcItem::in_extension(resource, &resource.summarize(object)));
                 }
+
                 if dependents.len() > DEPENDENTS_MAX {
                     Err(format!("more than {DEPENDENTS_MAX} dependents").into())
                 } else {

@@ -200,6 +200,7 @@ impl Links {
                 .dependents
                 .insert(dependent(link));
         }
+
         if !links.is_empty() {
             self.references.insert(key.clone(), links);
         }

@@ -143,6 +143,7 @@ impl GarbageCollector {
         let Some(resource) = self.app.store.resource_for_key(key.as_bytes()) else {
             return Ok(self.find_in_extensions(key));
         };
+
         let spec = resource.spec();
         let relative = key.strip_prefix(&spec.prefix).unwrap_or_default();
         let (namespace, name) = relative.split_once('/').filter(|_| spec.namespaced).unwrap_or(("", relative));

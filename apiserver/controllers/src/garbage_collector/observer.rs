@@ -18,6 +18,7 @@ pub fn observe_all(app: &Arc<App>, graph: Arc<OwnerGraph>) {
         if resource.spec().prefix == EVENTS {
             return None;
         }
+
         Some(Arc::new(GraphObserver {
             app: weak_app.clone(),
             graph: graph.clone(),

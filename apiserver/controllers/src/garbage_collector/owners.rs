@@ -81,12 +81,14 @@ impl GarbageCollector {
             let was_deleted = self.graph.was_deleted(owner, item.namespace());
             return Ok(if was_deleted { OwnerState::Absent } else { OwnerState::Unknown });
         };
+
         let namespace = match kind.descriptor.scope {
             Scope::Cluster => "",
             // A namespaced object cannot own a cluster-scoped one.
             Scope::Namespaced if item.namespace().is_empty() => return Ok(OwnerState::Unknown),
             Scope::Namespaced => item.namespace(),
         };
+
         // kube-controller-manager cannot request such a name, and keeps the dependent.
         if !validate_path_segment_name(&owner.name).is_empty() {
             return Ok(OwnerState::Unknown);

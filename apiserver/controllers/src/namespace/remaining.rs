@@ -69,6 +69,7 @@ impl RemainingContent {
             .iter()
             .map(|(name, count)| format!("{name} has {count} resource instances"))
             .collect();
+
         let finalizers: Vec<String> = finalizers
             .iter()
             .map(|(name, count)| format!("{name} in {count} resource instances"))
@@ -77,6 +78,7 @@ impl RemainingContent {
             "Discovery failed for some groups, {} failing: unable to retrieve the complete list of server APIs",
             discovery_errors.len()
         );
+
         let not_deleted = format!("Failed to delete all resource types, {} remaining", failures.len());
         vec![
             condition(

@@ -50,6 +50,7 @@ impl Listener for Recounts {
         let Some(namespace) = key.split('/').next().filter(|namespace| !namespace.is_empty()) else {
             return;
         };
+
         match (before, after) {
             // A server without quota admission has not charged for the object.
             (None, _) => caches::objects_in(&self.quotas, namespace).for_each(|quota| self.queue.add(quota.key())),
@@ -87,6 +88,7 @@ impl ResourceQuotaController {
         let Some(count) = mirror.count(namespace) else {
             return recorded.copied();
         };
+
         let count = Quantity::from_i64(i64::try_from(count).unwrap_or(i64::MAX), Format::DecimalSi);
         Some(
             recorded

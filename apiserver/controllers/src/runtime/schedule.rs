@@ -137,6 +137,7 @@ impl Schedule {
         while let Some(key) = self.rechecks.pop_due(now) {
             self.add(&key, now);
         }
+
         while self.has_room_for_retries()
             && let Some(key) = self.retries.pop_due(now)
         {
@@ -180,6 +181,7 @@ impl Schedule {
         // Waiting and failing are timed separately, so that one conflict after a long wait is no lasting failure.
         let previous = previous.filter(|previous| (previous.failures > 0) == outcome.is_err());
         let since = previous.as_ref().map_or(started, |previous| previous.since);
+
         match outcome {
             Ok(Action::Done) => {}
             Ok(Action::RecheckAfter(delay)) => self.rechecks.set(key, now + delay),
@@ -249,6 +251,7 @@ impl Schedule {
             .iter()
             .filter(|(_, obstacle)| obstacle.failures > 0)
             .map(|(key, _)| key);
+
         let waiting = self
             .obstacles
             .iter()

@@ -29,6 +29,7 @@ pub async fn mark_finished(client: &Client, migration: &Migration, succeeded: bo
     let Some(mut crd) = get(client, migration).await? else {
         return Ok(());
     };
+
     let mark = Crd::of(&crd)
         .status()
         .conditions()
@@ -40,6 +41,7 @@ pub async fn mark_finished(client: &Client, migration: &Migration, succeeded: bo
     if !succeeded {
         return write(client, crd, "False", "MigrationFailed", "The migration has failed").await;
     }
+
     let message = if mark.observed_generation() == object_meta(&crd).generation() {
         let versions = Crd::of(&crd).spec().versions().iter();
         let stored: Value = versions

@@ -62,6 +62,7 @@ impl Progress {
     ) -> Result<bool, RewriteError> {
         let resource = app.resource(kind).map_err(|error| RewriteError::Transient(error.to_string()))?;
         resource.wait_loaded(caches::deadline()).await?;
+
         // A newer object has an old key if its front-end had not reloaded the encryption configuration yet.
         let is_due = |object: &Object| object.revision() <= checkpoint || resource.is_stale(object);
         loop {
@@ -70,6 +71,7 @@ impl Progress {
                 .get()
                 .and_then(|encryption| encryption.provider(&kind.storage_prefix));
             let provider = encryption.unwrap_or_else(|| IDENTITY.to_owned());
+
             // If the key changes meanwhile, the objects that were rewritten are due again.
             if provider != self.provider {
                 if let Some(encryption) = app.encryption.get() {
@@ -78,6 +80,7 @@ impl Progress {
                 }
                 *self = Progress::count(provider, &resource, is_due).await?;
             }
+
             let is_next = |object: &Object| {
                 object.key() != self.done_until
                     && if self.is_second_pass {
@@ -86,6 +89,7 @@ impl Progress {
                         is_due(object)
                     }
             };
+
             let batch = resource.find(("", &self.done_until), BATCH_SIZE, is_next).await?;
             let Some(last) = batch.last() else {
                 // Snapshots omit the objects that cannot be decrypted.
@@ -93,10 +97,12 @@ impl Progress {
                 if self.is_second_pass {
                     return Ok(true);
                 }
+
                 self.is_second_pass = true;
                 self.done_until.clear();
                 continue;
             };
+
             let results = join_all(batch.iter().map(|object| rewrite(client, kind, &resource, object))).await;
             results.into_iter().collect::<Result<(), _>>()?;
             self.done_until = last.key().to_owned();
@@ -129,6 +135,7 @@ async fn rewrite(client: &Client, kind: &Kind, resource: &Resource, object: &Obj
     let Err(error) = client.patch(&path, &json!({})).await else {
         return Ok(());
     };
+
     let message = format!("{}: {}", object.key(), error.message);
     match error.code {
         // A 404 can also mean that the version is no longer served.

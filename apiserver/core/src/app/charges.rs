@@ -123,6 +123,7 @@ pub fn is_outdated(store: &Store, compares: &[v1::Compare]) -> bool {
         let Some(resource) = store.resource_for_key(&compare.key) else {
             return false;
         };
+
         let key = str::from_utf8(&compare.key)
             .ok()
             .and_then(|key| key.strip_prefix(&resource.spec().prefix));

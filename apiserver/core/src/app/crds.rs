@@ -103,6 +103,7 @@ impl CrdTracker {
         if pending.changed.all {
             return;
         }
+
         pending.changed.all = batch.changed.all;
         for (name, object) in batch.changed.objects {
             pending.changed.objects.entry(name).or_insert(object);
@@ -170,6 +171,7 @@ mod tests {
         };
         let resource = store.register(spec);
         store.start();
+
         let tracker = CrdTracker::observe(&resource);
         let write = async |name: &str| {
             let value = value::pack(format!(r#"{{"metadata":{{"name":"{name}"}}}}"#).as_bytes(), 13);
@@ -178,6 +180,7 @@ mod tests {
         };
         let first = tracker.take_batch();
         assert!(first.changed.all && tracker.is_pending("any"));
+
         tracker.mark_applied(&first);
         assert!(!tracker.is_pending("any"));
 
@@ -186,6 +189,7 @@ mod tests {
         let batch = tracker.take_batch();
         assert_eq!((names(&batch.changed), batch.changed.all), (vec![("a", true), ("b", true)], false));
         assert!(tracker.is_pending("a") && !tracker.is_pending("c"));
+
         // Applying the batch fails, and one CRD is deleted in the meantime.
         store
             .commit(Txn::new().delete(resource.key("", "b")), Instant::now() + Duration::from_secs(10))
@@ -194,6 +198,7 @@ mod tests {
         tracker.requeue(batch);
         let batch = tracker.take_batch();
         assert_eq!(names(&batch.changed), [("a", true), ("b", false)]);
+
         tracker.mark_applied(&batch);
         assert_eq!(*tracker.served().borrow(), tracker.count());
         assert!(!tracker.is_pending("a") && !tracker.is_pending("b"));

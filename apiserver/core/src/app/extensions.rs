@@ -79,6 +79,7 @@ impl Extensions {
         if group.is_empty() {
             return None;
         }
+
         self.all
             .load()
             .iter()
@@ -95,6 +96,7 @@ impl Extensions {
             .iter()
             .map(|extension| extension.documents.load_full())
             .collect();
+
         let mut last = self.merged.lock();
         last.take_if(|(kinds, merged)| !Arc::ptr_eq(kinds, served) || !merged.is_built_from(&parts));
         (!parts.is_empty()).then(|| {
@@ -112,12 +114,14 @@ impl Extensions {
         if !spec.service().is_object() || spec.group() == "apiregistration.k8s.io" {
             return None;
         }
+
         let existing = self
             .all
             .load()
             .iter()
             .find(|existing| existing.name == name && existing.spec == **spec)
             .cloned();
+
         let extension = existing.unwrap_or_else(|| {
             Arc::new(Extension {
                 name: name.to_owned(),
@@ -130,6 +134,7 @@ impl Extensions {
                 client_series: OnceLock::new(),
             })
         });
+
         let available = APIService::of(&object)
             .status()
             .conditions()

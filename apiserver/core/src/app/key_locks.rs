@@ -53,6 +53,7 @@ impl KeyLocks {
         if let Some(holder) = &*latest {
             let _ = timeout_at(holder.expires, holder.released.cancelled()).await;
         }
+
         let released = CancellationToken::new();
         let expires = Instant::now() + HOLD_TIME_MAX;
         *latest = Some(Holder { released: released.clone(), expires });
@@ -109,6 +110,7 @@ mod tests {
         }
         assert!(locks.lock("b".to_owned()).now_or_never().is_some());
         assert!(locks.is_contended(|| "a".to_owned()) && !locks.is_contended(|| "b".to_owned()));
+
         drop((cancelled, first));
         assert!((&mut third).now_or_never().is_none());
         drop(second.await);

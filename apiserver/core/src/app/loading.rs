@@ -78,6 +78,7 @@ impl App {
             // The front-end has left service, and its clients must list again anyway.
             return Undecided::Unavailable(NOT_LOADED.to_owned());
         }
+
         let backoff = match priority {
             Priority::Critical => 1,
             _ => (RETRY_AFTER_GROWTH * self.started.elapsed().as_secs_f64()).exp() as u32,

@@ -24,23 +24,27 @@ impl NodeClients {
             connect_timeout: options.kubelet_timeout,
             ..Route::CLUSTER
         };
+
         let guarded = Route { allowed: is_global_unicast, ..route };
         let workload = Kubeconfig {
             server: "https://workload".to_owned(),
             insecure_skip_tls_verify: true,
             ..Kubeconfig::default()
         };
+
         let unverified = Kubeconfig {
             server: "https://kubelet".to_owned(),
             client_certificate: options.kubelet_identity(),
             ..workload.clone()
         };
+
         let ca_file = options.kubelet_certificate_authority.clone().map(Pem::File);
         let verified = Kubeconfig {
             insecure_skip_tls_verify: ca_file.is_none(),
             certificate_authority: ca_file,
             ..unverified.clone()
         };
+
         let client = |route, settings, flag| Client::with_route(route, settings).map_err(ConfigError::load(flag));
         let certificate = "kubelet-client-certificate";
         let ca = "kubelet-certificate-authority";

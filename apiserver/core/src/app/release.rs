@@ -79,6 +79,7 @@ pub async fn run(app: Arc<App>) -> ReleaseError {
     let key = VersionKey { keys: app.store.register(resource_spec()), app: &app };
     let changes = Arc::new(Changes::default());
     key.keys.add_event_handler(changes.clone());
+
     loop {
         match key.serve(&changes.0).await {
             Err(ReleaseError::Store(error)) => {
@@ -104,6 +105,7 @@ impl VersionKey<'_> {
             self.app.serve_release(release)?;
             store.announce_served(release);
         }
+
         loop {
             self.check().await?;
             changes.notified().await;
@@ -123,6 +125,7 @@ impl VersionKey<'_> {
                 self.lower(cluster, unchanged, requested).await?;
                 continue;
             }
+
             match self.raise(cluster, unchanged, requested).await {
                 Err(error @ (ReleaseError::Raise { .. } | ReleaseError::RolledBack { .. })) if flag.is_none() => {
                     tracing::warn!(%error, "the cluster's Kubernetes version stays below --reported-version");
@@ -156,15 +159,18 @@ impl VersionKey<'_> {
         if self.keys.get("", ROLLBACK_NAME).is_some() {
             return Err(ReleaseError::RolledBack { cluster, requested });
         }
+
         let refusal = |obstacles| ReleaseError::Raise { cluster, requested, obstacles };
         if let Some(warning) = from.check_step(requested).map_err(refusal)? {
             tracing::warn!("{warning}");
         }
+
         let obstacles =
             obstacles(&self.app.store.members().await, self.app.config.etcd_prefix.as_str(), cluster, requested);
         if !obstacles.is_empty() {
             return Err(refusal(obstacles.join("; ")));
         }
+
         // An old front-end that was cut off is refused its session, but not its transactions. It never learns the new
         // epoch, so those fail too.
         let txn = epoch_key::bump().expect(KEY, unchanged).expect(ROLLBACK_KEY, Expect::Absent);
@@ -180,9 +186,11 @@ impl VersionKey<'_> {
         if self.cached()?.0.release == served {
             return Ok(());
         }
+
         // A reload replaces the resources one at a time.
         self.app.store.wait_ready().await;
         self.app.store.fence(Instant::now() + TIMEOUT).await?;
+
         let (ClusterVersion { release: cluster, .. }, unchanged) = self.read_or_create(served).await?;
         if cluster > served {
             tracing::warn!(%cluster, %served, "the cluster's Kubernetes version was raised; restart this front-end");
@@ -190,6 +198,7 @@ impl VersionKey<'_> {
         if cluster >= served {
             return Ok(());
         }
+
         // A service manager restarts this front-end at once, with the flag that raised the cluster.
         if let Err(error) = self.record_rollback(served, unchanged).await {
             tracing::error!(%error, "the rollback could not be recorded, so --emulated-version would undo it");

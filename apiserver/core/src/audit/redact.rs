@@ -16,6 +16,7 @@ pub fn status_without_values(error: &ApiError, info: &RequestInfo<'_>) -> Status
         None if is_secret_write => secret_message(error),
         None => return status,
     };
+
     if status.message != message {
         message.clone_into(&mut status.message);
         status

@@ -33,12 +33,14 @@ pub fn open(options: &AuditOptions) -> Result<Option<Arc<Auditor>>, AuditError> 
         }
         return Ok(None);
     };
+
     let policy = Policy::load(path)?;
     let mut sinks = Vec::new();
     if let Some(config) = options.log() {
         let failed = |source| AuditError::Log { path: config.path.clone(), source };
         sinks.push(Sink::log(&config).map_err(failed)?);
     }
+
     if let (Some(path), Some((mode, batch, truncate))) = (&options.audit_webhook_config_file, options.webhook()) {
         let client = Client::from_kubeconfig(&Kubeconfig::load(path)?)?;
         let initial_backoff = options.audit_webhook_initial_backoff;

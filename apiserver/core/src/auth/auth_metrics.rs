@@ -142,6 +142,7 @@ mod tests {
             metrics.record_attempt(Attempt::Error, Duration::ZERO);
             metrics.record_certificate(4000);
         });
+
         for line in [
             "authenticated_user_requests{username=\"admin\"} 1\n",
             "authenticated_user_requests{username=\"email_id\"} 1\n",

@@ -57,6 +57,7 @@ impl Authorization {
         let modes = config.authorization.modes(&config.authorization_mode)?;
         let shared = AuthorizerState::default();
         let chain = config::chain(&modes, &shared).map_err(ConfigError::load("authorization-mode"))?;
+
         let AuthorizerState { rbac, graph, features } = shared;
         Ok(Authorization {
             chain: ArcSwap::from_pointee(chain),
@@ -91,6 +92,7 @@ impl Authorization {
         if static_modes(&modes) != self.static_modes {
             bail!("only webhook authorizers can be added or removed without a restart");
         }
+
         let shared = AuthorizerState {
             rbac: self.rbac.clone(),
             graph: self.graph.clone(),
@@ -117,9 +119,11 @@ impl Authorization {
                 resource.observe(Arc::new(RbacObserver { rbac: self.rbac.clone(), kind }));
             }
         }
+
         if !self.static_modes.contains(&"Node") {
             return;
         }
+
         for (group, plural, source) in [
             ("", "pods", GraphSource::Pods),
             ("", "persistentvolumes", GraphSource::Volumes),
@@ -223,6 +227,7 @@ impl GraphObserver {
             self.graph
                 .put_direct(self.source.kind(), object.namespace(), object.name(), node)
         };
+
         match self.source {
             GraphSource::Pods => {
                 let references = PodReferences::from_pod(&value);

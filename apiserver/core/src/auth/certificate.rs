@@ -50,6 +50,7 @@ impl Subject {
         if self.common_name.is_empty() {
             return Ok(None);
         }
+
         let uid = match self.uids.as_slice() {
             [] => String::new(),
             [Some(uid)] if !uid.is_empty() => uid.clone(),
@@ -57,6 +58,7 @@ impl Subject {
             [None] => return Err("unable to parse UID into a string".to_owned()),
             many => return Err(format!("expected 1 UID, but found multiple: {}", many.len())),
         };
+
         let extra = [(CREDENTIAL_ID.to_owned(), vec![self.credential_id])].into();
         Ok(Some(User {
             name: self.common_name,
@@ -114,11 +116,13 @@ mod tests {
         let der = certificate(&[(DnType::CommonName, "alice"), (DnType::OrganizationName, "dev"), (uid(), "u1")]);
         let subject = Subject::parse(&der).unwrap();
         assert!(subject.expires > 0);
+
         let user = subject.user().unwrap().unwrap();
         assert_eq!(
             (user.name.as_str(), user.uid.as_str(), user.groups.as_slice()),
             ("alice", "u1", &["dev".to_owned()][..])
         );
+
         let id = &user.extra[CREDENTIAL_ID][0];
         assert_eq!(id.len(), "X509SHA256=".len() + 64);
         assert!(id.starts_with("X509SHA256="));

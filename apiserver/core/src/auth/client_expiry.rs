@@ -53,6 +53,7 @@ pub fn check_rejected(leaf: &CertificateDer<'_>, intermediates: &[CertificateDer
     let Ok(Subject { common_name: user, expires, .. }) = Subject::parse(leaf) else {
         return;
     };
+
     let was_trusted =
         |roots: &Roots| roots.has_signed(leaf) || roots.verify(leaf, intermediates, Purpose::Client, expires).is_ok();
     if expires < now && ca.roots().as_deref().is_some_and(was_trusted) {

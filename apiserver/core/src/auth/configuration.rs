@@ -46,10 +46,12 @@ impl AuthenticationFile {
 fn check_anonymous(config: &Config, anonymous: Option<&AnonymousSpec>) -> Result<(), ConfigError> {
     const REASON: &str =
         "--anonymous-auth flag cannot be set when anonymous field is configured in authentication configuration file";
+
     let Some(anonymous) = anonymous else { return Ok(()) };
     if anonymous.enabled && !config.anonymous_auth {
         return Err(ConfigError::Invalid(format!("anonymous: Forbidden: {REASON}")));
     }
+
     if config.is_given("anonymous-auth") {
         tracing::warn!("kube-apiserver would refuse this authentication configuration: {REASON}; the file decides");
     }
@@ -63,6 +65,7 @@ fn check_issuer(config: &Config, issuer: &JwtSpec) -> Result<(), ConfigError> {
             format!("--{flag} would not be enforced for {url}: move it into the file, which replaces the flag");
         return Err(ConfigError::Invalid(reason));
     }
+
     if issuer.network.is_some() && config.backends.egress_selector_config_file.is_none() {
         tracing::warn!(
             "kube-apiserver would refuse this authentication configuration: the egressSelectorType of {url} is ignored \
@@ -79,6 +82,7 @@ fn dropped_restriction(config: &Config, issuer: &JwtSpec) -> Option<&'static str
         let is_same = |rule: &ClaimRule| matches!(rule, ClaimRule::Required { claim, value } if (claim.as_str(), value.as_str()) == required);
         issuer.claim_rules.iter().any(is_same)
     };
+
     let has_prefix = |mapping: Option<&Mapping>, required: &str| {
         required.is_empty() || matches!(mapping, Some(Mapping::Claim { prefix, .. }) if prefix == required)
     };
@@ -87,10 +91,12 @@ fn dropped_restriction(config: &Config, issuer: &JwtSpec) -> Option<&'static str
     } else {
         &flags.oidc_username_prefix
     };
+
     let has_algorithms = issuer
         .signing_algorithms
         .iter()
         .all(|name| flags.oidc_signing_algs.contains(name));
+
     let restrictions = [
         ("oidc-required-claim", flags.required_claims().all(has_rule)),
         ("oidc-username-prefix", has_prefix(Some(&issuer.mappings.username), username_prefix)),
@@ -128,6 +134,7 @@ mod tests {
             "anonymous: {enabled: true, conditions: [{path: /livez}]}",
             "anonymous: {enabled: true, conditions: [{path: /livez}, {path: /api}]}",
         ];
+
         for first in settings {
             let file = load(&config, first).unwrap();
             for next in settings {
@@ -154,6 +161,7 @@ mod tests {
               claimMappings: {{username: {{claim: sub, prefix: 'o:'}}, groups: {{claim: groups, prefix: 'o:'}}}}}}]"
         );
         type Change = fn(&mut Config);
+
         let table: [(&str, Change, bool); 5] = [
             ("oidc-required-claim", |c| c.authentication.oidc_required_claim = vec!["team=a".to_owned()], true),
             ("oidc-username-prefix", |c| c.authentication.oidc_username_prefix = "o:".to_owned(), true),
@@ -161,6 +169,7 @@ mod tests {
             ("oidc-ca-file", |c| c.authentication.oidc_ca_file = Some("ca.crt".into()), false),
             ("oidc-signing-algs", |c| c.authentication.oidc_signing_algs = vec!["ES256".to_owned()], false),
         ];
+
         for (flag, change, is_in_strict) in table {
             let mut config = Config::default();
             change(&mut config);

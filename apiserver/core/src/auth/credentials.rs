@@ -41,6 +41,7 @@ impl Credentials {
             authorization: headers.remove(AUTHORIZATION),
             ..Self::default()
         };
+
         let is_proxy = |name: &str| name.starts_with(REMOTE_PREFIX) || names.is_some_and(|n| n.contains(name));
         if headers
             .keys()
@@ -49,6 +50,7 @@ impl Credentials {
             credentials.impersonate = split_off(headers, |name| name.starts_with(IMPERSONATE));
             credentials.proxy = split_off(headers, is_proxy);
         }
+
         if headers.contains_key(SEC_WEBSOCKET_PROTOCOL) && is_websocket(headers) {
             credentials.websocket = take_websocket_token(headers);
         }
@@ -92,6 +94,7 @@ fn take_websocket_token(headers: &mut HeaderMap) -> Option<Result<String, &'stat
     let mut token = None;
     let mut others: Vec<String> = Vec::new();
     let values: Vec<String> = headers.get_all(SEC_WEBSOCKET_PROTOCOL).into_iter().map(lossy_string).collect();
+
     for protocol in values.iter().flat_map(|v| v.split(',')).map(str::trim) {
         let Some(encoded) = protocol.strip_prefix(WEBSOCKET_BEARER) else {
             others.push(protocol.to_owned());
@@ -100,16 +103,19 @@ fn take_websocket_token(headers: &mut HeaderMap) -> Option<Result<String, &'stat
         if token.is_some() {
             return Some(Err("multiple base64.bearer.authorization tokens specified"));
         }
+
         let decoded = URL_SAFE_NO_PAD
             .decode(encoded)
             .ok()
             .and_then(|bytes| String::from_utf8(bytes).ok());
         token = Some(decoded.ok_or("invalid base64.bearer.authorization token encoding"));
     }
+
     let token = token?;
     if others.is_empty() {
         return Some(Err("missing additional subprotocol"));
     }
+
     // Rejoining parts of a valid header value should always yield a valid value.
     match HeaderValue::from_str(&others.join(",")) {
         Ok(value) => headers.insert(SEC_WEBSOCKET_PROTOCOL, value),
@@ -195,6 +201,7 @@ mod tests {
             ("impersonate-extra-ex.io%2fkey", "v"),
             ("accept", "application/json"),
         ]);
+
         let names = RequestHeaderNames {
             user: vec!["X-My-User".to_owned()],
             ..RequestHeaderNames::default()
@@ -202,6 +209,7 @@ mod tests {
         let credentials = Credentials::take(&mut map, Some(&names.lowercased()));
         assert_eq!(map.keys().map(HeaderName::as_str).collect::<Vec<_>>(), ["accept"]);
         assert_eq!(credentials.bearer_token().as_deref(), Some("t1"));
+
         let requested = credentials.impersonation();
         assert_eq!([requested.user(), requested.uid()], ["bob", ""]);
         assert_eq!(requested.groups(), ["g1", "g2"]);

@@ -89,6 +89,7 @@ pub fn authenticators(
         Some(path) => Some(signing_key(path)?),
         None => None,
     };
+
     let keys = verifying_keys(config, signing.as_ref())?;
     let has_tokens = !keys.is_empty() || flags.service_account_signing_endpoint.is_some();
     let keys = Arc::new(Keys::fixed(keys));
@@ -102,6 +103,7 @@ pub fn authenticators(
         objects: objects.clone(),
         legacy_uses: Some(uses),
     });
+
     let webhook = match &flags.authentication_token_webhook_config_file {
         Some(path) => Some(WebhookTokens::load(
             path,
@@ -110,6 +112,7 @@ pub fn authenticators(
         )?),
         None => None,
     };
+
     let (file, issuers) = match &flags.authentication_config {
         Some(path) => {
             let (file, issuers) = AuthenticationFile::load(config, path).map_err(SetupError::Configuration)?;
@@ -121,6 +124,7 @@ pub fn authenticators(
         Some(spec) => Anonymous::new(spec.enabled, spec.paths),
         None => Anonymous::new(config.serves_anonymous(), Vec::new()),
     };
+
     let features = config.features(config.emulated_version.unwrap_or(Release::LATEST));
     let revocations = flags.client_ca_crl_file.as_deref().map(Revocations::load).transpose();
     let authenticator = Authenticator {
@@ -162,6 +166,7 @@ pub fn use_signer(config: &Config, authenticator: &mut Authenticator) {
     let (Some(socket), Some(name)) = (socket, config.service_account_issuer.first()) else {
         return;
     };
+
     let channel = kuorum_outbound::unix::channel(socket);
     let signer = Arc::new(ExternalSigner::new(channel, authenticator.service_account_keys.clone()));
     if let Some(verifier) = &mut authenticator.tokens.service_accounts {
@@ -175,6 +180,7 @@ pub async fn connect_signer(config: &Config, authenticator: &Authenticator) -> R
     let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) else {
         return Ok(());
     };
+
     let requested = config.authentication.service_account_max_token_expiration.as_secs();
     let max = signer.connect().await?;
     if i64::try_from(requested).is_ok_and(|requested| requested > max) {
@@ -211,6 +217,7 @@ fn verifying_keys(config: &Config, signing: Option<&SigningKey>) -> Result<Vec<P
             }
         }
     }
+
     if let ([], Some(signing), Some(path)) = (&files[..], signing, &config.service_account_signing_key_file) {
         let others = public_keys_in_pem(&read("service-account-signing-key-file", path)?);
         keys.push(signing.public().clone());
@@ -224,6 +231,7 @@ fn front_proxy(config: &Config, features: Features) -> Result<Option<FrontProxy>
     let Some(ca) = &flags.requestheader_client_ca_file else {
         return Ok(None);
     };
+
     let names = RequestHeaderNames {
         user: flags.requestheader_username_headers.clone(),
         uid: flags.uid_headers(features).to_vec(),
@@ -243,10 +251,12 @@ fn issuer_of_flags(config: &Config) -> Result<Option<Arc<Oidc>>, SetupError> {
     if flags.oidc_issuer_url.is_empty() {
         return Ok(None);
     }
+
     let ca = match &flags.oidc_ca_file {
         Some(path) => Some(String::from_utf8_lossy(&read("oidc-ca-file", path)?).into_owned()),
         None => None,
     };
+
     let spec = oidc::Flags {
         issuer_url: flags.oidc_issuer_url.clone(),
         client_id: flags.oidc_client_id.clone(),
@@ -268,6 +278,7 @@ pub async fn run_reload_loop(config: &Config, authenticator: &Authenticator) {
     let first = authenticator.tokens.oidc.load_full();
     let replaced = &CancellationToken::new();
     let initialize = replaced.run_until_cancelled(join_all(first.iter().map(|issuer| issuer.initialize())));
+
     let reload = async {
         let Some(file) = &authenticator.file else { return };
         let apply = |contents: Contents| async move {
@@ -280,6 +291,7 @@ pub async fn run_reload_loop(config: &Config, authenticator: &Authenticator) {
             replaced.cancel();
             Ok(())
         };
+
         file.watched
             .watch(|contents| apply(contents).map(|result| record_reload("authentication", result)))
             .await;

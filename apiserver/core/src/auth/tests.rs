@@ -95,6 +95,7 @@ async fn invalid_credentials_are_not_anonymous() {
     assert_eq!(name(&auth, &peer, &[("authorization", "Bearer nope")]).await, Err(401));
     assert_eq!(name(&auth, &peer, &[]).await.unwrap(), "system:anonymous");
     assert_eq!(name(&auth, &peer, &[("authorization", "Basic abc")]).await.unwrap(), "system:anonymous");
+
     let (_, groups) = identify(&auth, &peer, &[("authorization", "Bearer t1")]).await.unwrap();
     assert_eq!(groups, ["dev", "ops", "system:authenticated"]);
 }
@@ -123,6 +124,7 @@ async fn a_certificate_needs_client_usage_and_a_trusted_ca() {
     assert_eq!((username.as_str(), groups), ("bob", vec!["staff".to_owned(), "system:authenticated".to_owned()]));
     assert_eq!(name(&auth, &untrusted.client("bob"), &[]).await, Err(401));
     assert_eq!(name(&auth, &trusted.peer("bob", ExtendedKeyUsagePurpose::ServerAuth), &[]).await, Err(401));
+
     // An untrusted certificate does not invalidate a valid token.
     assert_eq!(
         name(&auth, &untrusted.client("bob"), &[("authorization", "Bearer t1")])
@@ -162,10 +164,12 @@ async fn only_the_front_proxy_can_assert_identities() {
     assert_eq!((identity.user.name.as_str(), identity.user.uid.as_str()), ("root", "0"));
     assert_eq!(identity.user.groups, ["system:masters", "system:authenticated"]);
     assert_eq!(identity.user.extra["scopes"], ["all"]);
+
     // The headers are ignored with another name from the same CA, a client certificate, a token or no credentials.
     assert_eq!(name(&auth, &proxies.client("other"), &SPOOFED).await, Err(401));
     assert_eq!(name(&auth, &clients.client("bob"), &SPOOFED).await.unwrap(), "bob");
     assert_eq!(name(&auth, &plain_peer(), &SPOOFED).await.unwrap(), "system:anonymous");
+
     let with_token: Vec<_> = SPOOFED.into_iter().chain([("authorization", "Bearer t1")]).collect();
     assert_eq!(name(&auth, &plain_peer(), &with_token).await.unwrap(), "alice");
     // A client CA certificate is not a front proxy certificate, even with the proxy's name.
@@ -177,6 +181,7 @@ async fn a_front_proxy_that_trusts_client_certificates_needs_allowed_names() {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+
     let root = params.self_signed(&key).unwrap().pem();
     let reissued = params.self_signed(&key).unwrap().pem();
     let namesake = params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem();
@@ -229,6 +234,7 @@ async fn a_reload_does_not_turn_clients_into_front_proxies() {
     assert_eq!(reload(&next_pem, &proxy_pem).await, [true, true]);
     assert_eq!(reload(&next_pem, &next_pem).await, [true, false]);
     assert_eq!(name(&auth, &next.client("bob"), &SPOOFED).await.unwrap(), "bob");
+
     // The rejected file is accepted once the clients have left its CA.
     assert_eq!(reload(&client_pem, &next_pem).await, [true, true]);
     assert_eq!(name(&auth, &next.client("front"), &SPOOFED).await.unwrap(), "root");
@@ -295,6 +301,7 @@ async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let mut config = Config::default();
     config.authentication.client_ca_crl_file = Some(file.path().to_owned());
+
     let no_ca = Arc::new(ClientCa::load(None).unwrap());
     let error = setup::authenticators(&config, &Store::memory(), no_ca)
         .err()
@@ -311,6 +318,7 @@ async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
         key_identifier_method: rcgen::KeyIdMethod::Sha256,
     };
     std::fs::write(file.path(), empty.signed_by(&ca.signer).unwrap().der()).unwrap();
+
     let authenticator = authenticator(&config, Some(&ca));
     let leaked = ca.client("alice");
     let other = ca.client("alice");
@@ -319,12 +327,14 @@ async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
         authenticator.authenticate(peer, &credentials, "/").await.is_ok()
     };
     assert!(is_accepted(&leaked, &[]).await);
+
     let mut revoked = Box::pin(authenticator.revoked(&leaked));
     assert!((&mut revoked).now_or_never().is_none());
 
     let PeerCredentials::Certificate(certificate) = &leaked.credentials else {
         panic!("no certificate")
     };
+
     let (_, leaf) = x509_parser::parse_x509_certificate(&certificate.chain[0]).unwrap();
     let entry = rcgen::RevokedCertParams {
         serial_number: leaf.raw_serial().to_vec().into(),

@@ -105,10 +105,12 @@ mod tests {
         let mut middle = ca_params("middle");
         middle.not_before = date_time_ymd(2030, 1, 1);
         middle.not_after = date_time_ymd(2031, 1, 1);
+
         let begins = middle.not_before.unix_timestamp();
         let ends = middle.not_after.unix_timestamp();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), root.self_signed(&root_key).unwrap().pem()).unwrap();
+
         let ca = ClientCa::load(Some(file.path())).unwrap();
         let intermediate = middle.signed_by(&middle_key, &Issuer::new(root, root_key)).unwrap();
         let leaf = CertificateParams::default()
@@ -120,6 +122,7 @@ mod tests {
         let at = |now: i64| verification.verify(&chain, &ca, now, |_| Ok(now));
         assert!(at(begins - 1).is_err());
         assert!(at(begins).is_err(), "the failure is cached");
+
         let verified = begins + FAILURE_SECONDS;
         assert_eq!(at(verified), Ok(verified));
         assert_eq!(at(ends - 1), Ok(verified), "the success is cached");

@@ -61,10 +61,12 @@ impl ExtensionEndpoint<'_> {
         if method == Method::PATCH {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"));
         }
+
         let endpoint = Endpoint {
             response_bytes_max: RESPONSE_BYTES_MAX,
             ..Endpoint::new(url.clone(), TIMEOUT)
         };
+
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
         let verb = if method == Method::GET { "Get" } else { method.as_str() };
         match self.client.call(method.clone(), &endpoint, headers, body).await {
@@ -84,6 +86,7 @@ impl ExtensionEndpoint<'_> {
         let mut request = http::Request::new(Body::default());
         (*request.uri_mut(), *request.headers_mut()) = (url.clone(), request_headers(user, accept)?);
         request.extensions_mut().insert(kuorum_outbound::LongRunning);
+
         let response = self.client.stream(request).await;
         let response = response.map_err(|error| error.format_with_request("Get", &url.to_string()))?;
         if !response.status().is_success() {
@@ -146,6 +149,7 @@ pub fn resolve<'a>(app: &App, extension: &'a Extension) -> Result<ExtensionEndpo
         extension
             .client_series
             .get_or_init(|| SeriesOwner::Host(service.host()).guard());
+
         let settings = Kubeconfig {
             server: format!("https://{}", service.host()),
             tls_server_name: Some(service.host()),
@@ -169,6 +173,7 @@ fn set_identity_headers(headers: &mut HeaderMap, user: &User) -> Result<(), http
     for group in &user.groups {
         headers.try_append("x-remote-group", group.parse()?)?;
     }
+
     for (key, values) in &user.extra {
         let name: HeaderName = format!("x-remote-extra-{}", escape(key, b"!#$&'*+^`|")).parse()?;
         for value in values {
@@ -185,6 +190,7 @@ pub async fn forward(request: &Request, extension: &Extension, payload: Payload)
     else {
         return Ok(respond::extension_unavailable());
     };
+
     let path = format!("/{}", encode_path(request.info().path.trim_start_matches('/')));
     let mut outgoing =
         proxy::forwarded_request(request, &format!("https://{address}{path}{}", request.query().encode()), payload)?;
@@ -196,16 +202,19 @@ pub async fn forward(request: &Request, extension: &Extension, payload: Payload)
     if !request.app.features().enabled(Gate::RemoteRequestHeaderUID) {
         headers.remove("x-remote-uid");
     }
+
     let span = request.span.call("Call extension API server");
     span.inject(headers);
     if is_upgrade(headers) {
         return proxy::upgrade(request, client, outgoing).await.inspect_err(|_| span.fail());
     }
+
     for (name, text) in
         [("x-forwarded-uri", path.as_str()), ("x-forwarded-host", &address), ("x-forwarded-proto", "https")]
     {
         proxy::set_header(headers, name, text);
     }
+
     let rejects_redirects = request.app.config.backends.aggregator_reject_forwarding_redirect;
     Ok(match proxy::send(request, client, outgoing).await {
         Ok(response)

@@ -98,6 +98,7 @@ impl Pipe {
                 let _ = write_chunk(&mut to, &chunk).await;
             }
         }
+
         let _ = write_chunk(&mut to, &held.release()).await;
         linger(to).await;
     }

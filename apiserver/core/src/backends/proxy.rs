@@ -60,6 +60,7 @@ pub fn forwarded_request(request: &Request, url: &str, payload: Payload) -> Resu
     headers.clone_from(&parts.headers);
     strip_hop_by_hop(headers);
     headers.extend(parts.headers.get(TE).filter(|te| *te == "trailers").map(|te| (TE, te.clone())));
+
     if let Some(protocol) = parts.headers.get(UPGRADE).filter(|_| is_upgrade(&parts.headers)) {
         set_upgrade(headers, protocol.clone());
         // Firefox sends this value. Other tokens could make the next hop drop headers that are set here.
@@ -71,10 +72,12 @@ pub fn forwarded_request(request: &Request, url: &str, payload: Payload) -> Resu
             set_header(headers, CONNECTION, "keep-alive, Upgrade");
         }
     }
+
     // HTTP/2 has the host in the URI.
     if let Some(host) = parts.uri.authority() {
         set_header(headers, HOST, host.as_str());
     }
+
     let client = request.peer.address.ip().to_canonical().to_string();
     let hops = parts
         .headers
@@ -119,10 +122,12 @@ pub async fn send(
     if request.info().verb == Verb::Watch || request.query().flag("follow") {
         outgoing.extensions_mut().insert(LongRunning);
     }
+
     let sent = client.stream(outgoing);
     if !request.info().is_long_running() {
         return sent.await;
     }
+
     request
         .app
         .drain
@@ -144,6 +149,7 @@ pub fn relay_response(request: &Request, backend_response: http::Response<Incomi
     *response.status_mut() = parts.status;
     *response.headers_mut() = parts.headers;
     strip_hop_by_hop(response.headers_mut());
+
     for name in CORS {
         response.headers_mut().remove(name);
     }
@@ -190,6 +196,7 @@ pub async fn upgrade(request: &Request, client: &Client, outgoing: OutgoingReque
     if backend_response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Ok(relay_rejected_upgrade(request, backend_response));
     }
+
     let backend_connection = upgraded(&mut backend_response).await?;
     let pings = held_pings(request, backend_response.headers());
     let app = request.app.clone();
@@ -257,6 +264,7 @@ pub async fn read_error_body(request: &Request, mut body: Incoming) -> String {
     {
         text.extend(frame.into_data().unwrap_or_default());
     }
+
     text.truncate(BYTES_MAX);
     String::from_utf8_lossy(&text).into_owned()
 }

@@ -57,6 +57,7 @@ impl ServiceRef {
         let Ok((_, slices)) = app.resource_named("discovery.k8s.io", "v1", "endpointslices") else {
             return Vec::new();
         };
+
         let mut cursor = slices.snapshot().cursor(&self.namespace, "");
         let all = std::iter::from_fn(|| cursor.next_object().cloned());
         all.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(&self.name))
@@ -79,17 +80,20 @@ impl ServiceRef {
         if spec.r#type() == "ExternalName" {
             return Ok(vec![host_port(spec.external_name(), port)]);
         }
+
         let to_endpoints = app.config.backends.enable_aggregator_routing;
         let cluster_ip = spec.cluster_ip();
         if !to_endpoints && cluster_ip == "None" {
             return Err("cannot route to service with ClusterIP \"None\"".to_owned());
         }
+
         let port_name = self
             .port_name(&service)
             .ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
         if !to_endpoints {
             return Ok(vec![host_port(cluster_ip, port)]);
         }
+
         let mut ready = ready_endpoints(&self.slices(app), port_name);
         ready.shuffle(&mut rand::rng());
         Ok(ready)

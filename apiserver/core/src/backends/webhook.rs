@@ -61,6 +61,7 @@ impl Webhook {
             }
             None => client_config.url().unwrap_or_default().to_owned(),
         };
+
         let url: Uri = server.parse().map_err(|message| format!("unparsable URL: {message}"))?;
         let credentials = users.for_host(url.host().unwrap_or_default(), url.port_u16().unwrap_or(443));
         let settings = Kubeconfig {
@@ -69,6 +70,7 @@ impl Webhook {
             certificate_authority: ca_bundle(client_config.ca_bundle()),
             ..credentials
         };
+
         // As in kube-apiserver, calls use HTTP/1.1 unless the server is local, so that they spread over its replicas.
         let protocols = if is_loopback_host(url.host().unwrap_or_default()) {
             Protocols::Any
@@ -79,6 +81,7 @@ impl Webhook {
             protocols,
             ..if service.is_some() { Route::CLUSTER } else { Route::CONTROL_PLANE }
         };
+
         let client = Client::with_route(route, &settings).map_err(client_error)?;
         let series = SeriesOwner::Host(client.host_label().to_owned()).guard();
         Ok(Webhook {
@@ -105,6 +108,7 @@ impl Webhook {
         let response_bytes_max = RESPONSE_LIMIT_BYTES_MIN.max(GROWTH_MAX * review.len());
         let mut headers = HeaderMap::new();
         span.inject(&mut headers);
+
         // While the call waits for its turn, time passes and the Service's endpoints may change.
         let endpoint = move || {
             Ok(Endpoint {
@@ -113,6 +117,7 @@ impl Webhook {
                 ..target.resolve(&app, timeout, time_left())?
             })
         };
+
         let exchange = self.client.post_for(&request.user.name, endpoint, review.into());
         let describe = |error| match error {
             CallError::Status { code, text, .. } => WebhookCallError { message: text, code: code.as_u16() },
@@ -120,6 +125,7 @@ impl Webhook {
                 .format_with_request("Post", &self.target.url_at(self.target.host(), initial_timeout))
                 .into(),
         };
+
         let result = match timeout_at(deadline, exchange).await {
             // A webhook may give up at the timeout that it was told.
             Ok(result) if result.is_ok() || Instant::now() < deadline => result,

@@ -183,6 +183,7 @@ impl Delivery {
         parts
             .by_id
             .insert(id, QueuedPart { delivery: self.clone(), buffer, progress: None });
+
         if !queue.has_sweeper.load(Ordering::Relaxed) && !queue.has_sweeper.swap(true, Ordering::Relaxed) {
             tokio::spawn(self.deliveries.clone().sweep_until_empty());
         }
@@ -252,6 +253,7 @@ impl Queue {
         let stats = &mut *self.stats.lock();
         let has_parts = shards.iter().any(|parts| !parts.by_id.is_empty());
         self.has_sweeper.store(has_parts, Ordering::Relaxed);
+
         let mut stalled = Vec::new();
         for part in shards.iter_mut().flat_map(|parts| parts.by_id.values_mut()) {
             let idle = part.idle(now);
@@ -266,6 +268,7 @@ impl Queue {
                 stalled.push(&*part);
             }
         }
+
         // Keep the newest parts, and abort the responses that have been stalled the longest.
         stalled.sort_by_key(|part| part.progress.map(|(since, _)| since));
         let mut kept = HashMap::new();
@@ -281,12 +284,14 @@ impl Queue {
                 fits
             })
         };
+
         for part in stalled.into_iter().rev() {
             let held = (Arc::as_ptr(&part.delivery).addr(), part.delivery.limits.held_bytes);
             if !(keep(held) && keep(part.buffer)) {
                 part.delivery.abort(AbortCause::StalledBudget, now, stats);
             }
         }
+
         stats.stalled_bytes = bytes;
         has_parts
     }
@@ -323,6 +328,7 @@ mod tests {
         let (endless, _endless) = queue(&deliveries, None, &part);
         deliveries.0.sweep(deadline - SWEEP_INTERVAL, MIB);
         assert!(!is_reset(&stuck));
+
         deliveries.0.sweep(deadline, MIB);
         assert!(is_reset(&stuck) && is_reset(&released) && !stuck.connection.is_aborted());
         drop(guard);
@@ -370,6 +376,7 @@ mod tests {
         let queued = [0, 1, 2, 3, 4, 5, 6, 6, 6, 6].map(|index| queue(&deliveries, None, &parts[index]));
         let now = Instant::now();
         deliveries.0.sweep(now, 2 * MIB);
+
         // The first client keeps reading; the second reads too little to count as progress.
         queued[0].1.record_sent(MIB / 2);
         queued[1].1.record_sent(100);

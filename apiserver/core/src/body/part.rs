@@ -169,6 +169,7 @@ impl PartBuilder {
         if self.shared.is_empty() {
             return BodyPart::One(self.sources.copied.into());
         }
+
         let remaining = self.bytes();
         BodyPart::Many {
             slices: Gathered::new(self.sources, |sources| sources.interleave(self.shared)),
@@ -186,6 +187,7 @@ impl Sources {
             slices.extend([&self.copied[start..at], &(*self.retained[source]).as_ref()[range]]);
             start = at;
         }
+
         slices.push(&self.copied[start..]);
         slices.retain(|slice| !slice.is_empty());
         slices.into()

@@ -72,6 +72,7 @@ impl Drop for DrainOnDrop {
         let Some(incoming) = self.incoming.take().filter(|body| !http_body::Body::is_end_stream(body)) else {
             return;
         };
+
         if let Some(unread) = self.unread.take() {
             let _ = unread.send((!self.polled).then_some(incoming));
         } else if !self.polled
@@ -134,9 +135,11 @@ impl Payload {
             discard(&mut incoming, REQUEST_BYTES_MAX).await;
             return Err(too_large());
         }
+
         let mut first: Option<Bytes> = None;
         let mut all = Vec::new();
         let mut reserved = None;
+
         while let Some(frame) = incoming.frame().await {
             let frame = frame.map_err(|e| ApiError::bad_request(format!("cannot read the request body: {e}")))?;
             let Ok(data) = frame.into_data() else { continue };
@@ -150,11 +153,13 @@ impl Payload {
                     all.extend_from_slice(&data);
                 }
             }
+
             let bytes = all.len().max(first.as_ref().map_or(0, |b| b.len()));
             if bytes > REQUEST_BYTES_MAX {
                 discard(&mut incoming, REQUEST_BYTES_MAX).await;
                 return Err(too_large());
             }
+
             if bytes > free_bytes && reserved.is_none() {
                 let expected = announced.upper().map_or(REQUEST_BYTES_MAX, |bytes| bytes as usize);
                 match Box::pin(reserve(expected)).await {

@@ -37,6 +37,7 @@ pub fn webhook_for(kind: &Arc<Kind>) -> Arc<ConversionWebhook> {
     if let Some(cached) = all.iter().find(|cached| cached.kind.as_ptr() == Arc::as_ptr(kind)) {
         return cached.clone();
     }
+
     let settings = WebhookConversion::of(kind.conversion_webhook().unwrap_or(&Value::Null));
     let webhook = Arc::new(ConversionWebhook {
         kind: Arc::downgrade(kind),
@@ -81,6 +82,7 @@ pub async fn convert(
             .map_err(|message| ("conversion_webhook_invalid_converted_object_failure", message)),
         Err(error) => Err(("conversion_webhook_call_failure", format!("failed: {}", error.into_failure()?))),
     };
+
     let (result, failure) = conversion
         .as_ref()
         .map_or_else(|(failure, _)| ("failure", *failure), |_| ("success", ""));
@@ -115,6 +117,7 @@ impl ConversionWebhook {
         let span = request.span.call("Call conversion webhook");
         span.set_text("resource", to.descriptor.plural);
         span.set_number("objects", objects.len() as u64);
+
         let call = self.server.as_ref().map_err(String::clone)?.post(
             request,
             review.to_string().into(),
@@ -136,6 +139,7 @@ impl ConversionWebhook {
                 format_gvk(response_review)
             ));
         }
+
         // The catalog has no ConversionReview.
         let response = response_review
             .get("response")
@@ -147,6 +151,7 @@ impl ConversionWebhook {
                 response["uid"].as_str().unwrap_or_default()
             ));
         }
+
         let result = Status::of(&response["result"]);
         match (result.status(), result.message()) {
             ("Success", _) => Ok(response["convertedObjects"].as_array().cloned().unwrap_or_default()),
@@ -160,6 +165,7 @@ fn validate_all(to: &Kind, originals: &[Value], converted: Vec<Value>) -> Result
     if converted.len() != originals.len() {
         return Err(format!("returned {} objects, expected {}", converted.len(), originals.len()));
     }
+
     originals
         .iter()
         .zip(converted)
@@ -181,6 +187,7 @@ fn validate_converted(to: &Kind, index: usize, original: &Value, mut converted: 
             ));
         }
     }
+
     let sent = sent.metadata();
     let returned = returned.metadata();
     for (label, expected, received) in [
@@ -192,6 +199,7 @@ fn validate_converted(to: &Kind, index: usize, original: &Value, mut converted: 
             return Err(format!("returned invalid object: must have the same {label}: {expected} != {received}"));
         }
     }
+
     let mut metadata = Value::clone(sent);
     for (key, validate) in
         [(ObjectMeta::LABELS, validate_labels as Validate), (ObjectMeta::ANNOTATIONS, validate_annotations)]
@@ -202,6 +210,7 @@ fn validate_converted(to: &Kind, index: usize, original: &Value, mut converted: 
             metadata.set_member(key, returned[key].clone());
         }
     }
+
     PartialObjectMetadata::of_mut(&mut converted).metadata_mut().set(metadata);
     kuorum_schema::custom::prune(&converted, &to.schema)
         .map_err(|message| format!("returned invalid object at index {index}: {message}"))
@@ -216,6 +225,7 @@ fn validate_string_map(key: &str, map: &Value, validate: Validate) -> Result<(),
     if let Some((name, value)) = map.as_object().into_iter().flatten().find(|(_, value)| !value.is_string()) {
         return Err(format!("metadata.{key}[{name}] must be a string, but is {} in converted object", go_type(value)));
     }
+
     let mut errors = Errors::new();
     validate(map, &Path::new("metadata").child(key), &mut errors);
     errors.first().map_or(Ok(()), |error| Err(error.full_message()))

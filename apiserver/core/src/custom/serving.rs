@@ -59,6 +59,7 @@ pub async fn run(app: &Arc<App>) {
     let crds = &app.crds;
     let mut changes = crds.changes();
     let mut reconciler = CrdReconciler { app, served: HashMap::new() };
+
     loop {
         changes.mark_unchanged();
         let batch = crds.take_batch();
@@ -92,6 +93,7 @@ impl CrdReconciler<'_> {
             let deleted = self.served.keys().filter(|name| !changed.objects.contains_key(*name));
             next.extend(deleted.map(|name| (name.clone(), None)).collect::<Vec<_>>());
         }
+
         // Most changes only touch status or metadata.
         next.retain(|name, next| match (self.served.get(name), next) {
             (None, None) => false,
@@ -103,12 +105,14 @@ impl CrdReconciler<'_> {
         if next.is_empty() {
             return Ok(());
         }
+
         self.load(next.values().flatten().flat_map(|served| &served.kinds)).await?;
         for (name, served) in &mut next {
             if let (Some(served), Some(Some(object))) = (served, changed.objects.get(name)) {
                 self.hide_built_in_versions(served, object);
             }
         }
+
         let mut groups: HashSet<&'static str> = HashSet::new();
         let mut replaced = Vec::new();
         for (name, served) in next {
@@ -122,11 +126,13 @@ impl CrdReconciler<'_> {
                 }
                 None => self.served.remove(&name),
             };
+
             if let Some(before) = before {
                 groups.extend(before.kinds.iter().map(|kind| kind.descriptor.group));
                 replaced.push((name, before));
             }
         }
+
         self.swap(&groups);
         for (name, before) in replaced {
             // End the watches, so that clients reconnect and get the new schema.
@@ -151,6 +157,7 @@ impl CrdReconciler<'_> {
             .map(|(name, object)| (name.clone(), object.clone(), existing(name)));
         let objects: Vec<_> = objects.collect();
         let app = self.app.clone();
+
         // Parsing a large CRD takes milliseconds, so it runs off the worker threads.
         let parse = tokio::task::spawn_blocking(move || {
             let registry = &app.kinds.load_full().registry;
@@ -167,6 +174,7 @@ impl CrdReconciler<'_> {
         let deadline = Instant::now() + LOAD_TIMEOUT;
         let store = &self.app.store;
         let mut resources = Vec::new();
+
         for kind in kinds.filter(|kind| kind.descriptor.storage.is_none()) {
             monitoring::add_crd(format!("{}.{}", kind.descriptor.plural, kind.descriptor.group));
             let spec = resource_spec(kind);
@@ -178,6 +186,7 @@ impl CrdReconciler<'_> {
             }
             resources.push(caching::register(store, &self.app.config, kind));
         }
+
         for resource in resources {
             resource.wait_loaded(deadline).await?;
         }
@@ -198,6 +207,7 @@ impl CrdReconciler<'_> {
             })
             .map(|custom| custom.version)
             .collect();
+
         let mut resources = served
             .kinds
             .iter()
@@ -206,6 +216,7 @@ impl CrdReconciler<'_> {
         {
             return;
         }
+
         let mut crd = object.value();
         for version in CustomResourceDefinition::of_mut(&mut crd)
             .spec_mut()
@@ -228,6 +239,7 @@ impl CrdReconciler<'_> {
                 kinds.push(kind.clone());
             }
         }
+
         let before = self.app.kinds.load();
         let registry = before.registry.with_custom(changed);
         let documents = Documents::new(&registry, Some(&before.documents));
@@ -242,12 +254,14 @@ impl ServedCrd {
         if !conditions::is_established(&crd) || is_built_in(registry, &crd) {
             return None;
         }
+
         let identity = CrdIdentity {
             uid: object_meta(&crd).uid().to_owned(),
             generation: object_meta(&crd).generation(),
             spec_hash: BuildHasherDefault::<DefaultHasher>::default().hash_one(&crd[CustomResourceDefinition::SPEC]),
             names: CustomResourceDefinition::of(&crd).status().accepted_names().to_string(),
         };
+
         let existing = existing.filter(|existing| existing.identity == identity);
         let parsed_crd = existing.as_ref().and_then(ServedCrd::parsed_crd);
         let kinds = custom::build_kinds(&crd, object.shared_json(), parsed_crd);

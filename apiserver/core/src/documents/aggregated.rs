@@ -81,6 +81,7 @@ impl Document {
     pub fn new<'a>(groups: impl Iterator<Item = &'a Bytes>) -> Self {
         const HEAD: &[u8] =
             br#"{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2","metadata":{},"items":["#;
+
         let mut json = HEAD.to_vec();
         for group in groups {
             if json.len() > HEAD.len() {
@@ -88,6 +89,7 @@ impl Document {
             }
             json.extend_from_slice(group);
         }
+
         json.extend_from_slice(b"]}");
         Document { etag: super::etag(&json), json: Bytes::from(json) }
     }
@@ -101,6 +103,7 @@ fn resource(kind: &Kind) -> ResourceDiscovery<'_> {
     } else {
         ("", "")
     };
+
     ResourceDiscovery {
         resource: descriptor.plural,
         response_kind: ResponseKind {

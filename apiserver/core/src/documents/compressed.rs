@@ -94,6 +94,7 @@ fn join(parts: &[&CompressedPart]) -> Bytes {
         out.extend_from_slice(&part.blocks);
         crc.combine(&part.crc);
     }
+
     out.extend_from_slice(&gzip_tail(&crc));
     out.into()
 }
@@ -117,6 +118,7 @@ mod tests {
         let document = Document::from_parts(&parts, hash_parts(&parts));
         assert_eq!(String::from_utf8(document.decompress()).unwrap(), texts.concat());
         assert!(document.gzip.len() < 5_000);
+
         let whole = CompressedPart::new(texts.concat().as_bytes());
         let other = CompressedPart::new(b"one;");
         assert_eq!(Document::new(texts.concat().as_bytes(), "".into()).decompress(), document.decompress());

@@ -131,6 +131,7 @@ pub fn resource_list<'a>(group: &'a Group, version: &'a GroupVersion, features: 
         // Sorting by name puts each resource before its subresources.
         resources.sort_by(|a, b| a.name.cmp(&b.name));
     }
+
     ApiResourceList {
         kind: "APIResourceList",
         // The core group's list predates this field.

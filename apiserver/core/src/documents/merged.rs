@@ -98,6 +98,7 @@ impl MergedDocuments {
                 document[APIGroup::API_VERSION] = "v1".into();
                 (format!("/apis/{}", group.name), encode(&document))
             };
+
             Discovery {
                 group_list: encode(&object!(APIGroupList { KIND: "APIGroupList", API_VERSION: "v1", GROUPS: listed })),
                 aggregated: aggregated::Document::new(
@@ -126,6 +127,7 @@ impl MergedDocuments {
                 }
             })
             .collect();
+
         for part in &self.parts {
             let mut group = match groups.iter().position(|group| group.name == part.group) {
                 Some(index) => groups.remove(index),
@@ -136,6 +138,7 @@ impl MergedDocuments {
                     versions: Vec::new(),
                 },
             };
+
             group.extend(part);
             groups.insert(
                 groups
@@ -168,6 +171,7 @@ impl MergedDocuments {
                     inline_parameters(&mut item, &part.v2["parameters"]);
                     additions.paths.insert(path.to_owned(), item);
                 }
+
                 let new = Entries::<&Value>::of(&part.v2["definitions"])
                     .iter()
                     .filter(|(name, _)| !defined.contains(*name));
@@ -214,6 +218,7 @@ impl MergedGroup {
         if !part.resources.is_empty() {
             version[APIVersionDiscovery::RESOURCES] = part.resources.as_slice().into();
         }
+
         self.versions.retain(|(_, existing)| name_of(existing) != part.version);
         self.versions.push((part.version_priority, version));
         self.versions
@@ -232,6 +237,7 @@ impl MergedGroup {
                 })
             })
             .collect();
+
         object!(APIGroup {
             NAME: self.name,
             VERSIONS: versions,
@@ -257,6 +263,7 @@ fn inline_parameters(value: &mut Value, shared: &Value) {
     {
         return value.clone_from(parameter);
     }
+
     match value {
         Value::Object(members) => members.values_mut().for_each(|member| inline_parameters(member, shared)),
         Value::Array(items) => items.iter_mut().for_each(|item| inline_parameters(item, shared)),
@@ -280,6 +287,7 @@ mod tests {
             // A built-in type that no served kind uses.
             "io.k8s.api.admission.v1.AdmissionRequest",
         ];
+
         let definitions: kuorum_schema::Map = names.iter().map(|name| (*name, json!({"type": "object"}))).collect();
         let group = "example.io".to_owned();
         let v2 = Arc::new(json!({"definitions": definitions}));

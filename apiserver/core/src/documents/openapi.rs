@@ -125,6 +125,7 @@ impl Documents {
             Some(existing) if Arc::ptr_eq(&existing.group, group) => (*existing).clone(),
             existing => Arc::new(GroupDocuments::new(group.clone(), existing.copied())),
         };
+
         Documents(Arc::new(Inner {
             features,
             groups: registry.groups().iter().map(group_documents).collect(),
@@ -181,10 +182,12 @@ impl Documents {
             }
         });
         fragments.extend(extensions.map(|extensions| extensions.fragment(encoding)));
+
         let hash = extensions.map(|extensions| extensions.fragment(Encoding::Json)).map_or_else(
             || hash.clone(),
             |fragment| hash_parts(&[&CompressedPart::new(hash.as_bytes()), &fragment.paths, &fragment.definitions]),
         );
+
         let [head, between, tail] = v2_frame(encoding, inner.features.release()).map(|text| CompressedPart::new(&text));
         let mut parts = vec![&head];
         parts.extend(fragments.iter().map(|fragment| &fragment.paths));
@@ -249,6 +252,7 @@ impl Inner {
                 definitions: CompressedPart::new(&fragment.definitions),
             }
         });
+
         let mut fragments = vec![built_in];
         for crd in self.groups.iter().flat_map(|group| &group.crds) {
             fragments.push(crd.fragment.get(encoding, |encoding| crd.fragment(encoding, descriptions)));
@@ -269,6 +273,7 @@ impl GroupDocuments {
                 None => crds.push(CrdFragment { kinds: vec![kind.clone()], fragment: Encodings::default() }),
             }
         }
+
         let unchanged = |crd: CrdFragment| {
             let mut existing = existing.into_iter().flat_map(|existing| &existing.crds);
             let existing =
@@ -280,6 +285,7 @@ impl GroupDocuments {
         if !group.name.is_empty() && !group.custom {
             paths.push(format!("apis/{}", group.name));
         }
+
         let v3 = paths.into_iter().map(|path| (path, Encodings::default())).collect();
         GroupDocuments { group, v3, crds }
     }
@@ -335,6 +341,7 @@ impl V3Source<'_> {
         if let Some(json) = self.document.json.get() {
             return json.hash.clone();
         }
+
         let custom = self.kinds().next().is_some() && self.kinds().all(|kind| kind.custom.is_some());
         if !custom {
             let json = self
@@ -342,6 +349,7 @@ impl V3Source<'_> {
                 .get(Encoding::Json, |encoding| Document::json(&self.build(encoding, descriptions)));
             return json.hash.clone();
         }
+
         let mut digest = Context::new(&SHA512);
         digest.update(git_version(descriptions.features.release()).as_bytes());
         digest.update(option_env!("KUORUM_GIT_COMMIT").unwrap_or_default().as_bytes());
@@ -451,6 +459,7 @@ mod tests {
         let index = parse(&documents.index());
         let paths = index["paths"].as_object().unwrap();
         assert!(paths.contains_key("api/v1") && paths.contains_key("apis/apps") && paths.contains_key("version"));
+
         for (path, entry) in paths {
             let document = documents.v3(path, Encoding::Json).unwrap();
             let hash = hash(&document.decompress());
@@ -478,6 +487,7 @@ mod tests {
         let group_documents = |name: &str| documents.0.groups.iter().find(|group| group.group.name == name).unwrap();
         assert_eq!(group_documents("apps").v3["apis/apps/v1"].protobuf.get().unwrap().gzip, apps.gzip);
         assert!(documents.0.built_in.json.get().is_some());
+
         let fragments = group_documents("example.com")
             .crds
             .iter()
@@ -488,10 +498,12 @@ mod tests {
         assert_ne!(updated.hash, v2.hash);
         let boat = &parse(&updated)["definitions"]["com.example.v1.Boat"]["properties"]["spec"]["properties"];
         assert!(boat["motor"].is_object() && boat["sail"].is_null());
+
         let url = |index: &Document, path: &str| parse(index)["paths"][path]["serverRelativeURL"].clone();
         let updated = documents.index();
         assert_ne!(url(&updated, "apis/example.com/v1"), url(&index, "apis/example.com/v1"));
         assert_eq!(url(&updated, "apis/apps/v1"), url(&index, "apis/apps/v1"));
+
         let custom_document = documents.v3("apis/example.com/v1", Encoding::Json).unwrap();
         assert!(
             url(&updated, "apis/example.com/v1")

@@ -45,6 +45,7 @@ impl Exporter {
         let mut text = self.counters_and_gauges.handle().render();
         let mut series: Vec<_> = self.histograms.read().clone().into_iter().collect();
         series.sort_by(|(a, _), (b, _)| a.cmp(b));
+
         for metric in series.chunk_by(|(a, _), (b, _)| a.name() == b.name()) {
             let name = metric[0].0.name();
             if let Some(description) = self.histogram_descriptions.read().get(name) {
@@ -73,6 +74,7 @@ impl Buckets {
             total += count.load(Ordering::Relaxed);
             write_metric_line(text, name, Some("bucket"), &labels, Some(("le", bound)), total, None);
         }
+
         let sum = f64::from_bits(self.sum.load(Ordering::Relaxed));
         write_metric_line::<&str, _>(text, name, Some("sum"), &labels, None, sum, None);
         write_metric_line::<&str, _>(text, name, Some("count"), &labels, None, total, None);
@@ -134,6 +136,7 @@ mod tests {
                 .for_each(|value| histogram.record(value));
             metrics::counter!("requests").increment(2);
         };
+
         let ours = Exporter::default();
         let library = PrometheusBuilder::new()
             .set_buckets(buckets::for_metric(NAME))
@@ -152,6 +155,7 @@ mod tests {
                 metrics::histogram!(name, "l" => label).record(1);
             }
         });
+
         let text = exporter.render();
         let lines: Vec<_> = text
             .lines()

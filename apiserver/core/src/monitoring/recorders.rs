@@ -91,6 +91,7 @@ pub fn merge(texts: &[String], description: impl Fn(&str) -> Option<&'static str
         let (head, samples) = metric.split_at(comments.map(str::len).sum());
         metrics.entry(head).or_default().push(samples);
     }
+
     let help = |head: &str| {
         let (name, _) = head.strip_prefix("# TYPE ")?.split_once(' ')?;
         Some(format!("# HELP {name} {}\n", description(name)?))
@@ -147,6 +148,7 @@ mod tests {
         const NAME: &str = "short-lived";
         let recorders = Recorders::default();
         let binding = SeriesOwner::PolicyBinding { policy: NAME.into(), binding: NAME.into() };
+
         for (owner, metric, labels) in [
             (SeriesOwner::AdmissionWebhook(NAME.into()), "apiserver_admission_webhook_request_total", vec!["name"]),
             (SeriesOwner::ApiService(NAME.into()), "aggregator_unavailable_apiservice_total", vec!["name"]),

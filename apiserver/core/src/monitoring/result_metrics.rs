@@ -47,6 +47,7 @@ mod tests {
             result_metrics.observe(0, Duration::from_micros(10));
             result_metrics.observe(0, Duration::from_millis(3));
         });
+
         for line in [
             "# TYPE authentication_attempts counter\nauthentication_attempts{result=\"yes\"} 2\n",
             "# TYPE authentication_duration_seconds histogram\n",

@@ -62,6 +62,7 @@ impl StatusCharge {
         let app = &self.request.app;
         let deadline = self.request.deadline;
         let (compares, _) = txn.clone().into_parts();
+
         loop {
             if is_outdated(&app.store, &compares) {
                 // The store confirms the conflict outside the queue, where it would cost a whole batch a round trip.
@@ -91,11 +92,13 @@ impl Charge for StatusCharge {
         self.resource.check_all_readable(self.namespace()).map_err(store_error)?;
         let mut shared = SharedObjects::default();
         let mut cursor = self.resource.snapshot().cursor(self.namespace(), "");
+
         while let Some(object) = cursor.next_object() {
             let value = object.value();
             if value.is_null() {
                 return Err(super::unreadable(object, &"invalid JSON"));
             }
+
             shared
                 .versions
                 .push((self.resource.key(object.namespace(), object.name()), object.revision()));

@@ -11,6 +11,7 @@ pub fn set_condition(status: &mut Value, mut condition: Value) {
     let mut conditions = status[CONDITIONS].as_array().cloned().unwrap_or_default();
     let new = Condition::of_mut(&mut condition);
     new.last_transition_time_mut().set(now());
+
     match conditions.iter_mut().find(|old| Condition::of(old).r#type() == new.r#type()) {
         Some(old) => {
             if Condition::of(old).status() == new.status() {
@@ -36,8 +37,10 @@ mod tests {
         ]});
         set_condition(&mut status, json!({"type": "A", "status": "True"}));
         assert_eq!(status["conditions"][0], json!({"type": "A", "status": "True", "lastTransitionTime": time}));
+
         set_condition(&mut status, json!({"type": "A", "status": "False"}));
         assert_ne!(status["conditions"][0]["lastTransitionTime"], time);
+
         set_condition(&mut status, json!({"type": "C", "status": "True"}));
         let types: Vec<&Value> = status["conditions"]
             .as_array()

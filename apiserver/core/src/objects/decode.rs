@@ -46,6 +46,7 @@ pub fn body_format(request: &ResourceRequest<'_>) -> Result<Format, ApiError> {
         .get(http::header::CONTENT_TYPE)
         .and_then(|v| v.to_str().ok())
         .unwrap_or("");
+
     match text.split(';').next().unwrap_or("").trim().to_ascii_lowercase().as_str() {
         "" | "application/json" => Ok(Format::Json),
         "application/yaml" => Ok(Format::Yaml),
@@ -115,6 +116,7 @@ pub fn replacement(
     if request.kind.is_unstructured() {
         return decode_custom_resource(request, body, validation, old);
     }
+
     let served = request.app.kinds.load();
     let expected = ExpectedKind::from_kind(request.kind);
     let object =
@@ -140,6 +142,7 @@ fn decode_custom_resource(
             "the body of the request was in an unknown format - accepted media types include: application/json, application/yaml",
         ));
     }
+
     let meta = type_meta(body, format, expected)?;
     if meta.kind.is_empty() {
         return Err(unrecognized_error(expected, &missing_kind(body), body));
@@ -147,6 +150,7 @@ fn decode_custom_resource(
     if meta.api_version != request.kind.api_version {
         return Err(expected.version_mismatch(&meta.api_version));
     }
+
     let cannot_handle = |reason: &str| expected.cannot_handle(&meta.kind, expected.version, reason);
     let decoded = decode(body, format, expected.schema, old);
     let decoded = well_formed(decoded).map_err(|reason| cannot_handle(&reason))?;
@@ -195,6 +199,7 @@ fn typed_replacement(
     let same = group == expected.group
         && kind == expected.kind
         && (version == expected.version || OLD_VERSIONS.contains(&gvk));
+
     let cannot_handle = |reason: &str| expected.cannot_handle(kind, version, reason);
     if !same {
         let is_known = registry.kind(group, version, kind).is_some() || catalog().kind(group, version, kind).is_some();
@@ -205,6 +210,7 @@ fn typed_replacement(
             decode(body, format, schema, &Value::Null)
         })));
     }
+
     let release = registry.features().release();
     let mut decoded = decode(body, format, expected.schema, old)
         .map_err(|e| cannot_handle(&reword_decoding_error(&e.to_string(), release)))?;
@@ -213,6 +219,7 @@ fn typed_replacement(
             .strict_errors
             .extend(gated::unknown_fields(&decoded.value, expected.schema, old, release));
     }
+
     apply_field_validation(&decoded, validation, warnings)
         .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
     let mut value = decoded.value;
@@ -222,6 +229,7 @@ fn typed_replacement(
     } else {
         value = kuorum_schema::json!({});
     }
+
     audit::record_request_object(&value, |value| {
         let mut defaulted = value.clone();
         if let Some(kind) = registry.known_kind(expected.group, expected.version, expected.kind) {
@@ -270,6 +278,7 @@ fn wrong_kind_message(
         let [kind, api_version, scheme] = [kind, api_version.as_str(), scheme(expected.group)].map(quote);
         return format!("no kind {kind} is registered for version {api_version} in scheme {scheme}");
     };
+
     match decode(&schema) {
         Err(error) => error.to_string(),
         Ok(_) => format!(
@@ -287,6 +296,7 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
     if mistyped_type_meta(object).is_some() {
         codec::type_meta(text).map_err(|reason| format!("couldn't get version/kind; json parse error: {reason}"))?;
     }
+
     if kind.is_unstructured() {
         if !object[name::KIND].is_set() {
             return Err(missing_kind(text));
@@ -294,19 +304,23 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
         // Custom resource validation reports a changed kind.
         return well_formed(decode(expected.schema));
     }
+
     let type_meta = PartialObjectMetadata::of(object);
     if type_meta.api_version().is_empty() {
         return Ok(as_internal_type(object));
     }
+
     let gvk = resolve_gvk(type_meta.api_version(), type_meta.kind(), expected);
     let Some(gvk) = gvk.filter(|gvk| *gvk != (expected.group, expected.version, expected.kind)) else {
         let decoded = decode(expected.schema).map_err(|e| e.to_string())?;
         return kind.check_convertible(&decoded.value, old).map(|()| decoded);
     };
+
     let version = registry.known_kind(gvk.0, gvk.1, gvk.2);
     let Some(version) = version.filter(|other| other.storage_prefix == kind.storage_prefix) else {
         return Err(wrong_kind_message(gvk, expected, decode));
     };
+
     let mut decoded = decode(&version.schema).map_err(|e| e.to_string())?;
     version.to_storage(&mut decoded.value);
     kind.from_storage(&mut decoded.value);
@@ -390,6 +404,7 @@ fn type_meta(body: &Bytes, format: Format, expected: ExpectedKind<'_>) -> Result
     let version_kind = |e: DecodeError| {
         unrecognized_error(expected, &format!("couldn't get version/kind; json parse error: {e}"), body)
     };
+
     let is_custom = expected.schema.as_object().is_some_and(|object| object.embedded_resource());
     let read = if is_custom { codec::exact_type_meta } else { codec::type_meta };
     match format {

@@ -37,6 +37,7 @@ impl AdmissionEpoch {
             let unchanged = self.0.map_or(Expect::Absent, Expect::ModRevision);
             transaction.add(PreconditionReason::Admission, Txn::new().expect(KEY, unchanged));
         }
+
         if kind.descriptor.configures_admission {
             transaction.add(PreconditionReason::Admission, bump());
             // Otherwise the next write on this front-end would conflict and call its webhooks twice.

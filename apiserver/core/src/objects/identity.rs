@@ -20,6 +20,7 @@ pub fn ensure_namespace_matches(request: &ResourceRequest<'_>, object: &mut Valu
         meta.namespace_mut().remove();
         return Ok(());
     }
+
     match meta.namespace() {
         "" => meta.namespace_mut().set(request.info.namespace),
         same if same == request.info.namespace => {}
@@ -66,6 +67,7 @@ pub fn generate_name(prefix: &str) -> String {
     const SUFFIX: usize = 5;
     const NAME_MAX: usize = 63;
     const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
+
     let cut = prefix
         .char_indices()
         .map(|(offset, c)| offset + c.len_utf8())

@@ -36,6 +36,7 @@ pub fn manager_name<'a>(headers: &'a HeaderMap, options: &'a WriteOptions) -> Co
     if !options.field_manager.is_empty() {
         return Cow::Borrowed(&options.field_manager);
     }
+
     let agent = headers.get(http::header::USER_AGENT).map_or(&b""[..], |value| value.as_bytes());
     let agent = String::from_utf8_lossy(agent);
     let mut name = String::new();
@@ -103,6 +104,7 @@ impl VersionConverter for RegistryVersions<'_> {
                 None => (object.clone(), from.schema.clone()),
             });
         }
+
         let mut object = object.clone();
         to.convert_for_field_manager(from, &mut object);
         Some((object, to.schema.clone()))

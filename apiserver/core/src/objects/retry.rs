@@ -85,6 +85,7 @@ impl<'a> Observed<'a> {
         if self.confirmed && self.epoch.0.is_none() {
             return Ok(());
         }
+
         let fresh = self.refreshed().await.map_err(AttemptError::Final)?;
         self.check_epoch().await?;
         if self.confirmed || fresh.revision() == self.revision() {
@@ -215,6 +216,7 @@ where
     if observed.is_unknown {
         observed = observed.refreshed().await?;
     }
+
     observed.await_own_write().await;
     observed.yield_to_queue().await;
     while attempts < ATTEMPTS_MAX {
@@ -228,6 +230,7 @@ where
             Err(rejected @ AttemptError::Rejected(_)) => observed.confirm().await.err().unwrap_or(rejected),
             Err(failure) => failure,
         };
+
         let (reason, current) = match failure {
             AttemptError::Rejected(error) | AttemptError::Final(error) => return Err(error),
             AttemptError::Conflict { reason, current } => (reason, current),
@@ -237,6 +240,7 @@ where
         attempts += usize::from(!is_overtaken || observed.is_past_deadline());
         (contended, observed) = (reason, observed.recover(reason, current).await?);
     }
+
     let descriptor = &observed.objects.request.kind.descriptor;
     Err(match contended {
         PreconditionReason::Object => ApiError::modified(descriptor.group, descriptor.plural, observed.name()),

@@ -38,6 +38,7 @@ impl ObjectStorage<'_> {
         if keep_managed_fields || take_managed_fields(object).is_none() {
             return Err(error);
         }
+
         *encoded = self.encode(object).await?;
         self.check_size(encoded)
     }
@@ -49,6 +50,7 @@ impl ObjectStorage<'_> {
         if json.len() + FRAME_BYTES <= request_bytes_max / 2 {
             return Ok(());
         }
+
         let key = self.etcd_key().len();
         let bytes = if self.stored.is_served_by_extension_server() {
             json.len()
@@ -61,6 +63,7 @@ impl ObjectStorage<'_> {
                 "rpc error: code = ResourceExhausted desc = trying to send message larger than max ({bytes} vs. {MESSAGE_BYTES_MAX})"
             )));
         }
+
         if bytes > request_bytes_max {
             return Err(ApiError::plain_500("etcdserver: request is too large"));
         }

@@ -131,10 +131,12 @@ impl Transaction {
                         .inspect(|_| charges.record_latency(started.elapsed()))
                 }
             };
+
             let revision = committed_revision(outcome, &reasons, span)?;
             if waits_for_caches {
                 store.wait_for_revision(revision, deadline).await;
             }
+
             if !locks.is_empty() {
                 let store = store.clone();
                 tokio::spawn(async move {
@@ -197,6 +199,7 @@ mod tests {
         transaction.add(PreconditionReason::Admission, Txn::new());
         transaction.require(PreconditionReason::Crd, "/crd".to_owned(), 7);
         transaction.require(PreconditionReason::Namespace, "/namespace".to_owned(), 7);
+
         let charges = ChargeQueues::default();
         let outcome = transaction.commit_to(&store, &charges, deadline, &Span::NONE).await;
         assert!(matches!(outcome, Err(AttemptError::Conflict { reason: PreconditionReason::Crd, .. })), "{outcome:?}");

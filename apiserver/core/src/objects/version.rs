@@ -24,6 +24,7 @@ pub async fn wait_for_revision(request: &ResourceRequest<'_>, revision: u64) -> 
     if store.revision() >= revision {
         return Ok(());
     }
+
     // Another front-end may have just acknowledged that revision. If it exists, a fence brings it in.
     fence(request.app, request.deadline).await?;
     let deadline = request.deadline.min(Instant::now() + FUTURE_WAIT);

@@ -55,6 +55,7 @@ impl CpuQueues {
             return false;
         };
         let has_come = timeout_at(until, turn.granted()).await.is_ok();
+
         // In the request's own task, any further poll would end the pass early.
         tokio::spawn(async move {
             tokio::task::yield_now().await;
@@ -94,6 +95,7 @@ mod tests {
             let flood: Vec<_> = (0..2000).map(|_| start(1, Priority::System)).collect();
             assert!(start(owner, priority).await.unwrap());
             assert!(flood.iter().filter(|request| request.is_finished()).count() < 200, "{priority:?}");
+
             queues.record_delay(Duration::ZERO);
             assert!(queues.is_short());
             assert!(join_all(flood).await.into_iter().all(Result::unwrap));

@@ -134,6 +134,7 @@ impl Executor {
         let is_large = input_bytes.is_none_or(|bytes| bytes > LARGE_INPUT_BYTES);
         let permit = (is_heavy || is_large).then(|| self.tolerate(account, input_bytes?)).flatten();
         update_task(|task| (task.account, task.tolerated) = (Some(id), permit.is_some()));
+
         if permit.is_some() {
             // Otherwise requests that need only one poll would never hold their permits at the same time.
             tokio::task::yield_now().await;
@@ -173,6 +174,7 @@ impl Executor {
                     }
                 }
             }
+
             if let Poll::Ready(output) = progress {
                 return (output, task);
             }

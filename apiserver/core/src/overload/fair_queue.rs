@@ -79,6 +79,7 @@ impl<K: Key> FairQueue<K> {
         if account.waiting.len() >= if is_urgent { 2 * WAITING_MAX } else { WAITING_MAX } {
             return None;
         }
+
         state.last_ticket += 1;
         let (grant, granted) = oneshot::channel();
         let position = (!is_urgent, state.last_ticket);
@@ -159,6 +160,7 @@ impl<K: Key> Permit<K> {
         let Some(account) = state.accounts.get_mut(&self.owner) else {
             return false;
         };
+
         let held = state.held - self.amount + amount;
         if amount > self.amount && held > state.limits.total {
             return false;
@@ -178,6 +180,7 @@ impl<K: Key> Drop for Permit<K> {
         let Some(account) = state.accounts.get_mut(&self.owner) else {
             return;
         };
+
         match account.waiting.remove(&self.position) {
             Some(_) => state.waiting -= 1,
             None => (account.held, state.held) = (account.held - self.amount, state.held - self.amount),
@@ -211,6 +214,7 @@ mod tests {
             order.push(permits.remove(index).0);
         }
         assert_eq!(order, [1, 2, 3, 1, 2, 1, 1]);
+
         let state = queue.0.lock();
         assert_eq!((state.held, state.waiting, state.accounts.len(), state.turns.len()), (0, 0, 0, 0));
     }
@@ -220,6 +224,7 @@ mod tests {
         let queue = FairQueue::new(Limits { total: 10, per_owner: 4 });
         let mut permits = [(1, 3), (1, 3), (2, 1), (3, 20), (4, 1)].map(|(owner, n)| enqueue(&queue, owner, n));
         assert_eq!(permits.each_mut().map(is_granted), [true, false, true, false, false]);
+
         let [first, cancelled, second, mut large, mut small] = permits;
         drop((cancelled, first, second));
         assert!(is_granted(&mut large) && !is_granted(&mut small));
@@ -233,6 +238,7 @@ mod tests {
         let owner = Owner::Address([192, 0, 2, 1].into());
         let mut flood: Vec<_> = std::iter::from_fn(|| queue.enqueue(&owner, 1, false)).collect();
         assert_eq!(flood.len(), 1 + WAITING_MAX);
+
         let mut urgent = queue.enqueue(&owner, 1, true).unwrap();
         assert!(is_granted(&mut enqueue(&queue, 2, 1)));
         flood.remove(0);

@@ -117,6 +117,7 @@ impl Fairness {
             method: request.parts.method.clone(),
             uri: request.parts.uri.clone(),
         };
+
         let now = self.now();
         let result = match flow.arrive(now, work, distinguisher, detail) {
             Err(rejection) => Err(rejection),
@@ -131,6 +132,7 @@ impl Fairness {
                 }
             }
         };
+
         result.map_err(|rejection| Overloaded {
             cause: Cause::Seats,
             retry_after_seconds: rejection.retry_after_seconds,
@@ -143,6 +145,7 @@ impl Fairness {
         if info.is_long_running() && info.verb != Verb::Watch {
             return None;
         }
+
         let flow = self.engine.classify(&info.attributes(user))?;
         let is_default = matches!(flow.schema.as_str(), "global-default" | CATCH_ALL);
         if is_default && is_administrator(user) {
@@ -250,6 +253,7 @@ fn release_later(level: Arc<Level<RequestDetail>>, clock: Clock, release_time: N
     let Ok(runtime) = tokio::runtime::Handle::try_current() else {
         return;
     };
+
     runtime.spawn(async move {
         let mut next = Some(release_time);
         while let Some(release_time) = next {

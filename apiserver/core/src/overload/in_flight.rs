@@ -61,6 +61,7 @@ impl InFlight {
         if info.is_long_running() {
             return Some(Permit(None));
         }
+
         let max = if info.is_read_only() {
             self.read_only_max
         } else {
@@ -92,6 +93,7 @@ mod tests {
         assert!(limits.try_acquire(&user, &info).is_none());
         assert_eq!(limits.counts(), (1, 0));
         assert!(limits.try_acquire(&User::loopback(), &info).is_some());
+
         drop(first);
         assert!(limits.try_acquire(&user, &info).is_some());
         let watch = RequestInfo { verb: Verb::Watch, ..Default::default() };

@@ -32,6 +32,7 @@ impl Priority {
         if by_user == Priority::Workload && is_probe(info.path) {
             return Priority::Probe;
         }
+
         by_user.max(match level {
             Some(EXEMPT | "leader-election" | "node-high") if !is_probe(info.path) => Priority::Critical,
             Some("system" | "workload-high") => Priority::System,

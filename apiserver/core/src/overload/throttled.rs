@@ -57,6 +57,7 @@ impl Throttled {
         if is_rejected && cause == Cause::Cpu {
             metrics::counter!("kuorum_shed_requests_total").increment(1);
         }
+
         let mut entries = self.0.lock();
         let now = Instant::now();
         let counts = entries
@@ -64,6 +65,7 @@ impl Throttled {
             .or_insert(Counts { delayed: 0, rejected: 0, last: now });
         *if is_rejected { &mut counts.rejected } else { &mut counts.delayed } += 1;
         counts.last = now;
+
         if entries.len() > ENTRIES_MAX
             && let Some(oldest) = entries.iter().min_by_key(|(_, counts)| counts.last).map(|(key, _)| key.clone())
         {

@@ -139,33 +139,40 @@ pub async fn impersonate(request: &Request, last_modes: &LastModes) -> Result<Op
     if headers.is_none() {
         return Ok(None);
     }
+
     let requested = User {
         name: headers.user(),
         uid: headers.uid(),
         groups: headers.groups(),
         extra: headers.extra(),
     };
+
     let has_modes = request.app.features().enabled(Gate::ConstrainedImpersonation);
     if requested.name.is_empty() {
         if requested == User::default() {
             return Ok(None);
         }
+
         return Err(ApiError::bad_request(if has_modes {
             format!("requested {} without impersonating a user name", format_user(&requested))
         } else {
             format!("requested {} without impersonating a user", format_references(&requested))
         }));
     }
+
     let last = last_modes.get(caller);
     let mut first_error = None;
+
     // Try the last successful mode first.
     let mut modes = MODES;
     modes.sort_by_key(|mode| Some(*mode) != last);
+
     for mode in modes {
         let is_enabled = mode == Mode::Legacy || has_modes;
         if !is_enabled || !mode.applies(caller, &requested) {
             continue;
         }
+
         match (ModeCheck { request, requested: &requested, mode }).run(has_modes).await {
             Ok(user) => {
                 if last != Some(mode) {
@@ -181,6 +188,7 @@ pub async fn impersonate(request: &Request, last_modes: &LastModes) -> Result<Op
             }
         }
     }
+
     count("apiserver_impersonation_attempts_total", "", "denied");
     // The legacy mode always applies, so there is always an error.
     Err(first_error.unwrap_or_else(|| ApiError::internal("all impersonation modes failed")))
@@ -214,10 +222,12 @@ impl ModeCheck<'_> {
         } else {
             caller
         };
+
         if self.mode != Mode::Legacy {
             let verb = format!("impersonate-on:{}:{}", self.mode.name(), info.verb);
             self.authorize(&Attributes { verb: &verb, ..info.attributes(caller) }).await?;
         }
+
         let mut user = self.requested.clone();
         self.check_name(caller, &mut user).await?;
         let attributes_for = |resource| Attributes::for_resource(caller, self.mode.verb(), AUTHENTICATION, resource);
@@ -229,12 +239,14 @@ impl ModeCheck<'_> {
         if !uid.name.is_empty() && checks_uid_first {
             self.authorize(&uid).await?;
         }
+
         self.check_groups(caller).await?;
         self.check_extra(Attributes { version: "v1", ..attributes_for("userextras") })
             .await?;
         if !uid.name.is_empty() && !checks_uid_first {
             self.authorize(&uid).await?;
         }
+
         let group = match user.name.as_str() {
             ANONYMOUS => UNAUTHENTICATED,
             _ if user.is_in(UNAUTHENTICATED) => return Ok(user),
@@ -256,6 +268,7 @@ impl ModeCheck<'_> {
             version: "v1",
             ..Attributes::for_resource(caller, self.mode.verb(), self.group(), resource)
         };
+
         if let Some((namespace, name)) = split_username(&self.requested.name) {
             if self.requested.groups.is_empty() {
                 user.groups = group_names(namespace);
@@ -264,6 +277,7 @@ impl ModeCheck<'_> {
                 .authorize(&Attributes { namespace, name, ..attributes_for("serviceaccounts") })
                 .await;
         }
+
         match node_name(self.requested).filter(|_| self.mode != Mode::Legacy) {
             Some(node) => {
                 user.groups = vec![NODES_GROUP.to_owned()];
@@ -283,6 +297,7 @@ impl ModeCheck<'_> {
             version: "v1",
             ..Attributes::for_resource(caller, self.mode.verb(), self.group(), "groups")
         };
+
         if self.mode != Mode::Legacy {
             if groups.iter().any(String::is_empty) {
                 return Err(forbidden_error(&base, "impersonating the empty string group is not allowed"));
@@ -295,6 +310,7 @@ impl ModeCheck<'_> {
                 return Ok(());
             }
         }
+
         for name in groups {
             self.authorize(&Attributes { name, ..base }).await?;
         }
@@ -307,6 +323,7 @@ impl ModeCheck<'_> {
             if let Some(message) = validate_extra(extra) {
                 return Err(forbidden_error(&base, &message));
             }
+
             let many =
                 extra.len() >= WILDCARD_THRESHOLD || extra.values().map(Vec::len).sum::<usize>() >= WILDCARD_THRESHOLD;
             if many
@@ -318,6 +335,7 @@ impl ModeCheck<'_> {
                 return Ok(());
             }
         }
+
         for (key, values) in extra {
             for name in values {
                 self.authorize(&Attributes { subresource: key, name, ..base }).await?;
@@ -334,6 +352,7 @@ impl ModeCheck<'_> {
             "denied"
         };
         count("apiserver_impersonation_authorization_attempts_total", self.mode.label(), label);
+
         let denial = match decision {
             Decision::Allow(_) => return Ok(()),
             Decision::Deny(denial) | Decision::NoOpinion(denial) => denial,
@@ -366,6 +385,7 @@ fn validate_extra(extra: &BTreeMap<String, Vec<String>>) -> Option<String> {
         if let Some(message) = validate_domain_prefixed_key(key) {
             return Some(format!("impersonating an invalid key in extra is not allowed: {message}"));
         }
+
         if *key != key.to_lowercase() {
             return Some(format!("impersonating a non-lowercase key in extra is not allowed: {}", quote(key)));
         }
@@ -413,6 +433,7 @@ fn format_user(user: &User) -> String {
         let entries: Vec<String> = user.extra.iter().map(|(k, v)| format!("{}:{}", quote(k), list(v))).collect();
         format!("map[string][]string{{{}}}", entries.join(", "))
     };
+
     let name = quote(&user.name);
     let uid = quote(&user.uid);
     let groups = list(&user.groups);
@@ -435,6 +456,7 @@ mod tests {
         };
         let node_like = User { extra: pod.extra.clone(), ..user("mallory") };
         let grouped = User { groups: vec!["g".to_owned()], ..user("system:node:n1") };
+
         for (caller, requested, modes) in [
             (&pod, user("system:node:n1"), &[Mode::AssociatedNode, Mode::ArbitraryNode, Mode::Legacy][..]),
             (&pod, user("system:node:n2"), &[Mode::ArbitraryNode, Mode::Legacy]),
@@ -480,6 +502,7 @@ mod tests {
                 .unwrap()
                 .contains(r#"Invalid value: "a@b": Invalid path ("#)
         );
+
         for (key, value) in
             [("", "v"), ("scopes", "v"), ("ex.io/", "v"), ("Ex.io/key", "v"), ("ex.io/Key", "v"), ("ex.io/key", "")]
         {

@@ -15,6 +15,7 @@ pub fn audit_id(headers: &HeaderMap) -> HeaderValue {
             return value;
         }
     }
+
     // The thread-local generator avoids a system call per request.
     let id = uuid::Builder::from_random_bytes(rand::random()).into_uuid();
     let mut text = [0; uuid::fmt::Hyphenated::LENGTH];

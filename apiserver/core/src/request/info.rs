@@ -40,6 +40,7 @@ pub fn request_info<'a>(method: &Method, path: &'a str, query: &Query<'a>) -> Re
         "apis" => split_segment(rest),
         _ => return non_resource,
     };
+
     let (version, rest) = split_segment(rest);
     let (verb, rest) = match split_segment(rest) {
         ("", "") => return RequestInfo { group, version, ..non_resource },
@@ -48,6 +49,7 @@ pub fn request_info<'a>(method: &Method, path: &'a str, query: &Query<'a>) -> Re
         ("proxy", rest) => (Verb::Proxy, rest),
         _ => (verb_on_object(method), rest),
     };
+
     let legacy_watch = verb == Verb::Watch;
     let (namespace, rest) = split_namespace(rest);
     let (resource, rest) = split_segment(rest);
@@ -55,6 +57,7 @@ pub fn request_info<'a>(method: &Method, path: &'a str, query: &Query<'a>) -> Re
     let (subresource, rest) = split_segment(rest);
     let verb = if name.is_empty() { verb_on_collection(verb, query) } else { verb };
     let lacks_segment = resource.is_empty() || (prefix == "apis" && group.is_empty());
+
     // No subresource can be watched.
     let target = if lacks_segment || (legacy_watch && !subresource.is_empty()) {
         Target::Malformed { name, subresource }
@@ -66,6 +69,7 @@ pub fn request_info<'a>(method: &Method, path: &'a str, query: &Query<'a>) -> Re
             _ => Selectors::default(),
         })
     };
+
     RequestInfo {
         path,
         verb,
@@ -164,6 +168,7 @@ impl<'a> RequestInfo<'a> {
             Target::Collection(selectors) => (raw(&selectors.fields), raw(&selectors.labels)),
             _ => (Selector::None, Selector::None),
         };
+
         let name = self.name();
         let subresource = self.subresource();
         let resource_attributes = Attributes::for_resource(user, self.verb.as_str(), self.group, self.resource);
@@ -240,6 +245,7 @@ mod tests {
             (Method::DELETE, "/api/v1/namespaces/a/pods", "", ["deletecollection", "", "v1", "a", "pods", "", ""]),
             (Method::DELETE, "/api/v1/nodes/n", "", ["delete", "", "v1", "", "nodes", "", "n"]),
         ];
+
         for (method, path, query, want) in table {
             let i = info(method.clone(), path, query);
             assert!(i.is_resource(), "{path}");

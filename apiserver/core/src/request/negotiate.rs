@@ -116,6 +116,7 @@ impl Accept {
         if header.is_empty() {
             return Ok(());
         }
+
         let matches = header.split(',').any(|part| {
             let media = part.split(';').next().unwrap_or("").trim();
             media == "*/*" || produces.clone().any(|produced| produced == media)
@@ -123,6 +124,7 @@ impl Accept {
         if matches {
             return Ok(());
         }
+
         let text = format!("406: Not Acceptable\n\nAvailable representations: {}", join(produces));
         Err(ApiError::not_acceptable(text).with_details(Default::default()))
     }
@@ -134,6 +136,7 @@ impl Accept {
         if offer.views != Views::Discovery && matches!(header, "" | "application/json" | "*/*") {
             return Ok(Accept { pretty, ..Accept::default() });
         }
+
         match clauses(header).iter().find_map(|clause| clause.negotiate(offer)) {
             Some(accept) => Ok(Accept { pretty: accept.pretty || pretty, ..accept }),
             None => Err(not_acceptable_error(offer.media_types())),
@@ -202,6 +205,7 @@ pub fn clauses(header: &str) -> Clauses<'_> {
         clauses.sort_by(|a, b| b.quality.total_cmp(&a.quality));
         return clauses;
     }
+
     // This is not a strict ordering: a wildcard with higher quality and a literal type each sort before the other. The
     // result depends on the algorithm, so this uses Go's insertion sort.
     for end in 1..clauses.len() {
@@ -227,11 +231,13 @@ impl<'a> Clause<'a> {
             parts => parts,
         };
         let mut clause = Clause { kind, subtype, quality: 1.0, params: SmallVec::new() };
+
         for part in params.split(';') {
             let Some((key, value)) = part.split_once('=') else { continue };
             if value.is_empty() || value.contains('=') {
                 continue;
             }
+
             match key.trim_matches(' ') {
                 "q" => clause.quality = value.parse().unwrap_or(0.0),
                 key => clause.params.push((key, value.trim_matches(' '))),
@@ -277,6 +283,7 @@ impl<'a> Clause<'a> {
         let mut group = "";
         let mut version = "";
         let mut kind = "";
+
         for (key, value) in &self.params {
             match *key {
                 "as" => kind = value,
@@ -289,6 +296,7 @@ impl<'a> Clause<'a> {
                 _ => {}
             }
         }
+
         let plain = kind.is_empty() && group.is_empty() && version.is_empty();
         match (views, plain) {
             (Views::Discovery, _) => {
@@ -300,6 +308,7 @@ impl<'a> Clause<'a> {
             (Views::None, false) => return None,
             (Views::All | Views::Custom | Views::NoTable, false) => {}
         }
+
         let has_table = matches!(views, Views::All | Views::Custom) && matches!(format, Format::Json | Format::Yaml);
         accept.view = match kind {
             "Table" if has_table => View::Table,
@@ -368,6 +377,7 @@ mod tests {
             ("*/json", None),
             ("*", Some((Format::Json, View::Object))),
         ];
+
         for (header, want) in table {
             assert_eq!(negotiate_view(header, OBJECTS), *want, "{header}");
         }

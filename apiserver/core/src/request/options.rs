@@ -33,6 +33,7 @@ impl ListOptions {
         if query.is_empty() {
             return Ok(ListOptions::default());
         }
+
         let mut options = ListOptions {
             label_selector: query.text("labelSelector").to_owned(),
             field_selector: query.text("fieldSelector").to_owned(),
@@ -45,6 +46,7 @@ impl ListOptions {
             continue_token: query.text("continue").to_owned(),
             send_initial_events: query.optional_flag("sendInitialEvents"),
         };
+
         let from_any_state = matches!(options.resource_version.as_str(), "" | "0");
         if options.watch
             && from_any_state
@@ -69,6 +71,7 @@ impl ListOptions {
             let error = FieldError::forbidden("sendInitialEvents", detail);
             return Err(ApiError::invalid("meta.k8s.io", "ListOptions", "", &[error]));
         }
+
         options.send_initial_events = None;
         options.resource_version_match = String::new();
         Ok(options)
@@ -89,6 +92,7 @@ impl ListOptions {
         let mut errors = Errors::new();
         let forbidden = |field: &str, detail: &str| FieldError::forbidden(field, detail);
         let matching = self.resource_version_match.as_str();
+
         if !matching.is_empty() {
             if self.resource_version.is_empty() {
                 errors.push(forbidden(
@@ -96,12 +100,14 @@ impl ListOptions {
                     "resourceVersionMatch is forbidden unless resourceVersion is provided",
                 ));
             }
+
             if !self.continue_token.is_empty() {
                 errors.push(forbidden(
                     "resourceVersionMatch",
                     "resourceVersionMatch is forbidden when continue is provided",
                 ));
             }
+
             if !matches!(matching, "Exact" | "NotOlderThan") {
                 errors.push(FieldError::not_supported(
                     "resourceVersionMatch",
@@ -109,6 +115,7 @@ impl ListOptions {
                     &["Exact", "NotOlderThan", ""],
                 ));
             }
+
             if matching == "Exact" && self.resource_version == "0" {
                 errors.push(forbidden(
                     "resourceVersionMatch",
@@ -116,6 +123,7 @@ impl ListOptions {
                 ));
             }
         }
+
         if self.send_initial_events.is_some() {
             errors.push(forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list"));
         }
@@ -132,6 +140,7 @@ impl ListOptions {
         if matching.is_empty() {
             return errors;
         }
+
         if self.send_initial_events.is_none() {
             errors.push(forbidden("resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"));
         }
@@ -149,6 +158,7 @@ impl ListOptions {
         if self.resource_version.is_empty() {
             return Ok(None);
         }
+
         super::query::parse_uint(&self.resource_version).map(Some).map_err(|detail| {
             ApiError::bad_request(format!(
                 "invalid resource version: resourceVersion: Invalid value: {:?}: {detail}",
@@ -207,6 +217,7 @@ impl WriteOptions {
         if query.is_empty() && !apply {
             return Ok(options);
         }
+
         let mut errors = Errors::new();
         if apply || operation == WriteOperation::Patch {
             options.force = query.optional_flag("force");
@@ -216,6 +227,7 @@ impl WriteOptions {
                 errors.push(FieldError::forbidden("force", "may not be specified for non-apply patch"));
             }
         }
+
         options.field_manager = query.text("fieldManager").to_owned();
         errors.extend(validate_field_manager(&options.field_manager));
         errors.extend(validate_dry_run(query.all("dryRun")));
@@ -233,6 +245,7 @@ impl WriteOptions {
                 FieldValidation::Warn
             }
         };
+
         if errors.is_empty() {
             Ok(options)
         } else {
@@ -255,6 +268,7 @@ fn validate_field_manager(manager: &str) -> Errors {
     if manager.len() > FIELD_MANAGER_BYTES_MAX {
         errors.push(FieldError::too_long("fieldManager", FIELD_MANAGER_BYTES_MAX));
     }
+
     errors.extend(
         manager
             .char_indices()
@@ -305,6 +319,7 @@ mod tests {
                 &["resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"],
             ),
         ];
+
         for (query, want) in table {
             let options = ListOptions::parse(&Query::parse(query)).unwrap();
             let error = options.validate().err();
@@ -313,6 +328,7 @@ mod tests {
                 .unwrap_or_default()
                 .causes;
             assert_eq!(causes.len(), want.len(), "{query}: {causes:?}");
+
             for (cause, want) in causes.iter().zip(*want) {
                 assert!(cause.message.contains(want), "{query}: {causes:?}");
             }

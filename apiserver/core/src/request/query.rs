@@ -100,9 +100,11 @@ pub fn unescape(text: &str, query: bool) -> Option<Cow<'_, str>> {
     if !text.bytes().any(|b| b == b'%' || (query && b == b'+')) {
         return Some(Cow::Borrowed(text));
     }
+
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
     let mut index = 0;
+
     while index < bytes.len() {
         match bytes[index] {
             b'%' => {

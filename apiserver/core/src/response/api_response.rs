@@ -25,6 +25,7 @@ fn cached_protobuf(request: &ResourceRequest<'_>, json: &[u8]) -> Option<Vec<u8>
     if request.accept.format != Format::Protobuf || request.accept.view != View::Object {
         return None;
     }
+
     let resource = request.app.store.resource(&request.kind.storage_prefix)?;
     let json = str::from_utf8(json).ok()?;
     let name = match request.info.name() {
@@ -35,6 +36,7 @@ fn cached_protobuf(request: &ResourceRequest<'_>, json: &[u8]) -> Option<Vec<u8>
     if object.json_len() != json.len() || !object.json_starts_with(json.as_bytes()) {
         return None;
     }
+
     let mut body = Vec::new();
     Renderer::for_request(request).ok()?.write_single(&object, true, 0, &mut body);
     Some(body)

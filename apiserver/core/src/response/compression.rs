@@ -37,6 +37,7 @@ pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
     if small || body.is_open_ended() || headers.contains_key(CONTENT_ENCODING) || !accepts_gzip(request_headers) {
         return;
     }
+
     let mut body = std::mem::replace(response.body_mut(), Body::empty());
     // The length of a lazy body is unknown, so it is read up to the threshold first.
     let mut head = Vec::new();
@@ -46,20 +47,24 @@ pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
         size += part.len() as u64;
         head.push(part);
     }
+
     if size <= COMPRESS_BYTES_MIN {
         *response.body_mut() = Body::chunks(head);
         return;
     }
+
     if let Some(limits) = response.extensions_mut().get_mut::<SendLimits>() {
         // For a fully buffered body, `head` is the entire body.
         limits.held_bytes += size as usize + ENCODER_BYTES;
     }
+
     *response.body_mut() = Body::pull(Gzip {
         current: Bytes::new(),
         input: head.into_iter(),
         rest: Some(body),
         encoder: Some(Encoder::new()),
     });
+
     let headers = response.headers_mut();
     headers.remove(CONTENT_LENGTH);
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
@@ -103,6 +108,7 @@ impl Iterator for Gzip {
             let Some(part) = self.next_input() else {
                 return Some(self.encoder.take()?.finish().into());
             };
+
             let encoder = self.encoder.as_mut()?;
             encoder.write(&part);
             if encoder.output.len() >= PART_BYTES {
@@ -154,10 +160,12 @@ mod tests {
             compress(&accept_encoding(encoding), &mut response);
             assert_eq!(response.extensions().get::<SendLimits>().unwrap().held_bytes > size, want);
             assert_eq!(response.headers().contains_key(CONTENT_ENCODING), want, "{encoding} {size}");
+
             let mut sent = Vec::new();
             while let Some(part) = response.body_mut().next_ready() {
                 sent.extend_from_slice(&part);
             }
+
             let mut plain = Vec::new();
             if want {
                 flate2::read::GzDecoder::new(&sent[..]).read_to_end(&mut plain).unwrap();

@@ -73,6 +73,7 @@ fn without_annotation(metadata: &str, key: &str) -> String {
     if map.remove(key).is_none() {
         return metadata.to_owned();
     }
+
     let field = format!("\"annotations\":{text}");
     if map.is_empty() {
         let (before, after) = metadata.split_once(&field).unwrap_or((metadata, ""));
@@ -82,6 +83,7 @@ fn without_annotation(metadata: &str, key: &str) -> String {
             None => format!("{}{after}", before.trim_end_matches(',')),
         };
     }
+
     let kept = serde_json::to_string(&map).unwrap_or_default();
     metadata.replacen(&field, &format!("\"annotations\":{kept}"), 1)
 }
@@ -125,6 +127,7 @@ mod tests {
             );
             metadata(&kind("apps", "daemonsets"), json.as_bytes()).into_owned()
         };
+
         let generation = r#""deprecated.daemonset.template.generation":"1""#;
         assert_eq!(metadata_with(&format!("\"annotations\":{{{generation}}},")), r#"{"name":"a","uid":"u"}"#);
         assert_eq!(

@@ -21,6 +21,7 @@ pub fn encode_body(json: &[u8], out: &mut Vec<u8>) -> bool {
     if !encode_message(typed.api_version(), typed.kind(), &document, &mut raw) {
         return false;
     }
+
     protobuf::wrap_in_envelope(typed.api_version(), typed.kind(), &raw, out);
     true
 }
@@ -66,6 +67,7 @@ pub fn encode_frame(kind: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u
     let start = out.len();
     write(out);
     let object_len = out.len() - start;
+
     // The head depends on the object's length, so it is written last and then moved to the front.
     out.extend_from_slice(&[0; 4]);
     protobuf::write_string(1, kind, out);
@@ -73,6 +75,7 @@ pub fn encode_frame(kind: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u
     protobuf::write_field_head(1, object_len, out);
     let frame = &mut out[start..];
     frame.rotate_left(object_len);
+
     // Objects are limited to a few MiB.
     let len = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
     frame[..4].copy_from_slice(&len.to_be_bytes());
@@ -101,6 +104,7 @@ mod tests {
             (&back["message"], &back["code"], &back["details"]["name"]),
             (&"gone".into(), &404.into(), &"a".into())
         );
+
         let groups = br#"{"kind":"APIGroupList","apiVersion":"v1","groups":[{"name":"apps","versions":[{"groupVersion":"apps/v1","version":"v1"}],"preferredVersion":{"groupVersion":"apps/v1","version":"v1"}}]}"#;
         assert_eq!(round_trip(groups, "", "APIGroupList")["groups"][0]["versions"][0]["version"], "v1");
     }

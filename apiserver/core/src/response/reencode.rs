@@ -70,6 +70,7 @@ impl<I: Iterator<Item = Vec<u8>> + Send + 'static> List<I> {
             0 => [b"{\"", key.as_bytes(), b"\":[", &item, b"]}"].concat(),
             _ => [b"[", &item[..], b"]"].concat(),
         });
+
         yaml(
             before
                 .into_iter()
@@ -120,6 +121,7 @@ fn body(mut write: impl FnMut(&mut Vec<u8>) -> Option<()> + Send + 'static) -> B
         }
         (!part.is_empty()).then(|| Bytes::from(part))
     });
+
     let first = parts.next().unwrap_or_default();
     if first.len() < PART_BYTES {
         Body::full(first)

@@ -51,6 +51,7 @@ impl Renderer {
             View::Table => table::IncludeObject::parse(request.query.text("includeObject"))?,
             _ => table::IncludeObject::Metadata,
         };
+
         Ok(Renderer {
             convert: !Arc::ptr_eq(&stored, request.kind) || request.kind.is_revised(),
             kind: request.kind.clone(),
@@ -167,6 +168,7 @@ impl Renderer {
     pub fn encoding_work(&self, object: &Object) -> usize {
         /// Reading the known length of a message costs one cache miss, or about as much as encoding this many bytes.
         const MEASURED_BYTES: usize = 16;
+
         let has_len = if self.view == View::Object {
             object.has_message_len()
         } else {
@@ -195,6 +197,7 @@ impl Renderer {
             let stored_prefix = self.kind.prefix_omitted_in_lists();
             return Some(VerbatimItems { stored_prefix, head: ",{".to_owned(), is_for_all: true });
         }
+
         let prefix = |kind: &Kind| format!("{{\"apiVersion\":\"{}\",", kind.api_version);
         let is_for_all = self.kind.differs_only_in_api_version();
         // After a change of the storage version, objects are mostly still in the one that their clients use.
@@ -239,6 +242,7 @@ impl Renderer {
         if let Some(changed) = self.changed_json(object) {
             return self.write_row(&changed, json.as_bytes(), metadata, now_unix, out);
         }
+
         let row = table::Row {
             printed: stored::parse(&document).unwrap_or_default(),
             served: json,
@@ -268,6 +272,7 @@ impl Renderer {
             out.reserve(len + 128);
             return kuorum_schema::protobuf::write_envelope(api_version, kind, len, out, |out| message.write(out));
         }
+
         match self.view {
             View::PartialObjectMetadata | View::PartialObjectMetadataList => self.write_item(object, now_unix, out),
             View::Object | View::Table => self.write_view(&self.json(object), &object.json(), columns, now_unix, out),
@@ -293,6 +298,7 @@ impl Renderer {
             protobuf::encode_body(json, out);
             return;
         }
+
         match self.view {
             View::Object => out.extend_from_slice(json),
             View::Table => {

@@ -53,6 +53,7 @@ pub fn json(code: StatusCode, mut json: Vec<u8>, accept: &Accept) -> Response {
             Body::full(out)
         },
     };
+
     let json = Bytes::from(json);
     let mut response = with_body(code, reencode(json.clone()), content_type);
     if response.body().is_rendered_lazily() {
@@ -134,6 +135,7 @@ pub fn with_etag(request_headers: &HeaderMap, etag: &str, build: impl FnOnce() -
     if let Ok(value) = HeaderValue::from_str(etag) {
         response.headers_mut().insert(ETAG, value);
     }
+
     response.headers_mut().append(VARY, HeaderValue::from_static("Accept"));
     response
 }

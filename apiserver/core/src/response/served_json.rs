@@ -16,11 +16,13 @@ pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
     if let Some(converted) = object.variant(kind) {
         return Some(converted);
     }
+
     SlowPath::Conversion.count();
     let mut value = object.value();
     let mut json = Vec::with_capacity(object.json_len() + 64);
     kind.from_storage(&mut value);
     codec::encode(&value, &kind.schema, &mut json);
+
     let renamed = in_api_version(kind, object);
     if renamed
         .as_ref()
@@ -29,6 +31,7 @@ pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
         object.set_unchanged_in(kind.schema_id());
         return renamed;
     }
+
     // A variant must not stand in for a webhook's result.
     let is_kept = kind.custom.is_some() && !needs_webhook(kind, object);
     Some(if is_kept {

@@ -72,6 +72,7 @@ pub fn write_head_with_metadata(view_version: &str, meta: &[u8], columns: Option
     out.extend_from_slice(b"\",\"metadata\":");
     out.extend_from_slice(meta);
     out.extend_from_slice(b",\"columnDefinitions\":");
+
     match columns {
         None => out.extend_from_slice(b"null"),
         Some(kind) => {
@@ -139,6 +140,7 @@ impl Row<'_> {
             out.extend_from_slice(b",\"conditions\":");
             write_json(&conditions, out);
         }
+
         out.extend_from_slice(b",\"object\":");
         match include {
             IncludeObject::Metadata => partial::wrap(self.metadata, view_version, out),

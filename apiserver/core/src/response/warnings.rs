@@ -35,6 +35,7 @@ fn quoted(text: &str, chars_max: usize) -> String {
         }
         out.push(c);
     }
+
     out.push('"');
     out
 }

@@ -53,6 +53,7 @@ pub fn upgrade_log_if_requested(request: &ReceivedRequest, response: Response) -
         None if offered_protocols(headers).next().is_some() => Err(StatusCode::FORBIDDEN),
         _ => switching_protocols(headers, protocol),
     };
+
     // An initial empty message signals that the stream is open.
     let with_empty_first_message = |body: Body| {
         Body::relayed(
@@ -60,6 +61,7 @@ pub fn upgrade_log_if_requested(request: &ReceivedRequest, response: Response) -
                 .chain(body.into_data_stream().map(|part| part.map(BodyPart::into_bytes))),
         )
     };
+
     let response = if is_websocket(&request.parts().headers) {
         response.map(with_empty_first_message)
     } else {
@@ -89,9 +91,11 @@ fn over_websocket(
         Ok(switching) => switching,
         Err(code) => return reject_handshake(code),
     };
+
     let (connection, registration) = AbortHandle::new_pair();
     let limits = response.extensions_mut().remove().unwrap_or_default();
     let delivery = deliveries.begin(limits, AbortHandles { stream: None, connection });
+
     let body = response.into_body();
     let session = async move {
         let result = match upgrade.await {
@@ -122,6 +126,7 @@ fn watch_handshake(request_headers: &HeaderMap) -> Result<Response, StatusCode> 
     {
         return Err(StatusCode::FORBIDDEN);
     }
+
     // Watches define no subprotocols: a single offer is echoed, and several are rejected.
     if offered_protocols(request_headers).count() > 1 {
         Err(StatusCode::BAD_REQUEST)
@@ -150,6 +155,7 @@ pub fn switching_protocols(request_headers: &HeaderMap, protocol: Option<&str>) 
                 .is_some_and(|version| version == "13")
         })
         .ok_or(StatusCode::BAD_REQUEST)?;
+
     let mut response = http::Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)
         .header(UPGRADE, "websocket")
@@ -203,6 +209,7 @@ async fn send(
                 None => return Ok(()),
             },
         };
+
         match next {
             ControlFlow::Continue(Some(part)) => {
                 let queued = delivery.enqueue(&part);
@@ -234,6 +241,7 @@ fn split_into_messages(mut events: Bytes, format: Format) -> Vec<Message> {
             }
         };
         drop(events.split_to(skipped.min(events.len())));
+
         let event = events.split_to(len.min(events.len()));
         messages.push(match (format, Utf8Bytes::try_from(event.clone())) {
             (Format::Json | Format::Yaml, Ok(text)) => Message::Text(text),
@@ -257,6 +265,7 @@ mod tests {
                 ("origin", "https://example.org"),
             ];
             let valid = valid.map(|(name, value)| (name, Some(value)));
+
             for (name, value) in valid.iter().chain(changes) {
                 let name = http::HeaderName::from_bytes(name.as_bytes()).unwrap();
                 match value {
@@ -264,10 +273,12 @@ mod tests {
                     None => drop(headers.remove(name)),
                 }
             }
+
             watch_handshake(&headers)
                 .map_or_else(|code| code, |response| response.status())
                 .as_u16()
         };
+
         for (changes, code) in [
             (&[][..], 101),
             (&[("sec-websocket-protocol", Some("base64.binary.k8s.io"))], 101),
@@ -288,11 +299,13 @@ mod tests {
         let text = |text: &str| Message::text(text);
         let expected = [text("{\"type\":\"ADDED\"}\n"), text("{\"type\":\"DELETED\"}\n")];
         assert_eq!(split_into_messages(json, Format::Json), expected);
+
         let frames = Bytes::from_static(b"\0\0\0\x02ab\0\0\0\x01c");
         assert_eq!(
             split_into_messages(frames, Format::Protobuf),
             [Message::binary(b"ab".as_slice()), Message::binary(b"c".as_slice())]
         );
+
         let sequence = Bytes::from_static(b"\xd9\xd9\xf7\x01\xd9\xd9\xf7\x02");
         assert_eq!(split_into_messages(sequence, Format::Cbor).len(), 2);
         assert_eq!(

@@ -67,6 +67,7 @@ impl TlsAcceptors {
         for name in ciphers::weak_suites(cipher_suites) {
             tracing::warn!(name, "cipher suite is weak; not offering it");
         }
+
         let generations = generations(&client_cas);
         let acceptor = build_acceptor(&certificates, &client_cas, &protocols)?;
         let current = ArcSwap::from_pointee((generations, acceptor));
@@ -85,6 +86,7 @@ impl TlsAcceptors {
         if current.0 == generations {
             return current.1.clone();
         }
+
         match build_acceptor(&self.certificates, &self.client_cas, &self.protocols) {
             Ok(acceptor) => {
                 self.current.store(Arc::new((generations, acceptor.clone())));
@@ -118,6 +120,7 @@ fn build_acceptor(
     };
     let mut config = builder.with_cert_resolver(certificates.clone());
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+
     let client_order = Arc::new(config.clone());
     config.ignore_client_order = true;
     Ok(TlsAcceptor { client_order, server_order: Arc::new(config) })

@@ -21,6 +21,7 @@ impl SniCertificates {
                 .into_iter()
                 .for_each(|name| drop(names.insert(name, key.clone())));
         }
+
         for (spec, key) in pairs.iter().rev() {
             spec.names.iter().for_each(|name| drop(names.insert(name.clone(), key.clone())));
         }
@@ -36,6 +37,7 @@ impl SniCertificates {
         if self.0.is_empty() {
             return None;
         }
+
         let name = name.trim_end_matches('.').to_lowercase();
         self.0.get(&name).or_else(|| {
             let (_, domain) = name.split_once('.')?;
@@ -49,6 +51,7 @@ pub fn certificate_names(key: &CertifiedKey) -> Vec<String> {
     let Some((_, cert)) = key.cert.first().and_then(|der| X509Certificate::from_der(der).ok()) else {
         return Vec::new();
     };
+
     let alternative = cert.subject_alternative_name().ok().flatten();
     let names: Vec<String> = alternative
         .iter()
@@ -61,6 +64,7 @@ pub fn certificate_names(key: &CertifiedKey) -> Vec<String> {
     if !names.is_empty() {
         return names;
     }
+
     cert.subject()
         .iter_common_name()
         .filter_map(|name| name.as_str().ok())

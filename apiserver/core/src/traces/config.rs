@@ -63,8 +63,10 @@ impl TracingConfig {
         if !(0..=MILLION).contains(&file.sampling_rate_per_million) {
             bail!("samplingRatePerMillion must be from 0 to {MILLION}");
         }
+
         let collector = Collector::parse(file.endpoint.as_deref().unwrap_or(default_endpoint))
             .context("endpoint must be host:port, dns:///host:port, unix:///path or unix-abstract:name")?;
+
         // Upstream takes an endpoint without `//` for a host and port.
         if let Some(endpoint) = file.endpoint.filter(|endpoint| !endpoint.contains("//"))
             && Url::parse_relative(&format!("dns://{endpoint}")).is_err()
@@ -73,6 +75,7 @@ impl TracingConfig {
                 "kube-apiserver would refuse this tracing configuration: endpoint needs // after its scheme"
             );
         }
+
         Ok(TracingConfig {
             collector,
             sampling_ratio: f64::from(file.sampling_rate_per_million) / f64::from(MILLION),
@@ -90,6 +93,7 @@ impl Collector {
         if let Some(name) = rest_after("unix-abstract:") {
             return Some(Collector::Unix(format!("@{name}")));
         }
+
         let address: Authority = target.strip_prefix("dns://").unwrap_or(target).trim_matches('/').parse().ok()?;
         let port = if address.as_str() == address.host() {
             DEFAULT_PORT
@@ -139,6 +143,7 @@ mod tests {
         ] {
             assert!(parse(fields).unwrap_err().to_string().contains(error), "{fields}");
         }
+
         assert!(
             TracingConfig::parse(b"kind: Other", DEFAULT_ENDPOINT)
                 .unwrap_err()

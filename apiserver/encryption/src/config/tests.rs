@@ -41,6 +41,7 @@ fn providers_and_wildcard_rules_are_parsed() {
     ))
     .unwrap();
     assert_eq!(config.rules.len(), 2);
+
     let ProviderConfig::Kms(kms) = &config.rules[0].providers[0] else {
         panic!("{config:?}")
     };
@@ -64,6 +65,7 @@ fn resource_patterns_match_by_group_and_resource() {
         ("*.*", "", "pods", true),
         ("*.*", "example.com", "foos", true),
     ];
+
     for (pattern, group, resource, want) in table {
         assert_eq!(ResourcePattern::parse(pattern).matches(group, resource), want, "{pattern} on {resource}.{group}");
     }
@@ -74,6 +76,7 @@ fn errors_are_reported_without_key_material() {
     let keys = |secret: &str| {
         format!("resources: [{{resources: [secrets], providers: [aescbc: {{keys: [{{name: k, secret: {secret}}}]}}]}}]")
     };
+
     let kms = |fields: &str| format!("resources: [{{resources: [secrets], providers: [kms: {{{fields}}}]}}]");
     let resources = |list: &str| format!("resources: [{{resources: {list}, providers: [identity: {{}}]}}]");
     let table = [
@@ -114,6 +117,7 @@ fn errors_are_reported_without_key_material() {
         (keys("c2hvcnQ=, nam: a"), "unknown field \"resources[0].providers[0].aescbc.keys[0].nam\""),
         ("resources: []\nresources: []".to_owned(), "already set in map"),
     ];
+
     for (text, want) in table {
         let message = parse(&text).unwrap_err().to_string();
         assert!(message.contains(want), "{text}: {message}");
@@ -140,6 +144,7 @@ fn legacy_kind_and_file_encodings_are_accepted() {
     for text in [old.as_bytes(), marked.as_bytes(), &utf16] {
         assert_eq!(Config::parse(text).unwrap().rules[0].providers.len(), 2);
     }
+
     for (version, kind) in
         [("v1", "EncryptionConfiguration"), ("apiserver.config.k8s.io/v1", "EncryptionConfig"), ("", "")]
     {
@@ -165,8 +170,10 @@ fn every_field_has_an_effect() {
         )
     };
     let mut shape = shape::<ConfigFile>();
+
     // KMS v2 has no cache, so a file cannot have this field.
     assert!(Config::parse(example("A").replace("null", "1").as_bytes()).is_err());
+
     shape
         .pointer_mut("/resources/0/providers/0/kms")
         .unwrap()

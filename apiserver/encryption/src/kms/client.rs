@@ -58,6 +58,7 @@ impl Client {
                 tokio::time::sleep(RECONNECT_PAUSE).await;
             }
         };
+
         let plaintext = self.with_timeout(call).await?.plaintext;
         let invalid = |error: CipherError| CallError { message: error.to_string(), is_transient: false };
         DekSource::new(&plaintext, envelope.is_seed()).map(Arc::new).map_err(invalid)

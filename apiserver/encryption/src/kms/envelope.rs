@@ -46,6 +46,7 @@ impl Envelope {
                 object.encrypted_dek_source_type
             )));
         }
+
         let source = object.encrypted_dek_source.len();
         if source == 0 {
             return Err(TransformError::Invalid(
@@ -57,6 +58,7 @@ impl Envelope {
                 "failed to validate encrypted DEK source: it has {source} bytes, more than {SOURCE_LEN_MAX}"
             )));
         }
+
         check_key_id(&object.key_id)
             .map_err(|detail| TransformError::Invalid(format!("failed to validate key id: {detail}")))?;
         let annotations: usize = object.annotations.iter().map(|(key, value)| key.len() + value.len()).sum();
@@ -104,10 +106,12 @@ impl Envelope {
         part(&self.0.encrypted_dek_source_type.to_le_bytes());
         part(&self.0.encrypted_dek_source);
         part(self.0.key_id.as_bytes());
+
         for (key, value) in &self.0.annotations {
             part(key.as_bytes());
             part(value);
         }
+
         let hash = hash.finish();
         std::array::from_fn(|index| hash.as_ref()[index])
     }

@@ -77,6 +77,7 @@ impl Seeds {
         if known.len() >= SEEDS_MAX && !known.contains_key(&id) {
             known.clear();
         }
+
         known
             .entry(id)
             .or_insert_with(|| Entry { since: Instant::now(), state: create() })
@@ -97,6 +98,7 @@ impl Seeds {
                 if is_first {
                     tracing::warn!(provider, %error, "KMS plugin failed to decrypt a seed; values under it stay unreadable until it does");
                 }
+
                 sleep(pause).await;
                 pause = (2 * pause).min(if error.is_transient {
                     TRANSIENT_PAUSE_MAX

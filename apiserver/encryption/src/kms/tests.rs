@@ -69,6 +69,7 @@ async fn start() -> Fixture {
     let listener = UnixListener::bind(&socket).unwrap();
     let plugin = FakePlugin::default();
     *plugin.key_id.lock() = "key-1".to_owned();
+
     let service = KeyManagementServiceServer::new(plugin.clone());
     tokio::spawn(async move {
         tonic::transport::Server::builder()
@@ -76,6 +77,7 @@ async fn start() -> Fixture {
             .serve_with_incoming(UnixListenerStream::new(listener))
             .await
     });
+
     let socket = socket.to_string_lossy().into_owned();
     let config = KmsConfig {
         name: "test".to_owned(),
@@ -103,11 +105,13 @@ async fn one_seed_serves_many_writes_and_other_front_ends_decrypt_them() {
     let key_tags = Arc::new(KeyTags::default());
     let kms = Kms::new(&config, key_tags.clone(), Default::default());
     assert!(kms.encrypt(b"value", b"key", &mut Vec::new()).is_err(), "encryption requires a seed");
+
     kms.poll().await.unwrap();
     let values: Vec<Bytes> = (0..20).map(|_| encrypted_value(&kms)).collect();
     kms.poll().await.unwrap();
     assert_eq!(plugin.encrypted.load(Ordering::SeqCst), 1);
     assert_ne!(values[0], values[1]);
+
     let (plaintext, key_tag) = kms.decrypt(&values[0], b"key").unwrap();
     assert_eq!((plaintext.as_slice(), Some(key_tag)), (&b"value"[..], kms.write_key_tag()));
     assert!(
@@ -127,6 +131,7 @@ async fn one_seed_serves_many_writes_and_other_front_ends_decrypt_them() {
             .to_string()
             .starts_with("failed to decrypt DEK")
     );
+
     for value in &values {
         prepare(&other, value).await;
         assert_eq!(other.decrypt(value, b"key").unwrap().0, b"value");
@@ -139,12 +144,14 @@ async fn a_new_key_of_the_plugin_makes_old_values_stale() {
     let Fixture { plugin, config, _dir } = start().await;
     let kms = Kms::new(&config, Arc::default(), Default::default());
     kms.poll().await.unwrap();
+
     let old = encrypted_value(&kms);
     *plugin.key_id.lock() = "key-2".to_owned();
     kms.poll().await.unwrap();
     let (plaintext, key_tag) = kms.decrypt(&old, b"key").unwrap();
     assert_eq!(plaintext, b"value");
     assert_ne!(Some(key_tag), kms.write_key_tag());
+
     let (_, key_tag) = kms.decrypt(&encrypted_value(&kms), b"key").unwrap();
     assert_eq!(Some(key_tag), kms.write_key_tag());
 }
@@ -155,6 +162,7 @@ async fn unhealthy_plugin_is_reported_by_health_and_reads() {
     let kms = Kms::new(&config, Arc::default(), Default::default());
     kms.poll().await.unwrap();
     assert_eq!(kms.health(), Ok(()));
+
     let value = encrypted_value(&kms);
     plugin.broken.store(true, Ordering::SeqCst);
     let error = kms.poll().await.unwrap_err();
@@ -163,6 +171,7 @@ async fn unhealthy_plugin_is_reported_by_health_and_reads() {
         "kmsv2 Provider test is not healthy, error: got unexpected healthz status: no quorum"
     );
     assert_eq!(kms.health(), Err(error));
+
     // The current seed stays valid for a while.
     assert_eq!(kms.decrypt(&encrypted_value(&kms), b"key").unwrap().0, b"value");
 
@@ -172,6 +181,7 @@ async fn unhealthy_plugin_is_reported_by_health_and_reads() {
     let error = other.decrypt(&value, b"key").unwrap_err().to_string();
     assert!(error.starts_with("failed to decrypt DEK, error: rpc error") && error.ends_with("sealed"), "{error}");
     assert!(other.prepare(&value, Duration::from_secs(60)).is_none(), "no reader waits for a retry");
+
     plugin.broken.store(false, Ordering::SeqCst);
     kms.poll().await.unwrap();
     assert_eq!(kms.health(), Ok(()));
@@ -189,11 +199,13 @@ async fn a_call_waits_for_a_plugin_that_restarts_and_a_reader_only_for_its_timeo
     let value = encrypted_value(&writer);
     let away = format!("{}.away", config.socket);
     std::fs::rename(&config.socket, &away).unwrap();
+
     let config = KmsConfig { timeout: Duration::from_secs(600), ..config };
     let reader = Kms::new(&config, Arc::default(), Default::default());
     reader.prepare(&value, Duration::from_millis(200)).unwrap().await;
     assert_eq!(reader.decrypt(&value, b"key").unwrap_err(), TransformError::DekPending);
     assert!(reader.prepare(&value, Duration::from_millis(200)).is_none(), "the next value under that seed waits again");
+
     std::fs::rename(&away, &config.socket).unwrap();
     prepare(&reader, &value).await;
     assert_eq!(reader.decrypt(&value, b"key").unwrap().0, b"value");
@@ -205,6 +217,7 @@ async fn a_healthy_plugin_is_polled_every_minute() {
     let Fixture { plugin, config, _dir } = start().await;
     let kms = Arc::new(Kms::new(&config, Arc::default(), Default::default()));
     kms.poll().await.unwrap();
+
     let old_tag = kms.write_key_tag();
     let watching = kms.clone();
     let task = tokio::spawn(async move { watching.watch().await });
@@ -215,6 +228,7 @@ async fn a_healthy_plugin_is_polled_every_minute() {
         tokio::time::advance(Duration::from_secs(60)).await;
         tokio::time::resume();
     };
+
     let soon = async |what: &str, condition: &dyn Fn() -> bool| {
         let polled = wait::until_true(what, async || condition());
         tokio::time::timeout(POLL_HEALTHY / 2, polled).await.expect(what);
@@ -253,6 +267,7 @@ async fn a_reload_is_repeated_until_the_plugin_is_healthy() {
             .unwrap();
     };
     write("{identity: {}}");
+
     let encryption = crate::Encryption::load(file.path(), true).await.unwrap();
     write(&format!("{{kms: {{apiVersion: v2, name: test, endpoint: 'unix://{}'}}}}", fixture.config.socket));
     let text = std::fs::read(&file).unwrap();

@@ -53,6 +53,7 @@ fn first_provider_encrypts_and_all_providers_decrypt() {
         let old = secrets(&key_tags, &format!("{}, {{identity: {{}}}}", keys(algorithm, &[("one", A)])));
         let encrypted = Bytes::from(old.encrypt(SECRETS, KEY, PLAIN).unwrap().unwrap());
         assert!(encrypted.starts_with(prefix.as_bytes()), "{encrypted:?}");
+
         let (plain, key_tag) = old.decrypt(SECRETS, KEY, &encrypted).unwrap();
         assert_eq!(plain.unwrap(), PLAIN);
         assert!(!old.is_stale(SECRETS, key_tag));
@@ -65,6 +66,7 @@ fn first_provider_encrypts_and_all_providers_decrypt() {
         let (plain, key_tag) = new.decrypt(SECRETS, KEY, &encrypted).unwrap();
         assert_eq!(plain.unwrap(), PLAIN);
         assert!(new.is_stale(SECRETS, key_tag));
+
         // Without the identity provider, plaintext values are rejected.
         assert_eq!(
             new.decrypt(SECRETS, KEY, &Bytes::from_static(PLAIN)).unwrap_err(),
@@ -98,6 +100,7 @@ fn key_rotation_is_detected_after_the_tags_are_exhausted() {
     for i in 0..u8::MAX {
         key_tags.tag_for(&i.to_string());
     }
+
     let old = secrets(&key_tags, &keys("aesgcm", &[("one", A)]));
     let encrypted = Bytes::from(old.encrypt(SECRETS, KEY, PLAIN).unwrap().unwrap());
     let new = secrets(&key_tags, &keys("aesgcm", &[("two", B), ("one", A)]));
@@ -115,6 +118,7 @@ fn decryption_errors_match_kubernetes() {
     let boxed = encrypt(&keys("secretbox", &[("one", A)]));
     let error_for =
         |providers: &str, stored: &Bytes| secrets(&key_tags, providers).decrypt(SECRETS, KEY, stored).unwrap_err();
+
     // providers, stored value, expected error
     let table = [
         (keys("aesgcm", &[("two", B)]), &gcm, "no matching key was found for the provided AES transformer"),
@@ -127,10 +131,12 @@ fn decryption_errors_match_kubernetes() {
     for (providers, stored, want) in table {
         assert_eq!(error_for(&providers, stored).to_string(), want, "{providers}");
     }
+
     // A value moved to another store key fails to decrypt.
     let moved =
         secrets(&key_tags, &keys("aesgcm", &[("one", A)])).decrypt(SECRETS, b"/registry/core/secrets/default/t", &gcm);
     assert_eq!(moved.unwrap_err().to_string(), "cipher: message authentication failed");
+
     // So does an encrypted value of a resource without a rule.
     let elsewhere = secrets(&key_tags, &keys("aesgcm", &[("one", A)])).decrypt("/registry/core/pods/", KEY, &gcm);
     assert_eq!(elsewhere.unwrap_err(), TransformError::IdentityReadEncrypted);
@@ -154,6 +160,7 @@ fn most_specific_rule_wins() {
             keys("aesgcm", &[("all", A)]),
         ),
     );
+
     // store prefix, name of the encrypting key
     let table = [
         ("/registry/core/secrets/", Some("some")),
@@ -165,6 +172,7 @@ fn most_specific_rule_wins() {
         // The front-ends' internal keys are not a resource.
         ("/registry/kuorum/nodeports/", None),
     ];
+
     for (prefix, want) in table {
         let encrypted = all.encrypt(prefix, KEY, PLAIN).unwrap();
         let name = encrypted

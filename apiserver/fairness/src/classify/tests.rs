@@ -31,6 +31,7 @@ fn matches_subjects() {
     let user = |name: &str| json!({"kind": "User", "user": {"name": name}});
     let group = |name: &str| json!({"kind": "Group", "group": {"name": name}});
     let account = |namespace: &str, name: &str| json!({"kind": "ServiceAccount", "serviceAccount": {"namespace": namespace, "name": name}});
+
     for (subject, name, matches) in [
         (user("alice"), "alice", true),
         (user("alice"), "bob", false),
@@ -65,6 +66,7 @@ fn matches_resource_rules() {
         rule[key] = value;
         rule
     };
+
     // verb, group, resource, subresource, namespace
     let plain = ["get", "apps", "deployments", "", "a"];
     for (rule, request, matches) in [
@@ -100,6 +102,7 @@ fn matches_resource_rules() {
             matches,
             "{rule} {request:?}"
         );
+
         // A non-resource request does not match.
         let not_a_resource = Attributes { is_resource: false, path: "/apis", ..attributes };
         assert_eq!(matched_schema(&mut [schema("s", 1, rules)], &not_a_resource), None);
@@ -129,6 +132,7 @@ fn matches_non_resource_urls() {
             matches,
             "{pattern} {path}"
         );
+
         let posted = Attributes { verb: "post", ..request };
         assert_eq!(matched_schema(&mut [schema("s", 1, rules)], &posted), None);
     }
@@ -143,6 +147,7 @@ fn lowest_precedence_wins_then_name() {
     let request = Attributes { verb: "get", path: "/", ..Default::default() };
     let mut schemas = [schema("b", 5, rules.clone()), schema("a", 7, rules.clone()), schema("c", 5, rules.clone())];
     assert_eq!(matched_schema(&mut schemas, &request), Some("b"));
+
     // More schemas than fit in one word of the bitset.
     let mut many: Vec<FlowSchema> = (0..200).map(|i| schema(&format!("s{i:03}"), 10_000 - i, json!([]))).collect();
     many.push(schema("found", 9_000, rules.clone()));
@@ -156,6 +161,7 @@ fn bootstrap_schemas_classify_system_users() {
         .iter()
         .map(|schema| FlowSchema::from_json(&schema.object).unwrap())
         .collect();
+
     let authenticated = &["system:authenticated"][..];
     // user, groups, verb, group, resource, subresource, namespace, path (for non-resource requests)
     for (user, user_groups, request, want) in [

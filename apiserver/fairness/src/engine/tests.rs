@@ -65,6 +65,7 @@ fn mandatory_objects_apply_before_configuration() {
     assert_eq!(classify_names(&fairness, "alice", &others), ("catch-all".to_owned(), "catch-all".to_owned()));
     // A user in none of the schemas' groups also falls back to catch-all.
     assert_eq!(classify_names(&fairness, "nobody", &[]), ("catch-all".to_owned(), "catch-all".to_owned()));
+
     let flow = fairness.classify(&get_pods(&User::new("alice", &others))).unwrap();
     let tickets: Vec<_> = (0..10).map(|_| flow.arrive(0, Work::ONE, "", "alice").ok().unwrap()).collect();
     let rejection = flow.arrive(0, Work::ONE, "", "alice").err().unwrap();
@@ -81,6 +82,7 @@ fn a_waiting_request_is_woken() {
         "nominalConcurrencyShares": 1000, "lendablePercent": 0,
         "limitResponse": {"type": "Queue", "queuing": {"queues": 4, "handSize": 1, "queueLengthLimit": 1}},
     }}});
+
     let schema = json!({"metadata": {"name": "s", "uid": "su"}, "spec": {
         "matchingPrecedence": 5, "priorityLevelConfiguration": {"name": "l"},
         "distinguisherMethod": {"type": "ByUser"},
@@ -91,13 +93,16 @@ fn a_waiting_request_is_woken() {
     }});
     let levels = vec![PriorityLevel::from_json(&level).unwrap()];
     fairness.configure(0, levels, vec![FlowSchema::from_json(&schema).unwrap()]);
+
     let flow = fairness.classify(&get_pods(&User::new("alice", &[]))).unwrap();
     assert_eq!((&flow.schema_uid[..], &flow.level_uid[..]), (&b"su"[..], &b"lu"[..]));
     assert_eq!(flow.distinguisher("alice", "a"), "alice");
+
     let first = flow.arrive(0, Work::ONE, "alice", "alice").ok().unwrap();
     let mut second = flow.arrive(0, Work::ONE, "alice", "alice").ok().unwrap();
     assert!(first.is_executing() && !second.is_executing());
     assert_eq!(flow.arrive(0, Work::ONE, "alice", "alice").err().unwrap().reason, Reason::QueueFull);
+
     let counter = Arc::new(WakeCounter(AtomicUsize::new(0)));
     let waker = Waker::from(counter.clone());
     assert!(!second.poll(0, &waker));
@@ -108,6 +113,7 @@ fn a_waiting_request_is_woken() {
     assert_eq!(rows.len(), 3, "{text}");
     assert!(rows[1].contains(" 0,") && rows[1].contains("0001-01-01T00:00:00Z,"), "{text}");
     assert!(rows[2].contains(" -1,") && rows[2].contains("t0,"), "{text}");
+
     let text = dump::priority_levels(&fairness);
     assert!(
         text.lines()
@@ -155,6 +161,7 @@ fn deleted_level_drains_its_requests() {
     fairness.configure(0, bootstrap_levels(), bootstrap_schemas());
     let authenticated = ["system:authenticated".to_owned()];
     assert_eq!(classify_names(&fairness, "alice", &authenticated).1, "global-default");
+
     let flow = fairness.classify(&get_pods(&User::new("alice", &authenticated))).unwrap();
     let ticket = flow.arrive(0, Work::ONE, "alice", "alice").ok().unwrap();
     let without: Vec<_> = bootstrap_levels().into_iter().filter(|l| l.name != "global-default").collect();
@@ -164,10 +171,12 @@ fn deleted_level_drains_its_requests() {
         "catch-all",
         "its schema references a deleted level"
     );
+
     let level_exists = || fairness.levels().iter().any(|level| level.name == "global-default");
     assert!(level_exists() && dump::priority_levels(&fairness).contains("true"));
     fairness.adjust(2 * SECOND);
     assert!(level_exists());
+
     ticket.leave(3 * SECOND, Reason::Cancelled, false);
     fairness.adjust(4 * SECOND);
     assert!(!level_exists());
@@ -189,6 +198,7 @@ fn busy_levels_borrow_and_return_seats() {
         .collect();
     fairness.adjust(10 * SECOND);
     assert!(limit() > 250, "{} of 600 seats, {idle} before", limit());
+
     for ticket in tickets {
         ticket.leave(11 * SECOND, Reason::Cancelled, false);
     }

@@ -113,6 +113,7 @@ impl Queues {
             queue.next_dispatch_r = r;
             self.active += 1;
         }
+
         queue.waiting.push_back(key.0);
         queue.initial_seats += u64::from(work.initial_seats);
         queue.seats_max += u64::from(work.seats_max());
@@ -130,6 +131,7 @@ impl Queues {
         } else {
             return;
         }
+
         queue.initial_seats -= u64::from(work.initial_seats);
         queue.seats_max -= u64::from(work.seats_max());
         queue.work -= work.total();
@@ -153,6 +155,7 @@ impl Queues {
                     continue;
                 };
                 let Some(total) = total(key) else { continue };
+
                 let finish = self[index].next_dispatch_r + total;
                 let distance = (index + count - self.last_served.min(count - 1) - 1) % count;
                 if best.is_none_or(|(best_order, _, _)| (finish, distance) < best_order) {

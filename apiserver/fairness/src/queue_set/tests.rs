@@ -56,10 +56,12 @@ impl Fixture {
                 seats_waiting += seats;
             }
         });
+
         let lingering: u64 = self.set.lingering.iter().map(|Reverse(held)| u64::from(held.seats)).sum();
         assert_eq!((executing, waiting), (self.set.executing, self.set.waiting));
         assert_eq!(seats_executing + lingering, self.set.seats_in_use);
         assert_eq!(seats_waiting, self.set.seats_waiting);
+
         let mut in_use = 0;
         let mut length = 0;
         let mut active = 0;
@@ -69,6 +71,7 @@ impl Fixture {
             active += usize::from(!queue.is_empty() || queue.executing > 0);
         });
         assert_eq!((length, active), (self.set.waiting, self.set.queues.active()));
+
         if !matches!(self.set.response, LimitResponse::Exempt | LimitResponse::Reject) {
             assert!(in_use <= self.set.seats_in_use);
         }
@@ -82,15 +85,18 @@ fn full_level_queues_and_full_queue_rejects() {
     assert_eq!(state, RequestState::Executing);
     let (second, state) = fixture.arrive(2, "a", Work::ONE).unwrap();
     assert_eq!(state, RequestState::Waiting);
+
     let (third, _) = fixture.arrive(3, "a", Work::ONE).unwrap();
     assert_eq!(fixture.arrive(4, "a", Work::ONE), Err(Reason::QueueFull));
     fixture.now += MILLISECOND;
     let (outcome, number) = fixture.leave(first).unwrap();
     assert_eq!((outcome, number), (LeaveOutcome::Executed { executed: MILLISECOND, release: None }, 1));
     assert!(fixture.is_executing(second) && !fixture.is_executing(third));
+
     // Canceling the third request frees its queue slot.
     assert_eq!(fixture.leave(third), Some((LeaveOutcome::Waiting { waited: MILLISECOND }, 3)));
     assert_eq!(fixture.leave(third), None, "the key is invalid after the first leave");
+
     let (last, _) = fixture.arrive(5, "a", Work::ONE).unwrap();
     fixture.leave(second);
     assert!(fixture.is_executing(last));
@@ -107,9 +113,11 @@ fn reject_and_exempt_levels_never_queue() {
     reject.leave(first);
     assert!(reject.arrive(4, "a", Work::ONE).is_ok());
     assert_eq!(reject.arrive(5, "a", Work::seats(5)), Err(Reason::ConcurrencyLimit));
+
     let mut alone = Fixture::new(LimitResponse::Reject, 2);
     assert!(alone.arrive(1, "a", Work::seats(5)).is_ok(), "a request wider than the level runs alone");
     assert_eq!(alone.arrive(2, "a", Work::ONE), Err(Reason::ConcurrencyLimit));
+
     let mut exempt = Fixture::new(LimitResponse::Exempt, 0);
     for number in 0..1000 {
         assert_eq!(exempt.arrive(number, "a", Work::seats(10)).unwrap().1, RequestState::Executing);
@@ -153,11 +161,13 @@ fn light_flow_gets_a_seat_during_floods() {
         for flood in 0..floods {
             first.extend(burst(&mut fixture, &format!("flood-{flood}"), 100, seats));
         }
+
         // The first request of a flood looks like that of a light flow.
         for key in first {
             fixture.leave(key);
         }
         assert_eq!(burst(&mut fixture, "light", 1, 8).len(), 1);
+
         burst(&mut fixture, "light", 3, 1);
         assert_eq!(fixture.set.seats_in_use(), 50, "the limit holds");
         fixture.assert_invariants();
@@ -169,6 +179,7 @@ fn backlogged_light_flow_catches_up_while_lists_hold_seats() {
     let mut fixture = Fixture::new(queued(128, 6, 50), 50);
     burst(&mut fixture, "flood", 5, 8);
     burst(&mut fixture, "flood", 100, 20);
+
     let mut later: Vec<RequestKey> = (0..40)
         .map(|number| fixture.arrive(number, "light", Work::ONE).unwrap().0)
         .collect();
@@ -185,6 +196,7 @@ fn light_flows_use_all_seats_and_do_not_starve_a_wide_request() {
     let mut light: VecDeque<RequestKey> =
         (0..50).flat_map(|flow| burst(&mut fixture, &flow.to_string(), 1, 1)).collect();
     assert_eq!(light.len(), 50);
+
     let (wide, _) = fixture.arrive(0, "wide", Work::seats(15)).unwrap();
     for flow in 50..100 {
         fixture.now += 10 * MILLISECOND;
@@ -202,9 +214,11 @@ fn wide_request_waits_for_seats_and_is_not_overtaken() {
     let (wide, _) = fixture.arrive(3, "b", Work::seats(3)).unwrap();
     let (later, _) = fixture.arrive(4, "c", Work::seats(4)).unwrap();
     assert!(!fixture.is_executing(wide));
+
     fixture.now += MILLISECOND;
     fixture.leave(narrow[0]);
     assert!(!fixture.is_executing(wide) && !fixture.is_executing(later));
+
     fixture.leave(narrow[1]);
     assert!(fixture.is_executing(wide) && !fixture.is_executing(later));
     fixture.leave(narrow[2]);
@@ -224,6 +238,7 @@ fn final_seats_linger_after_a_request() {
     let (first, _) = fixture.arrive(1, "a", work).unwrap();
     let (second, state) = fixture.arrive(2, "b", Work::ONE).unwrap();
     assert_eq!(state, RequestState::Waiting, "the final seats are reserved from the beginning");
+
     let (outcome, _) = fixture.leave(first).unwrap();
     assert_eq!(outcome, LeaveOutcome::Executed { executed: 0, release: Some(5 * MILLISECOND) });
     fixture.assert_invariants();
@@ -231,18 +246,22 @@ fn final_seats_linger_after_a_request() {
     let mut woken = WakeList::new();
     assert_eq!(fixture.set.release(fixture.now, &mut woken), Some(5 * MILLISECOND));
     assert!(!fixture.is_executing(second));
+
     fixture.now = 5 * MILLISECOND;
     assert_eq!(fixture.set.release(fixture.now, &mut woken), None);
     assert!(fixture.is_executing(second));
+
     // One timer covers several releases.
     let (third, _) = fixture.arrive(3, "a", Work { final_seats: 1, ..work }).unwrap();
     let (fourth, _) = fixture.arrive(4, "a", Work { final_seats: 1, ..work }).unwrap();
     assert!(matches!(fixture.leave(third), Some((LeaveOutcome::Executed { release: Some(_), .. }, _))));
     assert!(matches!(fixture.leave(fourth), Some((LeaveOutcome::Executed { release: None, .. }, _))));
+
     fixture.assert_invariants();
     // Final seats beyond the level's limit are spread over a longer time, not rejected.
     fixture.now += SECOND;
     assert_eq!(fixture.set.release(fixture.now, &mut woken), None);
+
     fixture.leave(second);
     let (wide, state) = fixture.arrive(5, "a", Work { final_seats: 6, ..work }).unwrap();
     assert_eq!(state, RequestState::Executing);
@@ -259,6 +278,7 @@ fn reconfiguration_adds_and_removes_queues() {
     let keys: Vec<RequestKey> = (1..40)
         .map(|n| fixture.arrive(n, &format!("flow {n}"), Work::ONE).unwrap().0)
         .collect();
+
     let count = |fixture: &Fixture| {
         let mut count = 0;
         fixture.set.for_each_queue(|_, _| count += 1);
@@ -267,12 +287,14 @@ fn reconfiguration_adds_and_removes_queues() {
     let mut woken = WakeList::new();
     fixture.set.configure(fixture.now, queued(2, 1, 50), 1, &mut woken);
     assert!(count(&fixture) > 2, "surplus queues remain while they hold requests");
+
     fixture.leave(first);
     for key in keys {
         assert!(fixture.leave(key).is_some());
         fixture.assert_invariants();
     }
     assert_eq!(count(&fixture), 2);
+
     fixture.set.configure(fixture.now, LimitResponse::Reject, 1, &mut woken);
     assert_eq!(count(&fixture), 0);
     fixture.set.configure(fixture.now, queued(70, 1, 50), 1, &mut woken);
@@ -288,6 +310,7 @@ fn simulate(response: LimitResponse, seats: u32, flows: &[(usize, Nanos, u32)], 
     let mut requests: HashMap<u32, (usize, Option<Nanos>)> = HashMap::new();
     let mut seat_time_by_flow = vec![0.0; flows.len()];
     let mut pending: Vec<usize> = flows.iter().map(|(count, ..)| *count).collect();
+
     while fixture.now < until {
         for (flow, (_, _, width)) in flows.iter().enumerate() {
             while pending[flow] > 0 {
@@ -297,6 +320,7 @@ fn simulate(response: LimitResponse, seats: u32, flows: &[(usize, Nanos, u32)], 
                 pending[flow] -= 1;
             }
         }
+
         let mut started = Vec::new();
         for (key, (flow, end)) in &mut requests {
             if end.is_none() && fixture.is_executing(RequestKey(*key)) {
@@ -304,12 +328,14 @@ fn simulate(response: LimitResponse, seats: u32, flows: &[(usize, Nanos, u32)], 
                 started.push(*key);
             }
         }
+
         let next = requests
             .values()
             .filter_map(|(_, end)| *end)
             .min()
             .expect("a request is executing");
         fixture.now = next;
+
         let done: Vec<u32> = requests
             .iter()
             .filter(|(_, (_, end))| *end == Some(next))
@@ -323,6 +349,7 @@ fn simulate(response: LimitResponse, seats: u32, flows: &[(usize, Nanos, u32)], 
         }
         fixture.assert_invariants();
     }
+
     let all = until as f64 * f64::from(seats);
     seat_time_by_flow.into_iter().map(|seat_time| seat_time / all).collect()
 }
@@ -332,6 +359,7 @@ fn flows_get_equal_shares_regardless_of_demand() {
     // Hand size 1, because with larger hands a flow gets one share for each of its non-empty queues.
     let response = queued(64, 1, 1000);
     let near = |share: f64, want: f64| assert!((share - want).abs() < 0.04, "{share}, not {want}");
+
     // 300 concurrent requests against 20, both enough to fill all ten seats: each flow gets half.
     let shares = simulate(response, 10, &[(300, 10 * MILLISECOND, 1), (20, 10 * MILLISECOND, 1)], 5 * SECOND);
     near(shares[0], 0.5);
@@ -339,6 +367,7 @@ fn flows_get_equal_shares_regardless_of_demand() {
     // Seats that one flow does not use go to the other.
     let shares = simulate(response, 10, &[(300, 10 * MILLISECOND, 1), (2, 10 * MILLISECOND, 1)], 5 * SECOND);
     assert!((0.09..=0.2).contains(&shares[1]), "two at a time, each of which may wait for a seat as long as it lasts");
+
     near(shares[0] + shares[1], 1.0);
     // Long requests are charged for their time, wide ones for their seats.
     let shares = simulate(response, 10, &[(100, 100 * MILLISECOND, 1), (100, 5 * MILLISECOND, 1)], 10 * SECOND);
@@ -354,6 +383,7 @@ fn light_flow_does_not_queue_behind_a_flood() {
     let mut fixture = Fixture::new(queued(128, 6, 50), 10);
     let mut executing: VecDeque<RequestKey> = VecDeque::new();
     let mut waiting: Vec<RequestKey> = Vec::new();
+
     // The flood keeps all its queues full for long enough to reach a steady state.
     let mut flood = |fixture: &mut Fixture, executing: &mut VecDeque<RequestKey>| {
         while let Ok((key, state)) = fixture.arrive(0, "flood", Work::ONE) {
@@ -363,11 +393,13 @@ fn light_flow_does_not_queue_behind_a_flood() {
                 waiting.push(key)
             }
         }
+
         fixture.now += 2 * MILLISECOND;
         fixture.leave(executing.pop_front().expect("ten are always executing"));
         let started: Vec<RequestKey> = waiting.extract_if(.., |key| fixture.is_executing(*key)).collect();
         executing.extend(started);
     };
+
     for _ in 0..1000 {
         flood(&mut fixture, &mut executing);
     }
@@ -376,6 +408,7 @@ fn light_flow_does_not_queue_behind_a_flood() {
         (10, 299),
         "six queues of 50, and the one that was just served"
     );
+
     let (victim, _) = fixture.arrive(1, "victim", Work::ONE).unwrap();
     let served = (0..).take_while(|_| {
         flood(&mut fixture, &mut executing);

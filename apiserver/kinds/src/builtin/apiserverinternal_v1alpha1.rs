@@ -104,6 +104,7 @@ fn validate_status(status: &Value) -> Errors {
         invalid_each(path.child(API_SERVER_ID), id, names::validate_dns1123_subdomain(id), &mut errors);
         validate_versions(server, &path, &mut errors);
     }
+
     let detail = match (common_version(status), status[COMMON_ENCODING_VERSION].as_str()) {
         (None, Some(_)) => "should be nil if servers do not agree on the same encoding version, or if there is no \
                             server reporting the supported versions yet"
@@ -116,6 +117,7 @@ fn validate_status(status: &Value) -> Errors {
         let path = Path::STATUS.child(COMMON_ENCODING_VERSION);
         errors.push(FieldError::invalid(path, &status[COMMON_ENCODING_VERSION], &detail));
     }
+
     validate_conditions(Items::of(&status[CONDITIONS]), &mut errors);
     errors
 }
@@ -129,11 +131,13 @@ fn validate_versions(server: &Value, path: &Path, errors: &mut Errors) {
     for (index, version) in decodable.iter().enumerate() {
         validate_api_version(version, decodable_path.index(index), errors);
     }
+
     let known: HashSet<&str> = decodable.iter().collect();
     if !known.contains(encoding) {
         let detail = format!("decodableVersions must include encodingVersion {encoding}");
         errors.push(FieldError::invalid(decodable_path, &server[DECODABLE_VERSIONS], &detail));
     }
+
     let listed = decodable.iter().collect::<Vec<_>>().join(" ");
     for (index, version) in Items::<&str>::of(&server[SERVED_VERSIONS]).iter().enumerate() {
         validate_api_version(version, served_path.index(index), errors);
@@ -157,6 +161,7 @@ fn validate_api_version(api_version: &str, path: Path, errors: &mut Errors) {
             },
         )
     };
+
     let of_version = |version| part("version part: ", version, names::validate_dns1035_label);
     let messages = match api_version.split_once('/') {
         None => of_version(api_version).collect(),
@@ -187,6 +192,7 @@ fn validate_conditions(conditions: Items<&Value>, errors: &mut Errors) {
             let value = text(&condition[field]);
             invalid_each(path.child(field), value, names::validate_qualified_name(value), errors);
         }
+
         required(condition, REASON, &path, errors);
         required(condition, MESSAGE, &path, errors);
     }

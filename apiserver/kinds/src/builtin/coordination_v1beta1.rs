@@ -65,6 +65,7 @@ fn validate(candidate: &Value) -> Errors {
     required(spec, LEASE_NAME, &Path::SPEC, &mut errors);
     let emulation = version(candidate, EMULATION_VERSION, &mut errors);
     required(spec, BINARY_VERSION, &Path::SPEC, &mut errors);
+
     let binary = version(candidate, BINARY_VERSION, &mut errors);
     if binary
         .zip(emulation.as_ref())
@@ -73,6 +74,7 @@ fn validate(candidate: &Value) -> Errors {
         let detail = "must be greater than or equal to `emulationVersion`";
         errors.push(FieldError::invalid(Path::SPEC.child(BINARY_VERSION), &spec[BINARY_VERSION], detail));
     }
+
     let strategy = text(candidate, STRATEGY);
     if strategy == OLDEST_EMULATION_VERSION && emulation.is_none_or(|version| version.cmp_precedence(&ZERO).is_eq()) {
         let detail = "must be specified when `strategy` is 'OldestEmulationVersion'";

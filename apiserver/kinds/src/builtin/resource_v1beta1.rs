@@ -94,6 +94,7 @@ fn default(object: &mut Value, of_v1: Option<fn(&mut Value)>) {
         |request: &mut Map| [ALLOCATION_MODE, COUNT].map(|name| lacks_class(request) && request.get(name).is_none());
     let were_unset: Vec<_> = requests(object).map(unset).collect();
     edit_as_v1(object, |object| of_v1.map(|hook| hook(object)));
+
     for (request, were_unset) in requests(object).zip(were_unset) {
         for (name, _) in [ALLOCATION_MODE, COUNT]
             .into_iter()
@@ -167,6 +168,7 @@ mod tests {
         let claim = |request: Value| json!({"spec": {"devices": {"requests": [request, alternatives]}}});
         let flat = claim(json!({"name": "a", "deviceClassName": "c", "adminAccess": false}));
         let nested = claim(json!({"name": "a", "exactly": {"deviceClassName": "c", "adminAccess": false}}));
+
         for (beta, mut v1) in [
             (json!({"spec": flat}), json!({"spec": nested})),
             (flat, nested),

@@ -52,6 +52,7 @@ fn validate(spec: &Value) -> Errors {
     if !spec[CONTROLLER_REF].is_null() {
         validate_controller(&spec[CONTROLLER_REF], &Path::SPEC.child(CONTROLLER_REF), &mut errors);
     }
+
     let groups = Items::<&Value>::of(&spec[POD_GROUPS]);
     let path = Path::SPEC.child(POD_GROUPS);
     match groups.len() {
@@ -66,6 +67,7 @@ fn validate_controller(reference: &Value, path: &Path, errors: &mut Errors) {
     if let Some(group) = reference[API_GROUP].as_str().filter(|group| !group.is_empty()) {
         invalid_each(path.child(API_GROUP), group, names::validate_dns1123_subdomain(group), errors);
     }
+
     for field in [KIND, NAME] {
         let text = reference[field].as_str().unwrap_or_default();
         required(reference, field, path, errors);

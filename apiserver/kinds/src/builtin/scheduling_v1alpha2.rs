@@ -91,6 +91,7 @@ mod tests {
         group_to_beta(&mut group);
         let beta = json!({"workloadRef": {"workloadName": "w", "templateName": "t"}, "disruptionMode": {"all": {}}});
         assert_eq!(group["spec"], beta);
+
         group_from_beta(&mut group);
         assert_eq!(group, alpha);
     }

@@ -104,6 +104,7 @@ fn validate_parameters(parameters: Entries<&str>, errors: &mut Errors) {
         errors.push(FieldError::too_long("parameters", PARAMETERS_MAX));
         return;
     }
+
     let mut bytes = 0;
     for (key, value) in parameters.iter() {
         if key.is_empty() {
@@ -111,6 +112,7 @@ fn validate_parameters(parameters: Entries<&str>, errors: &mut Errors) {
         }
         bytes += key.len() + value.len();
     }
+
     if bytes > PARAMETERS_BYTES_MAX {
         errors.push(FieldError::too_long("parameters", PARAMETERS_BYTES_MAX));
     }

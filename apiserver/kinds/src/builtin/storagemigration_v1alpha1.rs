@@ -88,6 +88,7 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         }
         return errors;
     }
+
     let version = Migration::of(new).status().resource_version();
     let invalid = |value: Value, detail: &str| FieldError::invalid("status.resourceVersion", &value, detail);
     match parse_int(version) {
@@ -97,6 +98,7 @@ fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
         }
         _ => {}
     }
+
     let mut converted = new.clone();
     to_v1(&mut converted);
     validate_progress(Migration::of(&converted), Migration::of(old), context, &mut errors);

@@ -145,6 +145,7 @@ fn pod_specs_that_need_a_gate_stay_updatable_without_it() {
     let rules = |action: &str| json!([{"action": action, "exitCodes": {"operator": "In", "values": [1]}}]);
     let sidecar = json!({"name": "s", "image": "i", "restartPolicy": "Always", "restartPolicyRules": rules("Restart")});
     let from_file = json!({"name": "A", "valueFrom": {"fileKeyRef": {"volumeName": "v", "path": "p", "key": "k"}}});
+
     for (gate, spec, message) in [
         (
             Gate::SELinuxMount,
@@ -219,10 +220,12 @@ fn enabled_pod_features_are_validated() {
         let source = merged(json!({"signerName": "example.com/a", "keyType": "ED25519"}), &source);
         json!({"volumes": [{"name": "v", "projected": {"sources": [{"podCertificate": source}]}}]})
     };
+
     let signals = Gate::ContainerStopSignals;
     let comparisons = Gate::TaintTolerationComparisonOperators;
     let certificates = Gate::PodCertificateRequest;
     create(&pod(certificate(json!({"credentialBundlePath": "b"}))), positions(certificates)[1]).unwrap();
+
     for (gate, spec, message) in [
         (signals, signal(Value::Null), "may not be set for containers with empty `spec.os.name`"),
         (signals, signal(json!({"name": "windows"})), r#"supported values: "SIGKILL", "SIGTERM""#),
@@ -249,6 +252,7 @@ fn spread_keys_are_merged_into_the_selector_only_with_the_gate() {
     let [off, on] = positions(Gate::MatchLabelKeysInPodTopologySpreadSelectorMerge);
     let expressions = "/spec/topologySpreadConstraints/0/labelSelector/matchExpressions";
     assert_eq!(create(&pod, off).unwrap().pointer(expressions), None);
+
     let with_keys = create(&pod, on).unwrap();
     assert_eq!(with_keys.pointer(expressions), Some(&json!([{"key": "k", "operator": "In", "values": ["v"]}])));
     assert_rejected(create(&with_keys, off), "exists in both matchLabelKeys and labelSelector");
@@ -295,6 +299,7 @@ fn the_defaulting_fix_completes_and_keeps_pod_level_resources() {
     let pod = pod(json!({"resources": {"requests": {"cpu": "1"}}, "containers": [limited]}));
     let [off, on] = positions(Gate::PodLevelResourcesFixDefaulting);
     assert_eq!(create(&pod, off).unwrap()["spec"]["resources"]["limits"], Value::Null);
+
     let old = create(&pod, on).unwrap();
     assert_eq!(old["spec"]["resources"]["limits"], json!({"cpu": "2"}));
     let omitted = json!({"spec": {"resources": null}});
@@ -326,6 +331,7 @@ fn a_template_with_sys_admin_may_later_forbid_escalation() {
     let admin = workload("Deployment", json!({}), &context(json!({"capabilities": {"add": ["CAP_SYS_ADMIN"]}})));
     let patch = json!({"spec": {"template": {"spec": context(json!({"allowPrivilegeEscalation": false}))}}});
     assert_rejected(create(&merged(admin.clone(), &patch), new), "CAP_SYS_ADMIN");
+
     let admin = create(&admin, old).unwrap();
     assert_rejected(update(&admin, "", patch.clone(), old), "CAP_SYS_ADMIN");
     update(&admin, "", patch, new).unwrap();
@@ -340,6 +346,7 @@ fn max_unavailable_is_dropped_or_defaulted_and_validated() {
     assert_eq!(stored(create(&with(0.into()), off)), Value::Null);
     assert_eq!(stored(create(&stateful_set(json!({})), on)), 1);
     assert_eq!(stored(update(&create(&with("50%".into()), on).unwrap(), "", relabel(), off)), "50%");
+
     for (value, message) in [
         (Value::from(0), "cannot be 0"),
         ("0%".into(), "cannot be 0"),
@@ -348,6 +355,7 @@ fn max_unavailable_is_dropped_or_defaulted_and_validated() {
     ] {
         assert_rejected(create(&with(value), on), message);
     }
+
     // Turning the gate on starts no new generation.
     let upgraded = update(&create(&stateful_set(json!({})), off).unwrap(), "", relabel(), on).unwrap();
     assert_eq!(upgraded["metadata"]["generation"], 1);
@@ -378,6 +386,7 @@ fn scaling_to_zero_needs_its_gate_and_a_metric_that_exists_without_pods() {
         &to_zero,
         "spec.minReplicas: Invalid value: 0: must be greater than or equal to 1",
     );
+
     let [_, on] = positions(Gate::HPAScaleToZero);
     assert_rejected(create(&autoscaler(json!({"minReplicas": -1})), on), "must be greater than or equal to 0");
     assert_rejected(
@@ -422,6 +431,7 @@ fn ambiguous_addresses_are_accepted_only_without_strict_validation() {
             json!({"addressType": "IPv4", "endpoints": [{"addresses": [ip]}]}),
         )
     };
+
     let peer = json!({"ipBlock": {"cidr": cidr}});
     for (object, message) in [
         (pod(json!({"hostAliases": [{"ip": ip}]})), "leading 0s"),

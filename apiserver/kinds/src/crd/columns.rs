@@ -36,6 +36,7 @@ pub fn compile(version: &CustomResourceDefinitionVersion) -> Vec<PrinterColumn> 
         // An invalid JSONPath drops that column and all later ones.
         return declared.iter().map_while(PrinterColumn::compile).collect();
     }
+
     let age = object!(CustomResourceColumnDefinition {
         NAME: "Age",
         TYPE: "date",
@@ -52,6 +53,7 @@ pub fn cells(columns: &[PrinterColumn], object: &Value, now_unix: i64) -> impl I
         codec::print_verbatim(object, &mut json);
         json.len()
     });
+
     let fits = move |bytes| bytes <= ROW_BYTES_MIN || bytes <= ROW_BYTES_MIN + ROW_OBJECT_FACTOR * *object_bytes;
     let mut bytes = 0;
     columns.iter().map(move |column| {

@@ -34,6 +34,7 @@ fn get_or_intern<T: Eq + Hash + ?Sized>(
     if let Some(existing) = interned.get(value) {
         return existing;
     }
+
     let leaked = leak();
     interned.insert(leaked);
     leaked

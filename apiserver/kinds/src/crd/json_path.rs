@@ -142,6 +142,7 @@ impl Slice {
             Some(0) if self.single => len,
             Some(to) => from_end(to),
         };
+
         let range = if from == to {
             0..0
         } else if (0..len).contains(&from) && (from..=len).contains(&to) {
@@ -184,6 +185,7 @@ impl FilterTest {
             FilterTest::Compare(comparison, right) => (comparison, right),
             FilterTest::Unknown => return None,
         };
+
         let single_match = |matches: Matches<'v>| match matches.ok()?.as_slice() {
             [] => Some(None),
             [single_match] => Some(Some(*single_match)),
@@ -211,6 +213,7 @@ impl Comparison {
             },
             _ => None,
         }?;
+
         Some(match self {
             Comparison::Equal => order == Ordering::Equal,
             Comparison::NotEqual => order != Ordering::Equal,

@@ -87,6 +87,7 @@ impl CelValidator {
             let child = subschema(child).filter(|child| has_rules(child))?;
             Some(Box::new(Self::compile_node(child, types.as_ref().and_then(|types| types.inner().cloned()), compile)))
         };
+
         let property = |(name, child): (&str, &JSONSchemaProps)| {
             let types = types
                 .as_ref()?
@@ -95,6 +96,7 @@ impl CelValidator {
                 .or_else(|| Schema::from_openapi(child, false))?;
             Some((name.to_owned(), Self::compile_node(child, Some(types), compile)))
         };
+
         let rules: Box<[_]> = match &types {
             Some(types) => compile_own_rules(schema, types, compile),
             None => own_rules(schema)
@@ -102,6 +104,7 @@ impl CelValidator {
                 .map(|_| Err(format!("rule compiler initialization error: {NO_TYPE}")))
                 .collect(),
         };
+
         CelValidator {
             kind: schema.r#type().to_owned(),
             properties: schema
@@ -144,6 +147,7 @@ impl CelValidator {
         if !has_rules(schema) {
             return errors;
         }
+
         let validator = Self::compile_node(schema, Schema::from_openapi(schema, false), Rule::check_and_compile);
         for old in [Some(new), None] {
             if errors.is_empty() {
@@ -212,6 +216,7 @@ impl Rule {
         let program = |source: &str| types.compile(source, optional_old);
         let message_expression = Some(rule.message_expression()).filter(|source| !source.is_empty());
         let message_program = message_expression.and_then(|source| program(source).ok());
+
         let program = program(rule.rule())?;
         let field = field_path::resolve(schema, rule.field_path(), Notation::DotsOrBrackets);
         Ok(Rule {
@@ -279,6 +284,7 @@ impl CelEvaluation<'_> {
         if new.is_null() {
             return Ok(());
         }
+
         // Values are compared only once a rule has failed.
         let compared = LazyCell::new(|| old.is_some_and(|old| node.is_unchanged(new, old)));
         let compare: &dyn Fn() -> bool = &|| *compared;
@@ -287,6 +293,7 @@ impl CelEvaluation<'_> {
         } else {
             is_unchanged
         };
+
         for rule in &validator.rules {
             match rule {
                 Ok(rule) => {
@@ -295,6 +302,7 @@ impl CelEvaluation<'_> {
                 Err(cause) => self.errors.push(unevaluated_error(validator, field_path, cause)),
             }
         }
+
         let root = Path::new("");
         let path = field_path.unwrap_or(&root);
         match new {
@@ -346,6 +354,7 @@ impl CelEvaluation<'_> {
         let before = old
             .filter(|old| !old.is_null())
             .map(|old| Cel::from_json(old, &validator.schema));
+
         let mut variables = vec![("self", Cel::from_json(new, &validator.schema))];
         match (rule.is_transition, rule.optional_old, before.clone()) {
             (false, ..) => {}
@@ -354,10 +363,12 @@ impl CelEvaluation<'_> {
             // A transition rule is skipped if there is no old value.
             (true, false, None) => return Ok(()),
         }
+
         let result = self.evaluate(&rule.program, &variables);
         if result.as_ref().is_ok_and(|value| value.as_bool() == Some(true)) {
             return Ok(());
         }
+
         // A message sees the plain old value, and only beside a transition rule.
         variables.truncate(1);
         variables.extend(
@@ -365,6 +376,7 @@ impl CelEvaluation<'_> {
                 .filter(|_| validator.has_transition_rule)
                 .map(|before| ("oldSelf", before)),
         );
+
         let invalid = |cause: String| unevaluated_error(validator, field_path, &cause);
         let cause = match result {
             Ok(_) => match self.message(rule, &variables) {
@@ -407,6 +419,7 @@ impl CelEvaluation<'_> {
             Some((program, Err(Error::OverBudget))) => return Err(program.source()),
             evaluated => evaluated.and_then(|(_, evaluated_message)| evaluated_message.ok()),
         };
+
         let evaluated_message = evaluated_message.as_ref().and_then(Cel::as_str).map(str::trim);
         let evaluated_message = evaluated_message
             .filter(|text| !text.is_empty() && text.len() <= MESSAGE_BYTES_MAX && !text.contains('\n'));
@@ -444,6 +457,7 @@ fn rule_error(
         (Some(path), "") => path.to_string(),
         (Some(path), relative) => format!("{path}.{relative}"),
     };
+
     // Objects and lists are too long to include in a message.
     let is_scalar = value.is_none() || !matches!(validator.kind.as_str(), "object" | "array");
     let type_name = Value::from(validator.kind.as_str());

@@ -31,6 +31,7 @@ fn validate_subschema(schema: &Props, in_meta: Option<Surround>, features: Featu
         Some(surround) => surround(value),
         None => value,
     };
+
     if !schema.default().is_null() {
         validate_default(schema, in_meta, features, &path.child(Props::DEFAULT), errors);
     }
@@ -38,6 +39,7 @@ fn validate_subschema(schema: &Props, in_meta: Option<Surround>, features: Featu
         let as_item: Surround = &|value| surround(vec![value].into());
         validate_subschema(item, in_meta.is_some().then_some(as_item), features, &path.child(Props::ITEMS), errors);
     }
+
     let properties = path.child(Props::PROPERTIES);
     for (name, property) in schema.properties().iter() {
         let as_member: Surround = &|value| surround(Map::from_iter([(name.to_owned(), value)]).into());
@@ -53,6 +55,7 @@ fn validate_default(schema: &Props, in_meta: Option<Surround>, features: Feature
     if in_meta.is_none() && has_unknown_fields(default, schema, false) {
         errors.push(FieldError::invalid(path, default, "must not have unknown fields"));
     }
+
     let mut found = match in_meta {
         Some(surround) => metadata_problem(surround(default.clone()), features)
             .map(|problem| {
@@ -64,6 +67,7 @@ fn validate_default(schema: &Props, in_meta: Option<Surround>, features: Feature
     if found.is_empty() {
         found = SchemaValidator::for_default(&path.to_string(), features).validate(&node, default, None);
     }
+
     if found.is_empty() {
         found = CelValidator::validate_default(schema, &node, features, path);
     }
@@ -84,6 +88,7 @@ fn metadata_problem(mut resource: Value, features: Features) -> Option<String> {
             resource.set_member(field, "any".into());
         }
     }
+
     let schema = json!({"type": "object", EMBEDDED: true});
     let schema = Props::of(&schema);
     let errors = validate_resources(resource, schema, &SchemaNode::compile(schema), features, &Path::new(""));
@@ -124,6 +129,7 @@ pub fn prune_metadata(schema: &mut Value) {
     if !default.is_null() && custom::coerce(&mut default, &custom::compile_value(schema), "").is_none() {
         schema[Props::DEFAULT] = default;
     }
+
     schema.get_mut(Props::ITEMS).into_iter().for_each(prune_metadata);
     if let Some(properties) = schema.get_mut(Props::PROPERTIES).and_then(Value::as_object_mut) {
         properties.values_mut().for_each(prune_metadata);

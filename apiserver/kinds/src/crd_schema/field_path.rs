@@ -28,6 +28,7 @@ pub fn resolve<'s>(mut schema: &'s Props, path: &str, notation: Notation) -> Res
             }
             _ => return Err(format!("expected [ or . but got: {token}")),
         };
+
         if schema.properties().is_empty() && !schema.additional_properties().is_null() {
             schema = Props::of(schema.additional_properties());
             printed.extend(["[", name.as_str(), "]"]);

@@ -90,6 +90,7 @@ impl SchemaNode {
             let [min, max] = [min, max].map(|bound| u64::try_from(bound?).ok());
             Bounds { min, max }
         };
+
         let strings = |list: Items<&str>| list.iter().map(str::to_owned).collect::<Vec<_>>();
         let compile_each = |list: Items<&JSONSchemaProps>| list.iter().map(SchemaNode::compile).collect();
         let compile_child = |child: &Value| subschema(child).map(SchemaNode::compile).map(Box::new);
@@ -98,6 +99,7 @@ impl SchemaNode {
             "" => Vec::new(),
             name => vec![name.to_owned()],
         };
+
         SchemaNode {
             numbers: NumberConstraints::compile(schema),
             format: schema.format().to_owned(),

@@ -53,6 +53,7 @@ pub fn conversion_error(schema: &Props) -> Option<String> {
             return Some(format!("OpenAPIV3Schema '{display_name}' is not supported"));
         }
     }
+
     if has_tuple_items(schema) {
         return Some("OpenAPIV3Schema 'items' must be a schema, but is an array".to_owned());
     }
@@ -117,6 +118,7 @@ fn validate_invariants(schema: &Props, level: Level, path: &Path, errors: &mut E
     if let Some(item) = subschema(item) {
         self::validate_invariants(item, Level::Item, &path.child(Props::ITEMS), errors);
     }
+
     let properties = path.child(Props::PROPERTIES);
     for (name, inner) in schema.properties().iter() {
         self::validate_invariants(inner, Level::Field, &properties.key(name), errors);
@@ -127,12 +129,14 @@ fn validate_invariants(schema: &Props, level: Level, path: &Path, errors: &mut E
     if let Some(additional) = subschema(additional) {
         self::validate_invariants(additional, Level::Field, &path.child(Props::ADDITIONAL_PROPERTIES), errors);
     }
+
     for extension in [PRESERVE, EMBEDDED] {
         if schema.x_kubernetes_int_or_string() && schema[extension] == true {
             let detail = "must be false if x-kubernetes-int-or-string is true";
             errors.push(FieldError::invalid(path.child(extension), &true.into(), detail));
         }
     }
+
     let in_all_of = schema.all_of().first().is_some_and(|first| is_int_or_string(first.any_of()));
     validate_value_validation(schema, [is_int_or_string(schema.any_of()), in_all_of], path, errors);
     validate_type(schema, level, path, errors);
@@ -141,14 +145,17 @@ fn validate_invariants(schema: &Props, level: Level, path: &Path, errors: &mut E
         let detail = "must not be used if x-kubernetes-embedded-resource is set";
         errors.push(FieldError::forbidden(path.child(Props::ADDITIONAL_PROPERTIES), detail));
     }
+
     if embedded && schema[PRESERVE] != true && schema.properties().is_empty() {
         let detail = "must not be empty if x-kubernetes-embedded-resource is true without \
                       x-kubernetes-preserve-unknown-fields";
         errors.push(FieldError::required(properties, detail));
     }
+
     if embedded || level == Level::Root {
         validate_meta_field_types(schema.properties(), &properties, errors);
     }
+
     let metadata = schema.properties().get("metadata").and_then(Props::present);
     if level == Level::Root && metadata.is_some_and(|metadata| !constrains_only_names(metadata)) {
         let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
@@ -168,6 +175,7 @@ fn validate_type(schema: &Props, level: Level, path: &Path, errors: &mut Errors)
         };
         errors.push(FieldError::required(path.child(Props::TYPE), &format!("must not be empty {location}")));
     }
+
     if level == Level::Root && !kind.is_empty() && kind != "object" {
         errors.push(FieldError::invalid(path.child(Props::TYPE), &kind.into(), "must be object at the root"));
     }
@@ -219,9 +227,11 @@ fn validate_value_validation(schema: &Props, skipped: [bool; 2], path: &Path, er
             }
         }
     }
+
     if schema.not().is_object() {
         validate_nested_value_validation(schema.not(), false, &path.child(Props::NOT), errors);
     }
+
     let source = schema.pattern();
     if let Err(cause) = pattern::check(source) {
         let detail = format!("must be a valid regular expression, but isn't: {cause}");
@@ -235,6 +245,7 @@ fn validate_nested_value_validation(schema: &Props, skip_any: bool, path: &Path,
     if let Some(item) = subschema(schema.items()) {
         validate_nested_value_validation(item, false, &path.child(Props::ITEMS), errors);
     }
+
     let properties = path.child(Props::PROPERTIES);
     for (name, inner) in schema.properties().iter() {
         validate_nested_value_validation(inner, false, &properties.key(name), errors);
@@ -243,6 +254,7 @@ fn validate_nested_value_validation(schema: &Props, skip_any: bool, path: &Path,
             errors.push(FieldError::forbidden(properties.key(name), detail));
         }
     }
+
     for (detail, keys) in [
         ("must be empty to be structural", &[Props::TYPE, Props::TITLE, Props::DESCRIPTION, LIST_KEYS, RULES][..]),
         ("must be undefined to be structural", &[Props::DEFAULT, Props::ADDITIONAL_PROPERTIES, LIST_TYPE, MAP_TYPE]),
@@ -262,6 +274,7 @@ fn validate_completeness(conditions: &Props, schema: &Props, paths: [&Path; 2], 
     if conditions.not().is_object() {
         validate_nested_completeness(conditions.not(), schema, [schema_path, &path.child(Props::NOT)], errors);
     }
+
     for (key, schemas) in combinators(conditions) {
         let list = path.child(key);
         for (i, inner) in schemas.iter().enumerate() {
@@ -277,11 +290,13 @@ fn validate_nested_completeness(condition: &Props, schema: &Props, paths: [&Path
         errors.push(FieldError::required(schema_path, &format!("because it is defined in {path}")));
         return;
     }
+
     validate_completeness(condition, schema, paths, errors);
     if let Some(item) = subschema(condition.items()) {
         let paths = [&schema_path.child(Props::ITEMS), &path.child(Props::ITEMS)];
         validate_nested_completeness(item, Props::of(schema.items()), paths, errors);
     }
+
     let schema_properties = schema_path.child(Props::PROPERTIES);
     let validation_properties = path.child(Props::PROPERTIES);
     for (name, inner) in condition.properties().iter() {

@@ -58,6 +58,7 @@ fn set_condition(status: &mut Value, kind: &str, is_true: bool, reason: &str, me
             MESSAGE: message,
         })
     };
+
     let status = Status::of_mut(status);
     let old = status.conditions_mut().items().find(|c| c.r#type() == kind);
     match old {
@@ -82,6 +83,7 @@ fn accept_names<'v>(crd: &Crd, group: impl Iterator<Item = &'v Value>, now: &str
     if equal(requested, current) {
         return None;
     }
+
     let mut resources = BTreeSet::new();
     let mut kinds = BTreeSet::new();
     for names in group.map(|other| Crd::of(other).status().accepted_names()) {
@@ -89,6 +91,7 @@ fn accept_names<'v>(crd: &Crd, group: impl Iterator<Item = &'v Value>, now: &str
         resources.extend(names.short_names().iter());
         kinds.extend([names.kind(), names.list_kind()]);
     }
+
     let mut accepted = if current.is_object() { current.to_value() } else { json!({}) };
     let names = Names::of_mut(&mut accepted);
     let mut conflict = None;
@@ -96,6 +99,7 @@ fn accept_names<'v>(crd: &Crd, group: impl Iterator<Item = &'v Value>, now: &str
     for (key, reason) in [(Names::PLURAL, "PluralConflict"), (Names::SINGULAR, "SingularConflict")] {
         accept_name(key, reason, &resources, requested, current, names, &mut conflict);
     }
+
     if requested.short_names() != current.short_names() {
         let new = requested
             .short_names()
@@ -108,6 +112,7 @@ fn accept_names<'v>(crd: &Crd, group: impl Iterator<Item = &'v Value>, now: &str
             many => conflict = Some(("ShortNamesConflict", format!("[{}]", many.join(", ")))),
         }
     }
+
     for (key, reason) in [(Names::KIND, "KindConflict"), (Names::LIST_KIND, "ListKindConflict")] {
         accept_name(key, reason, &kinds, requested, current, names, &mut conflict);
     }
@@ -119,6 +124,7 @@ fn accept_names<'v>(crd: &Crd, group: impl Iterator<Item = &'v Value>, now: &str
         Some((reason, message)) => set_condition(&mut status, NAMES_ACCEPTED, false, reason, message, now),
         None => set_condition(&mut status, NAMES_ACCEPTED, true, "NoConflicts", "no conflicts found", now),
     }
+
     if !is_condition_true(crd, ESTABLISHED) {
         let (reason, message) = match conflict {
             None => ("Installing", "the initial names have been accepted"),
@@ -153,6 +159,7 @@ fn update_approval_condition(crd: &Crd, now: &str) -> Option<Value> {
     if !approval::is_protected(crd.spec().group()) {
         return None;
     }
+
     let (is_true, reason) = match approval::approval_state(crd) {
         Approval::Missing => (false, "MissingAnnotation"),
         Approval::Invalid => (false, "InvalidAnnotation"),
@@ -173,6 +180,7 @@ fn establish(crd: &Crd, now: &str) -> Option<Value> {
     {
         return None;
     }
+
     let mut status = crd.status().to_value();
     let bundle = crd.spec().conversion().webhook().client_config().ca_bundle();
     let (is_true, reason, message) = if bundle.is_empty() || ca_bundle::no_certificate(bundle).is_none() {
@@ -192,6 +200,7 @@ pub fn mark_deleted(crd: &mut Value, now: &str) {
     if !meta.finalizers().contains(CLEANUP_FINALIZER) {
         meta.finalizers_mut().push(CLEANUP_FINALIZER);
     }
+
     let message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon";
     set_condition(crd.status_mut().or_insert(), TERMINATING, true, "InstanceDeletionPending", message, now);
 }
@@ -203,6 +212,7 @@ pub fn deletion_failed_status(crd: &Value, error: &str, now: &str) -> Option<Val
     if has_deletion_failed(crd) {
         return None;
     }
+
     let mut status = crd.status().to_value();
     set_condition(
         &mut status,
@@ -225,6 +235,7 @@ pub fn deletion_in_progress_status(crd: &Value, now: &str) -> Option<Value> {
     if has_deletion_failed(crd) {
         return None;
     }
+
     let mut status = crd.status().to_value();
     set_condition(
         &mut status,
@@ -279,6 +290,7 @@ mod tests {
             [("NamesAccepted", "True", "NoConflicts"), ("Established", "False", "Installing")]
         );
         assert_eq!(status["acceptedNames"], crd["spec"]["names"]);
+
         let crd = with(crd, status);
         assert!(!is_established(&crd) && accept_names(Crd::of(&crd), [&crd].into_iter(), NOW).is_none());
         let crd = with(crd.clone(), establish(Crd::of(&crd), NOW).unwrap());
@@ -296,12 +308,14 @@ mod tests {
             reasons(&status),
             [("NamesAccepted", "False", "ListKindConflict"), ("Established", "False", "NotAccepted"),]
         );
+
         let second = with(second, status);
         assert!(
             accept_names(Crd::of(&second), [&first, &second].into_iter(), "later").is_none(),
             "the status is unchanged"
         );
         assert!(establish(Crd::of(&second), NOW).is_none());
+
         // The names are free again.
         let status = accept_names(Crd::of(&second), [&second].into_iter(), NOW).unwrap();
         assert_eq!(status["acceptedNames"], second["spec"]["names"]);

@@ -31,6 +31,7 @@ fn parse(version: &str) -> Option<(Stage, u64, u64)> {
     } else {
         (rest, "1", Stage::Stable)
     };
+
     let number = |text: &str| {
         let legal = !text.starts_with('0') && text.bytes().all(|b| b.is_ascii_digit());
         if legal { text.parse().ok() } else { None }

@@ -73,6 +73,7 @@ fn pool_name(text: &str, path: Path, errors: &mut Errors) {
     if text.len() > POOL_NAME_BYTES_MAX {
         errors.push(FieldError::too_long(path, POOL_NAME_BYTES_MAX));
     }
+
     for (index, segment) in text.split('/').enumerate() {
         let prefix = format!("segment {index}: ");
         match segment {
@@ -92,6 +93,7 @@ fn fully_qualified_name(text: &str, path: Path, errors: &mut Errors) {
     if name.contains('/') {
         return errors.push(FieldError::invalid(path, &text.into(), "must not contain more than one slash"));
     }
+
     if domain.len() > DOMAIN_BYTES_MAX {
         errors.push(FieldError::too_long(path, DOMAIN_BYTES_MAX));
     }
@@ -99,6 +101,7 @@ fn fully_qualified_name(text: &str, path: Path, errors: &mut Errors) {
         "" => errors.push(FieldError::invalid(path, &"".into(), "prefix must not be empty")),
         _ => invalid_each(path, domain, long_name(domain, "prefix: "), errors),
     }
+
     match name {
         "" => errors.push(FieldError::invalid(path, &"".into(), "name must not be empty")),
         _ => identifier(name, path, errors),

@@ -71,6 +71,7 @@ pub fn of(definition: &str, field: &str, features: Features) -> Vec<&'static Rul
         }
         rules
     });
+
     let all = RULES.get(definition).and_then(|fields| fields.get(field)).into_iter().flatten();
     let applies = |gated: &&GatedRule| gated.condition.is_none_or(|(gate, is_on)| features.enabled(gate) == is_on);
     all.filter(applies).map(|gated| &gated.rule).collect()
@@ -105,6 +106,7 @@ fn parse(text: &'static str) -> Option<Rule> {
     if let Some(rule) = text.strip_prefix("each:") {
         return parse_scalar(rule).map(Rule::EachItem);
     }
+
     Some(match text.split_once('=').unwrap_or((text, "")) {
         ("forbidden", _) => Rule::Forbidden,
         ("immutable", _) => Rule::Immutable,

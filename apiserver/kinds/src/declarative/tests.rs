@@ -77,6 +77,7 @@ fn an_update_is_checked_where_it_changes_an_item() {
 fn a_rule_follows_its_gate() {
     let spec = json!({"schedulingPolicy": {"basic": {}}, "preemptionPolicy": "Always"});
     assert_eq!(messages("PodGroup", spec.clone(), None, defaults()), ["spec.preemptionPolicy: Forbidden"]);
+
     let enabled = messages("PodGroup", spec, None, defaults().with(Gate::PodGroupPreemptionPolicy, true));
     assert!(
         enabled

@@ -140,10 +140,12 @@ pub fn prepare_update(descriptor: &ResourceDescriptor, new: &mut Value, old: &Va
         copy_status(new, &requested);
         return;
     }
+
     metadata::prepare_update(new, old);
     if descriptor.has_status() {
         copy_status(new, old);
     }
+
     let same = |name: &str| new.get(name) == old.get(name);
     let differs = |object: &Value| {
         object

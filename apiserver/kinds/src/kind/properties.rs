@@ -109,6 +109,7 @@ impl Kind {
         if let Some(fill) = self.descriptor.hooks.fill_zero_values {
             fill(&mut object);
         }
+
         let mut out = Vec::with_capacity(256);
         // Avoid compiling a custom kind's schema for such a small object.
         if self.is_unstructured() {
@@ -167,6 +168,7 @@ impl Kind {
         if selectable {
             return Ok(());
         }
+
         if has_field_list {
             return Err((self.descriptor.unknown_field_error)(field));
         }

@@ -101,6 +101,7 @@ fn update_errors_are_in_upstream_order() {
             }
             fields
         };
+
         let errors = kind.validate_update(
             &object(after, json!({"no key": ""})),
             &object(before, json!({})),
@@ -154,9 +155,11 @@ fn duplicate_owner_references_are_removed() {
             Some("a, b, a"),
         ),
     ];
+
     for (owners, kept, removed) in table {
         let mut object = json!({"metadata": {"ownerReferences": owners}});
         assert_eq!(dedup_owner_references(&mut object).as_deref(), removed, "{owners:?}");
+
         let expected: Vec<&Value> = kept.iter().map(|index| &owners[*index]).collect();
         assert_eq!(
             object["metadata"]["ownerReferences"]

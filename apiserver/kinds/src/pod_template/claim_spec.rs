@@ -32,6 +32,7 @@ pub fn validate_update(
             "at least 1 access mode is required",
         ));
     }
+
     if spec.selector().is_object() {
         let any_value = label_selector::has_invalid_value(old.selector());
         label_selector::validate_with(
@@ -41,6 +42,7 @@ pub fn validate_update(
             errors,
         );
     }
+
     validate_access_modes(modes, path, errors);
     let field = path.child(PersistentVolumeClaimSpec::RESOURCES);
     match spec.resources().requests().raw().get("storage").and_then(resources::quantity) {
@@ -51,6 +53,7 @@ pub fn validate_update(
         }
         Some(_) => {}
     }
+
     validate_class_name(spec.storage_class_name(), path.child(PersistentVolumeClaimSpec::STORAGE_CLASS_NAME), errors);
     optional_one_of(spec, PersistentVolumeClaimSpec::VOLUME_MODE, &["Block", "Filesystem"], path, errors);
     let allows_any_group = old.data_source().api_group().or(old.data_source_ref().api_group()).is_some();
@@ -76,6 +79,7 @@ fn validate_data_sources(spec: &PersistentVolumeClaimSpec, allows_any_group: boo
             validate_data_source(data_source, allows_any_group, &path.child(key), errors);
         }
     }
+
     if source.is_object() && reference.is_object() {
         let [a, b] = [source, reference].map(|source| (source.api_group(), source.kind(), source.name()));
         let detail = match reference.namespace().unwrap_or_default() {
@@ -93,6 +97,7 @@ fn validate_data_source(source: &TypedObjectReference, allows_any_group: bool, p
     required(source, TypedObjectReference::KIND, path, errors);
     let group = source.api_group().unwrap_or_default();
     let kind = source.kind();
+
     if group.is_empty() {
         if kind != "PersistentVolumeClaim" {
             let detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
@@ -106,6 +111,7 @@ fn validate_data_source(source: &TypedObjectReference, allows_any_group: bool, p
             errors,
         );
     }
+
     let namespace = source.namespace().unwrap_or_default();
     if !namespace.is_empty() {
         invalid_each(
@@ -129,6 +135,7 @@ pub fn validate_access_modes(modes: Items<&str>, path: &Path, errors: &mut Error
             &ACCESS_MODES,
         ));
     }
+
     if modes.contains("ReadWriteOncePod") && modes.iter().filter(is_supported).any(|mode| mode != "ReadWriteOncePod") {
         let detail = "may not use ReadWriteOncePod with other access modes";
         errors.push(FieldError::forbidden(path.child(PersistentVolumeClaimSpec::ACCESS_MODES), detail));

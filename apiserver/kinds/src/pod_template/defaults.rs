@@ -42,6 +42,7 @@ pub fn default_pod_spec(spec: &mut PodSpec) {
     if spec.is_stored() {
         return;
     }
+
     sync_service_account_alias(spec);
     spec.dns_policy_mut().set_default("ClusterFirst");
     spec.restart_policy_mut().set_default("Always");
@@ -52,6 +53,7 @@ pub fn default_pod_spec(spec: &mut PodSpec) {
     for list in CONTAINER_LISTS {
         container_list_mut(spec, list).for_each(default_container);
     }
+
     resources::round_up(spec.overhead_mut().raw());
     if let Some(requirements) = spec.resources_mut().existing() {
         default_requirements(requirements);
@@ -74,11 +76,13 @@ fn default_container(container: &mut Container) {
         let policy = image::default_pull_policy(container.image());
         container.image_pull_policy_mut().set(policy);
     }
+
     container.termination_message_path_mut().set_default("/dev/termination-log");
     container.termination_message_policy_mut().set_default("File");
     for port in container.ports_mut().items() {
         port.protocol_mut().set_default("TCP");
     }
+
     for source in container
         .env_mut()
         .items()
@@ -91,14 +95,17 @@ fn default_container(container: &mut Container) {
             file.optional_mut().set_default(false);
         }
     }
+
     if let Some(requirements) = container.resources_mut().existing() {
         default_requirements(requirements);
     }
+
     for slot in [Container::liveness_probe_mut, Container::readiness_probe_mut, Container::startup_probe_mut] {
         if let Some(probe) = slot(container).existing() {
             default_probe(probe);
         }
     }
+
     if let Some(lifecycle) = container.lifecycle_mut().existing() {
         for slot in [Lifecycle::post_start_mut, Lifecycle::pre_stop_mut] {
             if let Some(action) = slot(lifecycle).existing().and_then(|handler| handler.http_get_mut().existing()) {
@@ -140,6 +147,7 @@ pub fn default_host_ports(spec: &mut PodSpec) {
     if !spec.host_network() {
         return;
     }
+
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         for port in container_list_mut(spec, list).flat_map(|container| container.ports_mut().items()) {
             let number = port[ContainerPort::CONTAINER_PORT].clone();

@@ -28,12 +28,14 @@ fn drop_image_volumes(spec: &mut PodSpec, old: Option<&PodSpec>, features: Featu
     if features.enabled(Gate::ImageVolume) || !has_images(spec) || old.is_some_and(has_images) {
         return;
     }
+
     let images = spec.volumes().iter().filter(|volume| is_image(volume));
     let names: HashSet<String> = images.map(|volume| volume.name().to_owned()).collect();
     spec.volumes_mut().retain(|volume| !is_image(volume));
     if spec.volumes().is_empty() {
         spec.volumes_mut().remove();
     }
+
     for list in CONTAINER_LISTS {
         for container in container_list_mut(spec, list) {
             container.volume_mounts_mut().retain(|mount| !names.contains(mount.name()));
@@ -46,6 +48,7 @@ fn drop_restart_rules(spec: &mut PodSpec, old: Option<&PodSpec>, features: Featu
     if features.enabled(Gate::ContainerRestartRules) || !has_restart_rules(spec) || old.is_some_and(has_restart_rules) {
         return;
     }
+
     for list in CONTAINER_LISTS {
         for container in container_list_mut(spec, list) {
             container.restart_policy_rules_mut().remove();
@@ -80,6 +83,7 @@ mod tests {
             "containers": [{"restartPolicy": "Always", "restartPolicyRules": [{"action": "Restart"}]}],
             "initContainers": [{"restartPolicy": "Never"}, {"restartPolicy": "Always"}],
         }));
+
         let without = workload(json!({"containers": [{}], "initContainers": [{}, {"restartPolicy": "Always"}]}));
         for (enabled, old, expected) in [
             (true, None, &with_rules),

@@ -27,6 +27,7 @@ fn parse(image: &str) -> Option<Reference<'_>> {
     if digest.is_none() && image.len() == 64 && is_lower_hex(image) {
         return None;
     }
+
     let (domain, rest) = match image.split_once('/') {
         Some((first, rest)) if is_host(first) && is_domain(first) => (first, rest),
         _ => ("docker.io", image),
@@ -35,6 +36,7 @@ fn parse(image: &str) -> Option<Reference<'_>> {
         Some((path, tag)) => (path, Some(tag)),
         None => (rest, None),
     };
+
     let is_official = matches!(domain, "docker.io" | "index.docker.io") && !path.contains('/');
     let implied_prefix = if is_official { "library/" } else { "" };
     let valid = implied_prefix.len() + path.len() <= PATH_BYTES_MAX

@@ -18,6 +18,7 @@ pub fn round_up(list: Option<&mut Value>) {
     let Some(map) = list.filter(|list| !list.is_stored()).and_then(Value::as_object_mut) else {
         return;
     };
+
     for value in map.values_mut() {
         // Only these notations can express less than a thousandth, so common values skip parsing.
         let fine = value
@@ -111,6 +112,7 @@ fn default_pod_limits(spec: &mut PodSpec) {
         let Some(request) = spec.resources().requests().get(&name).and_then(parse_quantity) else {
             continue;
         };
+
         if is_pod_level(&name)
             && !spec.resources().limits().contains_key(&name)
             && all_containers(spec).all(|(.., container)| container.resources().limits().contains_key(&name))
@@ -133,6 +135,7 @@ pub fn aggregate(spec: &PodSpec, which: impl AsKey) -> BTreeMap<String, Quantity
     for container in spec.containers() {
         add(&mut total, &container.resources()[&which]);
     }
+
     let mut sidecars: BTreeMap<String, Quantity> = BTreeMap::new();
     let mut largest: BTreeMap<String, Quantity> = BTreeMap::new();
     for container in spec.init_containers() {
@@ -150,6 +153,7 @@ pub fn aggregate(spec: &PodSpec, which: impl AsKey) -> BTreeMap<String, Quantity
             raise_to(&mut largest, &with_sidecars);
         }
     }
+
     raise_to(&mut total, &largest);
     total
 }
@@ -208,6 +212,7 @@ fn qos_class_of<'a>(requirements: impl IntoIterator<Item = &'a ResourceRequireme
             guaranteed &= limit.is_some() && request == limit;
         }
     }
+
     match (any, guaranteed) {
         (false, _) => "BestEffort",
         (true, true) => "Guaranteed",
@@ -228,6 +233,7 @@ mod tests {
             default_requests_from_limits(PodSpec::of_mut(&mut spec));
             qos_class(Pod::of(&json!({"spec": spec})), Features::default())
         };
+
         let all = json!({"cpu": "1", "memory": "1Gi"});
         for (resources, class) in [
             (json!({}), "BestEffort"),
@@ -248,6 +254,7 @@ mod tests {
             default_pod_level(PodSpec::of_mut(&mut spec));
             spec["resources"].take()
         };
+
         let cpu = json!({"requests": {"cpu": "1"}});
         assert_eq!(defaulted(json!({"requests": {"memory": "1Gi"}}), &cpu), json!({"requests": {"memory": "1Gi"}}));
         assert_eq!(
@@ -259,6 +266,7 @@ mod tests {
             json!({"limits": {"hugepages-2Mi": "2Mi"},
                 "requests": {"memory": "1Gi", "cpu": "1", "hugepages-2Mi": "2Mi"}})
         );
+
         let requested = json!({"requests": {"hugepages-2Mi": "4Mi"}});
         assert_eq!(defaulted(requested.clone(), &container_resources), requested);
     }
@@ -284,6 +292,7 @@ mod tests {
         let both =
             json!({"resources": {"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "2", "memory": "1Gi"}}});
         let cpu = json!({"resources": {"requests": {"cpu": "1"}, "limits": {"cpu": "1"}}});
+
         for (given, expected) in [
             (json!({}), json!({})),
             (

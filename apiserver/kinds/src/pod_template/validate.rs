@@ -110,6 +110,7 @@ fn validate_token_volumes(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     if !spec.service_account_name().is_empty() {
         return;
     }
+
     let volumes = path.child(PodSpec::VOLUMES);
     for (i, volume) in spec.volumes().iter().enumerate() {
         let volume_path = volumes.index(i);
@@ -138,6 +139,7 @@ fn validate_pod_spec(
     if spec.termination_grace_period_seconds().is_none() {
         errors.push(FieldError::required(path.child(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS), ""));
     }
+
     let name = if is_pod { meta.name() } else { "" };
     let rules = volumes::Rules::new(is_pod, options);
     let volumes = volumes::validate(spec.volumes(), name, rules, &path.child(PodSpec::VOLUMES), errors);
@@ -155,6 +157,7 @@ fn validate_pod_spec(
         options,
         had_partial_huge_pages: OnceCell::new(),
     };
+
     let is_static = is_pod && annotations::is_mirror(meta);
     resource_lists::validate_pod_claims(
         spec.resource_claims(),
@@ -166,6 +169,7 @@ fn validate_pod_spec(
     if options.features.enabled(Gate::PodLevelResources) {
         resource_lists::validate_pod_level(&pod, path, errors);
     }
+
     containers::validate_host_network_ports(&pod, path, errors);
     required_one_of(spec, PodSpec::RESTART_POLICY, &["Always", "OnFailure", "Never"], path, errors);
     let dns_policies = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
@@ -178,6 +182,7 @@ fn validate_pod_spec(
         &path.child(PodSpec::AFFINITY),
         errors,
     );
+
     validate_dns_config(spec, options.features, path, errors);
     validate_readiness_gates(spec, path, errors);
     scheduling::validate_gates(spec, path, errors);
@@ -194,6 +199,7 @@ fn validate_pod_spec(
         names::validate_dns1123_subdomain,
         errors,
     );
+
     // A runtime class may be unset, but not empty.
     if let Some(name) = spec.runtime_class_name() {
         invalid_each(path.child(PodSpec::RUNTIME_CLASS_NAME), name, names::validate_dns1123_subdomain(name), errors);
@@ -204,6 +210,7 @@ fn validate_pod_spec(
     if !spec.overhead().is_empty() {
         resource_lists::validate_overhead(spec.overhead().raw(), Some(&pod), &path.child(PodSpec::OVERHEAD), errors);
     }
+
     security::validate_os(spec, path, errors);
     pod_group::validate(spec, path, errors);
     env::validate_file_key_volumes(spec, path, errors);
@@ -236,12 +243,14 @@ fn validate_names_and_deadline(spec: &PodSpec, path: &Path, errors: &mut Errors)
     for (key, name) in [("serviceAccountName", spec.service_account_name()), ("nodeName", spec.node_name())] {
         validate_optional_name(path.child(key), name, names::validate_dns1123_subdomain, errors);
     }
+
     if let Some(seconds) = spec.active_deadline_seconds()
         && !(1..=i64::from(i32::MAX)).contains(&seconds)
     {
         let detail = format!("must be between 1 and {}, inclusive", i32::MAX);
         errors.push(FieldError::invalid(path.child(PodSpec::ACTIVE_DEADLINE_SECONDS), &seconds.into(), &detail));
     }
+
     for (key, name) in [("hostname", spec.hostname()), ("subdomain", spec.subdomain())] {
         validate_optional_name(path.child(key), name, names::validate_dns1123_label, errors);
     }
@@ -270,6 +279,7 @@ fn validate_hostname_override(spec: &PodSpec, path: &Path, errors: &mut Errors) 
     if spec.set_hostname_as_fqdn() == Some(true) {
         errors.push(FieldError::forbidden(field, "may not be specified when setHostnameAsFQDN is true"));
     }
+
     if spec.host_network() {
         errors.push(FieldError::forbidden(field, "may not be specified when hostNetwork is true"));
     }
@@ -293,6 +303,7 @@ fn validate_dns_config(spec: &PodSpec, features: Features, path: &Path, errors: 
         }
         return;
     }
+
     let servers = config.nameservers();
     if servers.len() > DNS_NAMESERVERS_MAX {
         let detail = format!("must not have more than {DNS_NAMESERVERS_MAX} nameservers");
@@ -301,17 +312,20 @@ fn validate_dns_config(spec: &PodSpec, features: Features, path: &Path, errors: 
     for (i, server) in servers.iter().enumerate() {
         validate_legacy_ip(field.child(PodDNSConfig::NAMESERVERS).index(i), server, features, errors);
     }
+
     let searches = config.searches();
     if searches.len() > DNS_SEARCHES_MAX {
         let detail = format!("must not have more than {DNS_SEARCHES_MAX} search paths");
         errors.push(FieldError::invalid(field.child(PodDNSConfig::SEARCHES), config.searches().raw(), &detail));
     }
+
     let bytes: usize = searches.iter().map(|s| s.len() + 1).sum();
     if bytes > DNS_SEARCH_BYTES_MAX + 1 {
         let detail =
             format!("must not have more than {DNS_SEARCH_BYTES_MAX} characters (including spaces) in the search list");
         errors.push(FieldError::invalid(field.child(PodDNSConfig::SEARCHES), config.searches().raw(), &detail));
     }
+
     for (i, search) in searches.iter().enumerate() {
         let name = search.strip_suffix('.').unwrap_or(search);
         if search != "." {
@@ -319,6 +333,7 @@ fn validate_dns_config(spec: &PodSpec, features: Features, path: &Path, errors: 
             invalid_each(field.child(PodDNSConfig::SEARCHES).index(i), name, messages, errors);
         }
     }
+
     for (i, option) in config.options().iter().enumerate() {
         if option.name().is_empty() {
             errors.push(FieldError::required(field.child(PodDNSConfig::OPTIONS).index(i), "must not be empty"));

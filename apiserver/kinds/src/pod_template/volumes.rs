@@ -22,12 +22,14 @@ pub fn default(volume: &mut Volume) {
         volume.empty_dir_mut().or_insert();
         return;
     }
+
     if let Some(source) = volume.secret_mut().existing() {
         source.default_mode_mut().set_default(FILE_MODE);
     }
     if let Some(source) = volume.config_map_mut().existing() {
         source.default_mode_mut().set_default(FILE_MODE);
     }
+
     if let Some(source) = volume.downward_api_mut().existing() {
         source.default_mode_mut().set_default(FILE_MODE);
         source.items_mut().items().for_each(default_downward_api_file);
@@ -35,6 +37,7 @@ pub fn default(volume: &mut Volume) {
     if let Some(source) = volume.projected_mut().existing() {
         default_projected(source);
     }
+
     if let Some(source) = volume.ephemeral_mut().existing()
         && let Some(template) = source.volume_claim_template_mut().existing()
     {
@@ -59,17 +62,20 @@ pub fn default_persistent_sources(volume: &mut Volume) {
     if let Some(source) = volume.iscsi_mut().existing() {
         source.iscsi_interface_mut().set_default("default");
     }
+
     if let Some(source) = volume.rbd_mut().existing() {
         source.pool_mut().set_default("rbd");
         source.user_mut().set_default("admin");
         source.keyring_mut().set_default("/etc/ceph/keyring");
     }
+
     if let Some(source) = volume.azure_disk_mut().existing() {
         source.caching_mode_mut().set_default("ReadWrite");
         source.kind_mut().set_default("Shared");
         source.fs_type_mut().set_default("ext4");
         source.read_only_mut().set_default(false);
     }
+
     if let Some(source) = volume.scale_io_mut().existing() {
         source.storage_mode_mut().set_default("ThinProvisioned");
         source.fs_type_mut().set_default("xfs");

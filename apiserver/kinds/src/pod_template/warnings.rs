@@ -68,6 +68,7 @@ pub fn for_name(object: &Value, use_of_name: &str) -> Option<String> {
     if messages.is_empty() {
         return None;
     }
+
     Some(format!(
         "metadata.name: this is used in {use_of_name}, which can result in surprising behavior; a DNS label is recommended: [{}]",
         messages.join(" ")
@@ -80,12 +81,14 @@ fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPath
     let path = &paths.spec;
     warn_deprecated_labels(spec, path, &mut warnings);
     warn_spread_constraints(spec, path, &mut warnings);
+
     let annotations = meta.annotations();
     for (key, message) in REMOVED_ANNOTATIONS {
         if annotations.contains_key(key) {
             warnings.push(format!("{}: {message}", paths.annotations.key(key)));
         }
     }
+
     volumes::warnings(spec.volumes(), &path.child(PodSpec::VOLUMES), &mut warnings);
     warn_duplicates(
         spec.host_aliases().iter().map(HostAlias::ip),
@@ -93,6 +96,7 @@ fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPath
         &path.child(PodSpec::HOST_ALIASES),
         &mut warnings,
     );
+
     let secrets = path.child(PodSpec::IMAGE_PULL_SECRETS);
     warn_duplicates(spec.image_pull_secrets().iter().map(LocalObjectReference::name), "name", &secrets, &mut warnings);
     for (i, _) in spec
@@ -103,6 +107,7 @@ fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPath
     {
         warnings.push(format!("{}.name: invalid empty name \"\"", secrets.index(i)));
     }
+
     warn_fractional_bytes(spec.overhead().raw(), "memory", &path.child(PodSpec::OVERHEAD), &mut warnings);
     warn_fractional_bytes(spec.overhead().raw(), "ephemeral-storage", &path.child(PodSpec::OVERHEAD), &mut warnings);
     let old_seccomp = |key: &str, warnings: &mut Vec<String>| {
@@ -114,6 +119,7 @@ fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPath
     if !spec.security_context().seccomp_profile().is_object() {
         old_seccomp(SECCOMP_POD, &mut warnings);
     }
+
     let annotated = |prefix: &str| annotations.keys().any(|key| key.starts_with(prefix));
     let has_seccomp = annotated(SECCOMP_CONTAINER);
     let has_app_armor = annotated(APP_ARMOR_ANNOTATION);
@@ -126,11 +132,13 @@ fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPath
         }
         warn_container(container, &path.child(list).index(i), &mut warnings);
     }
+
     warn_ports(spec, path, &mut warnings);
     if spec.termination_grace_period_seconds().is_some_and(|seconds| seconds < 0) {
         let field_path = path.child(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS);
         warnings.push(format!("{field_path}: must be >= 0; negative values are invalid and will be treated as 1"));
     }
+
     warn_affinity(spec.affinity(), &path.child(PodSpec::AFFINITY), &mut warnings);
     for (i, server) in spec.dns_config().nameservers().iter().enumerate() {
         let servers = path.child("dnsConfig.nameservers");
@@ -151,6 +159,7 @@ fn warn_deprecated_labels(spec: &PodSpec, path: &Path, warnings: &mut Vec<String
             warnings.push(format!("{}: {message}", selector.key(key)));
         }
     }
+
     let required = path.child("affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms");
     let terms = spec
         .affinity()
@@ -160,11 +169,13 @@ fn warn_deprecated_labels(spec: &PodSpec, path: &Path, warnings: &mut Vec<String
     for (i, term) in terms.iter().enumerate() {
         node_labels::term_warnings(term, false, &required.index(i), warnings);
     }
+
     let preferred = path.child("affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution");
     let terms = spec
         .affinity()
         .node_affinity()
         .preferred_during_scheduling_ignored_during_execution();
+
     for (i, term) in terms.iter().enumerate() {
         let field_path = preferred.index(i);
         node_labels::term_warnings(
@@ -193,6 +204,7 @@ fn warn_spread_constraints(spec: &PodSpec, path: &Path, warnings: &mut Vec<Strin
 fn warn_affinity(affinity: &Affinity, path: &Path, warnings: &mut Vec<String>) {
     const REQUIRED: Name = PodAffinity::REQUIRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION;
     const PREFERRED: Name = PodAffinity::PREFERRED_DURING_SCHEDULING_IGNORED_DURING_EXECUTION;
+
     for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
         let rules = PodAffinity::of(&affinity[kind]);
         for (i, term) in rules.required_during_scheduling_ignored_during_execution().iter().enumerate() {
@@ -200,6 +212,7 @@ fn warn_affinity(affinity: &Affinity, path: &Path, warnings: &mut Vec<String>) {
                 warnings.push(format!("{path}.{kind}.{REQUIRED}[{i}].labelSelector: {NO_SELECTOR}"));
             }
         }
+
         for (i, weighted) in rules.preferred_during_scheduling_ignored_during_execution().iter().enumerate() {
             if weighted.pod_affinity_term().label_selector().is_null() {
                 warnings.push(format!("{path}.{kind}.{PREFERRED}[{i}].podAffinityTerm.labelSelector: {NO_SELECTOR}"));
@@ -258,6 +271,7 @@ fn warn_container(container: &Container, path: &Path, warnings: &mut Vec<String>
             warn_fractional_bytes(&container.resources()[list], name, &field_path.child(list), warnings);
         }
     }
+
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, variable) in container.env().iter().enumerate() {
         let name = variable.name();
@@ -284,6 +298,7 @@ fn warn_ports(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
             ports.map(move |(index, port)| (PortPath { spec: path, list, container_index, index }, port))
         })
         .collect();
+
     // Earlier definitions, by container port and protocol.
     let mut by_container_port: HashMap<(i64, &str), HostPorts> = HashMap::new();
     for (i, (field_path, port)) in all.iter().enumerate() {
@@ -297,6 +312,7 @@ fn warn_ports(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
                 port.protocol(),
             ));
         }
+
         let others = by_container_port.entry((port.container_port(), port.protocol())).or_default();
         for (earlier, other) in overlapping_ports(others, host_port, host_ip)
             .into_iter()
@@ -307,6 +323,7 @@ fn warn_ports(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
             if warnings.len() >= WARNINGS_MAX {
                 return;
             }
+
             let problem = if host_ip == other_ip && host_port == other_port {
                 "duplicate"
             } else if host_port == 0 || other_port == 0 {
@@ -318,6 +335,7 @@ fn warn_ports(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
         }
         others.insert((host_port, host_ip, i));
     }
+
     let mut named: HashMap<&str, &PortPath> = HashMap::new();
     for (field_path, port) in all.iter().filter(|(_, port)| !port.name().is_empty()) {
         let name = port.name();
@@ -356,6 +374,7 @@ fn overlapping_ports<'a>(earlier: &HostPorts<'a>, host_port: i64, host_ip: &'a s
         let from = earlier.range((port, ip.unwrap_or(""), 0)..);
         from.take_while(move |other| other.0 == port && ip.is_none_or(|ip| other.1 == ip))
     };
+
     let overlaps: Vec<_> = match (host_port, host_ip) {
         (0, _) => earlier.iter().collect(),
         (_, "") => with(0, None).chain(with(host_port, None)).collect(),

@@ -13,14 +13,17 @@ fn every_descriptor_is_well_formed() {
     let registry = Registry::builtin().expect("every descriptor has a schema");
     let mut resources = HashSet::new();
     let mut short_names = HashMap::new();
+
     for kind in registry.iter() {
         let descriptor = &kind.descriptor;
         let resource = format!("{}/{}/{}", descriptor.group, descriptor.version, descriptor.plural);
         assert!(resources.insert(resource.clone()), "{resource} is duplicated");
+
         for name in descriptor.short_names {
             let owner = *short_names.entry(*name).or_insert(descriptor.plural);
             assert_eq!(owner, descriptor.plural, "{resource}: short name {name} is taken");
         }
+
         assert!(descriptor.verbs.is_sorted(), "{resource}: verbs");
         assert!(descriptor.subresources.is_sorted_by_key(|s| s.name), "{resource}: subresources");
         assert!(descriptor.subresources.iter().all(|s| s.verbs.is_sorted()), "{resource}: subresource verbs");
@@ -37,12 +40,14 @@ fn every_descriptor_is_well_formed() {
             registry.kind(descriptor.group, descriptor.version, descriptor.kind).is_some(),
             "{resource}: look-up by kind"
         );
+
         for column in kind.column_definitions() {
             // The real server leaves this column's description empty, and some of alpha and beta kinds.
             let is_stable = !descriptor.version.contains("alpha") && !descriptor.version.contains("beta");
             let described = !column.description.is_empty() || column.name == "Handler" || !is_stable;
             assert!(described, "{resource}: column {} is not described", column.name);
         }
+
         let cells = kind.cells(&json!({}), 0);
         assert!(cells.len() >= kind.column_definitions().len(), "{resource}: cells of an empty object");
     }
@@ -92,9 +97,11 @@ fn resources_match_recorded_discovery() {
         if step.response["kind"] != "APIResourceList" || !step.headers.is_null() {
             continue;
         }
+
         let group_version = step.response["groupVersion"].as_str().expect("groupVersion");
         let (group, version) = group_version.split_once('/').unwrap_or(("", group_version));
         let mut actual = Vec::new();
+
         for kind in registry.version_kinds(group, version) {
             let descriptor = &kind.descriptor;
             let namespaced = descriptor.scope == Scope::Namespaced;
@@ -105,12 +112,14 @@ fn resources_match_recorded_discovery() {
             if !descriptor.short_names.is_empty() {
                 entry["shortNames"] = json!(descriptor.short_names);
             }
+
             if !descriptor.categories.is_empty() {
                 entry["categories"] = json!(descriptor.categories);
             }
             if let Some(hash) = kind.storage_version_hash() {
                 entry["storageVersionHash"] = hash.into();
             }
+
             actual.push(entry);
             for sub in descriptor.subresources {
                 let mut entry = json!({
@@ -126,6 +135,7 @@ fn resources_match_recorded_discovery() {
                 actual.push(entry);
             }
         }
+
         let mut differences = Vec::new();
         scenario::collect_differences(&actual.into(), &step.response["resources"], group_version, &mut differences);
         assert!(differences.is_empty(), "{differences:#?}");

@@ -55,6 +55,7 @@ fn parse_target(registry: &Registry, path: &str) -> Option<RequestTarget> {
         }
         _ => ("", rest.to_vec()),
     };
+
     let kind = registry.resource(group, version, rest.first()?)?.clone();
     let part = |i: usize| rest.get(i).copied().unwrap_or("").to_owned();
     Some(RequestTarget {
@@ -94,12 +95,14 @@ impl Replay<'_> {
             self.report.skipped += 1;
             return;
         };
+
         let outcome = match step.method.as_str() {
             "POST" if target.name.is_empty() => self.create(step, &target),
             "PUT" | "PATCH" => self.update(step, &target),
             "GET" if step.response["kind"] == "Table" => self.table(step, &target),
             _ => None,
         };
+
         match outcome {
             None => self.report.skipped += 1,
             Some(problems) => {
@@ -126,6 +129,7 @@ impl Replay<'_> {
         if step.status >= 300 || step.query.contains("dryRun") || step.method == "DELETE" {
             return;
         }
+
         let object = &step.response;
         if object["kind"] == target.kind.descriptor.kind
             && object["apiVersion"] == target.kind.api_version.as_str()
@@ -135,6 +139,7 @@ impl Replay<'_> {
             target.kind.to_storage(&mut stored);
             self.objects.insert(Self::key(target, name), stored);
         }
+
         for item in object["items"].as_array().into_iter().flatten() {
             if let Some(name) = item["metadata"]["name"].as_str()
                 && object["kind"] == target.kind.descriptor.list_kind()
@@ -163,12 +168,14 @@ impl Replay<'_> {
         if !matches!(step.status, 201 | 422) || !step.body.is_object() || !target.kind.descriptor.is_stored() {
             return None;
         }
+
         let kind = &target.kind;
         let mut object = decode(kind, &step.body)?;
         let groups = ["system:masters".to_owned(), "system:authenticated".to_owned()];
         let had_labels = object["metadata"]["labels"].is_object();
         let context = Context { had_labels, ..Self::context(target, &groups) };
         kind.default(&mut object);
+
         let meta = object.as_object_mut()?.entry("metadata").or_insert_with(|| json!({}));
         meta["uid"] = UID.into();
         meta["creationTimestamp"] = NOW.into();
@@ -176,6 +183,7 @@ impl Replay<'_> {
         if kind.descriptor.scope == Scope::Namespaced {
             meta["namespace"] = target.namespace.as_str().into();
         }
+
         for wiped in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
             meta.as_object_mut().and_then(|members| members.remove(wiped));
         }
@@ -183,6 +191,7 @@ impl Replay<'_> {
             let name = step.response["metadata"]["name"].as_str().unwrap_or("").to_owned();
             meta["name"] = name.replace("<rand>", "bcdfg").into();
         }
+
         let mut errors = allocate(kind, &mut object, None);
         let mut warnings = Vec::new();
         if errors.is_empty() {
@@ -198,14 +207,17 @@ impl Replay<'_> {
         if !matches!(step.status, 200 | 201 | 422) || target.subresource == "scale" {
             return None;
         }
+
         let kind = &target.kind;
         let mut old = self.objects.get(&Self::key(target, &target.name))?.clone();
         kind.from_storage(&mut old);
+
         let body: Value = if step.body.is_string() { return None } else { step.body.clone() };
         let requested = if step.method == "PUT" {
             if step.status == 201 {
                 return None;
             }
+
             let mut text = body.to_string();
             for key in ["{uid}", "{rv}", "{rv0}"] {
                 text = text.replace(key, if key == "{uid}" { UID } else { "7" });
@@ -223,26 +235,31 @@ impl Replay<'_> {
             }
         };
         let mut new = decode(kind, &requested)?;
+
         // Patches apply to Go's serialized form, but validation needs the decoded form.
         let old = decode(kind, &old).unwrap_or(old);
         let groups = ["system:masters".to_owned(), "system:authenticated".to_owned()];
         let context = Self::context(target, &groups);
         kind.default(&mut new);
+
         let meta = new.as_object_mut()?.entry("metadata").or_insert_with(|| json!({}));
         if kind.descriptor.scope == Scope::Namespaced && meta["namespace"].is_null() {
             meta["namespace"] = target.namespace.as_str().into();
         }
+
         restore_admission_defaults(&mut new, &old);
         // The recording has placeholders for times.
         if new["eventTime"].is_string() && old["eventTime"].is_string() {
             new["eventTime"] = old["eventTime"].clone();
         }
+
         add_default_tolerations(&mut new, &old);
         let mut errors = if target.subresource.is_empty() {
             allocate(kind, &mut new, Some(&old))
         } else {
             Errors::new()
         };
+
         let mut warnings = Vec::new();
         if errors.is_empty() {
             kind.prepare_update(&mut new, &old, &context);
@@ -267,11 +284,13 @@ impl Replay<'_> {
             if IGNORED_CAUSES.iter().any(|cause| text.contains(cause)) {
                 return None;
             }
+
             let causes: Vec<Value> = errors
                 .iter()
                 .map(|e| json!({"field": e.field, "reason": e.kind.reason(), "message": e.message}))
                 .collect();
             let expected = step.response["details"]["causes"].as_array().cloned().unwrap_or_default();
+
             for (i, cause) in expected.iter().enumerate() {
                 match causes.get(i).cloned() {
                     Some(mut actual) => {
@@ -284,17 +303,20 @@ impl Replay<'_> {
                     None => problems.push(format!("cause {i} missing: {} {}", cause["field"], cause["message"])),
                 }
             }
+
             for extra in causes.iter().skip(expected.len()) {
                 problems.push(format!("unexpected cause {} {}", extra["field"], extra["message"]));
             }
             return Some(problems);
         }
+
         if !step.response.is_object() {
             return None;
         }
         for error in errors {
             problems.push(format!("unexpected error: {}", error.full_message()));
         }
+
         let mut json = Vec::new();
         kuorum_schema::codec::encode_stored(object, &target.kind.schema, &mut json);
         let mut actual: Value = serde_json::from_slice(&json).expect("the encoder writes JSON");
@@ -303,6 +325,7 @@ impl Replay<'_> {
             remove_path(&mut actual, path);
             remove_path(&mut response, path);
         }
+
         collect_differences(&actual, &response, "", &mut problems);
         Some(problems)
     }
@@ -321,6 +344,7 @@ impl Replay<'_> {
         if let Some(response) = step.response["columnDefinitions"].as_array() {
             collect_differences(&columns.into(), &response.clone().into(), "columns", &mut problems);
         }
+
         for row in step.response["rows"].as_array().into_iter().flatten() {
             let name_column = definitions.iter().position(|c| c.name == "Name")?;
             let name = row["cells"][name_column]
@@ -331,6 +355,7 @@ impl Replay<'_> {
             let Some(stored) = self.objects.get(&Self::key(target, &name)) else {
                 continue;
             };
+
             let now = 1_784_000_000;
             let cells = kind.cells(stored, now);
             let mut cells: Value = cells.into();
@@ -354,6 +379,7 @@ fn compare_warnings(step: &RecordedStep, deprecation: Option<&str>, warnings: &[
         .map(|w| format!("{w:?}"))
         .collect();
     actual.dedup();
+
     let from_decoder = |w: &&String| {
         ["\"unknown field", "\"duplicate field", "\"line"]
             .iter()
@@ -374,6 +400,7 @@ fn allocate(kind: &Kind, service: &mut Value, old: Option<&Value>) -> Errors {
     let Some(spec) = service["spec"].as_object_mut().filter(|_| errors.is_empty()) else {
         return errors;
     };
+
     if spec["type"] != "ExternalName" && !spec.contains_key("clusterIP") {
         spec.insert("clusterIP".to_owned(), "10.0.0.9".into());
         spec.insert("clusterIPs".to_owned(), json!(["10.0.0.9"]));
@@ -406,6 +433,7 @@ fn add_default_tolerations(new: &mut Value, old: &Value) {
         .filter(|t| is_default(t))
         .cloned()
         .collect();
+
     if let Some(list) = new["spec"]["tolerations"].as_array_mut()
         && old["kind"] == "Pod"
         && !list.iter().any(is_default)
@@ -428,6 +456,7 @@ fn remove_path(object: &mut Value, path: &str) {
         }
         return;
     }
+
     match path.split_once('.') {
         Some((head, rest)) => {
             if let Some(inner) = object.get_mut(head) {
@@ -455,12 +484,14 @@ fn run(prefixes: &[&str]) -> ReplayReport {
         for (number, step) in scenario::read(&name).iter().enumerate() {
             replay.step(number, step);
         }
+
         let report = replay.report;
         println!("{name}: {} compared, {} skipped, {} differ", report.compared, report.skipped, report.failures.len());
         total.compared += report.compared;
         total.skipped += report.skipped;
         total.failures.extend(report.failures);
     }
+
     println!("total: {} compared, {} skipped, {} differ", total.compared, total.skipped, total.failures.len());
     total
 }
@@ -480,12 +511,14 @@ fn check(prefixes: &[&str]) {
         })
         .filter(|(scenario, _)| prefixes.iter().any(|prefix| scenario.starts_with(prefix)))
         .collect();
+
     let is_known = |failure: &Failure| {
         known_differences.iter().any(|(scenario, steps)| {
             *scenario == failure.scenario
                 && (*steps == "*" || steps.split(',').any(|step| step == failure.step.to_string()))
         })
     };
+
     let mut unexpected = 0;
     let verbose = std::env::var_os("KUORUM_ORACLE_VERBOSE").is_some();
     for failure in &report.failures {
@@ -494,6 +527,7 @@ fn check(prefixes: &[&str]) {
             println!("{}", failure.text);
         }
     }
+
     let mut outdated = Vec::new();
     for (scenario, steps) in &known_differences {
         let failed = |step: &str| {

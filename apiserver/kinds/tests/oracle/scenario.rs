@@ -69,6 +69,7 @@ fn build_step(name: &str, step: &Value, response: &Value) -> RecordedStep {
         Value::Null => Value::Null,
         other => serde_json::from_str(&pad(other.to_string().replace("{ns}", &namespace), &step["pad"])).expect("body"),
     };
+
     RecordedStep {
         method: method.to_owned(),
         path: path.to_owned(),
@@ -126,6 +127,7 @@ pub fn collect_differences(actual: &Value, response: &Value, path: &str, out: &m
                     None => out.push(format!("{path}.{key}: missing, want {expected}")),
                 }
             }
+
             for (key, value) in actual.iter().filter(|(key, _)| !response.contains_key(*key)) {
                 out.push(format!("{path}.{key}: unexpected {value}"));
             }
@@ -153,6 +155,7 @@ pub fn matches(text: &str, pattern: &str) -> bool {
     else {
         return text == pattern;
     };
+
     let head = &pattern[..offset];
     let rest = &pattern[offset + placeholder.len()..];
     let Some(tail) = text.strip_prefix(head) else { return false };

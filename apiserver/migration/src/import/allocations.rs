@@ -43,12 +43,14 @@ impl Allocations {
             let name = record.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
             self.recorded.extend(String::from_utf8_lossy(name).parse::<IpAddr>());
         }
+
         let Some(service) = service else { return };
         for port in node_ports(&service) {
             let (json, offset) = node_port_json(port, &service);
             self.node_ports
                 .insert(port, (value::pack(json.as_bytes(), offset), record.mod_revision));
         }
+
         for address in cluster_ips(&service)
             .into_iter()
             .filter(|address| !self.recorded.contains(address))
@@ -69,12 +71,14 @@ impl Allocations {
             version: 1,
             ttl_seconds: 0,
         };
+
         for (port, (value, revision)) in self.node_ports {
             output
                 .sink
                 .put(&record(&format!("{NODE_PORTS_PREFIX}{port}"), value, revision))?;
             output.report.node_ports += 1;
         }
+
         let prefix = format!("/registry/{GROUP}/{IP_ADDRESSES}/");
         let encode = |key: &str, json: &str| -> Result<Bytes, ReencryptError> {
             let decoded = decoder.decode(GROUP, IP_ADDRESSES, json.as_bytes()).map_err(unreadable)?;
@@ -82,6 +86,7 @@ impl Allocations {
                 .encryption
                 .encrypt(&prefix, key.as_bytes(), decoded.value, &Bytes::new())
         };
+
         for (address, (json, revision)) in
             self.cluster_ips.iter().filter(|(address, _)| !self.recorded.contains(address))
         {

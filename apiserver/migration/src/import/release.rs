@@ -63,6 +63,7 @@ impl Evidence {
         let Some(release) = self.release().filter(|release| *release != Release::BASELINE) else {
             return Ok(());
         };
+
         let revision = output.report.revision;
         for key in [VERSION_KEY, VERSION_GUARD_KEY] {
             output.sink.put(&Record {

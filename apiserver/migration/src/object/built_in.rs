@@ -42,6 +42,7 @@ impl BuiltInResource {
                 served,
             })
         });
+
         let current = served().map(|kind| SourceVersion {
             api_version: kind.api_version.clone(),
             schema: Arc::clone(&kind.schema),

@@ -40,17 +40,20 @@ impl CustomResource {
         let Document::Json(json) = document else {
             return Err(not_custom(group, &*document.type_meta()?));
         };
+
         let schema: &Schema = self.verbatim.as_ref().map_or(&ANY_OBJECT, |kind| &kind.schema);
         let (mut object, dropped_fields) = document.decode(schema).or_else(|_| decode_leniently(json, schema))?;
         let source_version = text(&object, "apiVersion").to_owned();
         if source_version.split_once('/').is_none_or(|(own, _)| own != group) || text(&object, "kind").is_empty() {
             return Err(not_custom(group, &*document.type_meta()?));
         }
+
         if let Some(kind) = &self.verbatim {
             // Only the objects of an earlier CRD of the same name can differ.
             set(&mut object, "apiVersion", kind.api_version.as_str());
             kind.default(&mut object);
         }
+
         if let Some(metadata) = existing(&mut object, "metadata") {
             // Early releases stored no generation. Upstream: `repairGeneration`.
             set_default_int(metadata, "generation", 1);
@@ -73,6 +76,7 @@ fn decode_leniently(json: &[u8], schema: &Schema) -> Result<(Value, Vec<String>)
             is_valid
         });
     }
+
     let (object, unknown) = Document::from_value(&object).decode(schema)?;
     Ok((object, [malformed, unknown].concat()))
 }

@@ -59,6 +59,7 @@ fn default_ip_families(spec: &mut Value, primary: IpFamily) {
     if text(spec, "type") == "ExternalName" || is_set(spec, "ipFamilies") {
         return;
     }
+
     let families = match text(spec, "clusterIP") {
         "None" if is_set(spec, "selector") => vec![primary],
         // Without a selector, the endpoints may be of either family.
@@ -69,6 +70,7 @@ fn default_ip_families(spec: &mut Value, primary: IpFamily) {
             .map(IpFamily::of)
             .collect(),
     };
+
     let policy = match families.len() {
         0 => return,
         1 => "SingleStack",

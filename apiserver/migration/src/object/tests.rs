@@ -37,6 +37,7 @@ fn every_encoding_gives_the_same_value_with_its_metadata() {
     let mut secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"k": "AP8="}});
     let mut in_cbor = Vec::new();
     cbor::encode(&secret, &mut in_cbor);
+
     let encodings = [
         to_protobuf(&secret, &catalog().kind("", "v1", "Secret").unwrap()),
         secret.to_string().into_bytes(),
@@ -45,6 +46,7 @@ fn every_encoding_gives_the_same_value_with_its_metadata() {
     ];
     secret["type"] = "Opaque".into();
     secret["metadata"]["resourceVersion"] = "7".into();
+
     let decoder = Decoder::new();
     for stored in encodings {
         let decoded = decoder.decode("", "secrets", &stored).unwrap();
@@ -83,10 +85,12 @@ fn errors_name_the_cause() {
         ("policy", "podsecuritypolicies", b"k8s\0\x12\x00", "not built in"),
         ("example.com", "things", br#"{"apiVersion":"example.org/v1","kind":"Thing"}"#, "not built in"),
     ];
+
     for (group, plural, stored, cause) in cases {
         let error = decoder.decode(group, plural, stored).unwrap_err().to_string();
         assert!(error.contains(cause) && !error.contains("hunter2"), "{error}");
     }
+
     for value in [Bytes::from_static(b"k8s:enc:aescbc:v1:"), value::pack(b"{}", 1), value::pack(b"{\"kind", 1)] {
         assert!(to_etcd(&value).is_err(), "{value:?}");
     }
@@ -119,6 +123,7 @@ fn reading_completes_services_claims_and_pods() {
         service["status"] = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}});
         assert_eq!(read("services", &service)["status"]["loadBalancer"]["ingress"][0]["ipMode"], mode);
     }
+
     let external = core_object("Service", json!({"type": "ExternalName", "internalTrafficPolicy": "Cluster"}));
     assert_eq!(read("services", &external)["spec"].get("internalTrafficPolicy"), None);
 
@@ -140,6 +145,7 @@ fn decoder_with_crd(generation: u32, preserves_unknown_fields: bool) -> Decoder 
             "versions": [{"name": "v2", "served": true, "storage": true}, {"name": "v1", "served": true}],
             "validation": {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}},
         "status": {"acceptedNames": names}});
+
     let mut decoder = Decoder::new();
     decoder.add_crd(&decode_json(&decoder, "apiextensions.k8s.io", "customresourcedefinitions", &crd).object);
     assert!(decoder.has_resource("example.com", "things"));

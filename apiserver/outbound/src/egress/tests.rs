@@ -37,6 +37,7 @@ async fn echo_after_connect(stream: impl AsyncReadExt + AsyncWriteExt + Unpin) {
         stream.read_line(&mut head).await.unwrap();
     }
     assert!(head.starts_with("CONNECT node.invalid:10250 "), "{head}");
+
     stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
     let number = stream.read_u32().await.unwrap();
     stream.write_u32(number).await.unwrap();
@@ -68,6 +69,7 @@ impl ProxyService for Echo {
             assert!(packet.data.iter().all(|data| data.connection == 7));
             let Some(dial) = &packet.dial else { return packet };
             assert_eq!(dial.address, "node.invalid:10250");
+
             Packet {
                 kind: Kind::Dialed.into(),
                 dialed: Some(Dialed { error: String::new(), connection: 7 }),
@@ -104,6 +106,7 @@ fn every_field_has_an_effect() {
     let key = dir.path().join("key");
     std::fs::write(&cert, issued.cert.pem()).unwrap();
     std::fs::write(&key, issued.signing_key.serialize_pem()).unwrap();
+
     let example = format!(
         "apiVersion: apiserver.k8s.io/v1beta1
 kind: EgressSelectorConfiguration
@@ -117,6 +120,7 @@ egressSelections:
         url: https://a
         tlsConfig: {{caBundle: {cert:?}, clientCert: {cert:?}, clientKey: {key:?}, tlsServerName: b}}"
     );
+
     let describe = |(network, tunnel): (Network, Tunnel)| match tunnel {
         Tunnel::Connect(proxy) => {
             format!("{network:?} {} {:?} {:?}", proxy.url, proxy.server_name, proxy.certificates.current())

@@ -14,6 +14,7 @@ fn shape() -> Value {
         "insecure-skip-tls-verify": false, "proxy-url": "", "disable-compression": false,
         "extensions": [{"name": "", "extension": null}],
     });
+
     let user = json!({
         "client-certificate": "", "client-certificate-data": "", "client-key": "", "client-key-data": "",
         "token": "", "tokenFile": "", "username": "", "password": "", "exec": null,
@@ -34,11 +35,13 @@ pub fn log<'a>(document: &Value, cluster: &Value, users: impl IntoIterator<Item 
     for (path, _) in unknown.iter().filter(|(_, value)| !is_empty(value)) {
         tracing::warn!("the field {path} of a kubeconfig is ignored");
     }
+
     let mut errors: Vec<_> = mistyped
         .iter()
         .map(|path| format!("{path} has the wrong type, and is ignored"))
         .collect();
     errors.extend(document_errors(document));
+
     let of_users = users.into_iter().flat_map(|user| user_errors(user, directory));
     errors.extend(cluster_errors(cluster).into_iter().chain(of_users).flatten().map(str::to_owned));
     for error in errors {
@@ -60,6 +63,7 @@ fn document_errors(document: &Value) -> Vec<String> {
             errors.push(format!("{field} is ignored, and must be {expected}"));
         }
     }
+
     for list in ["clusters", "contexts", "users"] {
         let names: Vec<_> = document[list]
             .as_array()

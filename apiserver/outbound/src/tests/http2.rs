@@ -25,9 +25,11 @@ async fn requests_that_a_server_has_not_processed_are_sent_again() {
                 stream.send_reset(h2::Reason::REFUSED_STREAM);
                 continue;
             }
+
             if count == 21 {
                 connection.graceful_shutdown();
             }
+
             PROCESSED.fetch_add(1, Ordering::SeqCst);
             tokio::spawn(async move {
                 while request.body_mut().data().await.is_some() {}
@@ -36,6 +38,7 @@ async fn requests_that_a_server_has_not_processed_are_sent_again() {
         }
     })
     .await;
+
     let client = Client::from_kubeconfig(&kubeconfig(&server)).unwrap();
     join_all((0..4).map(async |_| {
         for _ in 0..25 {
@@ -67,6 +70,7 @@ async fn long_running_requests_leave_the_streams_to_other_calls() {
         }
     })
     .await;
+
     let client = Client::from_kubeconfig(&kubeconfig(&server)).unwrap();
     let mut watches = Vec::new();
     for _ in 0..5 {

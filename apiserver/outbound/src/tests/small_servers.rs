@@ -33,6 +33,7 @@ impl SmallServer {
                 stream.read_exact(&mut vec![0; length.unwrap_or(0)]).await.unwrap();
                 let is_resumed = stream.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed);
                 requests.lock().push((head, is_resumed));
+
                 let response = if responses.len() > 1 {
                     responses.pop().unwrap()
                 } else {
@@ -84,6 +85,7 @@ async fn responses_that_go_reads_are_read() {
         response("200 OK\r\nContent Type: application/json\r\nServer : small", BODY),
         response(&format!("200 OK{}", "\r\nSet-Cookie: a=b".repeat(200)), BODY),
     ];
+
     for text in texts.map(String::into_bytes).into_iter().chain([gzipped(BODY.as_bytes())]) {
         let server = SmallServer::start("/", vec![text.clone()]).await;
         assert_eq!(
@@ -117,6 +119,7 @@ async fn requests_look_like_those_of_client_go() {
         post(&server.client).await.unwrap();
     }
     assert_eq!(server.request_lines(), ["POST /hook"; 2]);
+
     let (head, is_resumed) = server.requests.lock().pop().unwrap();
     assert!(head.contains("\r\nContent-Type: application/json\r\n") && head.contains("*/*"), "{head}");
     assert!(!is_resumed);
@@ -137,6 +140,7 @@ async fn retry_after_and_backoff_share_one_limit() {
     let busy = response("429 Busy\r\nRetry-After: 0", "");
     let broken = response("500 Broken", "");
     let busy_then_broken = [vec![busy.clone(); 9], vec![broken.clone(), busy.clone()]].concat();
+
     for (responses, requests) in
         [(vec![busy], 11), (vec![broken], 5), (busy_then_broken, 11), (vec![response("403 Forbidden", "")], 1)]
     {

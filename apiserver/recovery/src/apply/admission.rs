@@ -21,6 +21,7 @@ pub(super) fn changes(step: &Step, sent: &Value, stored: &Value) -> Option<Strin
     if equal_objects(&sent, &stored) {
         return None;
     }
+
     let mut fields = BTreeSet::new();
     collect_changes(&sent, &stored, "", &mut fields);
     fields.retain(|field| step.id.resource != SERVICES || !ALLOCATED.iter().any(|name| field.ends_with(name)));

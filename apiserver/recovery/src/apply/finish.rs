@@ -46,6 +46,7 @@ impl Wave<'_> {
             failures.extend(self.restore_status(step, status)?);
             live = location.get(self.api)?.body;
         }
+
         match step.id.resource.as_str() {
             CLAIMS if is_new || step.is_recovered => {
                 let unbound = volumes::rebind(&step.id, uid(&step.object), PersistentVolumeClaim::of(&live), self.api)?;
@@ -62,6 +63,7 @@ impl Wave<'_> {
             }
             _ => {}
         }
+
         if !step.finishes_last() {
             failures.extend(self.restore_metadata(step, live)?);
         }
@@ -119,6 +121,7 @@ impl Wave<'_> {
         // An object that was only patched has its managers already.
         let is_written = step.action.is_write() || manifest::former_managers(&step.object, &live, self.uids).is_some();
         let former = if is_written { step.object.clone() } else { live.clone() };
+
         for attempt in 1..=ATTEMPTS {
             let Some(owners) = step.new_owners(&live, self.uids) else { break };
             let version = object_meta(&live).resource_version();
@@ -132,6 +135,7 @@ impl Wave<'_> {
             }
             live = location.get(self.api)?.body;
         }
+
         let Some(patch) = manifest::former_managers(&former, &live, self.uids) else {
             return Ok(None);
         };

@@ -34,6 +34,7 @@ fn send(config: &WebhookClientConfig, review: &Value, api: &dyn Api) -> Result<R
             .call_webhook(url, config.ca_bundle(), review)
             .map_err(|error| with_causes(&error)));
     }
+
     let service = config.service();
     let namespace = service.namespace();
     let name = service.name();
@@ -54,6 +55,7 @@ fn accept(response: &Value, original: &Value, desired: &str) -> Result<Value, St
     if result.status() != "Success" {
         return Err(format!("its response is not a success: {:?}", result.message()));
     }
+
     let returned = match response["convertedObjects"].as_array().map(|objects| &objects[..]) {
         Some([returned]) if api_version(returned) == desired && uid(returned) == uid(original) => returned,
         _ => return Err(format!("it has not returned the object in {desired}")),

@@ -20,10 +20,12 @@ pub fn field_manager(old: Option<&Value>, new: &Value) -> Option<String> {
     if old.is_some_and(is_recovering) && !is_recovering(new) {
         return Some(FIELD_MANAGER.to_owned());
     }
+
     let is_renewed = |entry: &ManagedFieldsEntry| {
         let mut before = old.into_iter().flat_map(|old| object_meta(old).managed_fields());
         !before.any(|earlier| identity(earlier) == identity(entry) && earlier.time() == entry.time())
     };
+
     // Times are in seconds, so a second write within one is recognized by the fields that it has changed.
     let owns_change = |entry: &ManagedFieldsEntry| old.is_some_and(|old| covers_change(entry.fields_v1(), old, new));
     let ranked = object_meta(new)
@@ -56,6 +58,7 @@ fn child<'a>(parent: &'a Value, step: &str) -> Option<&'a Value> {
     if kind == "f" {
         return parent.get(argument);
     }
+
     let wanted: Value = serde_json::from_str(argument).ok()?;
     parent
         .as_array()?
@@ -89,6 +92,7 @@ mod tests {
         assert_eq!(manager(deployment("v2", 1, "3")).unwrap(), "helm");
         assert_eq!(manager(deployment("v2", 1, "1")).unwrap(), "helm");
         assert_eq!(manager(deployment("v1", 2, "1")).unwrap(), "hpa (scale)");
+
         let mut terminating = old.clone();
         terminating["metadata"]["deletionTimestamp"] = "4".into();
         assert_eq!(manager(terminating), None);

@@ -125,15 +125,18 @@ fn departing_owner(
         let Some(owner) = resources.owner(reference, &id.namespace).filter(|_| depth < OWNER_DEPTH_MAX) else {
             return Ok(None);
         };
+
         let response = Location::new(&owner, reference.api_version()).get(api)?;
         let live = &response.body;
         if response.code == StatusCode::NOT_FOUND || (response.code.is_success() && uid(live) != reference.uid()) {
             continue;
         }
+
         found = match is_terminating(live) {
             true => Some(owner).filter(|_| !object_meta(live).finalizers().contains("orphan")),
             false => departing_owner(&owner, live, resources, api, depth + 1)?,
         };
+
         // One owner that stays is enough.
         if found.is_none() {
             break;
@@ -193,6 +196,7 @@ pub(super) fn endangered(steps: &[Step], resources: &Resources, api: &dyn Api) -
         };
         candidates.extend((!name.is_empty()).then(|| (ObjectId::new(storage.resource, "", name), candidate)));
     };
+
     // The former objects name the volumes that are released already, and are not deleted yet.
     for step in steps {
         let causes = [ObjectId::of_namespace(&step.id.namespace), step.id.clone()];
@@ -200,10 +204,12 @@ pub(super) fn endangered(steps: &[Step], resources: &Resources, api: &dyn Api) -
             add(&step.id, &step.object, cause);
         }
     }
+
     // The live ones include those that were created or bound since the moment.
     let namespaces = pending
         .iter()
         .map(|id| if id.resource == NAMESPACES { &id.name } else { &id.namespace });
+
     for namespace in BTreeSet::from_iter(namespaces.filter(|namespace| !namespace.is_empty())) {
         for (id, live) in requests_in(namespace, api)? {
             let cause = match [ObjectId::of_namespace(namespace), id.clone()]
@@ -216,6 +222,7 @@ pub(super) fn endangered(steps: &[Step], resources: &Resources, api: &dyn Api) -
             cause.iter().for_each(|cause| add(&id, &live, cause));
         }
     }
+
     let checked = concurrently(&Vec::from_iter(candidates), |(id, candidate)| candidate.check(id, api));
     checked.into_iter().filter_map(Result::transpose).collect()
 }
@@ -248,6 +255,7 @@ impl Candidate {
             Some(policy) if policy != "Retain" && request.as_ref().is_none_or(is_held_by) => Ok(policy.to_owned()),
             _ => return Ok(None),
         };
+
         let id = id.clone();
         let cause = cause.clone();
         let api_version = api_version.clone();

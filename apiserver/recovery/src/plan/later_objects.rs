@@ -20,14 +20,17 @@ pub(super) fn warnings(steps: &[Step], selection: &Selection, api: &dyn Api) -> 
     let Some(target) = steps.iter().find(|step| step.role == Role::Target && step.live.is_some()) else {
         return Ok(Vec::new());
     };
+
     let scopes = match target.id.resource.as_str() {
         NAMESPACES => scopes_in(&target.id.name, selection, api)?,
         CRDS => vec![ObjectId::new(&target.id.name, "", "")],
         _ => return Ok(Vec::new()),
     };
+
     let discovery = api.call(Method::GET, "/apis", None)?.body;
     let mut warnings = Vec::new();
     let mut unlisted = Vec::new();
+
     for (scope, found) in scopes
         .iter()
         .zip(concurrently(&scopes, |scope| objects_in(scope, &discovery, api)))
@@ -39,6 +42,7 @@ pub(super) fn warnings(steps: &[Step], selection: &Selection, api: &dyn Api) -> 
         let later = found.iter().filter(|id| !selection.items.contains_key(id));
         warnings.extend(later.map(|id| format!("{id} is not among the objects of that moment, and stays")));
     }
+
     shorten(&mut warnings, "further objects were created since");
     if !unlisted.is_empty() {
         warnings.push(format!("later objects may be among those that cannot be listed: {}", unlisted.join(", ")));

@@ -38,6 +38,7 @@ pub(super) fn places(items: &BTreeMap<ObjectId, Item>) -> BTreeMap<&ObjectId, Pl
         let containers = [ObjectId::of_namespace(&id.namespace), ObjectId::new(CRDS, "", &id.resource)];
         let containers = containers.into_iter().filter(|container| items.contains_key(container));
         places.entry(id).or_default().prerequisites.extend(containers);
+
         for &owner in owner_uids(&item.object)
             .filter_map(|owner| by_uid.get(owner))
             .filter(|owner| owner.may_own(id))
@@ -51,6 +52,7 @@ pub(super) fn places(items: &BTreeMap<ObjectId, Item>) -> BTreeMap<&ObjectId, Pl
                 places.entry(owner).or_default().parts.extend(is_part.then(|| id.clone()));
             }
         }
+
         if id.resource == STATEFUL_SETS {
             let claims = items.range(ObjectId::new(CLAIMS, &id.namespace, "")..).map(|(claim, _)| claim);
             let claims = claims.take_while(|claim| claim.resource == CLAIMS && claim.namespace == id.namespace);
@@ -58,6 +60,7 @@ pub(super) fn places(items: &BTreeMap<ObjectId, Item>) -> BTreeMap<&ObjectId, Pl
             places.entry(id).or_default().parts.extend(own.cloned());
         }
     }
+
     let waves = waves(&places, items);
     for (id, place) in &mut places {
         place.wave = waves[*id];
@@ -72,6 +75,7 @@ pub(super) fn places(items: &BTreeMap<ObjectId, Item>) -> BTreeMap<&ObjectId, Pl
 fn waves(places: &BTreeMap<&ObjectId, Place>, items: &BTreeMap<ObjectId, Item>) -> HashMap<ObjectId, usize> {
     let mut waves = HashMap::<ObjectId, usize>::new();
     let mut entered = HashSet::new();
+
     // A depth-first search with its own stack, since a chain of owners may have any length.
     let mut stack: Vec<(&ObjectId, bool)> = places.keys().map(|id| (*id, false)).collect();
     while let Some((id, is_expanded)) = stack.pop() {

@@ -28,9 +28,11 @@ fn propagate(steps: &mut [Step]) {
     let mut emptied = HashSet::new();
     let mut replaced = HashSet::new();
     let mut absent = HashSet::<String>::new();
+
     for step in steps {
         let owners = Vec::from_iter(owner_uids(&step.object));
         let is_orphan = !owners.is_empty() && owners.iter().all(|owner| replaced.contains(*owner));
+
         // What still exists in a terminating namespace or CRD is about to be deleted.
         let obstacles = if step.action.is_write() { &blocked } else { &emptied };
         let is_wanted = step.action.is_write() || (matches!(step.action, Action::Keep { .. }) && !step.is_left_out);
@@ -42,6 +44,7 @@ fn propagate(steps: &mut [Step]) {
         } else if is_wanted && let Some(need) = step.place.needs().find(|need| obstacles.contains(*need)) {
             step.action = Action::Blocked(format!("it needs {need}"));
         }
+
         match step.action {
             Action::Blocked(_) => {
                 blocked.insert(step.id.clone());
@@ -69,10 +72,12 @@ fn follow_workloads(steps: &mut [Step]) {
         (uid(&step.object).to_owned(), (step.id.clone(), if is_halted { Action::Create } else { step.action.clone() }))
     });
     let workloads: HashMap<String, (ObjectId, Action)> = workloads.collect();
+
     for step in steps.iter_mut().filter(|step| step.is_adopted && step.action == Action::Create) {
         let Some((workload, action)) = controller(&step.object).and_then(|owner| workloads.get(owner.uid())) else {
             continue;
         };
+
         match action {
             Action::Blocked(_) => step.action = Action::Blocked(format!("it needs {workload}")),
             _ if step.role == Role::Target => {}
@@ -94,12 +99,14 @@ fn justify_prerequisites(steps: &mut [Step]) {
                 step.action = Action::Skip("no recovered object needs it");
             }
         }
+
         let returns = match step.action {
             Action::Blocked(_) => false,
             // An object that a controller recreates returns through its owner.
             Action::Skip(_) => step.is_left_out && matches!(step.role, Role::Target | Role::Owner),
             _ => true,
         };
+
         if is_wanted && returns {
             let parts = step.place.parts.iter().filter(|_| step.action.is_write());
             needed_by.extend(
@@ -123,6 +130,7 @@ fn compare_owners(steps: &mut [Step]) {
         .iter()
         .filter_map(|step| Some((uid(&step.object).to_owned(), future_uid(step)?)))
         .collect();
+
     for step in steps {
         if step.action.is_write() {
             step.notes.extend(manifest::rewrite_owners(&mut step.object.clone(), &uids));
@@ -130,6 +138,7 @@ fn compare_owners(steps: &mut [Step]) {
             if !step.is_left_out {
                 step.notes.extend(manifest::later_owners(&step.object, live));
             }
+
             if step.new_owners(live, &uids).is_some() {
                 step.action = Action::Patch;
                 step.notes.push("it gets the new UID of its owner".to_owned());

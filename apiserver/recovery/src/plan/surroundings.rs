@@ -32,6 +32,7 @@ fn addresses(service: &Value) -> Vec<(String, &'static str)> {
         .iter()
         .filter(|ip| *ip != "None")
         .map(|ip| (ip.to_owned(), "cluster IP"));
+
     let ports = spec.ports().iter().map(|port| (port.node_port(), "node port"));
     let ports = ports.chain([(spec.health_check_node_port(), "health check node port")]);
     ips.chain(
@@ -47,6 +48,7 @@ pub(super) fn note_taken_addresses(steps: &mut [Step], api: &dyn Api) -> Result<
     if steps.iter().any(is_new_service) {
         list(api, SERVICES, |service| taken.extend(addresses(service).into_iter().map(|(address, _)| address)))?;
     }
+
     for step in steps.iter_mut().filter(|step| is_new_service(step)) {
         let lost = addresses(&step.object)
             .into_iter()
@@ -73,6 +75,7 @@ pub(super) fn unserved_webhooks(steps: &[Step], api: &dyn Api) -> Result<Vec<Str
                 let service = webhook.client_config().service();
                 missing.get(&ObjectId::new(SERVICES, service.namespace(), service.name()))
             });
+
             let id = ObjectId::new(resource, "", configuration.metadata().name());
             warnings.extend(unserved.map(|service| {
                 format!(
@@ -93,6 +96,7 @@ pub(super) fn deleted_outside(selection: &Selection, api: &dyn Api) -> Result<Ve
             .iter()
             .filter(|(id, _)| !selection.items.contains_key(id)),
     );
+
     let mut warnings = Vec::new();
     for (response, (id, _)) in concurrently(&others, |(id, version)| Location::new(id, version).get(api))
         .into_iter()
@@ -104,6 +108,7 @@ pub(super) fn deleted_outside(selection: &Selection, api: &dyn Api) -> Result<Ve
             ));
         }
     }
+
     shorten(&mut warnings, "further cluster-scoped objects were deleted");
     Ok(warnings)
 }
@@ -125,6 +130,7 @@ pub(super) fn lost_statuses(steps: &[Step], selection: &Selection) -> Option<Str
             .iter()
             .any(|entry| entry.subresource() == "status")
     };
+
     let created = steps
         .iter()
         .filter(|step| step.action == Action::Create)

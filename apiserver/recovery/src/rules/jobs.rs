@@ -69,6 +69,7 @@ fn prepare_job(item: &Item, is_finished: bool, creation: &mut Creation) {
     const RESUME: &str = "Set spec.suspend to false to run";
     let status = Job::of(item.later.last.as_ref().unwrap_or(&item.object)).status();
     let has_started = status.start_time().is_some() || status.active() + status.succeeded() + status.failed() > 0;
+
     if is_finished {
         creation.note(format!("it had finished, so it returns suspended. {RESUME} it again"));
     } else if has_started {
@@ -94,6 +95,7 @@ fn prepare_pod(pod: &Pod, is_finished: bool, creation: &mut Creation) {
     } else if pod.status().phase() == "Running" && pod.spec().restart_policy() != "Always" {
         creation.note("it was running, and starts its work from the beginning");
     }
+
     if !node.is_empty() && (is_finished || !is_pinned(pod)) {
         creation.note(format!("it loses its spec.nodeName {node}, and is scheduled again"));
     }

@@ -59,12 +59,14 @@ impl<'a> Withdrawals<'a> {
                 let first = item.later.removed_at?.min(items.get(&account)?.later.removed_at?);
                 Some((account, first))
             });
+
         for (account, at) in workloads {
             uninstalled
                 .entry(account)
                 .and_modify(|first| *first = at.min(*first))
                 .or_insert(at);
         }
+
         let bindings = items
             .iter()
             .filter(|(id, item)| id.resource == BINDINGS && item.later.removed_at.is_none());
@@ -81,6 +83,7 @@ impl<'a> Withdrawals<'a> {
         let Some(removed_at) = item.later.removed_at.filter(|_| grants_access(id, &item.object)) else {
             return false;
         };
+
         let was_uninstalled = |namespace: &str, name: &str| {
             self.uninstalled
                 .get(&ObjectId::new(ACCOUNTS, namespace, name))
@@ -94,6 +97,7 @@ impl<'a> Withdrawals<'a> {
             };
             subject.kind() == "ServiceAccount" && was_uninstalled(namespace, subject.name())
         };
+
         match id.resource.as_str() {
             BINDINGS | CLUSTER_BINDINGS => !RoleBinding::of(&item.object).subjects().iter().all(is_uninstalled_account),
             ROLES => self.bound_roles.as_ref().is_none_or(|bound| bound.contains(id.name.as_str())),
@@ -144,6 +148,7 @@ fn reduce_binding(binding: &mut RoleBinding, later: &RoleBinding) -> Option<Stri
         binding.subjects_mut().copy_from(later);
         return Some(former);
     }
+
     let remains = |subject: &Subject| later.subjects().iter().any(|other| other == subject);
     let removed = binding.subjects().iter().filter(|subject| !remains(subject));
     let removed = Vec::from_iter(removed.map(|subject| format!("{} {}", subject.kind(), subject.name())));
@@ -163,6 +168,7 @@ fn reduce_role(role: &mut ClusterRole, later: &ClusterRole) -> Option<String> {
             is_reduced = true;
         }
     }
+
     is_reduced.then(|| {
         role.rules_mut().set(rules);
         role.aggregation_rule_mut().copy_from(later);
@@ -182,6 +188,7 @@ fn intersect(a: &PolicyRule, b: &PolicyRule) -> Option<Value> {
                 values.contains("*")
             }
         };
+
         let values = match (is_all(a), is_all(b)) {
             (true, false) => Vec::from_iter(b),
             (_, true) => Vec::from_iter(a),

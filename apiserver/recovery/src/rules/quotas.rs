@@ -20,6 +20,7 @@ pub(super) fn prepare(quota: &Value, creation: &mut Creation) {
             exceeded.push(resource.to_string());
         }
     }
+
     if !exceeded.is_empty() {
         creation.spec.push(("hard", hard));
         creation.note(format!(

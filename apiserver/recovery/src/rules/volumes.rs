@@ -90,10 +90,12 @@ pub(crate) fn unbind(id: &ObjectId, object: &mut Value) {
             object_meta_mut(object).annotations_mut().remove_key(annotation);
         }
     }
+
     let reference = storage.and_then(|storage| object.get_mut("spec")?.get_mut(storage.reference)?.as_object_mut());
     if let Some(reference) = reference {
         reference.retain(|field, _| !matches!(field.as_str(), "uid" | "resourceVersion"));
     }
+
     // With its former source, a snapshot would be taken again, of the data as it is now.
     let (status_field, source_field) = match id.resource.as_str() {
         SNAPSHOTS => ("boundVolumeSnapshotContentName", "volumeSnapshotContentName"),
@@ -113,6 +115,7 @@ pub(super) fn keep_binding(id: &ObjectId, object: &mut Value, live: &Value) {
         Some(bound) => object["spec"][*reference] = bound.clone(),
         None => drop(object["spec"].as_object_mut().and_then(|spec| spec.remove(*reference))),
     }
+
     for annotation in BINDING_ANNOTATIONS {
         let annotations = object_meta_mut(object).annotations_mut();
         match object_meta(live).annotations().get(annotation) {
@@ -128,6 +131,7 @@ pub(crate) fn bind_to_lost_claim(volume: &mut PersistentVolume, api: &dyn Api) -
     if reference.name().is_empty() {
         return Ok(());
     }
+
     let response = Location::new(&ObjectId::new(CLAIMS, reference.namespace(), reference.name()), "v1").get(api)?;
     let claim = PersistentVolumeClaim::of(&response.body);
     if response.code.is_success()
@@ -180,6 +184,7 @@ pub(super) fn prepare(id: &ObjectId, item: &Item, creation: &mut Creation) {
     let last = item.later.last.as_ref().unwrap_or(&item.object);
     let is_deleting = storage(id).is_some_and(|storage| last["spec"][storage.policy] == "Delete");
     let is_released = matches!(PersistentVolume::of(last).status().phase(), "Released" | "Failed");
+
     match id.resource.as_str() {
         VOLUMES if is_released && is_deleting => {
             creation.note("it was released with the reclaim policy Delete, so its disk has probably been deleted");
@@ -223,9 +228,11 @@ pub(crate) fn binding(
     if name.is_empty() {
         return Ok(Binding::Fine);
     }
+
     let response = Location::new(&ObjectId::new(VOLUMES, "", name), "v1").get(api)?;
     let volume = PersistentVolume::of(&response.body);
     let holder = volume.spec().claim_ref();
+
     let recover = format!("If the disk still exists, `kuorum ctl recover pv/{name}` brings the volume back");
     Ok(if response.code == StatusCode::NOT_FOUND {
         Binding::Broken(format!("its volume {name} has been deleted, so it stays Pending. {recover}"))
@@ -248,6 +255,7 @@ pub(crate) fn binding(
         } else {
             ""
         };
+
         let resource_version = volume.metadata().resource_version().to_owned();
         Binding::Released {
             note: format!("its released volume {name} is bound to it again{risk}"),
@@ -273,6 +281,7 @@ pub(crate) fn rebind(
     let name = claim.spec().volume_name();
     let mut former = Value::clone(claim);
     object_meta_mut(&mut former).uid_mut().set(former_uid);
+
     let mut failure = None;
     for _ in 0..ATTEMPTS {
         let resource_version = match binding(id, PersistentVolumeClaim::of(&former), Some(uid(claim)), api)? {
@@ -280,6 +289,7 @@ pub(crate) fn rebind(
             Binding::Broken(reason) => return Ok(Some(reason)),
             Binding::Released { resource_version, .. } => resource_version,
         };
+
         let reference = json!({"uid": uid(claim), "resourceVersion": null});
         let patch = json!({"metadata": {"resourceVersion": resource_version}, "spec": {"claimRef": reference}});
         let response = Location::new(&ObjectId::new(VOLUMES, "", name), "v1").write(api, Method::PATCH, &patch)?;

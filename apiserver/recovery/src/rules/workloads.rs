@@ -76,6 +76,7 @@ pub(crate) fn irreplaceable(items: &BTreeMap<ObjectId, Item>) -> Vec<ObjectId> {
                 .push((id, item));
         }
     }
+
     let mut found = Vec::new();
     for (id, workload) in items.iter().filter(|(_, item)| item.left_out.is_none()) {
         let [sets, revisions, pods] = [REPLICA_SETS, REVISIONS, PODS].map(|resource| {
@@ -83,6 +84,7 @@ pub(crate) fn irreplaceable(items: &BTreeMap<ObjectId, Item>) -> Vec<ObjectId> {
                 .get(&(&id.namespace, uid(&workload.object), resource))
                 .map_or(&[][..], Vec::as_slice)
         });
+
         // Of the dependents of a prerequisite, only a revision that the user has named returns.
         let is_named = |(id, item): &Selected| item.role == Role::Target && id.resource != PODS;
         let all = |wanted: bool, objects: &[Selected]| {
@@ -91,6 +93,7 @@ pub(crate) fn irreplaceable(items: &BTreeMap<ObjectId, Item>) -> Vec<ObjectId> {
                 .filter(|object| wanted && (!workload.role.is_prerequisite() || is_named(object)));
             Vec::from_iter(allowed.map(|(id, _)| (*id).clone()))
         };
+
         match id.resource.as_str() {
             DEPLOYMENTS => found.extend(all(!recreates_replica_sets(Deployment::of(&workload.object), sets), sets)),
             STATEFUL_SETS | DAEMON_SETS => {
@@ -164,11 +167,13 @@ pub(super) fn prepare(id: &ObjectId, object: &Value, adopts_pods: bool, creation
     if was_denied_pods(id, object) {
         creation.note("some of its pods had been rejected. It returns last, but may take quota that other pods had");
     }
+
     let status = StatefulSet::of(object).status();
     if id.resource == STATEFUL_SETS && !["", status.update_revision()].contains(&status.current_revision()) {
         // Only this field says which revision the pods below the partition get.
         creation.status = Some(json!({"currentRevision": status.current_revision()}));
     }
+
     if id.resource == DAEMON_SETS
         && adopts_pods
         && DaemonSet::of(object).spec().update_strategy().r#type() != "OnDelete"
@@ -224,6 +229,7 @@ pub(super) fn keep_claims(set: &mut StatefulSet, live: &StatefulSet) -> Option<S
     if !is_scaled_down || set.spec().persistent_volume_claim_retention_policy().when_scaled() != "Delete" {
         return None;
     }
+
     let spec = set.spec_mut().or_insert();
     spec.replicas_mut().copy_from(live.spec());
     spec.ordinals_mut().copy_from(live.spec());

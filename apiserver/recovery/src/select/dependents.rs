@@ -31,6 +31,7 @@ impl Loader<'_> {
                                 .or_default()
                                 .push((id.clone(), uid(&object).to_owned()));
                         }
+
                         if self.target.resource == NAMESPACES && deleted.contains(&id) && rules::is_installed(&id) {
                             deleted_outside.push((id, api_version(&object).to_owned()));
                         }
@@ -40,6 +41,7 @@ impl Loader<'_> {
                 Ok(())
             })?;
         self.selection.deleted_outside = deleted_outside;
+
         if let Some(error) = unreadable.first() {
             let count = unreadable.len();
             self.selection
@@ -50,6 +52,7 @@ impl Loader<'_> {
         let selected = self.selection.items.iter();
         let mut owners = Vec::from_iter(selected.map(|(id, item)| (id.clone(), uid(&item.object).to_owned())));
         let mut dependents = Vec::new();
+
         while let Some((owner, owner_uid)) = owners.pop() {
             for (id, uid) in by_owner
                 .remove(&owner_uid)
@@ -61,6 +64,7 @@ impl Loader<'_> {
                 owners.push((id, uid));
             }
         }
+
         self.load(&self.reader.keys(&dependents), Role::Content)?;
         for id in dependents.iter().filter(|id| !deleted.contains(id)) {
             self.selection
@@ -79,6 +83,7 @@ impl Loader<'_> {
         let keys = self
             .reader
             .directories(sets.iter().map(|(id, _)| (CLAIMS, id.namespace.as_str())));
+
         let mut claims = Vec::new();
         self.reader.state(self.selection.revision, &keys, &mut |claim, _| {
             let set = sets
@@ -93,6 +98,7 @@ impl Loader<'_> {
             claims.extend((!items.contains_key(&claim)).then_some((claim, role)));
             Ok(())
         })?;
+
         [Role::Content, Role::Survivor, Role::Claim].into_iter().try_for_each(|role| {
             let keys = self
                 .reader
@@ -111,6 +117,7 @@ impl Loader<'_> {
         let elsewhere = deleted
             .iter()
             .filter(|id| is_namespace && id.namespace != target.name && known.contains(&*id.resource));
+
         let scanned = (namespaced.iter().filter(|_| !is_namespace))
             .chain(cluster_scoped.iter().filter(|_| target.namespace.is_empty()))
             .map(|resource| (resource.stored_as.as_str(), target.namespace.as_str()));

@@ -34,6 +34,7 @@ impl Loader<'_> {
         if items.get(target).is_some_and(|item| is_terminating(&item.object)) {
             deletions.insert(target.clone(), 0);
         }
+
         self.reader.replay_since(since, &keys, &mut |version| {
             let Some(item) = items.get_mut(&version.id) else { return Ok(()) };
             let intact = version.object.as_ref().filter(|object| !is_terminating(object));
@@ -42,6 +43,7 @@ impl Loader<'_> {
             } else if let Some(began) = deletions.remove(&version.id).filter(|_| causes.contains(&version.id)) {
                 accidents.push((version.id.clone(), began..version.revision));
             }
+
             if version.revision > revision {
                 if intact.is_some() && !causes.iter().any(|cause| deletions.contains_key(cause)) {
                     item.later.intact = intact.cloned();
@@ -67,6 +69,7 @@ impl Loader<'_> {
                 .filter_map(|cause| Some((cause.clone(), *deletions.get(cause)?..u64::MAX))),
         );
         self.selection.shows_accident = !accidents.is_empty();
+
         let gone = items
             .iter()
             .filter(|(id, _)| deleted.contains(*id) || deletions.contains_key(*id));

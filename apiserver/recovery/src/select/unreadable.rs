@@ -19,6 +19,7 @@ impl Loader<'_> {
             |role: Role, id: &ObjectId| role.is_prerequisite() || matches!(&*id.resource, NAMESPACES | CRDS);
         let needed = errors.iter().filter(|(role, id, _)| is_needed(*role, id)).map(|(_, id, _)| id);
         let mut substitutes = nearest_versions(self.reader, self.selection.revision, &self.reader.keys(needed))?;
+
         for (role, id, error) in errors {
             let item = match (substitutes.remove(&id), error) {
                 (Some(object), error) => {
@@ -82,6 +83,7 @@ pub(super) fn state_or_nearest(
         }
         Ok(())
     })?;
+
     let mut nearest = nearest_versions(reader, revision, &reader.keys(&unreadable))?;
     for id in unreadable {
         let object = nearest.remove(&id);
@@ -98,11 +100,13 @@ fn nearest_versions(reader: &Reader, revision: u64, keys: &Keys) -> Result<BTree
     if keys.single.is_empty() {
         return Ok(nearest);
     }
+
     reader.replay(keys, &mut |version| {
         let is_later = version.revision > revision;
         if version.unreadable.is_some() || (is_later && !settled.insert(version.id.clone())) {
             return Ok(());
         }
+
         match version.object {
             Some(object) => drop(nearest.insert(version.id, object)),
             None if is_later => {}

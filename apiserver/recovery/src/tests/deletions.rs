@@ -37,6 +37,7 @@ fn volume_of_a_terminating_claim_is_named_and_retained() {
         let api = cluster([volume(policy), terminating(claim())]);
         let plan = plan_now(&history, &api, CLAIM);
         assert_eq!((endangered(&plan).as_slice(), api.writes()), (expected, 0));
+
         for volume in &plan.endangered {
             let command = r#"kubectl patch persistentvolumes/disk --type=merge -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'"#;
             assert!(plan.warnings.iter().any(|warning| warning.contains(command)), "{:?}", plan.warnings);
@@ -89,6 +90,7 @@ fn terminating_namespace_endangers_released_volumes_later_claims_and_snapshots()
     ]);
     let plan = plan_now(&history, &api, NAMESPACE);
     assert_eq!(endangered(&plan), ["disk", "new", "content"]);
+
     plan.endangered
         .iter()
         .for_each(|endangered| drop(endangered.retain(&api).unwrap()));
@@ -127,6 +129,7 @@ fn terminating_volume_is_retained_and_returns_so() {
     let selection = select(&history.reader(), &id(VOLUME), Some(history.revision()), false).unwrap();
     let first = plan_now(&history, &api, VOLUME);
     first.endangered[0].retain(&api).unwrap();
+
     let second = first.renew(&selection, &api).unwrap();
     api.remove(VOLUME);
     second.renew(&selection, &api).unwrap().apply(&api);
@@ -144,6 +147,7 @@ fn scaled_down() -> (History, Option<u64>) {
     let spec = json!({"replicas": 2, "volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
     let set = object(SET, "StatefulSet", json!({"spec": spec}));
     disk["spec"]["claimRef"] = json!({"namespace": "shop", "name": "data-db-1", "uid": LAST_CLAIM});
+
     let claim = object(LAST_CLAIM, "PersistentVolumeClaim", json!({"spec": {"volumeName": "disk"}}));
     history.put([owned(object(LAST_POD, "Pod", json!({})), &set), set, claim, disk]);
     let revision = history.revision();
@@ -161,6 +165,7 @@ fn undoing_a_scale_down_binds_the_claim_first_whether_or_not_the_history_has_its
         }
         let plan = plan(&history, &api, SET, revision, true);
         assert_eq!(names(&plan, Action::is_write), ["data-db-1", "db"]);
+
         plan.apply(&api);
         assert_eq!(api.get(VOLUME)["spec"]["claimRef"]["uid"], api.get(LAST_CLAIM)["metadata"]["uid"]);
     }

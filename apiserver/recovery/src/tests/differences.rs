@@ -36,11 +36,13 @@ fn plan_names_what_was_created_since_and_what_it_cannot_list() {
     let history = shop();
     let api = MockApi::default();
     [NAMESPACE, CRD].into_iter().for_each(|key| api.insert(key, history.get(key)));
+
     let in_shop = |key: &str| {
         let mut object = object(key, "Any", json!({}));
         object["metadata"]["namespace"] = "shop".into();
         object
     };
+
     let policy = "networking.k8s.io/networkpolicies/shop/deny-all";
     let later = "example.com/databases/shop/later";
     [policy, later, SETTINGS]
@@ -48,6 +50,7 @@ fn plan_names_what_was_created_since_and_what_it_cannot_list() {
         .for_each(|key| api.insert(key, in_shop(key)));
     api.insert("core/pods/shop/new", owned(in_shop("core/pods/shop/new"), &history.get(DEPLOYMENT)));
     api.forbid("limitranges");
+
     let warnings = |target| plan(&history, &api, target, Some(history.revision()), true).warnings;
     let stays = |id: &str| format!("{id} in shop is not among the objects of that moment, and stays");
     let expected = [
@@ -66,6 +69,7 @@ fn owner_that_was_added_since_is_named_and_an_overwrite_removes_it() {
     api.insert(SETTINGS, owned(history.get(SETTINGS), &history.get(DATABASE)));
     let plan = |overwrite| plan(&history, &api, SETTINGS, Some(history.revision()), overwrite);
     assert_eq!(notes(&plan(false), "settings"), "it has got the owner Database/orders since");
+
     plan(true).apply(&api);
     assert_eq!(owner_uids(&api.get(SETTINGS)).count(), 0);
     assert!(!plan(true).has_writes());
@@ -92,6 +96,7 @@ fn status_counts_unless_it_is_a_subresource() {
         let status = json!({"acceptedNames": history.get(CRD)["spec"]["names"]});
         history.edit(CRD, &json!({"spec": {"versions": [version]}, "status": status}));
         history.edit(DATABASE, &json!({"status": {"primary": 1}}));
+
         let revision = history.revision();
         history.edit(DATABASE, &json!({"status": {"primary": 2}}));
         [CRD, DATABASE].into_iter().for_each(|key| api.insert(key, history.get(key)));

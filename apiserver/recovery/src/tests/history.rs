@@ -92,6 +92,7 @@ fn damaged_object_fails_alone_and_only_if_it_is_missing() {
     let is_blocked = |action: &Action| matches!(action, Action::Blocked(reason) if reason.contains("cannot be read"));
     let first = plan(&history, &api, NAMESPACE, None, false);
     assert_eq!(names(&first, is_blocked), ["password"]);
+
     first.apply(&api);
     assert_eq!(api.get(SETTINGS)["data"]["a"], "1");
     assert_eq!(api.get(DATABASE)["kind"], "Database");
@@ -110,11 +111,13 @@ fn namespace_and_crd_under_a_retired_key_are_taken_from_their_next_version() {
     history.write(NAMESPACE, Some(RETIRED.into()));
     history.write(CRD, Some(RETIRED.into()));
     history.delete(DATABASE);
+
     let mut namespace = object(NAMESPACE, "Namespace", json!({}));
     namespace["metadata"]["labels"] = json!({"rotated": "yes"});
     history.put([namespace, crd("example.com")]);
     let selection = select(&history.reader(), &id(DATABASE), None, false).unwrap();
     assert!(selection.warnings.len() == 2 && !selection.is_partial, "{:?}", selection.warnings);
+
     Plan::new(&selection, &api, Options::default()).unwrap().apply(&api);
     assert_eq!(api.get(NAMESPACE)["metadata"]["labels"]["rotated"], "yes");
     assert_eq!(api.get(DATABASE)["kind"], "Database");
@@ -156,6 +159,7 @@ fn most_deeply_nested_object_is_shown_and_recovered() {
             .diff(None, versions(&history, DATABASE)[1].readable())
             .contains("a: leaf")
     );
+
     recover(&history, &api, DATABASE);
     assert_eq!(api.get(DATABASE)["spec"], spec);
 }

@@ -50,6 +50,7 @@ fn started_job_returns_suspended_with_its_progress_even_if_the_deletion_made_it_
     history.delete_all("/shop");
     let first = plan(&history, &api, NAMESPACE, None, false);
     assert!(notes(&first, "report").contains("suspended"));
+
     first.apply(&api);
     let mut job = api.get(JOB);
     assert_eq!(job["spec"]["suspend"], true);
@@ -78,6 +79,7 @@ fn cron_job_that_was_suspended_since_stays_so() {
     let key = "batch/cronjobs/shop/nightly";
     let (mut history, revision) = with(key, "CronJob", json!({"spec": {"suspend": false}}));
     history.edit(key, &json!({"spec": {"suspend": true}}));
+
     let missing = MockApi::default();
     let existing = MockApi::default();
     existing.insert(key, history.get(key));
@@ -101,6 +103,7 @@ fn pod_keeps_only_a_node_that_its_author_has_chosen() {
         history.delete(POD);
         let plan = plan(&history, &api, POD, None, false);
         assert_eq!(notes(&plan, "report"), note);
+
         plan.apply(&api);
         assert_eq!(api.get(POD)["spec"]["nodeName"], node);
     }

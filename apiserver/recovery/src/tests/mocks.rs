@@ -226,6 +226,7 @@ impl Api for MockApi {
                 body: json!({"message": "forbidden"}),
             });
         }
+
         if query.starts_with("limit=") {
             let listed = cluster
                 .objects
@@ -234,6 +235,7 @@ impl Api for MockApi {
             let items: Value = listed.map(|(_, object)| object.clone()).collect();
             return Ok(Response { code: StatusCode::OK, body: json!({"items": items}) });
         }
+
         segments.extend(body.filter(|_| method == Method::POST).map(|body| object_meta(body).name()));
         let slot = segments[segments.len() - 2..].join("/");
         let respond = |code, body| Ok(Response { code, body });
@@ -247,10 +249,12 @@ impl Api for MockApi {
             _ if cluster.writes_max == Some(cluster.writes) => return Err(Error::Api("interrupted".to_owned())),
             (existing, Some(body)) => (existing, body.clone()),
         };
+
         cluster.writes += 1;
         for owner in owner_uids(&object) {
             assert!(cluster.objects.values().any(|other| uid(other) == owner), "{slot} has no owner");
         }
+
         let mut managers = json!([{"manager": crate::api::FIELD_MANAGER}]);
         match existing {
             Some(existing) if method == Method::PATCH => {
@@ -268,6 +272,7 @@ impl Api for MockApi {
                 }
             }
         }
+
         cluster.mutation.iter().for_each(|patch| merge(&mut object, patch));
         object["metadata"]["managedFields"] = managers;
         cluster.objects.insert(slot, object.clone());

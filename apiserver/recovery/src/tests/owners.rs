@@ -16,6 +16,7 @@ fn deleted_with_owner(key: &str, kind: &str, referenced_uid: &str) -> (History, 
     let mut settings = owned(object(SETTINGS, "ConfigMap", json!({})), &owner);
     settings["metadata"]["ownerReferences"][0]["uid"] = referenced_uid.into();
     history.put([owner, settings]);
+
     let revision = history.revision();
     history.delete(key);
     history.delete(SETTINGS);
@@ -44,6 +45,7 @@ fn cluster_scoped_owner_is_created_only_on_request() {
         plan.apply(&api);
         assert_eq!(owner_uids(&api.get(SETTINGS)).count(), 0);
     }
+
     let plan = plan_with(&history, &MockApi::default(), SETTINGS, revision, with_owners());
     assert_eq!(names(&plan, Action::is_write), ["shop", "disk", "settings"]);
     assert_eq!(plan.steps[1].needed_by, Some(id(SETTINGS)));
@@ -113,6 +115,7 @@ fn dependent_that_has_survived_gets_the_new_uid_and_keeps_its_content() {
     api.insert(PASSWORD, edited);
     let first = plan(&history, &api, DATABASE, None, true);
     assert_eq!(names(&first, |action| *action == Action::Patch), ["password"]);
+
     first.apply(&api);
     let password = api.get(PASSWORD);
     assert_eq!(Vec::from_iter(owner_uids(&password)), ["new databases/orders"]);
@@ -179,6 +182,7 @@ fn naming_the_target_as_an_owner_brings_back_no_other_namespace() {
         if !deleted.contains(&other) {
             api.insert(other, history.get(other));
         }
+
         deleted.iter().for_each(|key| history.delete(key));
         let plan = plan(&history, &api, NAMESPACE, Some(revision), false);
         let written = names(&plan, Action::is_write);

@@ -108,6 +108,7 @@ fn uninstalled_application_gets_its_permissions_back_unless_they_were_revoked_fi
         let (mut history, _) = granted();
         history.edit(BINDING, &json!({"subjects": [{"kind": "ServiceAccount", "name": "robot"}]}));
         history.edit(DEPLOYMENT, &json!({"spec": {"template": {"spec": {"serviceAccountName": "robot"}}}}));
+
         let revision = Some(history.revision());
         order.into_iter().for_each(|key| history.delete(key));
         for key in [BINDING, TOKEN] {
@@ -124,11 +125,13 @@ fn earlier_moment_grants_only_what_is_still_granted() {
     history.edit(NAMESPACE, &json!({"metadata": {"labels": level}}));
     history.edit(BINDING, &json!({"subjects": users(&["bob", "mallory"])}));
     history.edit(ROLE, &json!({"rules": [rule(&["get", "list"], "*")]}));
+
     let missing = MockApi::default();
     let existing = MockApi::default();
     [NAMESPACE, BINDING, ROLE]
         .into_iter()
         .for_each(|key| existing.insert(key, history.get(key)));
+
     for api in [missing, existing] {
         let plan = plan(&history, &api, NAMESPACE, revision, true);
         assert!(notes(&plan, "on-call").contains("the access of User alice"));
@@ -148,6 +151,7 @@ fn named_role_is_rolled_back_with_a_note() {
     api.insert(ROLE, history.get(ROLE));
     let plan = plan(&history, &api, ROLE, revision, true);
     assert_eq!(notes(&plan, "operator"), "it grants again what was withdrawn since: some of its rules");
+
     plan.apply(&api);
     assert_eq!(api.get(ROLE)["rules"], former["rules"]);
 }
@@ -162,6 +166,7 @@ fn replaced_token_does_not_return() {
     api.insert(TOKEN, history.get(TOKEN));
     plan(&history, &api, NAMESPACE, Some(revision), true).apply(&api);
     assert_eq!(api.get(TOKEN)["data"]["token"], "bmV3");
+
     delete_namespace(&mut history);
     api.remove(TOKEN);
     recover(&history, &api, NAMESPACE);
@@ -177,6 +182,7 @@ fn orphaned_binding_that_was_deleted_later_stays_revoked() {
         if is_orphaned {
             history.edit(BINDING, &json!({"metadata": {"ownerReferences": null}}));
         }
+
         history.delete(DEPLOYMENT);
         history.delete(BINDING);
         let plan = plan(&history, &MockApi::default(), DEPLOYMENT, None, false);

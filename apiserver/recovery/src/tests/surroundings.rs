@@ -18,6 +18,7 @@ fn history_of_another_cluster_is_an_error() {
     let selection = select(&history.reader(), &id(SETTINGS), None, false).unwrap();
     api.insert(system, json!({}));
     assert!(matches!(check_cluster(&history.reader(), &selection, &api), Err(Error::OtherCluster(_))));
+
     api.insert(system, history.get(system));
     check_cluster(&history.reader(), &selection, &api).unwrap();
 }
@@ -29,6 +30,7 @@ fn plan_names_the_cluster_scoped_objects_that_are_gone_too() {
     let binding = |name: &str| format!("rbac.authorization.k8s.io/clusterrolebindings/{name}");
     let keys = [binding("release"), binding("recreated"), "networking.k8s.io/ipaddresses/10.0.0.1".to_owned()];
     history.put(keys.iter().map(|key| object(key, "Any", json!({}))));
+
     let revision = history.revision();
     keys.iter().for_each(|key| history.delete(key));
     api.insert(&keys[1], json!({}));
@@ -44,6 +46,7 @@ fn plan_foresees_taken_addresses_and_a_webhook_without_its_service() {
     history.put([object(SERVICE, "Service", json!({"spec": spec}))]);
     history.delete(SERVICE);
     api.insert("core/services/other/a", json!({"spec": {"clusterIPs": ["10.0.0.7"], "ports": [{"nodePort": 30008}]}}));
+
     let key = "admissionregistration.k8s.io/validatingwebhookconfigurations/ingress";
     let webhook = json!({"failurePolicy": "Fail", "clientConfig": {"service": {"namespace": "shop", "name": "hook"}}});
     api.insert(key, object(key, "ValidatingWebhookConfiguration", json!({"webhooks": [webhook]})));

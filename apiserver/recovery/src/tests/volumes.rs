@@ -48,6 +48,7 @@ fn volume_is_bound_to_a_claim_that_has_outlived_it_unless_that_is_being_deleted(
     history.delete(VOLUME);
     let mut terminating = claim();
     terminating["metadata"]["deletionTimestamp"] = "now".into();
+
     let mut rebound = claim();
     rebound["spec"]["volumeName"] = "other".into();
     for (live, expected) in [(claim(), json!(CLAIM)), (terminating, Value::Null), (rebound, Value::Null)] {
@@ -80,6 +81,7 @@ fn snapshot_is_neither_deleted_nor_taken_again() {
     let spec = json!({"source": {"volumeHandle": "disk"}, "volumeSnapshotRef": {"name": "monday", "uid": snapshot}});
     let mut stored = object(content, "VolumeSnapshotContent", json!({"spec": spec, "status": {"snapshotHandle": "s"}}));
     stored["metadata"]["annotations"] = json!({"snapshot.storage.kubernetes.io/volumesnapshot-being-deleted": "yes"});
+
     let spec = json!({"source": {"persistentVolumeClaimName": "data"}});
     let status = json!({"boundVolumeSnapshotContentName": "c"});
     history.put([stored, object(snapshot, "VolumeSnapshot", json!({"spec": spec, "status": status}))]);
@@ -88,6 +90,7 @@ fn snapshot_is_neither_deleted_nor_taken_again() {
         recover(&history, &api, target);
     }
     assert_eq!(api.get(snapshot)["spec"], json!({"source": {"volumeSnapshotContentName": "c"}}));
+
     let expected = json!({"source": {"snapshotHandle": "s"}, "volumeSnapshotRef": {"name": "monday"}});
     assert_eq!(api.get(content)["spec"], expected);
     assert_eq!(api.get(content)["metadata"]["annotations"], json!({}));
@@ -104,6 +107,7 @@ fn claim_is_bound_to_its_released_volume_even_after_an_interruption() {
         api.fail_after(writes);
         let first = plan(&history, &api, CLAIM, None, false);
         assert_eq!(notes(&first, "data"), "its released volume disk is bound to it again");
+
         first.apply(&api);
         api.fail_after(usize::MAX);
         recover(&history, &api, CLAIM);
@@ -117,6 +121,7 @@ fn plan_says_why_a_claim_does_not_get_its_volume() {
     history.delete(CLAIM);
     let api = MockApi::default();
     assert!(notes(&plan(&history, &api, CLAIM, None, false), "data").contains("`kuorum ctl recover pv/disk`"));
+
     let mut taken = volume("Retain");
     taken["spec"]["claimRef"] = json!({"namespace": "other", "name": "data", "uid": "other"});
     api.insert(VOLUME, taken.clone());
@@ -143,6 +148,7 @@ fn earlier_moment_undoes_neither_retain_nor_a_binding() {
     let mut history = bound("Delete");
     let api = MockApi::default();
     history.edit(CLAIM, &json!({"spec": {"volumeName": null}}));
+
     let revision = history.revision();
     history.put([volume("Retain"), claim()]);
     for target in [VOLUME, CLAIM] {
@@ -163,6 +169,7 @@ fn claim_precedes_the_pod_that_owns_it_and_outlives_a_finished_job() {
     history.delete_all("/shop");
     let plan = plan(&history, &api, NAMESPACE, None, false);
     assert_eq!(notes(&plan, "results"), "it returns without its owner Job/migrate");
+
     plan.apply(&api);
     let position = |name: &str| api.created().iter().position(|created| created == name).unwrap();
     assert!(position("data") < position("bare-pod"));
@@ -206,6 +213,7 @@ fn volume_that_goes_after_the_plan_makes_the_result_partial() {
     let promising = plan(&history, &api, CLAIM, None, false);
     api.remove(VOLUME);
     assert!(promising.apply(&api).iter().any(|outcome| outcome.is_partial));
+
     api.remove(CLAIM);
     assert!(!recover(&history, &api, CLAIM).iter().any(|outcome| outcome.is_partial), "this plan has announced it");
 }

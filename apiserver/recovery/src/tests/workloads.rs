@@ -20,6 +20,7 @@ fn with_revisions(history: &mut History, workload: Value, pods: &[u32]) {
         let key = format!("apps/controllerrevisions/shop/db-{number}");
         history.put([owned(object(&key, "ControllerRevision", json!({"revision": number})), &workload)]);
     }
+
     for (ordinal, revision) in pods.iter().enumerate() {
         let mut pod = owned(object(&format!("core/pods/shop/pod-{ordinal}"), "Pod", json!({})), &workload);
         pod["metadata"]["labels"] = json!({"controller-revision-hash": format!("db-{revision}")});
@@ -38,6 +39,7 @@ fn paused_or_stuck_deployment_returns_with_its_replica_sets() {
         history.delete_all("/shop");
         recover(&history, &api, NAMESPACE);
         assert_created_in_order(&api, &["web-1", "web"]);
+
         let set = api.get(REPLICA_SET);
         assert_eq!(set["spec"]["replicas"], 3);
         assert_eq!(Vec::from_iter(owner_uids(&set)), ["new deployments/web"]);
@@ -53,11 +55,13 @@ fn replica_set_does_not_return_to_a_deployment_that_has_moved_on() {
     history.edit(DEPLOYMENT, &json!({"spec": {"paused": true}}));
     let revision = history.revision();
     history.delete(REPLICA_SET);
+
     let returns =
         |target, revision| names(&plan(&history, &api, target, revision, false), Action::is_write).contains(&"web-1");
     let mut live = history.get(DEPLOYMENT);
     api.insert(DEPLOYMENT, live.clone());
     assert!(returns(NAMESPACE, Some(revision)), "nothing else would give the paused Deployment its pods");
+
     live["spec"]["paused"] = false.into();
     api.insert(DEPLOYMENT, live);
     assert!(!returns(NAMESPACE, Some(revision)));
@@ -106,6 +110,7 @@ fn unfinished_rollout_of_a_daemon_set_is_halted() {
     history.delete_all("/shop");
     let plan = plan(&history, &api, NAMESPACE, None, false);
     assert!(notes(&plan, "db").contains("OnDelete"));
+
     plan.apply(&api);
     assert_created_in_order(&api, &["pod-0", "db"]);
     assert_eq!(api.get(key)["spec"]["updateStrategy"], json!({"type": "OnDelete"}));
@@ -131,6 +136,7 @@ fn earlier_moment_does_not_scale_away_claims() {
         let api = MockApi::default();
         let spec = json!({"replicas": 1, "persistentVolumeClaimRetentionPolicy": {"whenScaled": policy}});
         history.put([object(SET, "StatefulSet", json!({"spec": spec}))]);
+
         let revision = history.revision();
         history.edit(SET, &json!({"spec": {"replicas": 3}}));
         api.insert(SET, history.get(SET));
@@ -151,6 +157,7 @@ fn quota_precedes_workloads_and_admits_what_it_had_admitted() {
     let quota = object(key, "ResourceQuota", json!({"spec": {"hard": hard}, "status": status}));
     history.put([owned(quota, &history.get(super::DATABASE))]);
     history.delete_all("/shop");
+
     let plan = plan(&history, &api, NAMESPACE, None, false);
     let created = plan
         .manifests()
@@ -158,6 +165,7 @@ fn quota_precedes_workloads_and_admits_what_it_had_admitted() {
         .find(|object| object["kind"] == "ResourceQuota")
         .unwrap();
     assert_eq!(created["spec"]["hard"], json!({"pods": "3", "count/deployments.apps": "1"}));
+
     plan.apply(&api);
     assert_created_in_order(&api, &["settings", "limits", "web"]);
     assert_eq!(api.get(key)["spec"]["hard"], hard);
@@ -174,6 +182,7 @@ fn workload_that_a_quota_had_held_back_returns_last() {
     history.delete_all("/shop");
     let plan = plan(&history, &api, NAMESPACE, None, false);
     assert!(notes(&plan, "many").contains("may take quota"));
+
     plan.apply(&api);
     assert_created_in_order(&api, &["pod-0", "web", "many"]);
 }

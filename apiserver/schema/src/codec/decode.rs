@@ -48,10 +48,12 @@ pub(super) fn decode(
         type_error: None,
         malformed: None,
     };
+
     let outcome = decoder.decode_value(schema, old).and_then(|value| {
         decoder.reader.end()?;
         Ok(value)
     });
+
     let fatal = match outcome {
         Ok(value) if decoder.type_error.is_none() => {
             let value = value.unwrap_or_else(|| Value::Object(Map::new()));
@@ -71,6 +73,7 @@ pub(super) fn decode(
             None
         }
     };
+
     // Go checks the syntax of the whole input first, so a later syntax error takes precedence over a type mismatch.
     scan::check(original).map_err(DecodeError::Syntax)?;
     let mut mismatch = decoder.type_error.map(|error| error.to_string()).unwrap_or_default();
@@ -132,6 +135,7 @@ impl<'s, 't> Decoder<'s, 't> {
         if self.skip_unchanged(schema, old) {
             return Ok(Some(old.clone()));
         }
+
         match &schema.node {
             Node::Object(object) => self.decode_object(object, schema, old),
             Node::Scalar(kind) => self.decode_scalar(*kind, schema),
@@ -183,6 +187,7 @@ impl<'s, 't> Decoder<'s, 't> {
         if self.reader.peek() != b'{' {
             return self.wrong_type(schema);
         }
+
         self.enter_container()?;
         let lenient = std::mem::replace(&mut self.lenient, object.custom);
         let mut seen: SmallVec<[u64; 2]> = SmallVec::from_elem(0, object.fields.len().div_ceil(64));
@@ -191,6 +196,7 @@ impl<'s, 't> Decoder<'s, 't> {
         let mut pruned = Vec::new();
         let mut expected = 0;
         let mut first = true;
+
         while self.reader.next_element(b'}', first)? {
             first = false;
             let key = self.reader.key()?;
@@ -199,6 +205,7 @@ impl<'s, 't> Decoder<'s, 't> {
                 if object.custom && (pruned.contains(&key) || members.get(&key).is_some()) {
                     self.record_strict_error(Problem::Duplicate, &key);
                 }
+
                 if object.preserve_unknown_fields {
                     let value = self.decode_any()?;
                     members.insert(key.into(), value);
@@ -211,6 +218,7 @@ impl<'s, 't> Decoder<'s, 't> {
                 }
                 continue;
             };
+
             expected = position + 1;
             let field = &object.fields[position];
             let bit = 1 << (position % 64);
@@ -219,9 +227,11 @@ impl<'s, 't> Decoder<'s, 't> {
             if repeated {
                 self.record_strict_error(Problem::Duplicate, field.name());
             }
+
             self.path.push(PathSegment::Field(field, schema));
             let value = self.decode_value(field.schema(), &old[&field.key])?;
             self.path.pop();
+
             let mut value = if field.keeps_null { value.or(Some(Value::Null)) } else { value };
             if let Some(value) = value.as_mut().filter(|_| object.embedded_resource) {
                 self.coerce_resource_field(field.name(), value);
@@ -231,6 +241,7 @@ impl<'s, 't> Decoder<'s, 't> {
             }
             set_field(&mut members, field, value, repeated);
         }
+
         self.lenient = lenient;
         self.depth -= 1;
         Ok(Some(Value::Object(Map::with_empty(members, empty))))
@@ -246,6 +257,7 @@ impl<'s, 't> Decoder<'s, 't> {
         if self.reader.peek() != b'[' {
             return self.wrong_type(schema);
         }
+
         self.enter_container()?;
         let items = items.resolve();
         let mut values = Vec::new();
@@ -255,6 +267,7 @@ impl<'s, 't> Decoder<'s, 't> {
             self.path.pop();
             values.push(value.unwrap_or_else(|| absent(items)));
         }
+
         self.depth -= 1;
         Ok(Some(Value::Array(values.into())))
     }
@@ -269,16 +282,19 @@ impl<'s, 't> Decoder<'s, 't> {
         if self.reader.peek() != b'{' {
             return self.wrong_type(schema);
         }
+
         self.enter_container()?;
         let values = values.resolve();
         let mut members = Members::default();
         let mut first = true;
+
         while self.reader.next_element(b'}', first)? {
             first = false;
             let key = self.reader.key()?;
             if members.get(&key).is_some() {
                 self.record_strict_error(Problem::Duplicate, &key);
             }
+
             let old = &old[&key];
             self.path.push(PathSegment::Key(key));
             let value = self.decode_value(values, old)?.or_else(|| absent(values));
@@ -286,6 +302,7 @@ impl<'s, 't> Decoder<'s, 't> {
                 members.insert(key.into(), value);
             }
         }
+
         self.depth -= 1;
         Ok(Some(Value::Object(members.into())))
     }
@@ -317,6 +334,7 @@ impl<'s, 't> Decoder<'s, 't> {
                 if first != b'"' {
                     return self.wrong_type_in_unmarshaler("string");
                 }
+
                 let text = self.reader.string()?;
                 let parsed = if kind == ScalarKind::Time {
                     scalar::canonicalize_time(text)
@@ -343,6 +361,7 @@ impl<'s, 't> Decoder<'s, 't> {
             let first = self.reader.peek();
             let start = self.reader.position();
             self.reader.skip(self.depth)?;
+
             let text = self.reader.since(start);
             let byte = text.parse::<u8>().ok();
             match json_type_name(first).filter(|_| byte.is_none()) {
@@ -352,6 +371,7 @@ impl<'s, 't> Decoder<'s, 't> {
             }
             bytes.push(byte.unwrap_or_default());
         }
+
         self.depth -= 1;
         Ok(Some(STANDARD.encode(bytes).into()))
     }
@@ -361,6 +381,7 @@ impl<'s, 't> Decoder<'s, 't> {
         if self.lenient {
             return Ok(Some(Value::Number(untyped_number(text, true)?)));
         }
+
         let number = match kind {
             ScalarKind::Int32 => text.parse::<i32>().ok().map(Number::from),
             ScalarKind::Int64 => text.parse::<i64>().ok().or_else(|| self.whole_float(text)).map(Number::from),
@@ -377,6 +398,7 @@ impl<'s, 't> Decoder<'s, 't> {
         let Some(PathSegment::Field(_, root)) = self.path.first() else {
             return None;
         };
+
         if root.as_object()?.custom {
             whole_or_float(text.parse().ok()?)?.as_i64()
         } else {
@@ -421,6 +443,7 @@ impl<'s, 't> Decoder<'s, 't> {
                 };
             }
         };
+
         // Go runs a nested decoder here, which is not strict and for which every error is fatal.
         let outer_path = std::mem::take(&mut self.path);
         let outer_error = self.type_error.take();
@@ -428,6 +451,7 @@ impl<'s, 't> Decoder<'s, 't> {
         let value = self.decode_value(alternative, &Value::Null);
         self.record_strict = outer_strict;
         self.path = outer_path;
+
         let inner_error = std::mem::replace(&mut self.type_error, outer_error);
         match (value, inner_error) {
             (Err(FatalError::Type(error)), _) | (Ok(_), Some(error)) => {
@@ -473,6 +497,7 @@ impl<'s, 't> Decoder<'s, 't> {
                     let value = self.decode_any()?;
                     members.insert(key, value);
                 }
+
                 self.depth -= 1;
                 Value::Object(members.into())
             }
@@ -503,6 +528,7 @@ impl<'s, 't> Decoder<'s, 't> {
             }
             .map(Some);
         }
+
         let json_type = json_type_name(self.reader.peek()).ok_or(FatalError::NotJson)?;
         self.reader.skip(self.depth)?;
         self.record_mismatch(json_type, &schema.go_type);
@@ -522,6 +548,7 @@ impl<'s, 't> Decoder<'s, 't> {
                     self.record_strict_error(Problem::Unknown, &key);
                     self.reader.skip(self.depth)?;
                 }
+
                 self.depth -= 1;
                 Ok(Value::Object(Map::new()))
             }
@@ -533,6 +560,7 @@ impl<'s, 't> Decoder<'s, 't> {
                     items.push(self.decode_mistyped_value()?);
                     self.path.pop();
                 }
+
                 self.depth -= 1;
                 Ok(Value::Array(items.into()))
             }

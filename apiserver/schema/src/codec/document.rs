@@ -36,6 +36,7 @@ pub(crate) fn parse_strictly(json: &[u8]) -> Option<Document> {
         deserializer.end().ok()?;
         Some(Document { value, duplicates: context.duplicates.into_inner() })
     };
+
     // Duplicates are rare, and tracking their paths costs more than parsing.
     parse(false).and_then(|document| {
         if document.duplicates.is_empty() {
@@ -69,6 +70,7 @@ impl Context {
             return inner();
         }
         let before = self.path.borrow().len();
+
         // Writing to a string cannot fail.
         _ = fmt::Write::write_fmt(&mut *self.path.borrow_mut(), step);
         let result = inner();
@@ -149,6 +151,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
             if fields.get(&name).is_some() {
                 self.context.record_duplicate(&name);
             }
+
             let dot = if self.context.path.borrow().is_empty() { "" } else { "." };
             let value = self
                 .context

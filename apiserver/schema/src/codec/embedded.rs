@@ -29,6 +29,7 @@ pub fn coerce(value: &mut Value, schema: &Schema, path: &str) -> Option<Malforme
             if object.embedded_resource {
                 first = coerce_resource(members, path);
             }
+
             for (name, value) in members.iter_mut() {
                 first = first.or(object
                     .field(name)
@@ -75,6 +76,7 @@ fn coerce_resource(members: &mut Map, path: &str) -> Option<MalformedField> {
             }
         }
     }
+
     for name in ["apiVersion", "kind"] {
         if let Some(value) = members.get(name).filter(|value| !value.is_string()).cloned() {
             members.remove(name);

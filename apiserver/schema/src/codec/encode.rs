@@ -32,6 +32,7 @@ pub fn encode_stored(value: &Value, schema: &Schema, out: &mut Vec<u8>) -> u32 {
         (Value::Object(members), Node::Object(object)) => encoder.encode_object(members, object, ObjectPosition::Root),
         _ => encoder.encode_value(value, schema),
     }
+
     let offset = encoder.version_offset.unwrap_or(start);
     u32::try_from(offset - start).unwrap_or(u32::MAX)
 }
@@ -67,6 +68,7 @@ impl Encoder<'_> {
         {
             return self.out.extend_from_slice(source.text().as_bytes());
         }
+
         match (&schema.node, value) {
             (Node::Object(object), Value::Object(members)) => {
                 self.encode_object(members, object, ObjectPosition::Other)
@@ -112,9 +114,11 @@ impl Encoder<'_> {
         if object.custom {
             return self.encode_custom(members, object, position);
         }
+
         let values = by_position(members, object);
         let brace_offset = self.out.len();
         self.out.push(b'{');
+
         let mut needs_comma = false;
         for (field, &value) in object.fields.iter().zip(&values) {
             if position == ObjectPosition::RootMetadata
@@ -128,18 +132,22 @@ impl Encoder<'_> {
                 needs_comma = false;
                 continue;
             }
+
             let value =
                 value.filter(|value| !is_unset(field, value) || (self.keeps_empty && is_kept_empty(field, value)));
             if value.is_none() && is_omitted_when_unset(field) {
                 continue;
             }
+
             if needs_comma {
                 self.out.push(b',');
             }
+
             needs_comma = true;
             self.out.push(b'"');
             self.out.extend_from_slice(field.name().as_bytes());
             self.out.extend_from_slice(b"\":");
+
             match (value, &field.schema().node) {
                 (Some(Value::Object(metadata)), Node::Object(object))
                     if position == ObjectPosition::Root && field.key == name::METADATA =>
@@ -153,6 +161,7 @@ impl Encoder<'_> {
                 (None, _) => self.encode_zero_value(field),
             }
         }
+
         if position == ObjectPosition::RootMetadata && self.version_offset.is_some() && !needs_comma {
             self.close_after_version(brace_offset);
         }
@@ -167,6 +176,7 @@ impl Encoder<'_> {
             if at > 0 {
                 self.out.push(b',');
             }
+
             print_string(key, self.out);
             self.out.push(b':');
             match value {
@@ -186,10 +196,12 @@ impl Encoder<'_> {
         self.out.push(b'{');
         let mut needs_comma = false;
         let mut has_version_offset = false;
+
         for (key, value) in members {
             if needs_comma {
                 self.out.push(b',');
             }
+
             needs_comma = true;
             if !has_version_offset && key.as_str() >= "resourceVersion" {
                 has_version_offset = true;
@@ -199,10 +211,12 @@ impl Encoder<'_> {
                 needs_comma = false;
                 continue;
             }
+
             print_string(key, self.out);
             self.out.push(b':');
             print_verbatim(value, self.out);
         }
+
         if !needs_comma {
             self.close_after_version(brace_offset);
         } else if !has_version_offset {

@@ -21,10 +21,12 @@ pub(crate) fn print_tree(tree: &Map, out: &mut Vec<u8>) {
     if needs_comma {
         out.extend_from_slice(b"\".\":{}");
     }
+
     let mut print = |key: &str, node: &Value| {
         if std::mem::replace(&mut needs_comma, true) {
             out.push(b',');
         }
+
         print_string(key, out);
         out.push(b':');
         match node {
@@ -33,6 +35,7 @@ pub(crate) fn print_tree(tree: &Map, out: &mut Vec<u8>) {
             _ => out.extend_from_slice(b"{}"),
         }
     };
+
     if has_only_fields(tree) {
         child_nodes(tree).for_each(|(key, node)| print(key, node));
     } else {
@@ -63,6 +66,7 @@ pub(crate) fn sort_by_element<'t>(
     if let Some(nodes) = sorted_by_name(nodes.clone()) {
         return nodes;
     }
+
     // Upstream also drops keys that are not path elements.
     let mut parsed: Vec<(PathElement<'_>, &str, &Value)> = nodes
         .filter_map(|(key, node)| Some((PathElement::parse(key).ok()??, key, node)))

@@ -26,6 +26,7 @@ pub(crate) fn print_with(value: &Value, out: &mut Vec<u8>, special: &impl Fn(&Va
     if special(value, out) {
         return;
     }
+
     match value {
         Value::Null => out.extend_from_slice(b"null"),
         Value::Bool(true) => out.extend_from_slice(b"true"),
@@ -92,13 +93,16 @@ pub(crate) fn print_string(text: &str, out: &mut Vec<u8>) {
     // `"` and `&` differ in one bit, and so do `<` and `>`.
     let special = |byte: u8| (byte < 0x20) | (byte | 4 == b'&') | (byte | 2 == b'>') | (byte == b'\\') | (byte == 0xe2);
     let plain = plain_prefix_len(bytes, special);
+
     // A buffer that a long string fills exactly would grow again for the closing quote, and copy the string.
     out.reserve(bytes.len() + bytes.len() / 8);
     let mut copied = 0;
+
     for (at, &byte) in bytes.iter().enumerate().skip(plain) {
         if !MAY_NEED_ESCAPE[usize::from(byte)] {
             continue;
         }
+
         let escape: &[u8] = match byte {
             b'"' => b"\\\"",
             b'\\' => b"\\\\",
@@ -122,10 +126,12 @@ pub(crate) fn print_string(text: &str, out: &mut Vec<u8>) {
                 continue;
             }
         };
+
         out.extend_from_slice(&bytes[copied..at]);
         out.extend_from_slice(escape);
         copied = at + if byte == 0xe2 { 3 } else { 1 };
     }
+
     out.extend_from_slice(&bytes[copied..]);
     out.push(b'"');
 }
@@ -138,6 +144,7 @@ const MAY_NEED_ESCAPE: [bool; 256] = {
         table[byte] = true;
         byte += 1;
     }
+
     table[b'"' as usize] = true;
     table[b'\\' as usize] = true;
     table[b'<' as usize] = true;
@@ -201,12 +208,14 @@ impl Indenter {
         if byte.is_ascii_whitespace() {
             return;
         }
+
         let opened = self.position == Position::AfterOpening;
         let closes = matches!(byte, b'}' | b']');
         self.depth = self.depth.saturating_sub(closes.into());
         if opened != closes {
             new_line(self.depth, out);
         }
+
         out.push(byte);
         self.position = Position::BetweenTokens;
         match byte {
@@ -250,6 +259,7 @@ mod tests {
         let text = json!("a<b>&\"\\\n\r\t\u{8}\u{c}\u{1}\u{7f}\u{2028}\u{2029}é…");
         let expected = r#""a\u003cb\u003e\u0026\"\\\n\r\t\b\f\u0001"#.to_owned() + "\u{7f}" + r#"\u2028\u2029é…""#;
         assert_eq!(printed(&text), expected);
+
         for (value, expected) in [
             (1.0, "1"),
             (0.1, "0.1"),
@@ -278,6 +288,7 @@ mod tests {
         let mut whole = Vec::new();
         pretty(json, &mut whole);
         assert_eq!(whole, format!("{:#}", crate::codec::parse(json).unwrap()).as_bytes());
+
         for len in 1..json.len() {
             let mut indenter = Indenter::default();
             let mut out = Vec::new();

@@ -9,11 +9,13 @@ pub(crate) fn keep_text(value: Value, sent: &[u8]) -> Value {
     let json = compact(sent);
     let mut printed = Vec::with_capacity(sent.len());
     print(&value, &mut printed);
+
     // Every reader of the stored text must see the value that was validated.
     let is_unambiguous = || document::parse_strictly(&json).is_some_and(|parsed| parsed.duplicates.is_empty());
     if printed == sent || !is_unambiguous() {
         return value;
     }
+
     let mut source = Source::printed(String::from_utf8_lossy(&json).into_owned());
     source.removed_bytes = sent.len().saturating_sub(json.len()) as u32;
     value.with_source(source)

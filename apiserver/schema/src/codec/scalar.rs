@@ -18,6 +18,7 @@ pub(super) fn canonicalize_base64(text: Cow<'_, str>) -> Result<String, String> 
     if form == Base64Form::Canonical {
         return Ok(text.into_owned());
     }
+
     let compact: Vec<u8> = text.bytes().filter(|byte| !matches!(byte, b'\r' | b'\n')).collect();
     match LENIENT.decode(&compact) {
         Ok(bytes) => Ok(LENIENT.encode(bytes)),
@@ -44,6 +45,7 @@ fn check_base64(text: &[u8]) -> Result<Base64Form, usize> {
         _ => None,
     };
     let mut form = Base64Form::Canonical;
+
     // Whole groups of symbols need no further check. `/` precedes the digits.
     let is_symbol =
         |byte: u8| ((byte | 0x20).wrapping_sub(b'a') < 26) | (byte.wrapping_sub(b'/') < 11) | (byte == b'+');
@@ -54,6 +56,7 @@ fn check_base64(text: &[u8]) -> Result<Base64Form, usize> {
             *form = Base64Form::NonCanonical;
         }
     };
+
     loop {
         let mut last = 0;
         for index in 0..4 {
@@ -61,6 +64,7 @@ fn check_base64(text: &[u8]) -> Result<Base64Form, usize> {
             let Some(&byte) = text.get(at) else {
                 return if index == 0 { Ok(form) } else { Err(at - index) };
             };
+
             at += 1;
             if let Some(value) = symbol(byte) {
                 last = value;
@@ -69,6 +73,7 @@ fn check_base64(text: &[u8]) -> Result<Base64Form, usize> {
             if byte != b'=' || index < 2 {
                 return Err(at - 1);
             }
+
             if index == 2 {
                 skip_breaks(&mut at, &mut form);
                 match text.get(at) {
@@ -77,6 +82,7 @@ fn check_base64(text: &[u8]) -> Result<Base64Form, usize> {
                     Some(_) => return Err(at - 1),
                 }
             }
+
             skip_breaks(&mut at, &mut form);
             if at < text.len() {
                 return Err(at);
@@ -123,6 +129,7 @@ fn is_canonical(text: &str) -> bool {
     if digits == 0 || digits > DIGITS_MAX || number.starts_with('0') {
         return text == "0";
     }
+
     let step: u32 = match suffix {
         "" | "m" | "k" | "M" | "G" => 1000,
         "Ki" | "Mi" | "Gi" => 1024,
@@ -163,6 +170,7 @@ mod tests {
         assert_eq!(run("aGk=").unwrap(), "aGk=");
         assert_eq!(run("aG\nk=\n").unwrap(), "aGk=");
         assert_eq!(run("aGl=").unwrap(), "aGk=");
+
         for (text, at) in [("!", 0), ("abc", 0), ("abc!", 3), ("abcda", 4), ("ab=", 3), ("a===", 1), ("aGk=x", 4)] {
             assert_eq!(run(text).unwrap_err(), format!("illegal base64 data at input byte {at}"), "{text}");
         }

@@ -44,6 +44,7 @@ fn empty_list_is_distinguished_from_nil_where_defaulting_needs_it() {
         let text = format!(r#"{{"spec":{{"behavior":{{"scaleUp":{rules}}},"metrics":[]}}}}"#);
         let value = decode(&autoscaler, &text).value;
         assert_eq!(value, json!({"spec": {"behavior": {"scaleUp": kept}}}), "{rules}");
+
         let printed = encoded(&value, &autoscaler);
         assert!(printed.contains(r#""behavior":{"scaleUp":{}}"#), "{printed}");
         let mut stored = Vec::new();
@@ -60,6 +61,7 @@ fn pod_encodes_with_go_field_order_and_zero_values() {
         r#"{"spec":{"hostNetwork":false,"priority":0,"containers":[{"image":"i","name":"c","ports":[],"resources":{}}],
             "terminationGracePeriodSeconds":0},"metadata":{"labels":{},"name":"p"},"apiVersion":"v1","kind":"Pod"}"#,
     );
+
     let expected = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {
         "containers": [{"image": "i", "name": "c"}], "priority": 0, "terminationGracePeriodSeconds": 0}});
     assert_eq!(decoded.value, expected);
@@ -78,6 +80,7 @@ fn encode_stored_returns_resource_version_offset() {
     let full = r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"a","uid":"u","resourceVersion":"7","creationTimestamp":"2020-01-01T00:00:00Z"},"data":{"k":"v"}}"#;
     let last = r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"resourceVersion":"7","name":"a"}}"#;
     let bare = r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"resourceVersion":"7","creationTimestamp":null}}"#;
+
     for text in [full, last, bare] {
         let value = decode(&schema, text).value;
         let mut out = b"before".to_vec();
@@ -157,6 +160,7 @@ fn type_mismatch_errors_match_go() {
             "json: cannot unmarshal bool into Go struct field ServicePort.spec.ports.targetPort of type int32",
         ),
     ];
+
     for (name, json, expected) in cases {
         let error = decode_json(json.as_bytes(), &kind("", "v1", name)).unwrap_err();
         assert_eq!(error, DecodeError::Type((*expected).to_owned()), "{json}");
@@ -168,6 +172,7 @@ fn error_paths_include_embedded_structs() {
     let pod = |spec: &str| format!(r#"{{"spec":{{{spec}}}}}"#);
     let volume = |source: &str| pod(&format!(r#""volumes":[{{"name":"v",{source}}}]"#));
     let container = |fields: &str| pod(&format!(r#""containers":[{{"name":"c",{fields}}}]"#));
+
     for ((group, version, name), json, shape, location) in [
         (
             ("", "v1", "Pod"),
@@ -301,6 +306,7 @@ fn explicit_empty_list_is_kept_until_stored() {
     let mut stored = Vec::new();
     encode_stored(&role.value, &schema, &mut stored);
     assert!(String::from_utf8(stored).unwrap().ends_with(r#""rules":null}"#));
+
     // CRDs are stored as JSON.
     let schema = kind("apiextensions.k8s.io", "v1", "CustomResourceDefinition");
     let mut stored = Vec::new();
@@ -336,9 +342,11 @@ fn json_schemas_hold_schemas_booleans_and_lists() {
     let decoded =
         decode(&schema, &props(r#"{"additionalProperties":{"type":"string","odd":1},"default":{"b":1,"a":2}}"#));
     assert!(decoded.strict_errors.is_empty());
+
     let text = encoded(&decoded.value, &schema);
     assert!(text.contains(r#""a":{"default":{"a":2,"b":1},"additionalProperties":{"type":"string"}}"#), "{text}");
     assert!(decode_json(props(r#"{"additionalProperties":true}"#).as_bytes(), &schema).is_ok());
+
     let error = decode_json(props(r#"{"additionalProperties":5}"#).as_bytes(), &schema).unwrap_err();
     assert_eq!(error, DecodeError::Type("boolean or JSON schema expected".into()));
     let warned = decode(&schema, &props(r#"{"x-kubernetes-bogus":1}"#));
@@ -357,6 +365,7 @@ fn type_meta_matches_upstream() {
         "json: cannot unmarshal number into Go struct field .apiVersion of type string"
     );
     assert_eq!(meta("").unwrap_err().to_string(), "unexpected end of JSON input");
+
     let array = r#"json: cannot unmarshal array into Go value of type struct { APIVersion string "json:\"apiVersion,omitempty\""; Kind string "json:\"kind,omitempty\"" }"#;
     assert_eq!(meta("[]").unwrap_err().to_string(), array);
 }
@@ -366,6 +375,7 @@ fn yaml_follows_the_json_decoding_rules() {
     let schema = kind("", "v1", "ConfigMap");
     let decoded = yaml::decode(b"metadata: {name: a1, bogus: 1}\ndata: {a: b, a: c}\nzzz: 1\n", &schema).unwrap();
     assert_eq!(decoded.value, json!({"metadata": {"name": "a1"}, "data": {"a": "c"}}));
+
     let expected =
         [r#"line 2: key "a" already set in map"#, r#"unknown field "metadata.bogus""#, r#"unknown field "zzz""#];
     assert_eq!(decoded.strict_errors, expected);
@@ -388,6 +398,7 @@ fn deep_values_are_rejected_without_stack_overflow() {
     assert!(decode_json(dropped(9_000).as_bytes(), &schema).is_ok());
     let error = decode_json(dropped(12_000).as_bytes(), &schema).unwrap_err();
     assert_eq!(error, DecodeError::Syntax("invalid character '[' exceeded max depth".into()));
+
     let revision = kind("apps", "v1", "ControllerRevision");
     let kept = |depth: usize| format!(r#"{{"data":{}1{}}}"#, "[".repeat(depth), "]".repeat(depth));
     assert!(decode_json(kept(BUILT_IN_DEPTH_MAX - 1).as_bytes(), &revision).is_ok());
@@ -400,11 +411,13 @@ fn recorded_responses_round_trip() {
     let mut objects = 0;
     let mut partial = 0;
     let mut failures = Vec::new();
+
     for entry in std::fs::read_dir(recordings()).unwrap() {
         let path = entry.unwrap().path();
         if !path.to_string_lossy().ends_with(".answers.json") {
             continue;
         }
+
         let responses: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         for_each_object(&responses, &mut |object| {
             objects += 1;
@@ -413,6 +426,7 @@ fn recorded_responses_round_trip() {
             }
         });
     }
+
     // The recorder removed a field from a few objects.
     assert!(partial <= 20, "{partial} objects are incomplete");
     assert!(objects > 1000, "only {objects} objects in {}", recordings().display());
@@ -449,17 +463,20 @@ fn round_trip(object: &Value, partial: &mut usize) -> Result<(), String> {
     let Some(schema) = catalog().kind(group, version, name) else {
         return Ok(()); // A custom resource.
     };
+
     let object = fill_placeholders(object, &schema);
     let decoded = decode_value(&object, &schema).map_err(|error| format!("{name}: {error}"))?;
     if !decoded.strict_errors.is_empty() {
         return Err(format!("{name}: {:?}", decoded.strict_errors));
     }
+
     let text = encoded(&decoded.value, &schema);
     let reparsed: Value = serde_json::from_str(&text).map_err(|error| format!("{name}: {error}: {text}"))?;
     if reparsed != object && without_absent(&reparsed, &object, 2) == object {
         *partial += 1;
         return Ok(());
     }
+
     if reparsed == object {
         Ok(())
     } else {
@@ -511,6 +528,7 @@ fn upstream_samples_round_trip() {
     let Some(folder) = kuorum_test_support::tools::upstream_fixtures() else {
         return;
     };
+
     let mut same = 0;
     let mut failures = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -519,15 +537,18 @@ fn upstream_samples_round_trip() {
         if !file.ends_with(".json") {
             continue;
         }
+
         let text = std::fs::read_to_string(&path).unwrap();
         let meta = type_meta(text.as_bytes()).unwrap();
         let (group, version) = meta.api_version.split_once('/').unwrap_or(("", &meta.api_version));
         let Some(schema) = catalog().kind(group, version, &meta.kind) else {
             continue;
         };
+
         let decoded = decode_json(text.as_bytes(), &schema).unwrap_or_else(|error| panic!("{file}: {error}"));
         let mut out = Vec::new();
         pretty(encoded(&decoded.value, &schema).as_bytes(), &mut out);
+
         let ours = String::from_utf8(out).unwrap();
         if ours.trim() == text.trim() {
             same += 1;
@@ -536,6 +557,7 @@ fn upstream_samples_round_trip() {
             failures.push(format!("{file}:{at}: {:?} not {:?}", ours.lines().nth(at), text.lines().nth(at)));
         }
     }
+
     println!("{same} samples match");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

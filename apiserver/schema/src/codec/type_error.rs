@@ -41,6 +41,7 @@ impl Mismatch {
             path.extend(embedded_structs(name, owner, field).into_iter().map(str::to_owned));
             path.push(field.name().to_owned());
         }
+
         path.append(&mut self.path);
         self.path = path;
     }
@@ -55,6 +56,7 @@ impl fmt::Display for TypeError {
         if path.is_empty() {
             return write!(f, "json: cannot unmarshal {json_type} into Go value of type {go_type}");
         }
+
         let path = path.join(".");
         write!(f, "json: cannot unmarshal {json_type} into Go struct field {owner}.{path} of type {go_type}")
     }
@@ -85,9 +87,11 @@ fn embedded_structs(name: &str, owner: &Schema, field: &Field) -> Vec<&'static s
             Vec::new()
         };
     }
+
     let mut embedded = Vec::new();
     let mut outer = name;
     let [numbers @ .., _] = field.proto_path() else { return embedded };
+
     for number in numbers {
         let entry = EMBEDDED.iter().find(|(owner, at, _)| str::eq(owner, outer) && at == number);
         // The remaining cases are ConfigMap and Secret references, which embed `LocalObjectReference`.

@@ -49,6 +49,7 @@ fn read_members(reader: &mut Reader<'_>, keys: Keys, meta: &mut TypeMeta) -> Res
                     reader.skip(1)?;
                     continue;
                 };
+
                 match reader.peek() {
                     b'"' if keys == Keys::Exact && key != name => reader.skip(1)?,
                     b'"' => *target = reader.string()?.into_owned(),
@@ -70,6 +71,7 @@ fn read_members(reader: &mut Reader<'_>, keys: Keys, meta: &mut TypeMeta) -> Res
                 .map(|json_type| format!("json: cannot unmarshal {json_type} into Go value of type {TYPE_META}"));
         }
     }
+
     reader.end()?;
     Ok(error)
 }

@@ -39,6 +39,7 @@ pub(super) fn all_fields(
         printer.out.reserve(1024);
         printer.print_node(typed, position, value);
     }
+
     let node = match String::from_utf8(printer.out) {
         // The text has the marker of a member.
         Ok(json) if json.len() > LEAF.len() => SetNode {
@@ -68,9 +69,11 @@ impl Printer {
         if !value.is_object() && !value.is_array() {
             return self.out.extend_from_slice(LEAF);
         }
+
         let start = self.out.len();
         self.out
             .extend_from_slice(if is_member(position) { br#"{".":{},"# } else { b"{" });
+
         let children_start = self.out.len();
         match (typed.relation(), value) {
             (Relation::Struct(object), Value::Object(members)) => self.print_fields(object, position, members),
@@ -79,10 +82,12 @@ impl Printer {
             (relation @ (Relation::Set | Relation::Keyed(_)), Value::Array(items)) => self.print_items(relation, items),
             _ => {}
         }
+
         if self.out.len() == children_start {
             self.out.truncate(start);
             return self.out.extend_from_slice(LEAF);
         }
+
         // Each child ends with a comma.
         self.out.pop();
         self.out.push(b'}');
@@ -97,6 +102,7 @@ impl Printer {
         {
             fields.push((name, member_type(object, name), value));
         }
+
         for field in always_printed(object).filter(|field| is_decoded && !members.contains_key(&field.key)) {
             let at = fields.partition_point(|(name, ..)| **name < field.key);
             fields.insert(at, (&field.key, TypeUse::from_field(field), zero_value(field)));
@@ -121,6 +127,7 @@ impl Printer {
             print_text(name, &mut self.out);
             self.out.remove(quote);
         }
+
         self.out.push(b':');
         self.print_node(typed, FieldPosition::Other, value);
         self.out.push(b',');
@@ -133,6 +140,7 @@ impl Printer {
             .collect();
         self.every_item_has_a_key &= keyed.len() == items.len();
         keyed.sort_by(|(a, _), (b, _)| a.cmp(b));
+
         // Items with the same key are owned as a unit, through the path element alone.
         let groups = keyed.chunk_by(|(a, _), (b, _)| a == b);
         let mut nodes: Vec<_> = groups
@@ -141,6 +149,7 @@ impl Printer {
         if self.order == ItemOrder::ByElement && nodes.len() > 1 {
             nodes = sort_by_element(nodes.into_iter());
         }
+
         for (key, item) in nodes {
             print_text(key, &mut self.out);
             self.out.push(b':');

@@ -105,6 +105,7 @@ impl FieldTracker<'_> {
         if codec::depth(config) > limit {
             return Err(ApplyError::BadRequest(format!("the applied configuration {}", codec::too_deep(limit))));
         }
+
         validate_in(release, self.schema, config).map_err(|reason| {
             let description = self.describe(config);
             ApplyError::Internal(format!("failed to create typed patch object ({description}): {reason}"))
@@ -126,15 +127,18 @@ impl Apply<'_> {
             let gvk = format_gvk(text("apiVersion"), text("kind"));
             return Err(ApplyError::BadRequest(format!("invalid object type: {gvk}")));
         }
+
         let mut managed = ManagedFields::decode_stored(live.map_or(&Value::Null, managed_fields_of).clone())
             .map_err(|reason| ApplyError::Internal(format!("failed to decode managed fields: {reason}")))?;
         if managed_fields_of(config).is_array() {
             return Err(ApplyError::BadRequest("metadata.managedFields must be nil".to_owned()));
         }
+
         let base = self.base(live);
         if managed.entries.is_empty() {
             managed = self.tracker.before_first_apply(&base.decoded);
         }
+
         self.tracker.validate_config(config, None)?;
         let mut merged = match self.try_apply(&base, config, managed.clone(), self.force)? {
             ApplyOutcome::Merged(object) => object,
@@ -172,6 +176,7 @@ impl Apply<'_> {
         let last = managed.take(&applier);
         applier.time = last.as_ref().and_then(|entry| entry.time.clone());
         let merged = merge(tracker.schema, &live.serialized, config);
+
         // In the common case the applier still sets all of its previous fields, so there is nothing to prune.
         let keeps =
             |last: &ManagedFieldsEntry| last.api_version == applier.api_version && applier.set.is_superset(&last.set);
@@ -179,6 +184,7 @@ impl Apply<'_> {
             Some(last) if !last.set.is_empty() && !keeps(&last) => self.prune(merged, config, &last, &managed)?,
             _ => merged,
         };
+
         // Controllers often reapply an unchanged configuration, which needs no comparison or decoding.
         let unchanged = merged == live.serialized;
         let comparison = if unchanged || managed.entries.is_empty() {
@@ -186,12 +192,14 @@ impl Apply<'_> {
         } else {
             tracker.without_reset_fields(compare_serialized(tracker.schema, &live.serialized, &merged))
         };
+
         let mut others = VersionedComparisons::new(tracker, Form::Serialized, &live.serialized, &merged, &comparison);
         let mut conflicts = ConflictSets::new();
         managed.entries.retain_mut(|entry| {
             let Some(comparison) = others.in_version(&entry.api_version) else {
                 return false;
             };
+
             let conflict = entry.set.intersection(&comparison.changed);
             if !conflict.is_empty() {
                 if force {
@@ -200,23 +208,28 @@ impl Apply<'_> {
                     conflicts.push((entry.clone(), conflict));
                 }
             }
+
             entry.set.subtract(&comparison.removed);
             !entry.set.is_empty()
         });
+
         if !conflicts.is_empty() {
             return Ok(ApplyOutcome::Conflicts(conflicts));
         }
+
         let mut object = if unchanged {
             live.decoded.clone()
         } else {
             self.decode(merged, &live.decoded, config)?
         };
+
         if !unchanged {
             applier.time = Some(tracker.now.to_owned());
         }
         if !applier.set.is_empty() {
             managed.entries.push(applier);
         }
+
         take_managed_fields(&mut object);
         set_managed_fields(&mut object, managed.encode());
         Ok(ApplyOutcome::Merged(object))
@@ -236,6 +249,7 @@ impl Apply<'_> {
         } else {
             strategic::convert(&mut merged, schema, live)
         };
+
         let decoded = decoded.map_err(|reason| {
             let kind = format_gvk(self.tracker.api_version, self.tracker.kind);
             ApplyError::Internal(format!(
@@ -290,6 +304,7 @@ impl Apply<'_> {
             };
             return Some((value.clone(), schema));
         }
+
         let (value, schema) = self.tracker.convert(Form::Serialized, value, api_version)?;
         Some((value, VersionSchema::Other(schema)))
     }
@@ -309,12 +324,14 @@ impl Apply<'_> {
         let Some((in_last_version, schema)) = self.convert_to(&merged, &last.api_version) else {
             return Ok(merged);
         };
+
         if last.api_version != request_version && is_custom(&schema) {
             validate(&schema, &in_last_version).map_err(|reason| {
                 let context = "failed to prune fields: failed to convert merged object to last applied version";
                 ApplyError::Internal(format!("{context}: {reason}"))
             })?;
         }
+
         let last_set = with_named_fields(&schema, &last.set);
         let mut pruned = remove(&schema, in_last_version.clone(), &last_set);
         let mut managed: BTreeMap<&str, FieldSet> = BTreeMap::new();
@@ -326,6 +343,7 @@ impl Apply<'_> {
         {
             managed.entry(version).or_default().union_with(set);
         }
+
         // Start with the last applied version, because conversion may need fields that other managers own there.
         let first = managed.remove_entry(last.api_version.as_str());
         for (version, managed) in first.into_iter().chain(managed) {
@@ -334,16 +352,19 @@ impl Apply<'_> {
             else {
                 continue;
             };
+
             let named = |set: &FieldSet| with_named_fields(&schema, set);
             let mut removed = named(&to_unfiltered_field_set(&schema, &all));
             removed.subtract(&named(&to_unfiltered_field_set(&schema, &remaining)));
             removed.subtract(&named(&managed));
             pruned = remove(&schema, all, &removed);
         }
+
         // Prune only fields that the applier owned. Unowned fields stay.
         let Some((remaining, _)) = self.convert_to(&pruned, &last.api_version) else {
             return Ok(merged);
         };
+
         let mut removed = with_named_fields(&schema, &to_unfiltered_field_set(&schema, &in_last_version));
         removed.subtract(&with_named_fields(&schema, &to_unfiltered_field_set(&schema, &remaining)));
         let removed = removed.intersection(&last_set);
@@ -379,6 +400,7 @@ impl Apply<'_> {
         let Some(allowed) = (self.manager == KUBECTL).then(|| self.last_applied(&live.serialized)).flatten() else {
             return rejected(conflicts);
         };
+
         conflicts.retain_mut(|(_, set)| {
             set.subtract(&allowed);
             !set.is_empty()
@@ -386,6 +408,7 @@ impl Apply<'_> {
         if !conflicts.is_empty() {
             return rejected(conflicts);
         }
+
         match self.try_apply(live, config, managed, true)? {
             ApplyOutcome::Merged(object) => Ok(object),
             ApplyOutcome::Conflicts(conflicts) => rejected(conflicts),
@@ -400,6 +423,7 @@ impl Apply<'_> {
         if last.get("apiVersion")?.as_str()? != self.tracker.api_version || validate(schema, &last).is_err() {
             return None;
         }
+
         let mut set = to_field_set(schema, &last);
         let comparison = compare_serialized(schema, &last, live);
         set.subtract(&comparison.changed);
@@ -419,6 +443,7 @@ fn update_last_applied(object: &mut Value, config: &Value) {
     if annotations.get(LAST_APPLIED).and_then(Value::as_str).is_none_or(str::is_empty) {
         return;
     }
+
     let mut config = config.clone();
     if let Some(config_annotations) = config
         .get_mut("metadata")
@@ -427,6 +452,7 @@ fn update_last_applied(object: &mut Value, config: &Value) {
     {
         config_annotations.remove(LAST_APPLIED);
     }
+
     let mut text = Vec::new();
     codec::print(&config, &mut text);
     text.push(b'\n');

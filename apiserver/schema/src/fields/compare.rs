@@ -141,6 +141,7 @@ fn zip<'a>(old: &'a Map, new: &'a Map, mut visit: impl FnMut(&'a Key, Option<&'a
             (None, Some(_)) => Ordering::Greater,
             (None, None) => return,
         };
+
         match order {
             Ordering::Less => {
                 if let Some((key, value)) = a.next() {
@@ -174,6 +175,7 @@ impl CompareWalker {
         if old.is_shared_with(new) {
             return Diff::default();
         }
+
         let container = |value: &Value| matches!(value, Value::Null | Value::Object(_) | Value::Array(_));
         match typed.relation() {
             // Go serializes a struct even if it is empty, so null is compared like a struct.
@@ -214,11 +216,13 @@ impl CompareWalker {
         let mut diff = Diff::default();
         let old = members(old);
         let new = members(new);
+
         // A field that is absent in both is the same in both.
         zip(old, new, |name, before, after| {
             if !position.is_tracked(name) {
                 return;
             }
+
             let typed = member_type(object, name);
             let (before, after) = match self.form {
                 Form::Decoded => (serialized_member(object, name, before), serialized_member(object, name, after)),
@@ -276,6 +280,7 @@ impl CompareWalker {
         if old == new {
             return Diff::default();
         }
+
         let typed = item_type(relation);
         let before = self.group_by_element(relation, old);
         let mut after = self.group_by_element(relation, new);
@@ -284,6 +289,7 @@ impl CompareWalker {
             let new = after.remove(&key).unwrap_or_default();
             diff.add_child(self.compare_same_key(typed, &old, &new), || key.clone());
         }
+
         for (key, new) in after {
             diff.add_child(self.compare_same_key(typed, &[], &new), || key.clone());
         }

@@ -64,12 +64,14 @@ impl ManagedFieldsEntry {
                 fields.insert(name.to_owned(), value.into());
             }
         };
+
         // The numeric keys reproduce the field order of the Go struct.
         put("0", &self.manager);
         put("1", self.operation.as_str());
         if self.operation == Operation::Update {
             put("2", &self.api_version);
         }
+
         put("3", &self.subresource);
         Value::Object(fields).to_string()
     }
@@ -112,11 +114,13 @@ impl ManagedFieldsEntry {
         if text("apiVersion").is_empty() {
             return Err("apiVersion must not be empty".to_owned());
         }
+
         match text("fieldsType") {
             "FieldsV1" => {}
             "" => return Err("missing fieldsType in managed fields entry".to_owned()),
             other => return Err(format!("invalid fieldsType {other:?} in managed fields entry")),
         }
+
         let set = match fields {
             None | Some(Value::Null) => FieldSet::default(),
             Some(Value::Object(tree)) if trusted => FieldSet::from_tree(tree),
@@ -145,6 +149,7 @@ impl ManagedFieldsEntry {
         put("subresource", self.subresource.into());
         put("fieldsType", "FieldsV1".into());
         put("fieldsV1", self.set.into_value());
+
         if let Some(time) = self.time {
             put("time", time.into());
         }
@@ -182,6 +187,7 @@ impl ManagedFields {
         let Value::Array(entries) = entries else {
             return Ok(ManagedFields::default());
         };
+
         let mut entries = entries
             .into_iter()
             .map(|entry| ManagedFieldsEntry::decode(entry, trusted))
@@ -218,6 +224,7 @@ impl ManagedFields {
         if remaining <= UPDATERS_MAX {
             return;
         }
+
         let mut oldest: Vec<ManagedFieldsEntry> = Vec::new();
         let mut kept = Vec::new();
         for entry in std::mem::take(&mut self.entries) {
@@ -228,6 +235,7 @@ impl ManagedFields {
             }
         }
         oldest.sort_by_cached_key(|entry| (entry.time.clone().unwrap_or_default(), entry.sort_key()));
+
         // The oldest entry of each version stays unchanged until a second one is merged into it.
         let mut buckets: BTreeMap<String, usize> = BTreeMap::new();
         for entry in oldest {
@@ -274,6 +282,7 @@ pub fn equal_ignoring_timestamps(a: &Value, b: &Value) -> bool {
     let (Some(a), Some(b)) = (a.as_array(), b.as_array()) else {
         return false;
     };
+
     let same = |a: &Value, b: &Value| {
         let (Some(a), Some(b)) = (a.as_object(), b.as_object()) else {
             return false;
@@ -307,6 +316,7 @@ impl Conflicts {
         owners.sort_by_cached_key(|(entry, _)| entry.sort_key());
         let mut conflicts = Conflicts { listed: Vec::new(), total: 0 };
         let mut bytes = 0;
+
         for (entry, set) in &owners {
             let manager = entry.describe();
             set.for_each_member(&mut |path| {
@@ -326,6 +336,7 @@ impl Conflicts {
         if let ([one], 1) = (self.listed.as_slice(), self.total) {
             return format!("Apply failed with 1 conflict: conflict with {}: {}", one.manager, one.field);
         }
+
         let mut lines = Vec::new();
         let mut manager = None;
         for conflict in &self.listed {
@@ -335,6 +346,7 @@ impl Conflicts {
             }
             lines.push(format!("- {}", conflict.field));
         }
+
         if self.total > self.listed.len() {
             lines.push(messages::omitted());
         }

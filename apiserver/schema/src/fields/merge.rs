@@ -23,6 +23,7 @@ fn merge_values(typed: TypeUse<'_>, live: &Value, config: &Value) -> Value {
     if is_empty(live) && is_empty(config) {
         return config.clone();
     }
+
     match (relation, live, config) {
         (Relation::Struct(object), Value::Object(_) | Value::Null, Value::Object(_) | Value::Null) => {
             merge_maps(live, config, |name| member_type(object, name))
@@ -79,6 +80,7 @@ fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
     } else {
         deduced()
     };
+
     let left = keyed_items(relation, live);
     let right = keyed_items(relation, config);
     let in_left = positions_by_key(&left);
@@ -90,6 +92,7 @@ fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
             .map(|((_, live), (_, config))| merge_values(typed, live, config))
             .collect();
     }
+
     let mut shared = right
         .iter()
         .map(|(key, _)| key)
@@ -101,6 +104,7 @@ fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
         Some(at) => merge_values(typed, left[at].1, config),
         None => config.clone(),
     };
+
     let mut l = 0;
     let mut r = 0;
     while l < left.len() || r < right.len() {
@@ -113,22 +117,26 @@ fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
                 next_shared = shared.next();
                 continue;
             }
+
             if in_right.contains_key(left_key.as_str()) && next_shared.is_some_and(|next| next != left_key) {
                 // The item is in both lists and is emitted at its position in the configuration.
                 l += 1;
                 continue;
             }
         }
+
         if let Some((key, value)) = left.get(l) {
             if !in_right.contains_key(key.as_str()) {
                 out.push((*value).clone());
                 l += 1;
                 continue;
             }
+
             if done.contains(key.as_str()) {
                 l += 1;
             }
         }
+
         if let Some((key, value)) = right.get(r) {
             done.insert(key);
             out.push(join(key, value));
@@ -201,6 +209,7 @@ pub(super) fn clear_nulled(typed: TypeUse<'_>, config: &Value, pruned: &mut Valu
     if !contains_null(config) {
         return;
     }
+
     match (typed.relation(), config, pruned) {
         (_, Value::Null, pruned) if is_empty(pruned) => *pruned = Value::Null,
         (relation, Value::Object(config), Value::Object(members)) => {
@@ -252,6 +261,7 @@ fn add_named_fields(schema: Option<&Schema>, tree: &mut Tree) {
         if children.is_empty() {
             continue;
         }
+
         let name = key.strip_prefix("f:");
         let (next, declared) = match (schema.map(Schema::node), name) {
             (Some(Node::Object(object)), Some(name)) => {
@@ -262,6 +272,7 @@ fn add_named_fields(schema: Option<&Schema>, tree: &mut Tree) {
             (Some(Node::List(list)), None) => (Some(&**list.items()), false),
             _ => (None, false),
         };
+
         if declared {
             set_member(children, true);
         }

@@ -36,6 +36,7 @@ fn tracker(second: &str) -> FieldTracker<'static> {
         "2" => "2026-01-01T00:00:02Z",
         _ => "2026-01-01T00:00:03Z",
     };
+
     FieldTracker {
         schema: &TYPE,
         api_version: "x.io/v1",
@@ -88,6 +89,7 @@ fn spec() -> impl Strategy<Value = Value> {
         option::of(items()),
         option::of(text_map()),
     );
+
     parts.prop_map(|(name, map, whole, list, set, items, free)| {
         fields(vec![
             ("name", name.map(Value::from)),

@@ -113,6 +113,7 @@ pub(super) fn zero_value(field: &Field) -> &'static Value {
     static NUMBER: LazyLock<Value> = LazyLock::new(|| Value::Number(0.into()));
     static QUANTITY: Value = Value::String(Str::const_new("0"));
     static STRUCT: Value = Value::Object(Map::new());
+
     match field.schema().node() {
         _ if field.pointer() => &NULL,
         Node::Object(_) => &STRUCT,
@@ -186,6 +187,7 @@ fn keyed_item(list: &List, members: &Map) -> Result<String, ItemKeyError> {
             names.join(" ")
         ));
     }
+
     fields.sort_by_key(|(name, _)| *name);
     Ok(element::item_key_from_fields(fields.into_iter()))
 }
@@ -199,6 +201,7 @@ fn key_value<'v>(list: &'v List, members: &'v Map, name: &str) -> Option<&'v Val
     if let Some(default) = field.and_then(Field::default) {
         return Some(default);
     }
+
     // In the published schema, a non-pointer field without `omitempty` defaults to its zero value.
     field
         .filter(|field| !codec::is_omitted_when_unset(field) && !field.pointer())

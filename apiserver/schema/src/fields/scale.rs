@@ -71,12 +71,14 @@ impl ScaleHandler<'_> {
             if added.remove(&owner_key(entry.owner())).is_some() {
                 return true;
             }
+
             if let Some(path) = (self.replicas)(&entry.api_version) {
                 let path: Vec<&str> = path.iter().map(String::as_str).collect();
                 entry.set.subtract(&FieldSet::from_paths(&[&path]));
             }
             !entry.set.is_empty()
         });
+
         let path = (self.replicas)(self.api_version).unwrap_or_default();
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
         let moved =
@@ -89,6 +91,7 @@ impl ScaleHandler<'_> {
                     set: FieldSet::from_paths(&[&path]),
                     ..entry.clone()
                 });
+
         // Of a manager's two entries, the later one survives. That must be the one with its other fields.
         parent.entries.splice(..0, moved);
         parent.encode()

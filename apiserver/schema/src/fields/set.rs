@@ -209,6 +209,7 @@ fn parse_node(node: &Value) -> Result<(bool, Tree), String> {
         let (node_is_member, children) = parse_node(child)?;
         SetNode { is_member: node_is_member, children }.insert_into(&mut tree, || element.serialize());
     }
+
     member |= tree.is_empty();
     Ok((member, tree))
 }
@@ -241,11 +242,13 @@ fn subtract(from: &mut Tree, other: &Tree) -> bool {
     } else {
         child_nodes(other).filter(|(key, _)| from.contains_key(*key)).collect()
     };
+
     let mut changed = false;
     for (key, theirs) in shared {
         let (Some(Value::Object(ours)), Value::Object(theirs_below)) = (from.get_mut(key), theirs) else {
             continue;
         };
+
         let was_member = ours.is_empty() || ours.contains_key(SELF);
         let member = was_member && !is_member(theirs);
         let mut node_changed = was_member != member;
@@ -253,6 +256,7 @@ fn subtract(from: &mut Tree, other: &Tree) -> bool {
         if !node_changed {
             continue;
         }
+
         changed = true;
         set_member(ours, member);
         if !member && ours.is_empty() {
@@ -271,6 +275,7 @@ fn subtract_deep(from: &mut Tree, other: &Tree) {
         let (Some(Value::Object(ours)), Value::Object(theirs_below)) = (from.get_mut(key), theirs) else {
             continue;
         };
+
         let member = ours.is_empty() || ours.contains_key(SELF);
         subtract_deep(ours, theirs_below);
         set_member(ours, member);
@@ -301,10 +306,12 @@ fn retain_below(tree: &mut Tree, paths: &[&[&str]]) {
         if key == SELF {
             continue;
         }
+
         let field = match PathElement::parse(&key) {
             Ok(Some(PathElement::Field(name))) => Cow::Borrowed(name),
             _ => Cow::Borrowed(""),
         };
+
         let next: Vec<&[&str]> = paths
             .iter()
             .filter_map(|path| path.split_first())
@@ -318,6 +325,7 @@ fn retain_below(tree: &mut Tree, paths: &[&[&str]]) {
             tree.insert(key, node);
             continue;
         }
+
         let node_is_member = is_member(&node);
         if let Value::Object(mut children) = node {
             retain_below(&mut children, &next);
@@ -333,6 +341,7 @@ fn visit_members<'s>(tree: &'s Tree, path: &mut Vec<&'s str>, visit: &mut impl F
         visit(path);
         path.pop();
     }
+
     for (key, node) in nodes {
         if let Value::Object(children) = node {
             path.push(key);

@@ -103,6 +103,7 @@ impl FieldTracker<'_> {
             set_managed_fields(new, (!stored.is_null()).then(|| stored.clone()));
             return;
         }
+
         let empty = self.empty_object();
         let live = live.unwrap_or(&empty);
         let (comparison, comparable) = compare_checking_keys(self.schema, Form::Decoded, live, new);
@@ -111,6 +112,7 @@ impl FieldTracker<'_> {
             set_managed_fields(new, (!stored.is_null()).then(|| stored.clone()));
             return;
         }
+
         let managed = self.record_changes(live, new, self.without_reset_fields(comparison), managed, manager);
         set_managed_fields(new, managed.encode());
     }
@@ -182,10 +184,12 @@ impl FieldTracker<'_> {
             entry.set.subtract(&comparison.removed);
             !entry.set.is_empty()
         });
+
         if others.schema_mismatch {
             // Upstream drops all managers if the object does not match the schema of any one manager's version.
             return ManagedFields::default();
         }
+
         if !comparison.changed.is_empty() {
             let mut updater = self.entry(manager, Operation::Update);
             updater.set = match managed.take(&updater) {
@@ -198,6 +202,7 @@ impl FieldTracker<'_> {
             updater.time = Some(self.now.to_owned());
             managed.entries.push(updater);
         }
+
         managed.cap_update_managers();
         managed
     }
@@ -269,6 +274,7 @@ impl<'t> VersionedComparisons<'t> {
         if api_version == self.tracker.api_version {
             return Some(self.in_request_version);
         }
+
         if !self.converted.contains_key(api_version) {
             let comparison = self.convert(api_version);
             self.converted.insert(api_version.to_owned(), comparison);
@@ -283,6 +289,7 @@ impl<'t> VersionedComparisons<'t> {
         self.schema_mismatch |=
             is_custom(&schema) && !(validate::conforms(&schema, &old) && validate::conforms(&schema, &new));
         let comparison = compare(&schema, &old, &new);
+
         // For a custom resource, upstream declares the reset fields of other versions only on `/status`.
         let resets_nothing =
             is_custom(&schema) && (self.tracker.subresource.is_empty() || !versions.resets_fields_on_status());

@@ -36,6 +36,7 @@ pub(super) fn validate_in(release: Option<Release>, schema: &Schema, value: &Val
     if messages::is_full(validator.errors.len(), validator.bytes) {
         validator.errors.push(messages::omitted());
     }
+
     let message = match validator.errors.as_slice() {
         [] => return Ok(()),
         [one] => one.clone(),
@@ -86,6 +87,7 @@ impl<'v> TypeValidator<'v> {
         if messages::is_full(self.errors.len(), self.bytes) {
             return;
         }
+
         let path: String = self.path.iter().map(Segment::format).collect();
         let text = if path.is_empty() {
             message.to_string()
@@ -107,14 +109,17 @@ impl<'v> TypeValidator<'v> {
         if value.is_null() {
             return;
         }
+
         match typed.schema.node() {
             Node::Object(object) => {
                 let Value::Object(members) = value else {
                     return self.type_error("map", value);
                 };
+
                 // In the published schema, a struct without fields looks like an untyped map.
                 let preserve =
                     (preserve && object.custom) || object.preserve_unknown_fields() || object.fields().is_empty();
+
                 for (name, value) in members {
                     let is_declared = object
                         .field(name)
@@ -126,6 +131,7 @@ impl<'v> TypeValidator<'v> {
                             validator.error("field not declared in schema");
                         }
                     });
+
                     if !is_declared && !preserve {
                         // Upstream also reports only the first unknown field.
                         break;
@@ -136,6 +142,7 @@ impl<'v> TypeValidator<'v> {
                 let Value::Object(members) = value else {
                     return self.type_error("map", value);
                 };
+
                 for (name, value) in members {
                     self.with_segment(Segment::Field(name), |validator| {
                         validator.validate_value(TypeUse::new(map.values()), value, preserve)
@@ -166,6 +173,7 @@ impl<'v> TypeValidator<'v> {
                 self.with_segment(Segment::Index(at), |validator| validator.validate_value(item_type, item, preserve));
                 continue;
             }
+
             let key = match item_key(relation, item) {
                 Ok(key) => key,
                 // An item without a key cannot be validated.
@@ -175,6 +183,7 @@ impl<'v> TypeValidator<'v> {
                 self.has_duplicates = true;
                 self.error(format!("duplicate entries for key {}", format_path(&[&key])));
             }
+
             let item_type = if matches!(relation, Relation::Keyed(_)) {
                 item_type
             } else {

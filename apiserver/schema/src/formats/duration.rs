@@ -33,6 +33,7 @@ pub fn parse_go_duration(text: &str) -> Option<i64> {
 pub fn parse_duration(text: &str) -> Option<i64> {
     static TERM: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"([0-9]+)[\t\n\f\r ]*([A-Za-zµ]+)").expect("the pattern is valid"));
+
     parse_go_duration(text).or_else(|| {
         let mut sum: Option<i64> = None;
         for term in TERM.captures_iter(text) {

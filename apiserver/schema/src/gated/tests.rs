@@ -85,6 +85,7 @@ fn a_field_is_unknown_to_a_release_that_lacks_it_unless_it_is_stored() {
     let given = pod(mount);
     let schema = pod_schema();
     let error = r#"unknown field "spec.containers[1].volumeMounts[0].bindMountOptions""#;
+
     for (release, old, errors, expected) in [
         (V1_36, &Value::Null, &[error][..], &pod(json!({"name": "v"}))),
         (V1_36, &given, &[][..], &given),

@@ -94,6 +94,7 @@ fn find_member(json: &str, name: &str, container_len: impl Fn(usize, &[u8]) -> O
     let mut reader = Reader::new(json);
     reader.expect(b'{').ok()?;
     let mut first = true;
+
     while reader.next_element(b'}', std::mem::take(&mut first)).ok()? {
         let key = reader.key().ok()?;
         let next = reader.peek();

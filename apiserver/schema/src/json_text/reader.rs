@@ -93,6 +93,7 @@ impl<'t> Reader<'t> {
             self.offset += 1;
             return Ok(false);
         }
+
         if !first {
             if byte != b',' {
                 return Err(NotJson);
@@ -111,6 +112,7 @@ impl<'t> Reader<'t> {
         let start = self.offset + 1;
         let bytes = self.text.as_bytes();
         let mut at = start + super::skip::plain_string_len(bytes.get(start..).unwrap_or_default());
+
         while let Some(&byte) = bytes.get(at) {
             match byte {
                 b'"' => {
@@ -131,6 +133,7 @@ impl<'t> Reader<'t> {
         let mut out = String::with_capacity(first_escape - start + 32);
         let mut copied = start;
         let mut at = first_escape;
+
         loop {
             match bytes.get(at) {
                 Some(b'"') => {
@@ -158,6 +161,7 @@ impl<'t> Reader<'t> {
                         }
                         _ => return Err(NotJson),
                     };
+
                     out.push(plain);
                     at += 2;
                     copied = at;
@@ -177,6 +181,7 @@ impl<'t> Reader<'t> {
                 .iter()
                 .try_fold(0, |value, &digit| Some(value << 4 | char::from(digit).to_digit(16)?))
         };
+
         let first = unit(at).ok_or(NotJson)?;
         if let Some(character) = char::from_u32(first) {
             return Ok((character, 6));
@@ -185,6 +190,7 @@ impl<'t> Reader<'t> {
             let code = 0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00);
             return char::from_u32(code).map(|character| (character, 12)).ok_or(NotJson);
         }
+
         // Go replaces an unpaired surrogate with U+FFFD.
         Ok((char::REPLACEMENT_CHARACTER, 6))
     }
@@ -201,6 +207,7 @@ impl<'t> Reader<'t> {
             }
             (at > from).then_some(at).ok_or(NotJson)
         };
+
         let mut at = start + usize::from(bytes.get(start) == Some(&b'-'));
         at = if bytes.get(at) == Some(&b'0') { at + 1 } else { digits(at)? };
         if bytes.get(at) == Some(&b'.') {
@@ -209,6 +216,7 @@ impl<'t> Reader<'t> {
         if matches!(bytes.get(at), Some(b'e' | b'E')) {
             at = digits(at + 1 + usize::from(matches!(bytes.get(at + 1), Some(b'+' | b'-'))))?;
         }
+
         self.offset = at;
         Ok(&self.text[start..at])
     }
@@ -246,6 +254,7 @@ impl<'t> Reader<'t> {
                 b'-' | b'0'..=b'9' => drop(self.number()?),
                 _ => return Err(NotJson),
             }
+
             loop {
                 let Some(&close) = open.last() else { return Ok(()) };
                 if self.next_element(close, opened)? {
@@ -254,6 +263,7 @@ impl<'t> Reader<'t> {
                     }
                     break;
                 }
+
                 open.pop();
                 opened = false;
             }

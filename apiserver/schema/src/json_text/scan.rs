@@ -68,6 +68,7 @@ impl Scanner<'_> {
                 }
                 _ => self.scalar()?,
             }
+
             // A value has ended. The enclosing container determines which tokens may follow.
             loop {
                 self.skip_whitespace();
@@ -117,6 +118,7 @@ impl Scanner<'_> {
         if self.peek()? != b'"' {
             return self.unexpected("looking for beginning of object key string");
         }
+
         self.string()?;
         self.skip_whitespace();
         if self.peek()? != b':' {
@@ -181,11 +183,13 @@ impl Scanner<'_> {
         if self.peek()? == b'-' {
             self.offset += 1;
         }
+
         match self.peek()? {
             b'0' => self.offset += 1,
             b'1'..=b'9' => self.digits(),
             _ => return self.unexpected("in numeric literal"),
         }
+
         if self.json.get(self.offset) == Some(&b'.') {
             self.offset += 1;
             if !self.peek()?.is_ascii_digit() {
@@ -193,6 +197,7 @@ impl Scanner<'_> {
             }
             self.digits();
         }
+
         if matches!(self.json.get(self.offset), Some(b'e' | b'E')) {
             self.offset += 1;
             if matches!(self.peek()?, b'+' | b'-') {
@@ -250,6 +255,7 @@ fn quote_byte(byte: u8) -> String {
         }
         _ => quoted.push(char::from(byte)),
     }
+
     quoted.push('\'');
     quoted
 }

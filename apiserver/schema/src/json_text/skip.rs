@@ -57,24 +57,29 @@ fn find_bracket(json: &[u8], mut found: impl FnMut(usize, bool) -> bool) -> Opti
     let (words, rest) = json.as_chunks();
     let mut last = [b' '; 8];
     last[..rest.len()].copy_from_slice(rest);
+
     // Each is 1 if the previous word ended within a string, or with a backslash that escapes the next byte.
     let mut in_string = 0;
     let mut escaping = 0;
     let mut index = 0;
+
     while index <= words.len() {
         if index % SKIP_INTERVAL == SKIP_INTERVAL - 1 && (in_string, escaping) == (1, 0) {
             index += memchr::memchr2(b'"', b'\\', &json[8 * index..])? / 8;
         }
+
         let word = u64::from_le_bytes(*words.get(index).unwrap_or(&last));
         let mut backslashes = bytes_equal(word, b'\\') & !escaping;
         if backslashes & (backslashes << 8) != 0 {
             (0..7).for_each(|byte| backslashes &= !((backslashes & (1 << (8 * byte))) << 8));
         }
+
         let quotes = bytes_equal(word, b'"') & !(backslashes << 8 | escaping);
         // The multiplication gives each byte the number of quotes up to it.
         let strings = (quotes ^ in_string).wrapping_mul(ONES) & ONES;
         in_string = strings >> 56;
         escaping = backslashes >> 56;
+
         // The bit 0x20 is all that distinguishes brackets from braces.
         let braces = word | (ONES * 0x20);
         let opens = bytes_equal(braces, b'{');
@@ -103,6 +108,7 @@ pub(super) fn plain_string_len(bytes: &[u8]) -> usize {
         if ends != 0 {
             return len + ends.trailing_zeros() as usize / 8;
         }
+
         len += 8;
         if len == LONG_STRING_BYTES {
             len += plain_prefix_len(&bytes[len..], |byte| (byte < 0x20) | (byte == b'"') | (byte == b'\\'));
@@ -147,6 +153,7 @@ mod tests {
             r#"{"a":{"b":[{}]}}"#,
             "1",
         ];
+
         for padding in 0..20 {
             for first in values {
                 for second in values {

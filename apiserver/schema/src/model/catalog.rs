@@ -63,6 +63,7 @@ impl Catalog {
         if release >= Release::BASELINE || paths.peek().is_none() {
             return self.kind(group, version, kind);
         }
+
         let mut root = TypeRef::Catalog(*self.kinds.get(format!("{group}/{version}/{kind}").as_str())?);
         for (_, path) in paths {
             let field = self.unshare_field(&mut root, path)?;
@@ -77,6 +78,7 @@ impl Catalog {
             let copy = parse_type(self, self.sources[usize::from(number)], &Extras::default());
             *parent = TypeRef::Inline(Arc::new(copy));
         }
+
         let TypeRef::Inline(schema) = parent else { return None };
         match &mut Arc::get_mut(schema)?.node {
             Node::List(list) => self.unshare_field(&mut list.items, path),
@@ -118,6 +120,7 @@ impl Catalog {
             }
             offset += line.len();
         }
+
         starts.push(text.len());
         let sources: Vec<&'static str> = starts.windows(2).map(|span| &text[span[0]..span[1]]).collect();
         let mut catalog = Catalog {
@@ -126,11 +129,13 @@ impl Catalog {
             definitions: HashMap::new(),
             kinds: HashMap::new(),
         };
+
         for (number, source) in catalog.sources.iter().enumerate() {
             let mut head = source.lines().next().unwrap_or_default().split('\t');
             if head.next() != Some("T") {
                 continue;
             }
+
             let number = number as u16;
             catalog.definitions.insert(head.next().unwrap_or_default(), number);
             for (kind, _) in listed(head.nth(2).unwrap_or_default(), ';') {
@@ -161,10 +166,12 @@ fn parse_type(catalog: &Catalog, source: &'static str, extras: &Extras) -> Schem
             .collect();
         return Schema { node, go_type: Text::Borrowed(cell(2)), enum_values };
     }
+
     let mut object = Object::new(Text::Borrowed(cell(1)), parse_fields(catalog, lines).into());
     if cell(3).contains('a') {
         object.map_type = MapType::Atomic;
     }
+
     object.kinds = listed(cell(4), ';').filter_map(parse_kind).collect();
     Schema {
         node: Node::Object(object),
@@ -252,6 +259,7 @@ fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
     let cell = |index: usize| cells.get(index).copied().unwrap_or_default();
     let extras = Extras::parse(cells.get(5..).unwrap_or_default());
     let flags = cell(3);
+
     // A release that lacks a field must not print its zero value. Those before the baseline lack no stable field that
     // has one to print.
     let is_lacking = |releases: Releases| !(releases.contains(Release::BASELINE) && releases.contains(Release::LATEST));
@@ -293,6 +301,7 @@ fn parse_ref(catalog: &Catalog, token: &'static str, extras: &Extras) -> TypeRef
             None => TypeRef::Catalog(number),
         };
     }
+
     let named = |name| catalog.definition(name).or_else(|| self::catalog().definition(name));
     if let Some(schema) = token.strip_prefix('@').and_then(named) {
         return TypeRef::Inline(schema);
@@ -300,6 +309,7 @@ fn parse_ref(catalog: &Catalog, token: &'static str, extras: &Extras) -> TypeRef
     if let Some(shared) = shared_scalar(token) {
         return TypeRef::Inline(shared);
     }
+
     let (node, go_type) = parse_node(catalog, token, extras);
     TypeRef::Inline(Arc::new(Schema { node, go_type, enum_values: Box::default() }))
 }
@@ -315,12 +325,14 @@ fn parse_node(catalog: &Catalog, token: &'static str, extras: &Extras) -> (Node,
                 TypeRef::Catalog(number) => catalog.go_type(*number),
                 TypeRef::Inline(schema) => &schema.go_type,
             };
+
             let star = if pointer { "*" } else { "" };
             let prefix = if first == "[" {
                 "[]"
             } else {
                 &format!("map[{}]", extras.key_type.unwrap_or("string"))
             };
+
             let go_type = Text::Owned(format!("{prefix}{star}{inner_name}"));
             let node = if first == "[" {
                 let map_keys = extras.map_keys.clone();
@@ -410,6 +422,7 @@ mod tests {
                 }
             }
         }
+
         let data_lines = TYPES.lines().filter(|line| !line.is_empty()).count();
         let recognized_lines = TYPES
             .lines()
@@ -453,17 +466,20 @@ mod tests {
         let pod = catalog().kind("", "v1", "Pod").unwrap();
         let spec = pod.field("spec").unwrap();
         assert_eq!(spec.schema().go_type(), "v1.PodSpec");
+
         let containers = spec.schema().field("containers").unwrap();
         assert!(containers.required() && containers.omit() == Omit::Never);
         assert_eq!(containers.patch_merge_key(), Some("name"));
         assert!(containers.patch_strategy().merge);
         assert_eq!(containers.proto_path(), [2]);
         assert_eq!(containers.schema().go_type(), "[]v1.Container");
+
         let ports = pod.at_path(&["spec", "containers", "*", "ports"]).unwrap();
         assert_eq!(ports.as_list().unwrap().list_type(), ListType::Map);
         assert_eq!(ports.as_list().unwrap().map_keys(), ["containerPort", "protocol"]);
         let selector = pod.at_path(&["spec"]).unwrap();
         assert_eq!(selector.field("nodeSelector").unwrap().map_type(), MapType::Atomic);
+
         let device = catalog().definition("io.k8s.api.resource.v1.Device").unwrap();
         assert_eq!(device.field("capacity").unwrap().schema().go_type(), "map[v1.QualifiedName]v1.DeviceCapacity");
         let priority = spec.schema().field("priority").unwrap();
@@ -520,6 +536,7 @@ mod tests {
             ("scheduling.k8s.io", "v1", "PriorityClass"),
             ("storage.k8s.io", "v1", "CSIDriver CSINode CSIStorageCapacity StorageClass VolumeAttachment VolumeAttributesClass"),
         ];
+
         for (group, version, kinds) in served {
             for kind in kinds.split(' ') {
                 let schema = catalog()
@@ -528,8 +545,10 @@ mod tests {
                 for field in ["apiVersion", "kind"] {
                     assert!(schema.field(field).is_some(), "{kind}.{field}");
                 }
+
                 let object = schema.as_object().unwrap();
                 assert!(object.kinds().iter().any(|gvk| gvk.kind == kind && gvk.group == group));
+
                 if object
                     .field("metadata")
                     .is_some_and(|field| field.schema().go_type() == "v1.ObjectMeta")

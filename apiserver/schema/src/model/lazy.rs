@@ -145,6 +145,7 @@ impl<'d> Parser<'d> {
         if self.is_verbatim {
             return self.verbatim_container(open, depth);
         }
+
         Ok(match (self.skip_container(schema, depth)?, open) {
             (Some(source), b'{') => Value::Object(Map::stored(source)),
             (Some(source), _) => Value::Array(Array::stored(source)),
@@ -160,6 +161,7 @@ impl<'d> Parser<'d> {
             b'{' => Value::Object(self.members(None, depth)?.into()),
             _ => Value::Array(self.items(None, depth)?.into()),
         };
+
         let end = self.reader.position() as u32;
         Ok(value.with_source(Source {
             document: self.document.clone(),
@@ -177,11 +179,13 @@ impl<'d> Parser<'d> {
         if depth > LAZY_DEPTH_MAX || matches!(rest.get(1), Some(b'}' | b']')) {
             return Ok(None);
         }
+
         let start = self.offset + self.reader.position();
         let len = self.document.container_len(start, rest).ok_or(NotJson)?;
         if schema.is_some_and(|schema| schema.as_object().is_some()) && !has_set_field(&rest[..len]) {
             return Ok(None);
         }
+
         self.reader.advance_by(len);
         let (start, end) = (start as u32, (start + len) as u32);
         Ok(Some(Source {
@@ -201,6 +205,7 @@ impl<'d> Parser<'d> {
             Some(Node::Map(map)) => Some(map.values()),
             _ => None,
         };
+
         let mut members = Members::for_fields(if self.is_verbatim {
             0
         } else {
@@ -285,6 +290,7 @@ pub(crate) fn untyped_number(text: &str, custom: bool) -> Result<Number, NotJson
     if !custom && let Ok(number) = text.parse::<u64>() {
         return Ok(number.into());
     }
+
     let float: f64 = text.parse().map_err(|_| NotJson)?;
     Number::from_f64(if custom && float == 0.0 { 0.0 } else { float }).ok_or(NotJson)
 }

@@ -73,6 +73,7 @@ impl Plan {
             }
             _ => return Place::default(),
         };
+
         let each = self.place(elements, ancestors);
         Place {
             within: each.within,

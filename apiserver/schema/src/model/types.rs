@@ -410,12 +410,14 @@ impl Object {
     pub(crate) fn position(&self, name: impl AsKey) -> Option<usize> {
         // Most names differ in length, so a short scan beats a binary search.
         const SCAN_FIELDS_MAX: usize = 64;
+
         if let (Some(names), Some(name)) = (&self.names, name.name()) {
             return names.iter().position(|candidate| *candidate == name);
         }
         if self.fields.len() <= SCAN_FIELDS_MAX {
             return self.fields.iter().position(|field| field.key.matches(&name));
         }
+
         let found = self
             .by_name
             .binary_search_by(|&at| self.fields[at as usize].name().cmp(name.text()));

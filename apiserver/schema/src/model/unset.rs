@@ -23,6 +23,7 @@ pub(crate) fn is_unset(field: &Field, value: &Value) -> bool {
     if field.pointer {
         return value.is_null() && !field.keeps_null;
     }
+
     let schema = field.schema();
     match (value, &schema.node) {
         (Value::Null, _) => true,
@@ -74,6 +75,7 @@ pub(crate) fn set_field(members: &mut Members, field: &Field, value: Option<Valu
         }
         return;
     }
+
     if repeated {
         let mergeable = matches!(field.schema().node, Node::Object(_) | Node::Map(_));
         if let (true, Some(Value::Object(old)), Value::Object(new)) = (mergeable, members.get_mut(&field.key), &value) {

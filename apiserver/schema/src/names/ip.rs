@@ -85,6 +85,7 @@ pub fn validate_cidr_strict(value: &str) -> Vec<String> {
     let Some((address, prefix)) = parse_cidr_sloppy(value) else {
         return error_if(true, INVALID_CIDR);
     };
+
     let mut errors = Vec::new();
     let (ip_part, prefix_part) = value.split_once('/').unwrap_or((value, ""));
     if ip_part.parse::<IpAddr>().is_err() || (prefix_part.len() > 1 && prefix_part.starts_with('0')) {
@@ -124,6 +125,7 @@ pub fn cidr_warnings(value: &str) -> Vec<String> {
     let Some((address, prefix)) = parse_cidr_sloppy(value) else {
         return Vec::new();
     };
+
     let mut warnings = Vec::new();
     let network = format_cidr(mask(address, prefix), prefix);
     if mask(address, prefix) != address {
@@ -131,6 +133,7 @@ pub fn cidr_warnings(value: &str) -> Vec<String> {
         let text = format!("CIDR value {value:?} is ambiguous in this context (should be {network:?} or {single:?}?)");
         warnings.push(text);
     }
+
     let (ip_part, prefix_part) = value.split_once('/').unwrap_or((value, ""));
     if ip_part.parse::<IpAddr>().is_err() || prefix_part != prefix.to_string() || is_mapped(address) {
         warnings.push(format!("non-standard CIDR value {value:?} is invalid: use {network:?}"));
@@ -171,16 +174,20 @@ pub fn parse_ip_sloppy(value: &str) -> Option<IpAddr> {
     if let Ok(address) = value.parse::<Ipv6Addr>() {
         return Some(IpAddr::V6(address));
     }
+
     // Slow path: strip leading zeros from the groups and from a dotted tail, then use the standard parser.
     const TEXT_BYTES_MAX: usize = 256;
+
     if value.len() > TEXT_BYTES_MAX {
         return None;
     }
+
     let mut plain = String::with_capacity(value.len());
     for (index, group) in value.split(':').enumerate() {
         if index > 0 {
             plain.push(':');
         }
+
         if group.contains('.') {
             plain.push_str(&parse_ipv4_sloppy(group)?.to_string());
         } else if group.len() > 4 {
@@ -231,6 +238,7 @@ fn parse_decimal(text: &str) -> Option<u32> {
     if text.is_empty() {
         return None;
     }
+
     text.bytes().try_fold(0u32, |sum, b| {
         let digit = b.is_ascii_digit().then(|| u32::from(b - b'0'))?;
         Some(sum * 10 + digit).filter(|&n| n < LIMIT)

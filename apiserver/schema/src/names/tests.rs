@@ -51,9 +51,11 @@ fn dns_subdomains() {
     assert_validates(validate_dns1123_subdomain_with_underscore, &["_a.b", "a_b.c"], &["__a", "a_", "_", ""]);
     assert_validates(validate_wildcard_dns1123_subdomain, &["*.a", "*.a.b"], &["*", "*.", "a.b", "*.*.a", "**.a"]);
     assert_validates(validate_fully_qualified_name, &["a.b.c"], &["", "a.b", "a.b.C"]);
+
     for name in ["a.b", "a.b."] {
         assert_eq!(validate_fully_qualified_domain_name(name), None);
     }
+
     let label = "x".repeat(64);
     let long = format!("{label}.b");
     for (name, offending) in [("a.", "a"), ("a.b..", "a.b."), ("a.B", "a.B"), (&long, &label)] {
@@ -91,6 +93,7 @@ fn file_and_path_names() {
     assert_validates(validate_env_var_name, &["a", "A.b-c", "_1"], &["", "1", "a=b", "..", "a b"]);
     assert_validates(validate_relaxed_env_var_name, &["1", "a b", "a/b"], &["", "a=b", "a\tb", "é"]);
     assert_validates(validate_http_header_name, &["X-A"], &["", "a b"]);
+
     for (path, offending) in
         [("acme.io/foo", None), ("a/b/c", None), ("", Some("")), ("a/", Some("a/")), ("A/b", Some("A"))]
     {
@@ -151,6 +154,7 @@ fn non_standard_addresses_produce_warnings() {
     ] {
         assert_eq!(ip_warning(value).as_deref(), Some(warning));
     }
+
     for (value, warning) in [
         ("10.012.2.0/24", r#"non-standard CIDR value "10.012.2.0/24" is invalid: use "10.12.2.0/24""#),
         (
@@ -164,6 +168,7 @@ fn non_standard_addresses_produce_warnings() {
     ] {
         assert_eq!(cidr_warnings(value), [warning]);
     }
+
     assert!(
         ip_warning("fd00::1").is_none() && ip_warning("10.0.0.1").is_none() && cidr_warnings("fd00::/64").is_empty()
     );

@@ -24,6 +24,7 @@ pub(super) fn item_schema(schema: &Value, resource: &Resource, definitions: &mut
         add_object_fields(&mut out, definitions);
         out
     };
+
     let Resource { group, version, kind, .. } = resource;
     out["x-kubernetes-group-version-kind"] = json!([{"group": group, "kind": kind, "version": version}]);
     add_selectable_fields(&mut out, resource);
@@ -72,6 +73,7 @@ fn add_object_fields(schema: &mut Value, definitions: &mut Definitions<'_>) {
     if !schema["properties"].is_object() {
         schema["properties"] = json!({});
     }
+
     schema["properties"]["apiVersion"] = json!({"description": text("apiVersion"), "type": "string"});
     schema["properties"]["kind"] = json!({"description": text("kind"), "type": "string"});
     schema["properties"]["metadata"] = metadata;
@@ -89,11 +91,13 @@ fn to_published(schema: &Value, definitions: &mut Definitions<'_>) -> Value {
             *child = to_published(child, definitions);
         }
     }
+
     if let Some(Value::Object(properties)) = out.get_mut("properties") {
         properties
             .values_mut()
             .for_each(|property| *property = to_published(property, definitions));
     }
+
     let mut out = Value::Object(out);
     if out[EMBEDDED] == true && !(definitions.dialect == OpenApiVersion::V2 && out[PRESERVES] == true) {
         add_object_fields(&mut out, definitions);
@@ -114,11 +118,13 @@ fn unfold_int_or_string(schema: &JsonMap) -> JsonMap {
     if schema.get(INT_OR_STRING) != Some(&Value::Bool(true)) {
         return out;
     }
+
     let either = json!([{"type": "integer"}, {"type": "string"}]);
     let first = schema
         .get("allOf")
         .and_then(|all| all.as_array()?.first())
         .and_then(|first| first.get("anyOf"));
+
     match schema.get("anyOf") {
         Some(any) if *any == either => {}
         _ if first == Some(&either) => {}
@@ -146,15 +152,18 @@ fn to_v2(schema: &JsonMap) -> JsonMap {
         "type" => !nullable,
         _ => true,
     });
+
     let kind = out.get("type").and_then(Value::as_str).unwrap_or_default();
     if (kind == "array" && !out.contains_key("items")) || (kind == "object" && preserves) {
         out.remove("type");
     }
+
     // Nullable fields cannot be required.
     let may_be_null = |name: &Value| {
         let property = name.as_str().and_then(|name| out.get("properties")?.get(name));
         property.is_some_and(|property| is(property, "nullable"))
     };
+
     let all = out.get("additionalProperties").is_some_and(|values| is(values, "nullable"));
     let required: Vec<Value> = (out.get("required").and_then(Value::as_array).into_iter().flatten())
         .filter(|name| !all && !may_be_null(name))

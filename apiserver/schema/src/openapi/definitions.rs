@@ -97,6 +97,7 @@ impl<'d> Definitions<'d> {
         {
             schema.insert("description", format!("{} is a list of {item}.", kind.kind).into());
         }
+
         let mut properties = JsonMap::new();
         let mut required = Vec::new();
         let release = self.features.release();
@@ -106,6 +107,7 @@ impl<'d> Definitions<'d> {
                 required.push(Value::from(field.name()));
             }
         }
+
         schema.insert("type", "object".into());
         if !properties.is_empty() {
             schema.insert("properties", properties.into());
@@ -113,6 +115,7 @@ impl<'d> Definitions<'d> {
         if !required.is_empty() {
             schema.insert("required", required.into());
         }
+
         let kinds: Vec<Value> = (object.kinds().iter())
             .filter(|served| served.releases.contains(release))
             .filter(|served| !self.custom || !GROUPS_NOT_IN_CRD_DOCUMENTS.contains(&&*served.group))
@@ -121,6 +124,7 @@ impl<'d> Definitions<'d> {
         if !kinds.is_empty() {
             schema.insert("x-kubernetes-group-version-kind", kinds.into());
         }
+
         if let Some(unions) = extensions::unions(object) {
             schema.insert("x-kubernetes-unions", unions);
         }
@@ -137,27 +141,32 @@ impl<'d> Definitions<'d> {
         if let Some(text) = published.or_else(|| descriptions::of_gates(field.gates())) {
             keywords.insert("description", text.into());
         }
+
         if self.dialect == OpenApiVersion::V3
             && let Some(default) = published_default(field)
         {
             keywords.insert("default", default);
         }
+
         extensions::add_list_type(definition, field.name(), &mut keywords);
         let strategy = field.patch_strategy().as_str();
         if !strategy.is_empty() {
             keywords.insert("x-kubernetes-patch-strategy", strategy.into());
         }
+
         if let Some(key) = field.patch_merge_key() {
             keywords.insert("x-kubernetes-patch-merge-key", key.into());
         }
         if let Some(map_type) = field.map_type {
             keywords.insert("x-kubernetes-map-type", map_type.as_str().into());
         }
+
         // In v3 a `$ref` must not have siblings.
         if self.dialect == OpenApiVersion::V3 && schema.contains_key("$ref") && !keywords.is_empty() {
             keywords.insert("allOf", json!([schema]));
             return keywords.into();
         }
+
         schema.extend(keywords);
         schema.into()
     }
@@ -170,6 +179,7 @@ impl<'d> Definitions<'d> {
                 out.insert("format", format.into());
             }
         };
+
         match schema.node() {
             Node::Scalar(ScalarKind::String) => plain("string", ""),
             Node::Scalar(ScalarKind::Bool) => plain("boolean", ""),
@@ -202,6 +212,7 @@ impl<'d> Definitions<'d> {
                 return self.reference_map(&format!("{APIEXTENSIONS}{name}"));
             }
         }
+
         let values: Value = schema.enum_values(self.features.release()).map(Value::from).collect();
         if values.is_set() && self.features.enabled(Gate::OpenAPIEnums) {
             out.insert("enum", values);
@@ -241,6 +252,7 @@ impl<'d> Definitions<'d> {
             "RawExtension" | "FieldsV1" | "Patch" => json!({"type": "object"}),
             _ => json!({}),
         };
+
         let patch_text = (name == format!("{META}Patch"))
             .then_some("Patch is provided to give a concrete name and type to the Kubernetes PATCH request body.");
         if let Some(text) = self.descriptions.definition(name).or(patch_text) {
@@ -258,6 +270,7 @@ fn published_default(field: &Field) -> Option<Value> {
     if field.pointer() {
         return None;
     }
+
     match field.schema().node() {
         Node::Object(_) => Some(json!({})),
         _ if field.omit() != Omit::Never => None,

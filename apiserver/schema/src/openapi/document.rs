@@ -61,6 +61,7 @@ impl<'r> Builder<'r> {
                 .write(OpenApiVersion::V2, encoding, &v3_paths(self.resources))
                 .into_fragment();
         }
+
         let mut definitions = Definitions::new(OpenApiVersion::V2, false, self.features, &self.descriptions);
         let mut writer = Writer::new(OpenApiVersion::V2, encoding, false);
         self.resources
@@ -86,6 +87,7 @@ impl<'r> Builder<'r> {
                 .iter()
                 .filter(|resource| parts.contains(&resource.document_path()))
         };
+
         // Upstream's apiextensions-apiserver publishes custom resources, with less detail.
         let custom = |part: &str| {
             let mut members = resources().filter(|resource| resource.document_path() == part).peekable();
@@ -99,6 +101,7 @@ impl<'r> Builder<'r> {
                 writer.write_path(&path.path, &path_item(&path, &discovery_tag(part), &mut definitions, dialect));
             }
         }
+
         resources().for_each(|resource| write_resource(resource, dialect, &mut definitions, &mut writer));
         for (name, schema) in definitions.finish() {
             writer.write_definition(&name, &schema);
@@ -199,12 +202,14 @@ fn discovery_path(document: &str) -> Option<Path> {
         ),
         _ => return None,
     };
+
     let handler = match parts.as_slice() {
         ["api", _] | ["apis", _, _] => Handler::Resources,
         ["api" | "apis", ..] => Handler::Groups,
         ["openid", ..] => Handler::Fixed("application/jwk-set+json"),
         _ => Handler::Fixed(JSON),
     };
+
     let operation = Operation {
         method: "get",
         action: "",

@@ -24,12 +24,14 @@ pub(super) fn unions(object: &Object) -> Option<Value> {
         Some(name) => SCHEDULING_UNIONS.iter().any(|end| name.ends_with(end)).then_some(None)?,
         None => UNIONS.into_iter().find(|(union, _)| *union == name)?.1,
     };
+
     let mut members = JsonMap::new();
     for field in object.fields().iter().filter(|field| Some(field.name()) != discriminator) {
         let mut go_name = String::new();
         capitalize(field.name(), &mut go_name);
         members.insert(field.name().to_owned(), go_name.into());
     }
+
     let mut union = JsonMap::new();
     if let Some(discriminator) = discriminator {
         union.insert("discriminator", discriminator.into());

@@ -31,6 +31,7 @@ pub(super) fn produces(operation: &Operation, features: Features) -> Vec<&'stati
         Handler::Log => vec!["text/plain", JSON, YAML, PROTOBUF],
         Handler::BuiltIn | Handler::Resources => vec![JSON, YAML, PROTOBUF],
     };
+
     let has_cbor = features.enabled(Gate::CBORServingAndStorage);
     types.extend(has_cbor.then_some("application/cbor"));
     if matches!(operation.response, ResponseBody::Collection(_)) {

@@ -218,6 +218,7 @@ pub(super) fn paths(resource: &Resource, release: Release) -> Vec<Path> {
         let field = options.as_ref().and_then(|options| options.field(parameter.name));
         field.is_none_or(|field| field.releases().contains(release))
     };
+
     let mut paths = latest_paths(resource);
     for path in &mut paths {
         path.parameters.retain(exists);
@@ -237,6 +238,7 @@ fn latest_paths(resource: &Resource) -> Vec<Path> {
     if resource.namespaced && resource.has_verb(Verb::List) {
         out.push(builder.all_namespaces(format!("{base}/{plural}")));
     }
+
     out.push(builder.object(format!("{base}{scope}/{plural}/{{name}}")));
     for subresource in &resource.subresources {
         let path = format!("{base}{scope}/{plural}/{{name}}/{}", subresource.name);
@@ -245,6 +247,7 @@ fn latest_paths(resource: &Resource) -> Vec<Path> {
             out.push(builder.subresource(path + "/{path}", subresource, "WithPath"));
         }
     }
+
     // The deprecated `/watch/` paths are not published for custom resources.
     if resource.has_verb(Verb::Watch) && !resource.is_custom() {
         let watch = base + "/watch";
@@ -254,6 +257,7 @@ fn latest_paths(resource: &Resource) -> Vec<Path> {
         out.push(builder.watch(format!("{watch}{scope}/{plural}"), WatchScope::Collection));
         out.push(builder.watch(format!("{watch}{scope}/{plural}/{{name}}"), WatchScope::Object));
     }
+
     out.retain(|path| !path.operations.is_empty());
     out
 }
@@ -316,6 +320,7 @@ impl Builder<'_> {
             list.response = ResponseBody::Collection(resource.list_definition());
             operations.push(list);
         }
+
         if resource.has_verb(Verb::Create) {
             let mut create = self.operation("post", "post", self.id("create", ""), format!("create a {kind}"));
             create.parameters = WRITE.to_vec();
@@ -323,11 +328,13 @@ impl Builder<'_> {
             create.codes = &[201, 202];
             operations.push(create);
         }
+
         if resource.has_verb(Verb::DeleteCollection) {
             let id = format!("delete{}Collection{}", self.title, self.id("", "").replacen(&self.title, "", 1));
             let text = format!("delete collection of {kind}");
             let mut delete = self.operation("delete", "deletecollection", id, text);
             delete.parameters = LIST.to_vec();
+
             if !resource.is_custom() {
                 delete
                     .parameters
@@ -336,6 +343,7 @@ impl Builder<'_> {
                 delete.parameters.sort_by_key(|parameter| parameter.name);
                 delete.body = Some(Body::Object(format!("{META}DeleteOptions"), false));
             }
+
             delete.response = ResponseBody::Object(format!("{META}Status"));
             operations.push(delete);
         }
@@ -359,10 +367,12 @@ impl Builder<'_> {
             get.parameters = self.get_parameters();
             operations.push(get);
         }
+
         if resource.has_verb(Verb::Update) {
             let text = format!("replace the specified {kind}");
             operations.push(self.put(self.id("replace", ""), text, resource.definition()));
         }
+
         if resource.has_verb(Verb::Delete) {
             let mut delete = self.operation("delete", "delete", self.id("delete", ""), format!("delete a {kind}"));
             delete.parameters = DELETE.to_vec();
@@ -374,6 +384,7 @@ impl Builder<'_> {
             delete.codes = &[202];
             operations.push(delete);
         }
+
         if resource.has_verb(Verb::Patch) {
             operations.push(self.patch(self.id("patch", ""), format!("partially update the specified {kind}")));
         }
@@ -409,6 +420,7 @@ impl Builder<'_> {
         let mut title = String::new();
         capitalize(name, &mut title);
         title.push_str(suffix);
+
         let mut operations: Vec<Operation> = match connect_methods(name) {
             [] => subresource
                 .verbs
@@ -420,6 +432,7 @@ impl Builder<'_> {
         for operation in &mut operations {
             operation.kind = (subresource.group.clone(), subresource.version.clone(), subresource.kind.clone());
         }
+
         let mut parameters = vec![NAME];
         parameters.extend(self.resource.namespaced.then_some(NAMESPACE));
         parameters.extend((!suffix.is_empty()).then_some(SUBPATH));
@@ -449,6 +462,7 @@ impl Builder<'_> {
             Verb::Patch => self.patch(self.id("patch", title), text("partially update")),
             _ => return None,
         };
+
         Some(match name.as_str() {
             "log" => Operation {
                 response: ResponseBody::Stream,
@@ -485,6 +499,7 @@ impl Builder<'_> {
         let text = format!("watch changes to {text} {kind}. deprecated: use the 'watch' parameter with a list");
         let mut operation = self.operation("get", action, id, text);
         operation.response = ResponseBody::Collection(format!("{META}WatchEvent"));
+
         let mut parameters = list_parameters();
         parameters.extend((watch_scope == WatchScope::Object).then_some(NAME));
         parameters.extend((self.resource.namespaced && watch_scope != WatchScope::AllNamespaces).then_some(NAMESPACE));

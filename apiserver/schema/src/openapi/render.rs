@@ -17,6 +17,7 @@ pub(super) fn path_item(path: &Path, tag: &str, definitions: &mut Definitions<'_
         };
         item.insert(operation.method.to_owned(), rendered);
     }
+
     if !path.parameters.is_empty() {
         item.insert("parameters", parameters(&path.parameters, dialect).into());
     }
@@ -36,6 +37,7 @@ fn parameter(parameter: &Parameter, dialect: OpenApiVersion) -> Value {
         }
         OpenApiVersion::V3 => out["schema"] = json!({"type": parameter.kind, "uniqueItems": true}),
     }
+
     if parameter.location == "path" {
         out["required"] = true.into();
     }
@@ -79,10 +81,12 @@ fn operation_v2(operation: &Operation, tag: &str, definitions: &mut Definitions<
     for code in [200].iter().chain(operation.codes) {
         responses.insert(code.to_string(), json!({"description": reason_phrase(*code), "schema": schema}));
     }
+
     responses.insert("401", json!({"description": "Unauthorized"}));
     out.insert("responses", responses.into());
     out.insert("schemes", json!(["https"]));
     out.insert("produces", json!(produces(operation, definitions.features)));
+
     let mut all_parameters = Vec::new();
     match &operation.body {
         Some(Body::Object(name, required)) => {
@@ -98,10 +102,12 @@ fn operation_v2(operation: &Operation, tag: &str, definitions: &mut Definitions<
         }
         None => {}
     }
+
     let consumed = consumes(operation, definitions.features);
     if !consumed.is_empty() {
         out.insert("consumes", json!(consumed));
     }
+
     all_parameters.extend(parameters(&operation.parameters, OpenApiVersion::V2));
     if !all_parameters.is_empty() {
         out.insert("parameters", all_parameters.into());
@@ -123,11 +129,13 @@ fn operation_v3(operation: &Operation, tag: &str, definitions: &mut Definitions<
     for code in [200].iter().chain(operation.codes) {
         responses.insert(code.to_string(), json!({"description": reason_phrase(*code), "content": content}));
     }
+
     responses.insert("401", json!({"description": "Unauthorized"}));
     out.insert("responses", responses.into());
     if !operation.parameters.is_empty() {
         out.insert("parameters", parameters(&operation.parameters, OpenApiVersion::V3).into());
     }
+
     let consumed = consumes(operation, definitions.features);
     match &operation.body {
         Some(Body::Object(name, required)) => {

@@ -37,6 +37,7 @@ fn sample() -> Vec<Resource> {
         kind: kind.into(),
         verbs: verbs_of(verbs),
     };
+
     let mut pods = resource("", "v1", "Pod", "pods", true);
     pods.subresources = vec![
         subresource("status", "", "v1", "Pod", "get patch update"),
@@ -44,11 +45,13 @@ fn sample() -> Vec<Resource> {
         subresource("exec", "", "v1", "PodExecOptions", "create get"),
         subresource("log", "", "v1", "Pod", "get"),
     ];
+
     let mut deployments = resource("apps", "v1", "Deployment", "deployments", true);
     deployments.subresources = vec![subresource("scale", "autoscaling", "v1", "Scale", "get patch update")];
     let mut docs = resource("o-crd-openapi.io", "v1", "Doc", "docs", true);
     docs.schema = schema(json!({"type": "object", "description": "a doc", "properties": {
         "spec": {"type": "object", "properties": {"b": {"x-kubernetes-int-or-string": true}}}}}));
+
     let reviews = Resource {
         verbs: verbs_of("create"),
         ..resource("authorization.k8s.io", "v1", "SubjectAccessReview", "subjectaccessreviews", false)
@@ -98,6 +101,7 @@ fn v3_lists_the_operations_of_a_group_version() {
     assert_eq!(path["patch"]["x-kubernetes-action"], "patch");
     let kind = json!({"group": "apps", "version": "v1", "kind": "Deployment"});
     assert_eq!(path["patch"]["x-kubernetes-group-version-kind"], kind);
+
     let names: Vec<&str> = path["patch"]["parameters"]
         .as_array()
         .unwrap()
@@ -105,11 +109,13 @@ fn v3_lists_the_operations_of_a_group_version() {
         .map(|one| one["name"].as_str().unwrap())
         .collect();
     assert_eq!(names, ["dryRun", "fieldManager", "fieldValidation", "force"]);
+
     let scale = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}/scale"];
     assert_eq!(scale["get"]["operationId"], "readAppsV1NamespacedDeploymentScale");
     assert_eq!(scale["get"]["x-kubernetes-group-version-kind"]["kind"], "Scale");
     let collection = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments"];
     assert_eq!(collection["delete"]["operationId"], "deleteAppsV1CollectionNamespacedDeployment");
+
     let all = &document["paths"]["/apis/apps/v1/deployments"]["get"]["operationId"];
     assert_eq!(all, "listAppsV1DeploymentForAllNamespaces");
     let watch = &document["paths"]["/apis/apps/v1/watch/namespaces/{namespace}/deployments"]["get"];
@@ -120,6 +126,7 @@ fn v3_lists_the_operations_of_a_group_version() {
 fn v3_schemas_have_defaults_enums_and_patch_metadata() {
     let document = v3("api/v1");
     assert_references_resolve(&document);
+
     let schemas = &document["components"]["schemas"];
     let port = &schemas["io.k8s.api.core.v1.ContainerPort"];
     assert_eq!(port["required"], json!(["containerPort"]));
@@ -131,12 +138,14 @@ fn v3_schemas_have_defaults_enums_and_patch_metadata() {
             .unwrap()
             .starts_with("Protocol for port.")
     );
+
     let containers = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
     assert_eq!(containers["x-kubernetes-patch-merge-key"], "name");
     assert_eq!(containers["x-kubernetes-list-map-keys"], json!(["name"]));
     let template = &schemas["io.k8s.api.core.v1.Pod"]["properties"]["spec"];
     assert_eq!(template["allOf"][0]["$ref"], "#/components/schemas/io.k8s.api.core.v1.PodSpec");
     assert_eq!(template["default"], json!({}));
+
     let exec = &document["paths"]["/api/v1/namespaces/{namespace}/pods/{name}/exec"];
     assert_eq!(exec["get"]["operationId"], "connectCoreV1GetNamespacedPodExec");
     assert_eq!(exec["post"]["x-kubernetes-action"], "connect");
@@ -151,6 +160,7 @@ fn v3_describes_a_custom_resource() {
     let path = &document["paths"]["/apis/o-crd-openapi.io/v1/namespaces/{namespace}/docs/{name}"];
     assert_eq!(path["put"]["operationId"], "replaceOCrdOpenapiIoV1NamespacedDoc");
     assert_eq!(path["put"]["tags"], json!(["oCrdOpenapiIo_v1"]));
+
     let doc = &document["components"]["schemas"]["io.o-crd-openapi.v1.Doc"];
     let int_or_string = json!({"anyOf": [{"type": "integer"}, {"type": "string"}], "x-kubernetes-int-or-string": true});
     assert_eq!(doc["properties"]["spec"]["properties"]["b"], int_or_string);
@@ -187,6 +197,7 @@ fn v3_of_a_custom_resource_matches_upstream() {
         kind: "Doc".into(),
         verbs: verbs_of("get patch update"),
     }];
+
     let responses: Value =
         serde_json::from_str(&std::fs::read_to_string(format!("{scenario}.answers.json")).unwrap()).unwrap();
     let mut expected = responses[3]["body"].clone();
@@ -194,6 +205,7 @@ fn v3_of_a_custom_resource_matches_upstream() {
     let mut actual: Value = serde_json::from_slice(&actual).unwrap();
     remove_descriptions(&mut expected);
     remove_descriptions(&mut actual);
+
     for part in ["info", "openapi", "paths", "components"] {
         let expected = &expected[part];
         let actual = &actual[part];
@@ -208,6 +220,7 @@ fn each_group_version_has_a_document() {
         assert!(paths.contains(path), "{path}");
     }
     assert!(!paths.contains("apis/o-crd-openapi.io"));
+
     for path in &paths {
         let document = v3(path);
         assert_eq!(document["openapi"], "3.0.0");
@@ -220,6 +233,7 @@ fn v2_lists_definitions_and_parameters() {
     let document: Value =
         serde_json::from_slice(&Builder::new(&sample(), Features::default()).v2(Encoding::Json)).unwrap();
     assert_references_resolve(&document);
+
     let definitions = document["definitions"].as_object().unwrap();
     let metadata = &definitions["io.k8s.api.core.v1.Pod"]["properties"]["metadata"];
     assert_eq!(metadata["$ref"], "#/definitions/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
@@ -229,6 +243,7 @@ fn v2_lists_definitions_and_parameters() {
             .get("default")
             .is_none()
     );
+
     let patch = &document["paths"]["/api/v1/nodes/{name}"]["patch"];
     assert_eq!(patch["parameters"][0]["in"], "body");
     assert_eq!(patch["parameters"][1]["name"], "dryRun");
@@ -262,6 +277,7 @@ fn v2_omits_keywords_that_clients_enforce_too_strictly() {
         "pod": {"type": "object", "x-kubernetes-embedded-resource": true, "properties": {"spec": {"type": "object"}}},
         "object": {"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true},
     }}}}));
+
     let mut spec = doc["properties"]["spec"].clone();
     let pod = spec["properties"].as_object_mut().unwrap().remove("pod").unwrap();
     assert_eq!(
@@ -279,6 +295,7 @@ fn v2_omits_keywords_that_clients_enforce_too_strictly() {
         }})
     );
     assert_eq!(pod["required"], json!(["kind", "apiVersion"]));
+
     let names: Vec<_> = pod["properties"].as_object().unwrap().keys().collect();
     assert_eq!(names, ["apiVersion", "kind", "metadata", "spec"]);
     assert_eq!(doc["x-kubernetes-selectable-fields"], json!([{"fieldPath": "spec.name"}]));
@@ -325,6 +342,7 @@ fn fields(mut bytes: &[u8]) -> Vec<(u32, Vec<u8>)> {
         }
         value
     }
+
     let mut out = Vec::new();
     while !bytes.is_empty() {
         let key = varint(&mut bytes);
@@ -357,6 +375,7 @@ fn child(bytes: &[u8], path: &[u32]) -> Vec<u8> {
 fn v2_encodes_as_protobuf() {
     let document = Builder::new(&sample(), Features::default()).v2(Encoding::Protobuf);
     assert_eq!(child(&document, &[1]), b"2.0");
+
     let definitions: Vec<Vec<u8>> = fields(&document)
         .into_iter()
         .filter(|(field, _)| *field == 9)
@@ -367,9 +386,11 @@ fn v2_encodes_as_protobuf() {
         .find(|entry| child(entry, &[1]) == b"io.k8s.api.core.v1.Pod")
         .unwrap();
     assert_eq!(child(pod, &[2, 22, 1]), b"object");
+
     let extension = child(pod, &[2, 31]);
     assert_eq!(child(&extension, &[1]), b"x-kubernetes-group-version-kind");
     assert_eq!(child(&extension, &[2, 2]), br#"[{"group":"","kind":"Pod","version":"v1"}]"#);
+
     let paths: Vec<Vec<u8>> = fields(&document)
         .into_iter()
         .filter(|(field, _)| *field == 8)
@@ -379,6 +400,7 @@ fn v2_encodes_as_protobuf() {
         .iter()
         .find(|entry| child(entry, &[1]) == b"/api/v1/nodes/{name}")
         .unwrap();
+
     let patch = child(node, &[2, 8]);
     let queries: Vec<String> = fields(&patch)
         .into_iter()
@@ -397,6 +419,7 @@ fn v3_encodes_as_protobuf() {
     let document = Builder::new(&sample(), Features::default()).v3("apis/o-crd-openapi.io/v1", Encoding::Protobuf);
     assert_eq!(child(&document, &[1]), b"3.0.0");
     assert_eq!(child(&document, &[2, 6]), b"v0.1.0");
+
     let components: Vec<Vec<u8>> = fields(&document)
         .into_iter()
         .filter(|(field, _)| *field == 5)
@@ -406,6 +429,7 @@ fn v3_encodes_as_protobuf() {
         components.iter().all(|part| fields(part).iter().all(|(field, _)| *field == 1)),
         "expected no security schemes"
     );
+
     let schemas: Vec<Vec<u8>> = components
         .iter()
         .filter(|part| fields(part)[0].0 == 1)
@@ -417,6 +441,7 @@ fn v3_encodes_as_protobuf() {
         .unwrap();
     let schema = child(doc, &[2, 1]);
     assert_eq!(child(&schema, &[34]), b"a doc");
+
     let metadata: Vec<u8> = fields(&child(&schema, &[31]))
         .into_iter()
         .map(|(_, property)| property)
@@ -435,6 +460,7 @@ fn definitions_follow_the_release() {
         serde_json::from_slice::<Value>(&document).unwrap()
     });
     assert_eq!([&old["info"]["version"], &new["info"]["version"]], [&json!("v1.36.2"), &json!("v1.37.0")]);
+
     let both = |definition: &str, pointer: &str| {
         [&old, &new].map(|document| {
             document["definitions"][format!("io.k8s.{definition}")]
@@ -456,6 +482,7 @@ fn definitions_follow_the_release() {
         both("api.core.v1.NodeAllocatableResourceClaimStatus", "/properties/resources/type"),
         [json!("object"), Value::Null]
     );
+
     let kinds = both("apimachinery.pkg.apis.meta.v1.DeleteOptions", "/x-kubernetes-group-version-kind");
     assert_eq!(kinds.map(|kinds| kinds.to_string().contains("lifecycle.k8s.io")), [false, true]);
 }

@@ -71,6 +71,7 @@ pub(super) fn frame(dialect: OpenApiVersion, encoding: Encoding, custom: bool, r
         OpenApiVersion::V2 => json!({"title": "Kubernetes", "version": release.tag()}),
         OpenApiVersion::V3 => json!({"title": "Kubernetes", "version": release.to_string()}),
     };
+
     let mut head = Vec::new();
     if encoding == Encoding::Protobuf {
         // Protobuf fields are tagged, so they need no delimiters.
@@ -82,6 +83,7 @@ pub(super) fn frame(dialect: OpenApiVersion, encoding: Encoding, custom: bool, r
         }
         return [head, Vec::new(), Vec::new()];
     }
+
     let (start, between, after, end): (&[u8], &[u8], &[u8], &[u8]) = match dialect {
         OpenApiVersion::V2 => (
             br#"{"swagger":"2.0","info":"#,
@@ -93,9 +95,11 @@ pub(super) fn frame(dialect: OpenApiVersion, encoding: Encoding, custom: bool, r
             (br#"{"openapi":"3.0.0","info":"#, br#"},"components":{"schemas":{"#, br#"},"securitySchemes":"#, b"}}")
         }
     };
+
     head.extend_from_slice(start);
     print(&info, &mut head);
     head.extend_from_slice(br#","paths":{"#);
+
     let mut tail = Vec::new();
     if custom {
         tail.extend_from_slice(b"}}}");

@@ -49,6 +49,7 @@ mod tests {
             String::from_utf8(printed).unwrap(),
             r#"{"metadata":{"name":"a","generation":1},"subsets":[{"addresses":[{"z":"\u003c \" ","a":1.0},{"ip":"i","hostname":"h"}]}]}"#
         );
+
         let patch = MergePatch::decode(br#"{"metadata": {"uid": null}, "x": {"z": 1, "a": 2}}"#).unwrap();
         assert_eq!(
             String::from_utf8(patch.format_patched(&object, &schema).unwrap()).unwrap(),

@@ -90,6 +90,7 @@ impl JsonPatch {
                 )));
             }
         };
+
         let mut strict_errors = Vec::new();
         let mut duplicates = document.duplicates.iter().peekable();
         let mut operations = Vec::with_capacity(items.len());
@@ -100,12 +101,14 @@ impl JsonPatch {
             }
             operations.push(Operation::decode(item, index, &mut strict_errors).map_err(bad_request)?);
         }
+
         if operations.len() > OPERATIONS_MAX {
             return Err(PatchError::TooLarge(format!(
                 "The allowed maximum operations in a JSON patch is {OPERATIONS_MAX}, got {}",
                 operations.len()
             )));
         }
+
         Ok(JsonPatch {
             operations,
             numbers: NumberLiterals::find(patch),
@@ -124,6 +127,7 @@ impl JsonPatch {
             Value::Array(items) => items.into_vec(),
             other => return Err(wrong_type(&other, "Patch")),
         };
+
         let operation = |mut item: Value| {
             match &mut item {
                 Value::Object(members) => members.retain(|name, value| name == "value" || value.is_string()),
@@ -132,6 +136,7 @@ impl JsonPatch {
             }
             Operation::decode(item, 0, &mut Vec::new())
         };
+
         let operations = items.into_iter().map(operation).collect::<Result<_, _>>()?;
         Ok(JsonPatch {
             operations,
@@ -234,6 +239,7 @@ impl Operation {
                 return Err(format!("json: cannot unmarshal {kind} into Go value of type handlers.jsonPatchOp"));
             }
         };
+
         let mut text = |name: &str| match fields.remove(name) {
             None | Some(Value::Null) => Ok(None),
             Some(Value::String(text)) => Ok(Some(text.into_string())),
@@ -242,6 +248,7 @@ impl Operation {
                 Err(format!("json: cannot unmarshal {kind} into Go struct field jsonPatchOp.{name} of type string"))
             }
         };
+
         let kind = text("op")?;
         let path = text("path")?;
         let from = text("from")?;
@@ -254,6 +261,7 @@ impl Operation {
             Some("test") => Kind::Test,
             other => Kind::Unknown(other.unwrap_or("unknown").to_owned()),
         };
+
         let value = fields.remove("value").unwrap_or_default();
         strict_errors.extend(
             fields
@@ -327,6 +335,7 @@ impl Operation {
         } else {
             "destination"
         };
+
         let (name, detail) = match self.kind {
             Kind::Add => ("add", format!("doc is missing path: \"{missing}\"")),
             Kind::Remove => ("remove", format!("doc is missing path: \"{missing}\"")),
@@ -356,10 +365,12 @@ fn find_parent<'d>(doc: &'d mut Value, path: &str) -> Result<(&'d mut Value, Str
     let mut container = doc;
     let mut segments = tail.split('/');
     let mut last = segments.next().unwrap_or_default();
+
     for (depth, segment) in segments.enumerate() {
         if depth >= PATCH_DEPTH_MAX {
             return Err(missing());
         }
+
         let key = unescape(last);
         container = match container {
             Value::Object(fields) => fields.get_mut(&key),
@@ -369,6 +380,7 @@ fn find_parent<'d>(doc: &'d mut Value, path: &str) -> Result<(&'d mut Value, Str
         .ok_or_else(missing)?;
         last = segment;
     }
+
     match container {
         Value::Object(fields) => fields.forget_text(),
         Value::Array(_) => {}
@@ -429,6 +441,7 @@ fn replace(doc: &mut Value, path: &str, value: &Value) -> Result<(), OperationEr
         }
         return Ok(());
     }
+
     let (container, key) = find_parent(doc, path)?;
     match container {
         Value::Object(fields) => {
@@ -473,6 +486,7 @@ fn unescape(segment: &str) -> String {
         key.push(c);
         rest = &rest[at + used..];
     }
+
     key.push_str(rest);
     key
 }
@@ -489,6 +503,7 @@ pub(super) fn json_length(value: &Value) -> usize {
             Ok(())
         }
     }
+
     let mut counter = Counter(0);
     // A counter cannot fail, and every key is a string.
     _ = serde_json::to_writer(&mut counter, value);

@@ -39,6 +39,7 @@ impl MergePatch {
                 )));
             }
         };
+
         let strict_errors = document
             .duplicates
             .iter()
@@ -79,6 +80,7 @@ fn merge(doc: &mut Map, patch: &Map, levels: usize) -> Result<(), PatchError> {
             doc.remove(name);
             continue;
         }
+
         match (doc.get_mut(name), value) {
             (Some(Value::Object(current)), Value::Object(change)) => merge(current, change, levels)?,
             (Some(current @ Value::Object(_)), _) => *current = value.clone(),

@@ -70,6 +70,7 @@ fn record_literal(text: &[u8], literals: &mut BTreeMap<u64, String>) {
     let Some(number) = text.parse::<f64>().ok().and_then(Number::from_f64) else {
         return;
     };
+
     let mut printed = Vec::new();
     codec::print_number(&number, &mut printed);
     if printed != text.as_bytes() && text.parse::<i64>().is_err() && text.parse::<u64>().is_err() {
@@ -95,6 +96,7 @@ mod tests {
             String::from_utf8(printed).unwrap(),
             r#"{"a":2.0,"b":{"c":[1e3,5,-7,"2.0"]},"d":1.10,"e":0.5,"x\"1.0":12345678901234567890123}"#
         );
+
         let patch = JsonPatch::decode(br#"[{"op":"add","path":"/a","value":3.0}]"#).unwrap();
         assert_eq!(patch.print(&patch.apply(before).unwrap()), br#"{"a":3.0,"e":0.5}"#);
     }

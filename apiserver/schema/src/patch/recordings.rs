@@ -31,6 +31,7 @@ fn recorded_patches_match_upstream() {
         .collect();
     files.sort();
     let mut results = Results::default();
+
     // The other scenarios patch fields that the server changes afterwards: certificates, Secrets' stringData, Services.
     let about_patches = |name: &str| name.starts_with("machinery-") || name.starts_with("kind-");
     for file in files
@@ -41,6 +42,7 @@ fn recorded_patches_match_upstream() {
             replay(file, &mut results);
         }
     }
+
     assert!(
         results.failures.is_empty(),
         "{} of {}:\n{}",
@@ -64,12 +66,14 @@ fn replay(file: &Path, results: &mut Results) {
     let responses = std::fs::read_to_string(file.with_extension("answers.json")).unwrap();
     let responses: Value =
         serde_json::from_str(&responses.replace("<time>", TIME).replace("<ip>", "10.0.0.1")).unwrap();
+
     // The stored object at each path, as far as the responses reveal it.
     let mut objects: HashMap<String, Value> = HashMap::new();
     for (step, response) in scenario["steps"].as_array().unwrap().iter().zip(responses.as_array().unwrap()) {
         let Some((method, url)) = step["do"].as_str().and_then(|line| line.split_once(' ')) else {
             continue;
         };
+
         let (path, query) = url.split_once('?').unwrap_or((url, ""));
         let body = &response["body"];
         let name = format!("{}: {} {}", file.file_stem().unwrap().display(), step["do"], step["body"]);
@@ -79,6 +83,7 @@ fn replay(file: &Path, results: &mut Results) {
         if !matches!(response["status"].as_i64(), Some(200 | 201)) || query.contains("dryRun") {
             continue;
         }
+
         let stored = body["metadata"]["name"].as_str().unwrap_or_default();
         let is_built_in = schema_of(body).is_some();
         match method {
@@ -121,6 +126,7 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, res
     let Some(before) = before.filter(|_| !body.contains("{ns}") && !body.contains("{r")) else {
         return;
     };
+
     // Skip objects that the server changes after the patch: a CSR's signer is fixed, stringData becomes data, and
     // admission adds tolerations.
     let changed_afterwards = ["certificatesigningrequests", "stringData", "\"tolerations\":[{\"key\":\"lab\""];
@@ -130,6 +136,7 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, res
     if response["status"] == 200 && response["body"]["kind"] != before["kind"] {
         return;
     }
+
     let schema = schema_of(before);
     let patched = match (content_type, &schema) {
         ("application/json-patch+json", _) => JsonPatch::decode(body.as_bytes()).and_then(|p| p.apply(before.clone())),
@@ -141,6 +148,7 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, res
         }
         _ => return,
     };
+
     let status = response["status"].as_i64().unwrap_or_default();
     let message = response["body"]["message"].as_str().unwrap_or_default();
     let failure = match patched {
@@ -181,6 +189,7 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, res
                 .then(|| format!("got {expected} {error}, upstream returned {status} {message}"))
         }
     };
+
     if let Some(failure) = failure {
         results.failures.push(format!("{name}\n    {failure}"));
     }
@@ -196,11 +205,13 @@ fn schema_of(object: &Value) -> Option<std::sync::Arc<Schema>> {
 fn difference(ours: &Value, theirs: &Value, path: &mut String) -> Option<String> {
     const SERVER_POPULATED: [&str; 8] =
         ["managedFields", "resourceVersion", "generation", "creationTimestamp", "uid", "status", "count", "eventTime"];
+
     match (ours, theirs) {
         (Value::Object(ours), Value::Object(theirs)) => ours.iter().find_map(|(name, ours)| {
             if SERVER_POPULATED.contains(&name.as_str()) || is_empty(ours) {
                 return None;
             }
+
             let length = path.len();
             path.push_str(&format!(".{name}"));
             let mismatch = match theirs.get(name) {

@@ -54,6 +54,7 @@ impl StrategicPatch {
                 )));
             }
         };
+
         let strict_errors = document
             .duplicates
             .iter()
@@ -103,17 +104,21 @@ fn merge_map(original: &mut Map, patch: &Map, schema: &Schema) -> Result<(), Pat
         }
         Some(directive) => return Err(unknown_directive(directive, patch)),
     }
+
     if let Some(keys) = patch.get(RETAIN_KEYS) {
         retain_keys(original, patch, keys)?;
     }
+
     let mut ordered = Vec::new();
     for (key, order) in patch.iter().filter(|(key, _)| key.starts_with(SET_ORDER)) {
         ordered.extend(set_order(original, patch, key, order, schema)?);
     }
+
     for (key, change) in patch {
         if key == RETAIN_KEYS || key.starts_with(SET_ORDER) || ordered.contains(&key.as_str()) {
             continue;
         }
+
         let deleting = key.starts_with(DELETE_FROM_LIST);
         let name = match deleting {
             true => directive_field(key, DELETE_FROM_LIST)
@@ -194,6 +199,7 @@ fn retain_keys(original: &mut Map, patch: &Map, keys: &Value) -> Result<(), Patc
             return Err(malformed());
         }
     }
+
     original.retain(|key, _| keys.contains(key.as_str()));
     Ok(())
 }
@@ -214,6 +220,7 @@ fn set_order<'p>(
     let change = patch.get(name).map(as_list).transpose()?;
     let field = lookup::list_field(schema, name)?;
     lists::check_order(change.unwrap_or_default(), order, field.merge_key)?;
+
     let merged = match (current, change) {
         (None, None) => return Ok(None),
         (Some(current), None) => current.to_vec(),

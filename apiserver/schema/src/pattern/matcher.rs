@@ -61,6 +61,7 @@ impl Program {
         let mut matches = Vec::new();
         let mut from = 0;
         let mut last_end = None;
+
         while matches.len() < limit
             && from <= text.len()
             && let Some(found) = search.find(from)
@@ -150,6 +151,7 @@ impl Compiler {
                 Instruction::Split(next, body)
             }
         };
+
         let mut start = next;
         let mut copies = *min;
         if let Some(max) = max {
@@ -211,15 +213,18 @@ impl Search<'_> {
         let mut survivors = Vec::new();
         let mut found = None;
         self.next_step();
+
         loop {
             if found.is_none() && (at == 0 || !program.is_anchored) {
                 self.add(&mut threads, (program.start, at), at);
             } else if threads.is_empty() {
                 return found;
             }
+
             self.next_step();
             let c = self.text[at..].chars().next();
             let after = at + c.map_or(0, char::len_utf8);
+
             for (address, start) in threads.drain(..) {
                 let next = match (program.instructions[address as usize], c) {
                     (Instruction::Match, _) => {
@@ -232,6 +237,7 @@ impl Search<'_> {
                 };
                 self.add(&mut survivors, (next, start), after);
             }
+
             if c.is_none() {
                 return found;
             }
@@ -254,6 +260,7 @@ impl Search<'_> {
             if std::mem::replace(&mut self.reached[address as usize], self.step) == self.step {
                 continue;
             }
+
             match self.program.instructions[address as usize] {
                 Instruction::Split(first, second) => self.stack.extend([second, first]),
                 Instruction::Look(look, next) if holds(look, self.text.as_bytes(), at) == Some(true) => {

@@ -23,6 +23,7 @@ pub fn check_syntax(pattern: &str) -> Result<(), SyntaxError<'_>> {
     let mut groups = Vec::<u32>::new();
     let mut operand = None;
     let mut text = pattern;
+
     while let Some(first) = text.chars().next() {
         (text, operand) = match (first, repetition(text)?) {
             (_, Some((count, rest))) => (rest, Some(repeat(operand, count, text, rest)?)),
@@ -38,10 +39,12 @@ pub fn check_syntax(pattern: &str) -> Result<(), SyntaxError<'_>> {
             ('|', _) => (&text[1..], None),
             _ => (atom(text)?, Some(1)),
         };
+
         if let (Some(highest), Some(count)) = (groups.last_mut(), operand) {
             *highest = count.max(*highest);
         }
     }
+
     if groups.is_empty() {
         Ok(())
     } else {
@@ -91,6 +94,7 @@ fn repeat<'p>(operand: Option<u32>, count: u32, text: &'p str, rest: &'p str) ->
     if product > REPEAT_MAX {
         return Err(SyntaxError("invalid repeat count", consumed(text, rest)));
     }
+
     match repetition(rest)? {
         Some((_, rest)) => Err(SyntaxError("invalid nested repetition operator", consumed(text, rest))),
         None => Ok(product),
@@ -103,6 +107,7 @@ fn group_start(text: &str) -> Rest<'_> {
     let Some(options) = text.strip_prefix("(?") else {
         return Ok(&text[1..]);
     };
+
     if let Some(named) = options
         .strip_prefix("P<")
         .or(options.strip_prefix('<'))
@@ -116,6 +121,7 @@ fn group_start(text: &str) -> Rest<'_> {
             Err(SyntaxError("invalid named capture", consumed(text, rest)))
         };
     }
+
     let end = options.trim_start_matches(FLAGS);
     let end = end.strip_prefix('-').map_or(end, |cleared| cleared.trim_start_matches(FLAGS));
     let rest = end.strip_prefix([':', ')']).filter(|_| !consumed(text, end).ends_with('-'));
@@ -171,6 +177,7 @@ fn range(text: &str) -> Rest<'_> {
     let Some(end) = rest.strip_prefix('-').filter(|end| end.starts_with(|c| c != ']')) else {
         return Ok(rest);
     };
+
     let (high, rest) = character(end)?;
     if low <= high {
         Ok(rest)
@@ -184,6 +191,7 @@ pub(super) fn character(text: &str) -> Result<(u32, &str), SyntaxError<'_>> {
     let Some(escape) = text.strip_prefix('\\') else {
         return Ok((text.chars().next().map_or(0, u32::from), skip_char(text)));
     };
+
     let rest = skip_char(escape);
     let (code, rest) = match escape
         .chars()

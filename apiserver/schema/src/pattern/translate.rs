@@ -40,6 +40,7 @@ fn translate_group(text: &str, out: &mut String) -> usize {
     if rest.is_none() && text.starts_with("(?") {
         return translate_flags(text, out);
     }
+
     out.push_str("(?:");
     rest.map_or(1, |rest| text.len() - rest.len())
 }
@@ -50,6 +51,7 @@ fn translate_flags(text: &str, out: &mut String) -> usize {
     if text.starts_with("(?)") {
         return 3;
     }
+
     let end = text.len() - text[2..].trim_start_matches(|c| c == '-' || FLAGS.contains(c)).len();
     let (set, cleared) = text[2..end].split_once('-').unwrap_or((&text[2..end], ""));
     out.push_str("(?");
@@ -91,6 +93,7 @@ fn translate_class_item(text: &str, out: &mut String) -> usize {
         out.push_str(&text[..length]);
         return length;
     }
+
     let translate_char = |text: &str, out: &mut String| match text.chars().next() {
         Some('\\') => translate_escape(text, true, out),
         other => other.map_or(0, |c| push_literal(c, out)),
@@ -98,11 +101,13 @@ fn translate_class_item(text: &str, out: &mut String) -> usize {
     let is_class = text
         .strip_prefix('\\')
         .is_some_and(|rest| rest.starts_with(|c| "dDsSwWpP".contains(c)));
+
     let start = out.len();
     let low = translate_char(text, out);
     let Some(high) = text[low..].strip_prefix('-').filter(|high| !is_class && !high.starts_with(']')) else {
         return low;
     };
+
     // A range shrinks to the characters that it contains.
     let high_length = match (surrogate(text), surrogate(high)) {
         (Some(_), Some(length)) => length,
@@ -127,6 +132,7 @@ fn translate_escape(rest: &str, in_class: bool, out: &mut String) -> usize {
         out.push('\\');
         return 1;
     };
+
     let ascii = match letter {
         'd' => "[0-9]",
         'D' => "[^0-9]",
@@ -144,6 +150,7 @@ fn translate_escape(rest: &str, in_class: bool, out: &mut String) -> usize {
                 'x' => 4,
                 _ => 3,
             };
+
             let sequence = rest.get(..length).unwrap_or(rest);
             match sequence.replace("p{^", "P{").replace("P{^", "p{").as_str() {
                 _ if surrogate(sequence).is_some() => out.push_str(NOTHING),

@@ -26,10 +26,12 @@ pub fn encode_update(value: &Value, schema: &Schema, old: &Value, old_fields: &[
     let Some(object) = schema.as_object().filter(is_flat) else {
         return encode(value, schema, out);
     };
+
     for field in object.by_proto().iter().map(|at| &object.fields()[usize::from(*at)]) {
         let Some(number) = field.proto_path().first().copied().map(u32::from) else {
             continue;
         };
+
         let is_unchanged = field.schema().as_object().is_some() && value[&field.key].is_shared_with(&old[&field.key]);
         match Reader(old_fields, "").flatten().find(|(found, _)| *found == number) {
             Some((_, WireValue::Bytes(bytes))) if is_unchanged => write_bytes(number, bytes, out),
@@ -77,6 +79,7 @@ fn write_len_before(start: usize, out: &mut Vec<u8>) {
         out[start - 1] = len as u8;
         return;
     }
+
     out.resize(out.len() + extra, 0);
     out.copy_within(start..start + len, start + extra);
     encode_varint(len as u64, &mut &mut out[start - 1..]);
@@ -185,6 +188,7 @@ fn write_group(
             order = rest;
             continue;
         }
+
         let end = order
             .iter()
             .position(|at| path_at(*at).get(depth) != Some(&number))
@@ -201,6 +205,7 @@ pub(super) fn write_field(number: u32, field: &Field, value: Option<&Value>, out
     if value.is_none() && (field.pointer() || (field.omit() == Omit::Zero && field.releases() != Releases::ALL)) {
         return;
     }
+
     let schema = field.schema();
     match (schema.node(), value) {
         (Node::List(list), Some(Value::Array(items))) if is_wrapped_list(schema) => {

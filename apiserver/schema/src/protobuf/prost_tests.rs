@@ -171,6 +171,7 @@ fn every_kind_round_trips_through_prost() {
             let object = crate::codec::decode_value(&value, &schema).unwrap().value;
             let mut message = Vec::new();
             encode(&object, &schema, &mut message);
+
             let reencoded = reencode(&message).unwrap_or_else(|e| panic!("{group}/{version} {name}: {e}: {object}"));
             let decoded = crate::codec::decode_value(&decode(&reencoded, &schema).unwrap(), &schema)
                 .unwrap()

@@ -34,6 +34,7 @@ fn decodes_an_enveloped_config_map() {
     let body = [MAGIC.to_vec(), nest(1, &[nest(1, b"v1"), nest(2, b"ConfigMap")].concat()), nest(2, &raw)].concat();
     let envelope = decode_envelope(&body).unwrap();
     assert_eq!(envelope.type_meta, TypeMeta { api_version: "v1".into(), kind: "ConfigMap".into() });
+
     let object = decode(envelope.raw, &kind("", "v1", "ConfigMap")).unwrap();
     assert_eq!(object, json!({"metadata": {"name": "a"}, "data": {"x": "y"}, "binaryData": {"b": "AP8="}}));
 }
@@ -48,6 +49,7 @@ fn decodes_numbers_ports_and_quantities() {
     let raw = nest(2, &[varint(1, 0), nest(3, &pod)].concat());
     let object = decode(&raw, &kind("apps", "v1", "Deployment")).unwrap();
     assert_eq!(object["spec"]["replicas"], 0, "a pointer keeps its zero");
+
     let container = &object["spec"]["template"]["spec"]["containers"][0];
     assert_eq!(container["command"], json!(["", "-v"]), "items keep their zeros");
     assert_eq!(container["ports"], json!([{"containerPort": 8080, "protocol": "TCP"}]));
@@ -62,14 +64,17 @@ fn upstream_samples_round_trip() {
     let Some(samples) = kuorum_test_support::tools::upstream_fixtures() else {
         return;
     };
+
     let mut differing = Vec::new();
     let mut rewritten = Vec::new();
     let mut count = 0;
+
     for entry in std::fs::read_dir(samples).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_none_or(|e| e != "pb") {
             continue;
         }
+
         let body = std::fs::read(&path).unwrap();
         let envelope = decode_envelope(&body).unwrap();
         let meta = &envelope.type_meta;
@@ -77,26 +82,31 @@ fn upstream_samples_round_trip() {
         let Some(schema) = crate::catalog().kind(group, version, &meta.kind) else {
             continue;
         };
+
         let json = std::fs::read(path.with_extension("json")).unwrap();
         let mut want = crate::codec::decode_json(&json, &schema).unwrap().value;
         want.as_object_mut()
             .unwrap()
             .retain(|name, _| name != "kind" && name != "apiVersion");
+
         let mut reencoded = Vec::new();
         if let Ok(object) = decode(envelope.raw, &schema) {
             let mut raw = Vec::new();
             encode(&object, &schema, &mut raw);
             wrap_in_envelope(&meta.api_version, &meta.kind, &raw, &mut reencoded);
         }
+
         if reencoded != body {
             rewritten.push(path.file_name().map(std::ffi::OsStr::to_owned));
         }
+
         let got = decode(envelope.raw, &schema).and_then(|v| crate::codec::decode_value(&v, &schema));
         count += 1;
         if got.as_ref().ok().map(|d| &d.value) != Some(&want) {
             differing.push((path.file_name().map(std::ffi::OsStr::to_owned), got.err()));
         }
     }
+
     assert!(count > 100, "only {count} samples");
     assert!(rewritten.is_empty(), "{} of {count} are encoded differently: {rewritten:?}", rewritten.len());
     assert!(differing.is_empty(), "{} of {count} differ: {differing:?}", differing.len());
@@ -197,6 +207,7 @@ fn every_kind_round_trips() {
     let mut kinds = 0;
     let mut names: Vec<_> = crate::catalog().kind_names().collect();
     names.sort_unstable();
+
     for name in names {
         let parts: Vec<&str> = name.split('/').collect();
         let schema = kind(parts[0], parts[1], parts[2]);
@@ -204,6 +215,7 @@ fn every_kind_round_trips() {
         if schema.as_object().is_none_or(|object| object.by_proto().is_empty()) {
             continue;
         }
+
         kinds += 1;
         for _ in 0..20 {
             let object = crate::codec::decode_value(&generator.value(&schema, 0), &schema).unwrap().value;

@@ -21,6 +21,7 @@ pub(super) fn transcode(source: &Source, schema: &Schema, out: &mut Vec<u8>) -> 
     let Some(object) = schema.as_object().filter(|_| source.has_type(schema) || source.is_untyped()) else {
         return false;
     };
+
     let start = out.len();
     source
         .parser()
@@ -35,6 +36,7 @@ pub(super) fn transcode_byte_map(number: u32, source: &Source, schema: &Schema, 
     if !source.has_type(schema) || !matches!(schema.node(), Node::Map(map) if is_bytes(map.values())) {
         return false;
     }
+
     let start = out.len();
     source
         .parser()
@@ -70,6 +72,7 @@ impl Parser<'_> {
             return Err(NotJson);
         }
         self.reader.expect(b'{')?;
+
         // JSON has the fields in the order of the Go type. They are encoded in that order, and then copied into the
         // order of their numbers.
         let start = out.len();
@@ -80,6 +83,7 @@ impl Parser<'_> {
             encoded[position] = field_start..out.len() as u32;
             Ok(())
         })?;
+
         let end = out.len();
         write_fields(object, out, &|number, position, out| match encoded[position].clone() {
             Range { start, end } if start < end => out.extend_from_within(start as usize..end as usize),
@@ -94,6 +98,7 @@ impl Parser<'_> {
         let Some(number) = field.proto_path().last().copied().map(u32::from) else {
             return self.reader.skip(depth);
         };
+
         let schema = field.schema();
         let struct_items = schema.as_list().and_then(|list| list.items().as_object());
         match (self.reader.peek(), schema.node(), struct_items) {
@@ -138,6 +143,7 @@ mod tests {
             codec::encode(&secret, &schema, &mut text);
             let stored = stored::decode(&Document::new(String::from_utf8(text).unwrap()), &schema).unwrap();
             assert!(stored["data"].source().is_some());
+
             protobuf::encode(&secret, &schema, &mut expected);
             protobuf::encode(&stored, &schema, &mut actual);
             assert_eq!(actual, expected);

@@ -39,11 +39,13 @@ impl QuantityParts<'_> {
         const DECIMAL_DIGITS_MAX: usize = 18;
         /// Maximum number of decimal digits of a binary quantity, including those that its suffix contributes.
         const BINARY_DIGITS_MAX: i64 = 14;
+
         let whole = self.whole.trim_start_matches('0');
         // Go substitutes a zero for an empty integer part, which is not canonical.
         if whole.is_empty() {
             return false;
         }
+
         match radix {
             Radix::Ten => {
                 let fraction = self.fraction.len();

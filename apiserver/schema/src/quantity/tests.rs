@@ -79,12 +79,14 @@ fn seemingly_canonical_text_is_preserved() {
         "0010m",
         "1.000000025",
     ];
+
     for text in kept {
         let quantity = Quantity::parse(text).unwrap();
         assert_eq!((quantity.to_string().as_str(), Quantity::print(text).unwrap().as_str()), (text, text));
         // Arithmetic discards the original spelling.
         assert_eq!((quantity + Quantity::ZERO).to_string(), quantity.canonical());
     }
+
     for (text, printed) in [
         ("00", "0"),
         ("+0", "0"),
@@ -106,11 +108,13 @@ fn seemingly_canonical_text_is_preserved() {
         assert_eq!(Quantity::parse(text).unwrap().to_string(), printed, "{text}");
         assert_eq!(Quantity::print(text).unwrap(), printed, "{text}");
     }
+
     let long = format!("{}1Gi", "0".repeat(40));
     assert_eq!(
         (Quantity::print(&long).unwrap(), Quantity::parse(&long).unwrap().to_string()),
         (long, "1Gi".to_owned())
     );
+
     let rounded = |text: &str| Quantity::parse(text).unwrap().round_up(-3).to_string();
     assert_eq!((rounded("1.250"), rounded("1.000250")), ("1.250".to_owned(), "1001m".to_owned()));
 }
@@ -137,6 +141,7 @@ fn arithmetic_and_order() {
     }
     assert_eq!(q("1Gi"), q("1073741824"));
     assert_eq!(q("1000m"), q("1"));
+
     for (left, right, sum) in [
         ("1", "500m", "1500m"),
         ("0", "1Gi", "1Gi"),
@@ -146,6 +151,7 @@ fn arithmetic_and_order() {
     ] {
         assert_eq!((q(left) + q(right)).canonical(), sum, "{left} + {right}");
     }
+
     assert_eq!((q("1Gi") - q("512Mi")).canonical(), "512Mi");
     assert_eq!((q("1500m").value(), q("-1500m").value(), q("1.0001").milli_value()), (2, -2, 1001));
     assert_eq!((q("1.5").as_i64(), q("15e1").as_i64(), q("1e30").value()), (None, Some(150), i64::MAX));

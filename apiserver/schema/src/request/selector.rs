@@ -115,6 +115,7 @@ mod tests {
         assert!(!fields.requires_field("spec.nodeName", "n2"));
         assert!(!fields.requires_field("status.phase", "Failed"));
         assert!(!Selector::Raw("spec.nodeName=n1,,=,").requires_field("x", ""));
+
         let labels = Selector::Raw("a in (b,c),!d,e").label_requirements().into_owned();
         let formatted: Vec<String> = labels
             .iter()

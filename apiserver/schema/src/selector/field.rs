@@ -110,6 +110,7 @@ fn split_terms(text: &str) -> Vec<&str> {
     let mut terms = Vec::new();
     let mut start = 0;
     let mut escaped = false;
+
     for (at, c) in text.char_indices() {
         match c {
             _ if escaped => escaped = false,
@@ -121,6 +122,7 @@ fn split_terms(text: &str) -> Vec<&str> {
             _ => {}
         }
     }
+
     terms.push(&text[start..]);
     terms
 }
@@ -135,6 +137,7 @@ fn split_term(term: &str) -> Option<(&str, bool, &str)> {
     if let Some(value) = rest.strip_prefix("!=") {
         return Some((field, false, value));
     }
+
     let value = rest.strip_prefix("==").or_else(|| rest.strip_prefix('='))?;
     Some((field, true, value))
 }
@@ -154,6 +157,7 @@ fn unescape(text: &str) -> Result<String, FieldSelectorError> {
             _ => value.push(c),
         }
     }
+
     if escaped {
         return Err(FieldSelectorError::Escape("\\".to_owned()));
     }
@@ -205,6 +209,7 @@ mod tests {
             "metadata.name" => "web",
             _ => "",
         };
+
         for (text, expected) in [
             ("", true),
             ("metadata.name=web", true),
@@ -215,6 +220,7 @@ mod tests {
         ] {
             assert_eq!(FieldSelector::parse(text).unwrap().matches(get), expected, "{text}");
         }
+
         let selector = FieldSelector::parse("metadata.name==web").unwrap();
         assert_eq!(selector.requires_exact_match("metadata.name"), Some("web"));
         assert_eq!(selector.requires_exact_match("x"), None);

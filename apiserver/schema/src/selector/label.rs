@@ -100,6 +100,7 @@ impl Requirement {
         let key = key.into();
         let mut errors = Vec::new();
         push_invalid(&mut errors, "key", &key, names::validate_label_key(&key));
+
         let count_error = match operator {
             Operator::In | Operator::NotIn if values.is_empty() => {
                 Some("for 'in', 'notin' operators, values set can't be empty")
@@ -115,9 +116,11 @@ impl Requirement {
             }
             _ => None,
         };
+
         if let Some(message) = count_error {
             errors.push(format!("values: Invalid value: {}: {message}", Value::from(values.as_slice())));
         }
+
         let mut bound = 0;
         if matches!(operator, Operator::GreaterThan | Operator::LessThan) {
             for (index, value) in values.iter().enumerate() {
@@ -130,9 +133,11 @@ impl Requirement {
                 }
             }
         }
+
         for (index, value) in values.iter().enumerate() {
             push_invalid(&mut errors, &format!("values[{index}][{key}]"), value, names::validate_label_value(value));
         }
+
         match errors.len() {
             0 => {
                 values.sort_unstable();
@@ -163,6 +168,7 @@ impl Requirement {
         let Some(actual) = actual else {
             return matches!(self.operator, Operator::NotIn | Operator::NotEquals | Operator::DoesNotExist);
         };
+
         match self.operator {
             Operator::Exists => true,
             Operator::DoesNotExist => false,
@@ -205,6 +211,7 @@ impl Selector {
             Value::Object(object) => object,
             _ => return Err(SelectorError::InvalidStructure("a label selector must be an object")),
         };
+
         let mut requirements = Vec::new();
         match object.get("matchLabels") {
             None | Some(Value::Null) => {}
@@ -219,6 +226,7 @@ impl Selector {
             }
             Some(_) => return Err(SelectorError::InvalidStructure("matchLabels must be an object")),
         }
+
         match object.get("matchExpressions") {
             None | Some(Value::Null) => {}
             Some(Value::Array(expressions)) => {
@@ -365,6 +373,7 @@ fn expression_requirement(json: &Value) -> Result<Requirement, SelectorError> {
         "DoesNotExist" => Operator::DoesNotExist,
         other => return Err(SelectorError::Operator(other.to_owned())),
     };
+
     let values = match object.get("values") {
         None | Some(Value::Null) => Vec::new(),
         Some(Value::Array(values)) => values

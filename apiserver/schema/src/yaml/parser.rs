@@ -122,6 +122,7 @@ impl<'t> Parser<'t> {
                 self.skip()?;
             }
         }
+
         let (kind, mark) = self.peek()?;
         match kind {
             TokenKind::StreamEnd => {
@@ -137,11 +138,13 @@ impl<'t> Parser<'t> {
             }
             _ => {}
         }
+
         self.directives()?;
         let (kind, at) = self.peek()?;
         if *kind != TokenKind::DocumentStart {
             return Err(parser_error(at.line, "did not find expected <document start>"));
         }
+
         self.skip()?;
         self.states.push(ParserState::DocumentEnd);
         self.state = ParserState::DocumentContent;
@@ -173,6 +176,7 @@ impl<'t> Parser<'t> {
             }
             self.skip()?;
         }
+
         for (handle, prefix) in [("!", "!"), ("!!", "tag:yaml.org,2002:")] {
             self.tag_prefixes.entry(handle.into()).or_insert(prefix.into());
         }
@@ -211,10 +215,12 @@ impl<'t> Parser<'t> {
             self.skip()?;
             return Ok((Event::Alias(name), mark.line));
         }
+
         let start = mark.line;
         let properties = self.properties()?;
         let plain_tag = properties.tag.is_none();
         let (kind, mark) = self.peek()?;
+
         match kind {
             TokenKind::BlockEntry if context == NodeContext::BlockPair => {
                 self.state = ParserState::IndentlessSequenceEntry;
@@ -226,6 +232,7 @@ impl<'t> Parser<'t> {
                 let TokenKind::Scalar { value, plain } = token.kind else {
                     return Ok((Event::StreamEnd, start));
                 };
+
                 // The non-specific tag `!` is equivalent to no tag.
                 let bare = properties.tag.as_deref() == Some("!");
                 let properties = Properties { tag: properties.tag.filter(|_| !bare), ..properties };
@@ -282,6 +289,7 @@ impl<'t> Parser<'t> {
         if self.state == ParserState::BlockSequenceFirstEntry {
             self.skip()?;
         }
+
         let (kind, mark) = self.peek()?;
         match kind {
             TokenKind::BlockEntry => {
@@ -303,6 +311,7 @@ impl<'t> Parser<'t> {
                 matches!(kind, TokenKind::BlockEntry | TokenKind::Key | TokenKind::Value | TokenKind::BlockEnd)
             });
         }
+
         self.state = self.pop();
         Ok((Event::CollectionEnd, mark.line))
     }
@@ -311,6 +320,7 @@ impl<'t> Parser<'t> {
         if self.state == ParserState::BlockMappingFirstKey {
             self.skip()?;
         }
+
         let (kind, mark) = self.peek()?;
         match kind {
             TokenKind::Key => {
@@ -335,6 +345,7 @@ impl<'t> Parser<'t> {
         if first {
             self.skip()?;
         }
+
         let (mut kind, mut mark) = self.peek()?;
         if *kind != TokenKind::FlowSequenceEnd && !first {
             if *kind != TokenKind::FlowEntry {
@@ -343,6 +354,7 @@ impl<'t> Parser<'t> {
             self.skip()?;
             (kind, mark) = self.peek()?;
         }
+
         match kind {
             TokenKind::FlowSequenceEnd => self.end_collection(mark),
             TokenKind::Key => {
@@ -364,6 +376,7 @@ impl<'t> Parser<'t> {
             self.skip()?;
             return Ok(self.empty(ParserState::FlowSequenceEntryMappingValue, mark));
         }
+
         self.states.push(ParserState::FlowSequenceEntryMappingValue);
         self.node(NodeContext::Flow)
     }
@@ -373,6 +386,7 @@ impl<'t> Parser<'t> {
         if *kind != TokenKind::Value {
             return Ok(self.empty(ParserState::FlowSequenceEntryMappingEnd, mark));
         }
+
         self.skip()?;
         self.value_or_empty(ParserState::FlowSequenceEntryMappingEnd, mark, NodeContext::Flow, |kind| {
             matches!(kind, TokenKind::FlowEntry | TokenKind::FlowSequenceEnd)
@@ -383,6 +397,7 @@ impl<'t> Parser<'t> {
         if first {
             self.skip()?;
         }
+
         let (mut kind, mut mark) = self.peek()?;
         if *kind != TokenKind::FlowMappingEnd && !first {
             if *kind != TokenKind::FlowEntry {
@@ -391,6 +406,7 @@ impl<'t> Parser<'t> {
             self.skip()?;
             (kind, mark) = self.peek()?;
         }
+
         match kind {
             TokenKind::FlowMappingEnd => self.end_collection(mark),
             TokenKind::Key => {
@@ -411,6 +427,7 @@ impl<'t> Parser<'t> {
         if *kind != TokenKind::Value {
             return Ok(self.empty(ParserState::FlowMappingKey, mark));
         }
+
         self.skip()?;
         self.value_or_empty(ParserState::FlowMappingKey, mark, NodeContext::Flow, |kind| {
             matches!(kind, TokenKind::FlowEntry | TokenKind::FlowMappingEnd)

@@ -42,6 +42,7 @@ pub(super) fn resolve(text: &str, plain: bool, tag: Option<&str>) -> Result<Scal
         None => return Ok(Scalar::Text(text.to_owned())),
         Some(tag) => tag,
     };
+
     let tag = match tag.strip_prefix("tag:yaml.org,2002:") {
         Some("str") => CoreTag::Text,
         Some("binary") => CoreTag::Binary,
@@ -53,6 +54,7 @@ pub(super) fn resolve(text: &str, plain: bool, tag: Option<&str>) -> Result<Scal
         // Scalars with other tags are strings.
         _ => return Ok(Scalar::Text(text.to_owned())),
     };
+
     match (tag, resolve_plain(text)) {
         (CoreTag::Text, _) => Ok(Scalar::Text(text.to_owned())),
         (CoreTag::Binary, _) => {
@@ -162,6 +164,7 @@ fn resolve_plain(text: &str) -> Scalar {
         "-.inf" | "-.Inf" | "-.INF" => return Scalar::Float(f64::NEG_INFINITY),
         _ => {}
     }
+
     let number = match text.as_bytes()[0] {
         b'0'..=b'9' | b'+' | b'-' => resolve_number(text),
         b'.' => resolve_float(text),
@@ -189,10 +192,12 @@ fn resolve_int(text: &str) -> Option<Scalar> {
         [b'0', _, ..] => (8, &digits[1..]),
         _ => (10, digits),
     };
+
     // `from_str_radix` would take a second sign.
     if !digits.bytes().all(|b| b.is_ascii_alphanumeric()) {
         return None;
     }
+
     let magnitude = u64::from_str_radix(digits, radix).ok()?;
     if negative {
         return 0i64.checked_sub_unsigned(magnitude).map(Scalar::Int);
@@ -211,9 +216,11 @@ fn resolve_float(text: &str) -> Option<Scalar> {
         fraction = digits(tail);
         rest = &tail[fraction..];
     }
+
     if whole + fraction == 0 {
         return None;
     }
+
     if let Some(exponent) = rest.strip_prefix(['e', 'E']) {
         let exponent = exponent.strip_prefix(['-', '+']).unwrap_or(exponent);
         if exponent.is_empty() || digits(exponent) != exponent.len() {
@@ -222,6 +229,7 @@ fn resolve_float(text: &str) -> Option<Scalar> {
     } else if !rest.is_empty() {
         return None;
     }
+
     // Go rejects a float that overflows, so the scalar stays a string.
     text.parse().ok().filter(|float: &f64| float.is_finite()).map(Scalar::Float)
 }

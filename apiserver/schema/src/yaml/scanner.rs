@@ -120,6 +120,7 @@ impl<'t> Scanner<'t> {
                     break;
                 }
             }
+
             if self.ended {
                 if self.tokens.is_empty() {
                     self.push(TokenKind::StreamEnd);
@@ -146,6 +147,7 @@ impl<'t> Scanner<'t> {
         self.skip_to_token();
         self.unroll_indent(self.mark.column as isize);
         let blank_follows = self.is_blank_or_end(1);
+
         match self.byte(0) {
             0 => self.fetch_stream_end(),
             b'%' if self.mark.column == 0 => self.fetch_directive(),
@@ -187,6 +189,7 @@ impl<'t> Scanner<'t> {
             if self.break_bytes(0) == 0 {
                 return;
             }
+
             self.skip_break();
             if self.flow_level == 0 {
                 self.simple_key_allowed = true;
@@ -200,6 +203,7 @@ impl<'t> Scanner<'t> {
             self.mark.column = 0;
             self.mark.line += 1;
         }
+
         self.unroll_indent(-1);
         self.remove_simple_key()?;
         self.simple_key_allowed = false;
@@ -238,6 +242,7 @@ impl<'t> Scanner<'t> {
         if self.flow_level > DEPTH_MAX {
             return Err(self.too_deep());
         }
+
         self.simple_key_allowed = true;
         self.push(kind);
         self.skip();
@@ -250,6 +255,7 @@ impl<'t> Scanner<'t> {
             self.flow_level -= 1;
             self.simple_keys.pop();
         }
+
         self.simple_key_allowed = false;
         self.push(kind);
         self.skip();
@@ -271,6 +277,7 @@ impl<'t> Scanner<'t> {
             }
             self.roll_indent(self.mark, None, TokenKind::BlockSequenceStart)?;
         }
+
         self.remove_simple_key()?;
         self.simple_key_allowed = true;
         self.push(TokenKind::BlockEntry);
@@ -285,6 +292,7 @@ impl<'t> Scanner<'t> {
             }
             self.roll_indent(self.mark, None, TokenKind::BlockMappingStart)?;
         }
+
         self.remove_simple_key()?;
         self.simple_key_allowed = self.flow_level == 0;
         self.push(TokenKind::Key);
@@ -311,6 +319,7 @@ impl<'t> Scanner<'t> {
             }
             self.simple_key_allowed = self.flow_level == 0;
         }
+
         self.push(TokenKind::Value);
         self.skip();
         Ok(())
@@ -323,11 +332,13 @@ impl<'t> Scanner<'t> {
         let mark = self.mark;
         let is_alias = self.byte(0) == b'*';
         self.skip();
+
         let name = self.word();
         let ends = self.is_blank_or_end(0) || b"?:,]}%@`".contains(&self.byte(0));
         if name.is_empty() || !ends {
             return Err(self.error("did not find expected alphabetic or numeric character"));
         }
+
         let kind = if is_alias {
             TokenKind::Alias(name)
         } else {
@@ -381,6 +392,7 @@ impl<'t> Scanner<'t> {
         if !self.simple_key_allowed {
             return Ok(());
         }
+
         self.remove_simple_key()?;
         let token_number = self.tokens_taken + self.tokens.len();
         let required = self.flow_level == 0 && self.indent == self.mark.column as isize;
@@ -400,6 +412,7 @@ impl<'t> Scanner<'t> {
         if key.required {
             return Err(self.error("could not find expected ':'"));
         }
+
         self.clear_simple_key(innermost);
         Ok(())
     }
@@ -421,6 +434,7 @@ impl<'t> Scanner<'t> {
         if required {
             return Err(self.error("could not find expected ':'"));
         }
+
         self.clear_simple_key(key);
         Ok(false)
     }
@@ -432,6 +446,7 @@ impl<'t> Scanner<'t> {
         if self.flow_level > 0 || self.indent >= column {
             return Ok(());
         }
+
         self.indents.push(self.indent);
         self.indent = column;
         if self.indents.len() > DEPTH_MAX {

@@ -124,6 +124,7 @@ fn duplicate_keys_are_recorded() {
     let document = to_json(b"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: y6}\ndata: {k: v, k: w}\n").unwrap();
     assert_eq!(document.value["data"], json!({"k": "w"}));
     assert_eq!(document.duplicates, [r#"line 4: key "k" already set in map"#]);
+
     let document = to_json(b"1: a\n1: b\nx: 1\nx:\n  y: 1\n").unwrap();
     assert_eq!(
         document.strict_error().unwrap(),
@@ -173,8 +174,10 @@ fn errors_match_go_yaml() {
     ] {
         assert_eq!(error(yaml), message, "{yaml:?}");
     }
+
     let utf16: Vec<u8> = "\u{feff}a: é\r\nb: []".encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(to_json(&utf16).unwrap().value, json!({"a": "é", "b": []}));
+
     let json: Vec<u8> = "\u{feff}{\"a\": 1}".encode_utf16().flat_map(u16::to_be_bytes).collect();
     assert_eq!(to_json(&json).unwrap().value, json!({"a": 1}));
     assert_eq!(to_json(b"a: \xff").unwrap_err().to_string(), "yaml: invalid leading UTF-8 octet");
@@ -203,6 +206,7 @@ fn nesting_is_bounded() {
     }
     let lines: String = (0..2000).map(|n| format!("{}a:\n", " ".repeat(n))).collect();
     assert_eq!(error(&lines), "yaml: exceeded max depth of 272");
+
     let fine = format!("{}1{}", "[".repeat(200), "]".repeat(200));
     assert!(to_json(fine.as_bytes()).is_ok());
 }
@@ -215,6 +219,7 @@ fn alias_expansion_is_bounded() {
         laughs.push_str(&format!("a{n}: &a{n} [{items}]\n"));
     }
     assert_eq!(error(&laughs), "yaml: document contains excessive aliasing");
+
     let long = format!("a: &a \"{}\"\nb: [{}]\n", "x".repeat(1 << 20), vec!["*a"; 100].join(", "));
     assert_eq!(error(&long), "yaml: document contains excessive aliasing");
     let fair = format!("a: &a {{k: v}}\nb: [{}]\n", vec!["*a"; 90].join(", "));

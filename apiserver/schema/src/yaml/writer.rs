@@ -197,6 +197,7 @@ fn is_plain_safe(s: &str) -> bool {
     if s.starts_with("---") || s.starts_with("...") || s.ends_with([' ', ':']) || first == ' ' {
         return false;
     }
+
     let starts_badly = match first {
         '#' | ',' | '[' | ']' | '{' | '}' | '&' | '*' | '!' | '|' | '>' | '\'' | '"' | '%' | '@' | '`' => true,
         '?' | ':' | '-' => second.is_none_or(|c| c == ' '),
@@ -210,6 +211,7 @@ fn resolves_to_non_string(s: &str) -> bool {
     if s.is_empty() {
         return true;
     }
+
     let words = [
         "y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "n", "N", "no", "No", "NO", "off", "Off", "OFF", "true",
         "True", "TRUE", "false", "False", "FALSE", "~", "null", "Null", "NULL", ".nan", ".NaN", ".NAN", ".inf", ".Inf",
@@ -224,15 +226,18 @@ fn is_number(s: &str) -> bool {
     if !unsigned.starts_with(|c: char| c.is_ascii_digit() || c == '.') {
         return false;
     }
+
     for (prefix, radix) in [("0x", 16), ("0b", 2), ("0o", 8)] {
         if let Some(digits) = unsigned.strip_prefix(prefix) {
             return !digits.is_empty() && digits.chars().all(|c| c.is_digit(radix));
         }
     }
+
     let (mantissa, exponent) = match unsigned.find(['e', 'E']) {
         Some(at) => (&unsigned[..at], Some(&unsigned[at + 1..])),
         None => (unsigned, None),
     };
+
     let digits = |t: &str| !t.is_empty() && t.bytes().all(|b| b.is_ascii_digit());
     let mantissa_ok = match mantissa.split_once('.') {
         Some((whole, part)) => {
@@ -265,6 +270,7 @@ fn is_timestamp(s: &str) -> bool {
     if !digits(0..4) || bytes.get(4) != Some(&b'-') {
         return false;
     }
+
     let mut at = 5;
     let mut number = |most: usize| {
         let length = bytes[at.min(bytes.len())..]
@@ -275,10 +281,12 @@ fn is_timestamp(s: &str) -> bool {
         at += length;
         (length > 0, at)
     };
+
     let (month, after) = number(2);
     if !month || bytes.get(after) != Some(&b'-') {
         return false;
     }
+
     at = after + 1;
     let day = bytes[at..].iter().take(2).take_while(|b| b.is_ascii_digit()).count();
     let rest = &s[at + day..];
@@ -294,6 +302,7 @@ fn natural_order(mut key: &str) -> impl Iterator<Item = (u8, usize, &str, usize)
         let digits = key.bytes().take_while(u8::is_ascii_digit).count();
         let (token, rest) = key.split_at(digits.max(first.len_utf8()));
         key = rest;
+
         let value = token.trim_start_matches('0');
         // After digits a letter comes first, elsewhere last.
         Some(match (std::mem::replace(&mut is_after_digits, digits > 0), first.is_alphabetic()) {
@@ -318,6 +327,7 @@ mod tests {
             "metadata": {"name": "a", "finalizers": ["x", "y"], "owners": [{"uid": "u", "name": "n"}], "labels": {}},
             "n": 1, "t": true,
         });
+
         let want = concat!(
             "apiVersion: v1\ndata:\n  a: |\n    1\n  b: <2> & \"x\"\n  empty: \"\"\n  time: \"2024-05-01T10:00:00Z\"\n",
             "  \"yes\": \"no\"\nkind: ConfigMap\nmetadata:\n  finalizers:\n  - x\n  - \"y\"\n  labels: {}\n  name: a\n",

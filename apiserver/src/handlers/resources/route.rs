@@ -36,6 +36,7 @@ impl Route {
                 (rest.is_empty() || subresource.name == PROXY).then_some(Route::Subresource(subresource))?
             }
         };
+
         let names_itself = descriptor.is_namespace && !route.is_collection() && info.namespace == info.name();
         let in_scope = descriptor.scope == Scope::Namespaced || info.namespace.is_empty() || names_itself;
         (in_scope && Verb::ALL.iter().any(|verb| route.has_verb(descriptor, *verb))).then_some(route)

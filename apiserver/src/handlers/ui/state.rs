@@ -25,6 +25,7 @@ const BACKUP_LAG_MAX_MS: u64 = 60_000;
 pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
     let mut members = app.store.members().await;
     members.sort_by(|a, b| a.name.cmp(&b.name));
+
     // Summing a million objects takes too long for a worker thread.
     let gathering = tokio::task::spawn_blocking(move || {
         let unbuilt_gates = app.config.unbuilt_gates(app.features().release());
@@ -64,11 +65,13 @@ fn member_json(state: &MemberState) -> Value {
     } else {
         "follower"
     };
+
     let member_prefix = format!("{id}:");
     let alarms = status
         .alarms
         .iter()
         .filter_map(|alarm| Some(format!("alarm {}", alarm.strip_prefix(&member_prefix)?)));
+
     json!({
         "name": state.name,
         "role": role,
@@ -101,6 +104,7 @@ fn certificates(app: &App, members: &[MemberState]) -> Value {
         let reported = member.status.iter().flat_map(|status| &status.certificates);
         all.extend(reported.map(|expiry| (expiry.not_after, member.name.as_str(), expiry.name.as_str())));
     }
+
     all.sort_unstable();
     let now = unix_now();
     let entry = |(not_after, owner, name): (i64, &str, &str)| {
@@ -139,6 +143,7 @@ fn backups(members: &[MemberState]) -> Value {
         *lag_ms = backup.lag_ms.min(*lag_ms);
         *connected = *connected || backup.connected;
     }
+
     let entry = |(name, (lag_ms, connected)): (&str, (u64, bool))| {
         let is_behind = lag_ms > BACKUP_LAG_MAX_MS;
         json!({"name": name, "lagMs": lag_ms, "isConnected": connected, "isBehind": is_behind})
@@ -152,6 +157,7 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
         .iter()
         .flat_map(|member| &member.status)
         .flat_map(|status| &status.alarms);
+
     let can_renew = app.store.available() && !alarms.any(|alarm| alarm.ends_with(":NOSPACE"));
     let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases")?;
     let snapshot = leases.snapshot();
@@ -167,6 +173,7 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
             "silentSeconds": silent_seconds,
         })
     });
+
     let mut entries: Vec<Value> = entries.collect();
     entries.sort_by(|a, b| a["address"].as_str().cmp(&b["address"].as_str()));
     Ok(entries.into())
@@ -191,6 +198,7 @@ fn largest_kinds(app: &App) -> Value {
     });
     let mut sizes: Vec<_> = sizes.collect();
     sizes.sort_unstable();
+
     let largest = sizes.into_iter().take(LARGEST_KINDS);
     largest
         .map(|(Reverse(bytes), name, objects)| json!({"name": name, "objects": objects, "bytes": bytes}))
@@ -265,6 +273,7 @@ fn request_stats(metrics: &str) -> BTreeMap<&str, VerbStats<'_>> {
         let Some(verb) = label("verb").filter(|verb| !matches!(*verb, "WATCH" | "CONNECT")) else {
             continue;
         };
+
         let requests = verbs.entry(verb).or_default();
         match name {
             "total" if label("code").is_some_and(|code| code == "429" || code.starts_with('5')) => {

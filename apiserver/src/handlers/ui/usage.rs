@@ -8,6 +8,7 @@ pub async fn gather(store: &Store) -> Value {
         Ok(report) => report,
         Err(problem) => return json!({"resources": [], "namespaces": [], "problem": problem}),
     };
+
     let entry = |name: &str, row: &UsageRow| {
         json!({
             "name": name,

@@ -14,6 +14,7 @@ pub fn estimate(request: &Request, level_seats_max: u32, metrics: &FlowMetrics) 
     if !info.is_resource() {
         return Work::ONE;
     }
+
     match info.verb {
         Verb::List | Verb::Watch => list_work(request, level_seats_max),
         // Issuing a token notifies no watcher of the ServiceAccount.
@@ -34,11 +35,13 @@ fn list_work(request: &Request, level_seats_max: u32) -> Work {
     let Ok(options) = ListOptions::parse(request.query()) else {
         return Work::ONE;
     };
+
     let from_start = matches!(options.resource_version.as_str(), "" | "0");
     if request.info().verb == Verb::Watch && options.send_initial_events != Some(true) && !from_start {
         return Work::ONE;
     }
     let Some(resource) = resource(request) else { return Work::ONE };
+
     // A resource that is not cached is taken to be as large as the cache.
     let cache_bytes = || request.app.store.memory_shares().objects() as u64;
     let (objects, bytes) = if resource.is_uncached() {
@@ -46,6 +49,7 @@ fn list_work(request: &Request, level_seats_max: u32) -> Work {
     } else {
         resource.stats()
     };
+
     let has_selector = !options.label_selector.is_empty() || !options.field_selector.is_empty();
     let stats = ListStats {
         objects,

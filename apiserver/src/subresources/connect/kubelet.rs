@@ -27,6 +27,7 @@ impl Kubelet {
         if name.is_empty() {
             return Err(ApiError::bad_request(format!("pod {} does not have a host assigned", request.info().name())));
         }
+
         let (_, nodes) = request.app.resource_named("", "v1", "nodes")?;
         // kube-apiserver's error reports the node's name as a pod here.
         Kubelet::for_node(
@@ -53,11 +54,13 @@ impl Kubelet {
             let listed = listed.collect::<Vec<_>>().join(" ");
             return Err(ApiError::plain_500(format!("no preferred addresses found; known addresses: [{listed}]")));
         };
+
         let host = address.address();
         // A node writes its own status, so it must not be able to inject a path into requests that use our certificate.
         if escape(host, b":") != host {
             return Err(ApiError::plain_500(format!("node address {host:?} is not a host name")));
         }
+
         Ok(Kubelet {
             host: host.to_owned(),
             port: Some(node.status().daemon_endpoints().kubelet_endpoint().port())
@@ -88,6 +91,7 @@ pub fn resolve_container<'a>(pod: &'a Value, requested: &'a str) -> Result<&'a s
     if let [only] = spec.containers().as_slice() {
         return Ok(Container::of(only).name());
     }
+
     Err(ApiError::bad_request(format!(
         "a container name must be specified for pod {name}, choose one of: [{}]",
         names.join(" ")

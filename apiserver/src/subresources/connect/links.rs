@@ -70,14 +70,17 @@ impl LinkRewriter {
         if let Some(location) = self.rewrite_url(header(LOCATION)) {
             proxy::set_header(response.headers_mut(), LOCATION, &location);
         }
+
         if !is_html || !readable || response.headers().contains_key(LOCATION) {
             return Ok(response);
         }
+
         let (mut parts, body) = response.into_parts();
         parts.headers.remove(CONTENT_LENGTH);
         if !self.client_accepts_gzip {
             parts.headers.remove(CONTENT_ENCODING);
         }
+
         let unreadable = |error: &dyn std::fmt::Display| {
             ApiError::new(StatusCode::BAD_GATEWAY, "", format!("the proxied page cannot be read: {error}"))
         };
@@ -86,6 +89,7 @@ impl LinkRewriter {
             .await
             .map_err(|error| unreadable(&error))?
             .to_bytes();
+
         let rewritten = tokio::task::spawn_blocking(move || {
             if gzipped && !page.is_empty() {
                 self.rewrite_gzipped_page(&page)
@@ -93,6 +97,7 @@ impl LinkRewriter {
                 Ok(self.rewrite_page(&page))
             }
         });
+
         Ok(Response::from_parts(
             parts,
             Body::full(
@@ -112,6 +117,7 @@ impl LinkRewriter {
         if !self.client_accepts_gzip {
             return Ok(self.rewrite_page(&page));
         }
+
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
         encoder.write_all(&self.rewrite_page(&page))?;
         encoder.finish()
@@ -137,6 +143,7 @@ impl LinkRewriter {
             .map(|(link, _)| *link)
             .collect();
         links.first()?;
+
         let mut tag = format!("<{name}");
         let mut end = 0;
         for attribute in ATTRIBUTE.captures_iter(attributes) {
@@ -147,6 +154,7 @@ impl LinkRewriter {
             tag += &format!(" {key}=\"{}\"", rewritten.as_deref().unwrap_or(value).replace('"', "&#34;"));
             end = attribute.get(0)?.end();
         }
+
         tag += if attributes[end..].ends_with(b"/") { "/>" } else { ">" };
         Some([tag.as_bytes(), content].concat())
     }
@@ -164,6 +172,7 @@ impl LinkRewriter {
                 return None;
             }
         }
+
         let (path, query) = local.split_at(local.find(['?', '#']).unwrap_or(local.len()));
         if path.starts_with(&self.prefix) {
             return Some(format!("{origin}{local}"));
@@ -188,6 +197,7 @@ mod tests {
         let page = |page: &str| String::from_utf8(links.rewrite_page(page.as_bytes())).unwrap();
         assert_eq!(page("<A HREF=/a/ title='>'>"), r#"<a href="/p/a/" title=">">"#);
         assert_eq!(page("<img src='http://pod/../i?x'/>"), r#"<img src="/p/i?x"/>"#);
+
         for same in [
             "<script>'<a href=/a>'</script>",
             "<!-- <a href=/a>",

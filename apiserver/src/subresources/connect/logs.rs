@@ -26,6 +26,7 @@ const STREAMS: [&str; 3] = [ALL_STREAMS, "Stderr", "Stdout"];
 pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let base = request.base;
     let query = request.query;
+
     // Logs are text and errors are objects, so the client must accept both.
     let offer = Offer {
         views: Views::All,
@@ -33,23 +34,27 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
     };
     Accept::check_routable(request.headers, offer.media_types().chain(["text/plain"]))?;
     Accept::negotiate(request.headers, None, offer)?;
+
     let splits_streams = request.app.features().enabled(Gate::PodLogsQuerySplitStreams);
     let mut errors = validate_log_options(query)?;
     errors.append(&mut validate_stream(query.get("stream"), query.get("tailLines").is_some(), splits_streams));
     if !errors.is_empty() {
         return Err(ApiError::invalid("", "PodLogOptions", request.info.name(), &errors));
     }
+
     fence(request.app, request.deadline).await?;
     let pod = get_cached(request, request.info.name())?;
     let container = resolve_container(&pod, query.text("container"))?;
     if Pod::of(&pod).spec().node_name().is_empty() {
         return Ok(respond::empty(StatusCode::NO_CONTENT));
     }
+
     let url = format!(
         "{}/{container}{}",
         Kubelet::for_pod(base, &pod)?.url("containerLogs", request.info),
         kubelet_query(query, splits_streams)?
     );
+
     let clients = &request.app.node_clients;
     let client = if query.flag("insecureSkipTLSVerifyBackend") {
         &clients.unverified_kubelet
@@ -62,6 +67,7 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
     if let Some(target) = redirect_target(&kubelet_response) {
         return Err(ApiError::plain_500(format!("Get {target:?}: redirects forbidden")));
     }
+
     if !kubelet_response.status().is_success() {
         return Err(kubelet_error(
             request,
@@ -69,6 +75,7 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
             proxy::read_error_body(base, kubelet_response.into_body()).await,
         ));
     }
+
     // As in kube-apiserver, an interrupted log ends without an error.
     let lines = kubelet_response
         .into_body()
@@ -85,6 +92,7 @@ fn kubelet_query(query: &Query<'_>, splits_streams: bool) -> Result<String, ApiE
     for key in ["sinceSeconds", "tailLines", "limitBytes"] {
         pairs.extend(query.integer(key)?.map(|number| (key, number.to_string())));
     }
+
     pairs.extend(
         Timestamp::parse(query.text("sinceTime"))
             .map(|time| ("sinceTime", Timestamp { nanos: 0, ..time }.to_rfc3339())),
@@ -110,6 +118,7 @@ fn kubelet_error(request: &ResourceRequest<'_>, code: StatusCode, text: String) 
         501.. => "InternalError",
         _ => "",
     };
+
     let name = request.info.name();
     let message = format!("{} ( pods/log {name})", kuorum_outbound::status_text(code, &text));
     ApiError::new(if code.is_informational() { StatusCode::BAD_GATEWAY } else { code }, reason, message)
@@ -122,6 +131,7 @@ fn validate_log_options(query: &Query<'_>) -> Result<Errors, ApiError> {
     if !matches!(since, "" | "null") {
         Timestamp::parse(since).map_err(|error| ApiError::bad_request(error.to_string()))?;
     }
+
     let positive = |key: &str, errors: &mut Errors| -> Result<(), ApiError> {
         if let Some(value) = query.integer(key)?.filter(|v| *v < 1) {
             errors.push(FieldError::invalid(key, &value.into(), "must be greater than 0"));
@@ -131,6 +141,7 @@ fn validate_log_options(query: &Query<'_>) -> Result<Errors, ApiError> {
     if let Some(value) = query.integer("tailLines")?.filter(|v| *v < 0) {
         errors.push(FieldError::invalid("tailLines", &value.into(), "must be greater than or equal to 0"));
     }
+
     positive("limitBytes", &mut errors)?;
     if query.get("sinceSeconds").is_some() && query.get("sinceTime").is_some() {
         errors.push(FieldError::forbidden("[]", "at most one of `sinceTime` or `sinceSeconds` may be specified"));
@@ -146,6 +157,7 @@ fn validate_stream(stream: Option<&str>, has_tail_lines: bool, splits_streams: b
     if !splits_streams {
         return FieldError::forbidden("stream", "may not be specified").into();
     }
+
     if !STREAMS.contains(&stream) {
         errors.push(FieldError::not_supported_plain("stream", &stream.into(), &STREAMS));
     }

@@ -50,6 +50,7 @@ pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: P
             .unwrap_or_default()
             .trim_end_matches('/'),
     );
+
     let upgrades = is_upgrade(&parts.headers);
     if path.is_empty() && !upgrades && matches!(parts.method, Method::GET | Method::HEAD) {
         // Redirect to a trailing slash, which the page's relative links need.
@@ -57,11 +58,13 @@ pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: P
         proxy::set_header(redirect.headers_mut(), LOCATION, &format!("/{}/{query}", prefix.trim_start_matches('/')));
         return Ok(redirect);
     }
+
     let path = encode_path(&clean_path(path));
     let mut outgoing = proxy::forwarded_request(base, &format!("{scheme}://{address}{path}{query}"), payload)?;
     if upgrades {
         return proxy::upgrade(base, client, outgoing).await;
     }
+
     proxy::set_header(outgoing.headers_mut(), "x-forwarded-uri", &format!("{prefix}{path}"));
     let front_end_host = outgoing
         .headers()
@@ -69,6 +72,7 @@ pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: P
         .and_then(|host| host.to_str().ok())
         .unwrap_or_default()
         .to_owned();
+
     let backend_response = proxy::send(base, client, outgoing).await.map_err(|error| match error {
         CallError::AddressNotAllowed => ApiError::bad_request(error.to_string()),
         error => unavailable(format!("error trying to reach service: {error}")),
@@ -80,6 +84,7 @@ pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: P
     {
         response.headers_mut().append(CACHE_CONTROL, entry);
     }
+
     LinkRewriter {
         prefix,
         server: address,
@@ -102,6 +107,7 @@ fn resolve_target<'a>(request: &ResourceRequest<'a>) -> Result<ProxyTarget<'a>, 
             .transpose()
             .map_err(|_| invalid())
     };
+
     let mut client = &clients.workload;
     let mut scheme = named.scheme.unwrap_or("http");
     let (host, port) = match descriptor.plural {
@@ -158,6 +164,7 @@ fn pick_endpoint(
             .name()
             .to_owned();
     }
+
     let (_, endpoints) = request.app.resource_named("", "v1", "endpoints")?;
     let (_, pods) = request.app.resource_named("", "v1", "pods")?;
     // Without Endpoints, kube-apiserver reports the Service as not found.
@@ -165,6 +172,7 @@ fn pick_endpoint(
         .get(namespace, name)
         .ok_or_else(|| ApiError::not_found("", "services", name))?
         .value();
+
     // Only accept real pod IPs. Otherwise anyone who may write Endpoints could reach any address through the front-end.
     let is_pod = |address: &&EndpointAddress| {
         let pod = pods
@@ -174,6 +182,7 @@ fn pick_endpoint(
         address.target_ref().namespace() == namespace
             && Pod::of(&pod).status().pod_ips().iter().any(|entry| entry.ip() == address.ip())
     };
+
     let subsets = Endpoints::of(&endpoints).subsets();
     let mut candidates = Vec::new();
     for subset in subsets {
@@ -187,6 +196,7 @@ fn pick_endpoint(
             );
         }
     }
+
     candidates
         .choose(&mut rand::rng())
         .cloned()
@@ -221,6 +231,7 @@ mod tests {
             SchemeNamePort::parse("https:web:"),
             Some(SchemeNamePort { scheme: Some("https"), name: "web", port: "" })
         );
+
         for bad in ["", ":80", "ftp:web:21", "a:b:c:d"] {
             assert_eq!(SchemeNamePort::parse(bad), None, "{bad}");
         }

@@ -48,6 +48,7 @@ pub async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame
             last: (flags_and_length >> 24) as u8 & FLAG_FIN != 0,
         });
     }
+
     Ok(match (head & 0xffff, bytes.first_chunk().map(|number| u32::from_be_bytes(*number))) {
         (SYN_REPLY, _) => Frame::SynReply,
         (RST_STREAM, Some(stream)) => Frame::Reset { stream },
@@ -60,6 +61,7 @@ pub async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame
 pub fn syn_stream(stream: u32, kind: &str) -> Vec<u8> {
     let length_prefixed = |text: &str| [&(text.len() as u32).to_be_bytes(), text.as_bytes()].concat();
     let headers = [1_u32.to_be_bytes().to_vec(), length_prefixed("streamtype"), length_prefixed(kind)].concat();
+
     // The headers of a connection are one zlib stream. Stored blocks need neither a compressor nor its dictionary.
     let zlib_header: &[u8] = if stream == 1 { &[0x78, 0x01] } else { &[] };
     let stored = |block: &[u8]| {

@@ -26,6 +26,7 @@ pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Resp
     } else {
         Some(resolve_container(&pod, PodExecOptions::of(options).container())?)
     };
+
     let kubelet = Kubelet::for_pod(base, &pod)?;
     let url = match container {
         Some(container) => {
@@ -33,12 +34,14 @@ pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Resp
         }
         None => kubelet.url("portForward", request.info) + &kubelet_query(options),
     };
+
     let features = request.app.features();
     let gate = if forwards {
         Gate::PortForwardWebsockets
     } else {
         Gate::TranslateStreamCloseWebsocketRequests
     };
+
     let leaves_to_kubelet = kubelet.supports_websocket && features.enabled(Gate::ExtendWebSocketsToKubelet);
     let translates = is_websocket(request.headers) && features.enabled(gate) && !leaves_to_kubelet;
     if translates
@@ -47,6 +50,7 @@ pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Resp
     {
         return translate::open(base, url, options);
     }
+
     let outgoing = proxy::forwarded_request(base, &url, Bytes::new().into())?;
     if translates && forwards && !tunnel::offered(request.headers).is_empty() {
         return tunnel::open(base, outgoing).await;
@@ -62,6 +66,7 @@ fn kubelet_query(options: &Value) -> String {
         .into_iter()
         .filter(|(is_set, _)| *is_set)
         .map(|(_, parameter)| (parameter, "1"));
+
     let command = exec.command().iter().map(|word| ("command", word));
     let ports = PodPortForwardOptions::of(options)
         .ports()

@@ -55,6 +55,7 @@ pub fn open(request: &Request, url: String, options: &Value) -> Result<Response,
         return Ok(websocket::reject_handshake(StatusCode::BAD_REQUEST)
             .map(|_| Body::full("missing or bad WebSocket Version")));
     };
+
     let options = PodExecOptions::of(options);
     let stdin = options.stdin();
     let stdout = options.stdout();
@@ -65,6 +66,7 @@ pub fn open(request: &Request, url: String, options: &Value) -> Result<Response,
         .into_iter()
         .filter_map(|(channel, requested)| requested.then_some(channel))
         .collect();
+
     let first_channel = if stdout {
         STDOUT
     } else if stderr {
@@ -72,12 +74,14 @@ pub fn open(request: &Request, url: String, options: &Value) -> Result<Response,
     } else {
         ERROR
     };
+
     let session = TranslatedSession {
         request: request.clone(),
         url,
         channels,
         backlog: Backlog::default(),
     };
+
     Ok(switching.map(|_| {
         Body::session(async move {
             if let Ok(client_connection) = client_connection.await {
@@ -117,6 +121,7 @@ impl TranslatedSession {
                 status
             }
         };
+
         // The client may still be reading output, and only acknowledges the close once it has read it all.
         let closing = async {
             to_client.send(channel_message(ERROR, status.to_string().as_bytes())).await?;
@@ -160,6 +165,7 @@ impl TranslatedSession {
                 proxy::read_error_body(&self.request, response.into_body()).await.trim()
             ));
         }
+
         let mut kubelet = proxy::upgraded(&mut response).await.map_err(|error| error.to_string())?;
         let opening: Vec<u8> = self
             .streams()
@@ -187,6 +193,7 @@ impl TranslatedSession {
         let mut unaccepted = self.channels.len();
         let mut pings = tokio::time::interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
         pings.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
         let mut reply_due = None;
         loop {
             let frames = tokio::select! {
@@ -204,6 +211,7 @@ impl TranslatedSession {
                 _ = pings.tick() => if self.backlog.is_drained() { spdy::ping(1) } else { continue },
             };
             throttle.acquire(frames.len()).await;
+
             // A command may end before its input does; its output and status still count.
             let _ = pipe::write_chunk(&mut to_kubelet, &frames).await;
         }
@@ -223,6 +231,7 @@ impl TranslatedSession {
                 .collect::<Vec<_>>()
                 .concat()
         };
+
         let frames = match message {
             Message::Close(_) => return None,
             Message::Binary(_) | Message::Text(_) => match &message.into_data()[..] {
@@ -249,6 +258,7 @@ impl TranslatedSession {
             .streams()
             .filter(|(_, channel)| matches!(*channel, STDOUT | STDERR | ERROR))
             .collect();
+
         let mut status = Vec::new();
         let mut throttle = Throttle::new(&self.request.app);
         while !open.is_empty() {
@@ -264,6 +274,7 @@ impl TranslatedSession {
                         }
                         None => {}
                     }
+
                     if last {
                         open.remove(&stream);
                     }
@@ -301,6 +312,7 @@ fn exit_status(raw_status: &[u8]) -> Result<Value, String> {
             .as_str()
             .map_or_else(|| String::from_utf8_lossy(raw_status).into_owned(), str::to_owned));
     };
+
     let code = cause.message();
     Ok(object!(Status {
         METADATA: {},

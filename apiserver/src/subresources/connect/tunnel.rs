@@ -35,17 +35,20 @@ pub async fn open(request: &Request, mut outgoing: OutgoingRequest) -> Result<Re
     for name in [SEC_WEBSOCKET_EXTENSIONS, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION] {
         outgoing.headers_mut().remove(name);
     }
+
     spdy::set_upgrade_headers(&mut outgoing, &offered(&request.parts().headers));
     let mut response = proxy::request_upgrade(request, &request.app.node_clients.kubelet, outgoing).await?;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Ok(proxy::relay_rejected_upgrade(request, response));
     }
+
     let chosen = response
         .headers()
         .get(spdy::PROTOCOL_HEADER)
         .and_then(|chosen| chosen.to_str().ok())
         .unwrap_or_default();
     proxy::set_header(switching.headers_mut(), SEC_WEBSOCKET_PROTOCOL, &format!("{PREFIX}{chosen}"));
+
     let kubelet_connection = proxy::upgraded(&mut response).await?;
     let app = request.app.clone();
     Ok(switching.map(|_| {
@@ -70,6 +73,7 @@ async fn relay(app: &App, client: Socket, kubelet: impl AsyncRead + AsyncWrite) 
         }
         Some(())
     };
+
     let download = async {
         let mut throttle = Throttle::new(app);
         while let Some(chunk) = pipe::read_chunk(&mut from_kubelet).await {
@@ -78,6 +82,7 @@ async fn relay(app: &App, client: Socket, kubelet: impl AsyncRead + AsyncWrite) 
         }
         Some(())
     };
+
     tokio::select! {
         _ = upload => {}
         _ = download => {}

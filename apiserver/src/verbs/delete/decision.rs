@@ -49,15 +49,18 @@ pub fn decide(kind: &Kind, object: &Value, options: &DeleteOptions, now: i64) ->
         conditions::mark_deleted(&mut marked, &timestamp(now));
         return DeleteDecision::Mark(marked);
     }
+
     let mut changed = object.clone();
     let graceful = match apply_grace_period(kind, &mut changed, options, now) {
         Grace::Pending => return DeleteDecision::Pending,
         Grace::Seconds(seconds) => Some(seconds),
         Grace::None => None,
     };
+
     let finalizers = gc_finalizers(descriptor.default_delete, object, options);
     let has_finalizers = !finalizers.is_empty();
     set_finalizers(&mut changed, finalizers);
+
     match graceful {
         Some(seconds) if seconds > 0 || has_finalizers => DeleteDecision::Mark(changed),
         Some(_) => DeleteDecision::Remove(Some(changed)),
@@ -75,6 +78,7 @@ fn decide_namespace(object: &Value, options: &DeleteOptions, now: i64) -> Option
         let has_finalizers = !Namespace::of(object).spec().finalizers().is_empty();
         return has_finalizers.then_some(DeleteDecision::Pending);
     }
+
     let mut marked = object.clone();
     object_meta_mut(&mut marked).deletion_timestamp_mut().set(timestamp(now));
     let legacy_policy = options.orphan_dependents.map(|orphan| {
@@ -87,6 +91,7 @@ fn decide_namespace(object: &Value, options: &DeleteOptions, now: i64) -> Option
     if let Some(policy) = legacy_policy.or(options.propagation_policy) {
         set_finalizers(&mut marked, with_gc_finalizer(object, policy));
     }
+
     Namespace::of_mut(&mut marked)
         .status_mut()
         .or_insert()
@@ -109,6 +114,7 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
     if kind.descriptor.deletion != Deletion::Graceful {
         return Grace::None;
     }
+
     let requested = options.grace_period_seconds.map(at_least_one_if_negative);
     let meta = object_meta(object);
     if meta.deletion_timestamp().is_some() {
@@ -116,6 +122,7 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
         if remaining == 0 {
             return Grace::None;
         }
+
         return match requested {
             Some(period) if period < remaining => {
                 // A timestamp that has saturated does not tell when the deletion began.
@@ -133,6 +140,7 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
             _ => Grace::Pending,
         };
     }
+
     let pod = Pod::of(object);
     let pod_default = pod.spec().termination_grace_period_seconds().unwrap_or(0);
     let mut period = requested.unwrap_or(pod_default);
@@ -140,6 +148,7 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
     if finished || pod.spec().node_name().is_empty() {
         period = 0;
     }
+
     let period = at_least_one_if_negative(period);
     set_deletion(object, now.saturating_add(period), period, true);
     Grace::Seconds(period)
@@ -221,11 +230,13 @@ fn with_gc_finalizer(object: &Value, policy: PropagationPolicy) -> Vec<Value> {
         PropagationPolicy::Foreground => Some(FOREGROUND),
         PropagationPolicy::Background => None,
     };
+
     let is_for_collector = |name: &&str| *name == ORPHAN || *name == FOREGROUND;
     // The order changes only if the set does.
     if existing.iter().filter(is_for_collector).eq(desired) {
         return existing.as_slice().to_vec();
     }
+
     existing
         .iter()
         .filter(|name| !is_for_collector(name))

@@ -56,6 +56,7 @@ impl DeleteOptions {
             KIND: "DeleteOptions",
             PRECONDITIONS: omit_empty(preconditions)
         }));
+
         let fields = ApiDeleteOptions::of_mut(&mut options);
         fields.dry_run_mut().set(self.dry_run.then(|| vec!["All"]));
         fields.grace_period_seconds_mut().set(self.grace_period_seconds);
@@ -74,9 +75,11 @@ impl DeleteOptions {
             let ignores = unsafe_deletion && request.query.optional_flag(IGNORE_READ_ERRORS.as_str()) == Some(true);
             return options.ignoring_read_errors(request, ignores);
         }
+
         let schema = kuorum_schema::catalog()
             .kind("", "v1", "DeleteOptions")
             .ok_or_else(|| ApiError::internal("DeleteOptions is not in the catalog"))?;
+
         let bad_request = |e: codec::DecodeError| ApiError::bad_request(e.to_string());
         let json = match decode::body_format(request)? {
             Format::Json => body.clone(),
@@ -96,6 +99,7 @@ impl DeleteOptions {
             Format::Cbor => Bytes::from(cbor::decode(body).map_err(bad_request)?.to_string()),
         };
         audit::record_request_body(&json);
+
         let meta = codec::type_meta(&json)
             .map_err(|e| ApiError::bad_request(format!("couldn't get version/kind; json parse error: {e}")))?;
         if !meta.kind.is_empty() && meta.kind != "DeleteOptions" {
@@ -109,6 +113,7 @@ impl DeleteOptions {
                 meta.kind
             )));
         }
+
         let value = codec::decode_json(&json, &schema).map_err(bad_request)?.value;
         Self::from_value(&value)?.ignoring_read_errors(request, unsafe_deletion && value[IGNORE_READ_ERRORS] == true)
     }
@@ -122,6 +127,7 @@ impl DeleteOptions {
             ("gracePeriodSeconds", self.grace_period_seconds.is_some()),
             ("preconditions", self.uid.is_some() || self.resource_version.is_some()),
         ];
+
         let errors: Errors = (others.iter().filter(|(_, is_set)| ignores && *is_set))
             .map(|(name, _)| format!("cannot be set together with .{name}"))
             .map(|detail| FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), &detail))
@@ -173,6 +179,7 @@ impl DeleteOptions {
             let detail = "orphanDependents and deletionPropagation cannot be both set";
             errors.push(FieldError::invalid("propagationPolicy", &policy.as_str().into(), detail));
         }
+
         let propagation_policy = match policy.as_deref() {
             None => None,
             Some("Orphan") => Some(PropagationPolicy::Orphan),
@@ -184,10 +191,12 @@ impl DeleteOptions {
                 None
             }
         };
+
         errors.extend(validate_dry_run(dry_run.iter().copied()));
         if !errors.is_empty() {
             return Err(ApiError::invalid("meta.k8s.io", "DeleteOptions", "", &errors));
         }
+
         Ok(DeleteOptions {
             dry_run: !dry_run.is_empty(),
             grace_period_seconds,

@@ -20,6 +20,7 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
     let descriptor = &request.kind.descriptor;
     let name = request.info.name();
     request.annotations.add("apiserver.k8s.io/unsafe-delete-ignore-read-error", "");
+
     let forbidden = |denial| {
         let reason = format!("not permitted to do {VERB:?}, reason: {denial}");
         ApiError::forbidden(descriptor.group, descriptor.plural, name, reason)
@@ -27,6 +28,7 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
     permission::authorize_verb(request.base, VERB)
         .await
         .map_err(|error| error.map_final(forbidden))?;
+
     let objects = ObjectStorage::new(request)?;
     objects.fence().await?;
     let resource = request.app.resource(request.kind)?;
@@ -37,6 +39,7 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
     if dry_run {
         return Ok(api_response::deleted(request, name, ""));
     }
+
     let mut transaction = Transaction::default();
     transaction.add(PreconditionReason::Object, Txn::remove(objects.key(name), unreadable.revision));
     match transaction.commit(request).await {
@@ -58,6 +61,7 @@ fn not_corrupt(request: &ResourceRequest<'_>, objects: &ObjectStorage<'_>, exist
     if !exists {
         return objects.not_found(name);
     }
+
     let reason = format!(
         "StorageError: invalid object, Code: 4, Key: {}, ResourceVersion: 0, AdditionalErrorMsg: unsafe deletion is not \
          allowed because the object is decodable from storage",

@@ -44,10 +44,12 @@ impl ListEncoder {
             // Custom resource lists are unstructured, so they include an empty `continue`.
             meta.continue_token.get_or_insert_default();
         }
+
         let items = match renderer.kind().row_sort_key() {
             Some(rank) if renderer.view() == View::Table => items.sorted_by_rank(rank),
             _ => items,
         };
+
         let verbatim = renderer.verbatim_items();
         let now_unix = clock::unix_now();
         let state = EncoderState::Begin;
@@ -90,6 +92,7 @@ impl ListEncoder {
         let mut envelope = Vec::new();
         self.write_header(&mut envelope);
         self.write_trailer(true, &mut envelope);
+
         let ListEncoder { renderer, items, now_unix, .. } = self;
         let items_key = if renderer.view() == View::Table { "rows" } else { "items" };
         let len = items.total(|_| 1);
@@ -142,6 +145,7 @@ impl ListEncoder {
         if self.state == EncoderState::Done {
             return None;
         }
+
         let mut out = PartBuilder::expecting(self.copied_bytes);
         self.fill(&mut out, limit);
         self.copied_bytes = out.copied().len();
@@ -157,6 +161,7 @@ impl ListEncoder {
             self.write_header(out.copied());
             self.state = EncoderState::First;
         }
+
         while self.state != EncoderState::Done && out.bytes() < limit {
             let first = self.state == EncoderState::First;
             let renderer = &self.renderer;
@@ -171,6 +176,7 @@ impl ListEncoder {
                     out.copied().extend_from_slice(&head.as_bytes()[usize::from(first)..]);
                     return object.for_each_json_piece(stored_prefix.len(), |piece| out.push(piece));
                 }
+
                 let separator: &[u8] = match (first, opens_array) {
                     (false, _) => b",",
                     (true, true) => b"[",
@@ -179,6 +185,7 @@ impl ListEncoder {
                 out.copied().extend_from_slice(separator);
                 renderer.write_item(object, now_unix, out.copied());
             });
+
             self.state = match (has_item, first) {
                 (true, _) => EncoderState::Later,
                 (false, _) if self.expects_pages => return,
@@ -208,6 +215,7 @@ impl ListEncoder {
                 ("PartialObjectMetadataList".to_owned(), self.renderer.view_api_version())
             }
         };
+
         for part in [
             b"{\"kind\":\"",
             kind.as_bytes(),
@@ -218,6 +226,7 @@ impl ListEncoder {
         ] {
             out.extend_from_slice(part);
         }
+
         out.extend_from_slice(b",\"items\":");
         if self.renderer.view() == View::Object {
             out.push(b'[');

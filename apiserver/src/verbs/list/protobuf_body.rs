@@ -33,12 +33,14 @@ impl ProtobufList {
         let mut metadata = Vec::with_capacity(64);
         protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).unwrap_or_default(), &mut metadata);
         let mut is_cached = true;
+
         // A message that is not cached is encoded again when it is sent, so that a list holds no memory of its own.
         let items_len = items.total(|object| {
             let len = renderer.message_len(object);
             is_cached &= renderer.has_cached_message(object);
             wire::field_len(len)
         });
+
         let len = metadata.len() + items_len;
         let (api_version, kind) = match renderer.view() {
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
@@ -48,6 +50,7 @@ impl ProtobufList {
         };
         let mut head = Vec::with_capacity(128);
         wire::write_envelope(api_version, &kind, len, &mut head, |out| out.extend_from_slice(&metadata));
+
         // The end of the envelope is written after the items.
         head.truncate(head.len() - wire::ENVELOPE_END.len());
         let bytes = head.len() - metadata.len() + len + wire::ENVELOPE_END.len();
@@ -83,6 +86,7 @@ impl ProtobufList {
         if self.bytes == 0 {
             return None;
         }
+
         let mut out = PartBuilder::expecting(self.copied_bytes);
         out.copied().append(&mut self.head);
         while out.bytes() < limit {
@@ -101,6 +105,7 @@ impl ProtobufList {
                 break;
             }
         }
+
         self.bytes = self.bytes.saturating_sub(out.bytes());
         self.copied_bytes = out.copied().len();
         Some(out.finish())

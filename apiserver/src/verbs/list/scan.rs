@@ -57,6 +57,7 @@ impl Scan<'_> {
                 snapshot => snapshot,
             },
         };
+
         match snapshot {
             Some(snapshot) if self.may_pin(&snapshot) => self.in_snapshot(snapshot).await,
             Some(snapshot) if !selection.reads_served_fields => Box::pin(self.in_metadata(snapshot)).await,
@@ -185,6 +186,7 @@ impl Scan<'_> {
         let mut rejected = 0;
         let mut bytes = 0;
         let mut rest = None;
+
         while rest.is_none() {
             let missing = limit - objects.len();
             // Batches double in size while a selector rejects their objects.
@@ -247,12 +249,14 @@ async fn select(
     let mut selected = Selected::default();
     let mut bytes = 0;
     let mut _batch = Vec::new();
+
     while selected.objects.len() < limit && selected.bytes < bytes_max {
         if converts && selected.scanned.is_multiple_of(CONVERTED_OBJECTS_PER_BATCH) {
             let mut objects: Vec<_> = Items::Range(cursor.clone()).take(CONVERTED_OBJECTS_PER_BATCH).collect();
             conversion::retain_listable(request, &mut objects);
             _batch = conversion::convert_all(request.base, request.kind, &objects, request.deadline).await?;
         }
+
         let Some(object) = cursor.next_object() else { break };
         selected.scanned += 1;
         if selection.matches(object) {
@@ -262,6 +266,7 @@ async fn select(
             selected.objects.push(object.clone());
             selected.bytes += object.json_len();
         }
+
         bytes += object.json_len();
         if selection.reads_served_fields || bytes >= MATCHED_BYTES_PER_CHECKPOINT {
             bytes = 0;

@@ -26,6 +26,7 @@ pub fn body(
                 Some(part) if part.is_empty() => converted.clear(),
                 part => return Ok(part.map(|part| (part, (list, pages, converted)))),
             }
+
             let page = pages.try_next().await.map_err(|error| io::Error::other(error.to_string()))?;
             list.continue_with(page.map(|(items, conversions)| {
                 converted = conversions;

@@ -64,17 +64,20 @@ impl ContinueToken {
         if wire.version != VERSION {
             return Err(invalid(&format!("server does not recognize this encoded version {}", wire.version)));
         }
+
         if wire.revision == 0 {
             return Err(invalid(&format!("incorrect encoded start resourceVersion (version {VERSION})")));
         }
         if wire.start.is_empty() {
             return Err(invalid(&format!("encoded start key empty (version {VERSION})")));
         }
+
         // Reject path traversal, which could escape the list's prefix.
         let path = wire.start.strip_prefix('/').unwrap_or(&wire.start);
         if !path.is_empty() && path.split('/').any(|part| part.is_empty() || part == "." || part == "..") {
             return Err(invalid(&wire.start));
         }
+
         Ok(ContinueToken {
             revision: u64::try_from(wire.revision).ok(),
             start: path.to_owned(),
@@ -120,6 +123,7 @@ mod tests {
                 .contains("incorrect encoded start resourceVersion")
         );
         assert!(error_for(r#"{"v":"meta.k8s.io/v1","rv":1}"#).contains("encoded start key empty"));
+
         for start in ["../secrets", "a/../b", "a//b", "a/", "."] {
             let json = format!(r#"{{"v":"meta.k8s.io/v1","rv":1,"start":"{start}"}}"#);
             assert_eq!(error_for(&json), format!("{prefix}{start}"));

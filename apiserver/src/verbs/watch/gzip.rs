@@ -35,6 +35,7 @@ pub(super) fn response(request: &ResourceRequest<'_>, events: EventStream) -> Re
     if !compresses {
         return Response::new(Body::stream(events));
     }
+
     let mut response = Response::new(Body::stream(GzipStream { events, encoder: Some(Encoder::new()) }));
     response
         .headers_mut()
@@ -83,6 +84,7 @@ impl Encoder {
         }
         let mut out = Vec::with_capacity(batch.len() + 32);
         out.extend_from_slice(head);
+
         // Go's decoder holds back what it has read until an empty block arrives.
         for block in batch.chunks(usize::from(u16::MAX)).chain([&[][..]]) {
             let length = block.len() as u16;
@@ -119,6 +121,7 @@ mod tests {
             decoder.write_all(&part).and_then(|()| decoder.flush()).unwrap();
             assert!(std::mem::take(decoder.get_mut()) == batch, "{bytes} {compress}");
         }
+
         decoder.write_all(&encoder.finish()).unwrap();
         assert!(decoder.finish().unwrap().is_empty());
     }

@@ -52,6 +52,7 @@ fn format_metadata(request: &ResourceRequest<'_>, review: &Value) -> String {
         #[serde(borrow)]
         metadata: &'a serde_json::value::RawValue,
     }
+
     let mut out = Vec::new();
     codec::encode(&object!(SubjectAccessReview { METADATA: object_meta(review) }), &request.kind.schema, &mut out);
     serde_json::from_slice::<MetadataOnly<'_>>(&out)
@@ -83,6 +84,7 @@ async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccess
     let non_resource = spec.non_resource_attributes();
     let mut errors = Vec::new();
     let fields = parse_selector(resource, ResourceAttributes::FIELD_SELECTOR, &mut errors);
+
     let labels = parse_selector(resource, ResourceAttributes::LABEL_SELECTOR, &mut errors);
     let attributes = if resource.is_null() {
         Attributes::for_path(user, non_resource.verb(), non_resource.path())
@@ -101,6 +103,7 @@ async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccess
             ..Attributes::for_resource(user, verb, resource.group(), resource.resource())
         }
     };
+
     let (mut status, reason) = match request.base.authorize(&attributes).await? {
         Decision::Allow(reason) => (object!(SubjectAccessReviewStatus { ALLOWED: true }), reason.to_string()),
         Decision::Deny(denial) => {
@@ -112,9 +115,11 @@ async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccess
             (object!(SubjectAccessReviewStatus { ALLOWED: false }), denial.reason)
         }
     };
+
     if !reason.is_empty() {
         SubjectAccessReviewStatus::of_mut(&mut status).reason_mut().set(reason);
     }
+
     if !errors.is_empty() {
         SubjectAccessReviewStatus::of_mut(&mut status)
             .evaluation_error_mut()
@@ -130,6 +135,7 @@ fn parse_selector(resource: &Value, key: Name, errors: &mut Vec<String>) -> Vec<
     let raw = given.raw_selector();
     let is_field = key == ResourceAttributes::FIELD_SELECTOR;
     let ignored = |how: &str| format!("spec.resourceAttributes.{key} {how} due to parse error");
+
     if !raw.is_empty() {
         let is_valid = if is_field {
             selector::FieldSelector::parse(raw).is_ok()
@@ -139,12 +145,14 @@ fn parse_selector(resource: &Value, key: Name, errors: &mut Vec<String>) -> Vec<
         if !is_valid {
             errors.push(ignored("ignored"));
         }
+
         return if is_field {
             parse_field_selector(raw)
         } else {
             parse_label_selector(raw)
         };
     }
+
     let requirements: Vec<_> = given
         .requirements()
         .iter()
@@ -166,6 +174,7 @@ fn parse_requirement(given: &LabelSelectorRequirement, is_field: bool) -> Option
         "DoesNotExist" if !is_field => Operator::DoesNotExist,
         _ => return None,
     };
+
     let key = given.key();
     let is_valid = if is_field {
         values.len() == 1

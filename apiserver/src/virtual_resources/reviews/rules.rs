@@ -14,6 +14,7 @@ pub fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, Ap
     if namespace.is_empty() {
         return Err(ApiError::bad_request("no namespace on request"));
     }
+
     let list = request.app.authorization.rules(request.user, namespace);
     let rules_where = |predicate: fn(&PolicyRule) -> bool| -> Vec<Value> {
         let rules = list.rules.iter().map(Arc::as_ref).filter(|rule| predicate(rule));
@@ -24,6 +25,7 @@ pub fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, Ap
         NON_RESOURCE_RULES: rules_where(|rule| !rule.urls.is_empty()),
         INCOMPLETE: list.incomplete,
     });
+
     if !list.errors.is_empty() {
         SubjectRulesReviewStatus::of_mut(&mut status)
             .evaluation_error_mut()

@@ -17,6 +17,7 @@ pub fn user_info(user: &User) -> Value {
     if !user.uid.is_empty() {
         info.uid_mut().set(user.uid.as_str());
     }
+
     if !user.groups.is_empty() {
         info.groups_mut().set(user.groups.as_slice());
     }

@@ -17,16 +17,19 @@ pub async fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Val
     if token.is_empty() {
         return Err(ApiError::bad_request("token is required for TokenReview in authentication"));
     }
+
     let mut requested: Vec<String> = TokenReview::of(review).spec().audiences().iter().map(str::to_owned).collect();
     if requested.is_empty() {
         requested = audiences(&request.app.config).to_vec();
     }
+
     let mut value = TokenReview::of(review)
         .status()
         .present()
         .map_or_else(|| json!({}), ToValue::to_value);
     let status = TokenReviewStatus::of_mut(&mut value);
     status.authenticated_mut().remove();
+
     // For a blank token, upstream reports the anonymous user as authenticated. Callers take that for a valid token.
     let Some(token) = as_bearer_token(token) else { return Ok(value) };
     match request

@@ -25,6 +25,7 @@ pub fn record(old: &Value, new: &Value) {
     let Some(requested) = old.spec().expiration_seconds().filter(|_| is_issued) else {
         return;
     };
+
     let signer = signer_label(old.spec().signer_name(), &mut LABELED_SIGNERS.lock());
     let labels = [("signerName", signer.to_owned())];
     metrics::counter!("apiserver_certificates_registry_csr_requested_duration_total", &labels).increment(1);
@@ -84,11 +85,13 @@ mod tests {
             record(&request("example.com/signer", 3600), &json!({}));
             record(&json!({"spec": {"signerName": "example.com/signer"}}), &issued);
         });
+
         let mut series: Vec<_> = text
             .lines()
             .filter_map(|line| line.strip_prefix("apiserver_certificates_registry_csr_"))
             .collect();
         series.sort_unstable();
+
         let expected = [
             r#"honored_duration_total{signerName="kubernetes.io/kubelet-serving"} 1"#,
             r#"requested_duration_total{signerName="kubernetes.io/kubelet-serving"} 1"#,

@@ -26,10 +26,12 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
     {
         return Ok(());
     }
+
     let attributes = request.info.attributes(request.user);
     let status = ResourceClaim::of(claim).status();
     let old = ResourceClaim::of(old).status();
     let mut errors = Vec::new();
+
     if [ResourceClaimStatus::ALLOCATION, ResourceClaimStatus::RESERVED_FOR]
         .iter()
         .any(|field| !equality::equal_field(status, old, *field))
@@ -40,6 +42,7 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
             name: "",
             ..attributes
         };
+
         if let Some(message) = forbidden_message(request, &binding).await? {
             let verb = attributes.verb;
             let changed = "status.allocation or status.reservedFor";
@@ -49,6 +52,7 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
             errors.push(FieldError::forbidden("status.allocation", &detail));
         }
     }
+
     // Deallocation drops the status of every device, which needs no driver's permission.
     if status.allocation().is_object() {
         let verbs = driver_verbs(&attributes, status.allocation());
@@ -56,6 +60,7 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
             errors.extend(check_driver(request, &attributes, &verbs, driver).await?);
         }
     }
+
     if errors.is_empty() {
         return Ok(());
     }
@@ -77,6 +82,7 @@ async fn check_driver(
         };
         first_error.get_or_insert(message);
     }
+
     let verbs = verbs.join(" ");
     let message = first_error.unwrap_or_default();
     let detail = format!(

@@ -28,8 +28,10 @@ pub async fn check_role(request: &ResourceRequest<'_>, role: &Value, old: Option
     if old.is_some_and(|old| changes_only_gc_fields(role, old)) {
         return Ok(());
     }
+
     let requested: Vec<Arc<PolicyRule>> = PolicyRule::from_role(role).into_iter().map(Arc::new).collect();
     confirm_no_escalation(request, role, &requested).await?;
+
     // An aggregation rule can pull in any future rule, so adding or removing one requires full permissions.
     let aggregates = |role: &Value| !ClusterRole::of(role).aggregation_rule().cluster_role_selectors().is_empty();
     if aggregates(role) || old.is_some_and(aggregates) {
@@ -49,6 +51,7 @@ pub async fn check_binding(
     if old.is_some_and(|old| changes_only_gc_fields(binding, old)) {
         return Ok(());
     }
+
     let reference = RoleBinding::of(binding).role_ref();
     let kind = reference.kind();
     let name = reference.name();
@@ -58,6 +61,7 @@ pub async fn check_binding(
         "Role" => "roles",
         _ => return Err(ApiError::plain_500(format!("unsupported role reference kind: {kind:?}"))),
     };
+
     let bind = Attributes {
         version: "*",
         namespace,
@@ -70,6 +74,7 @@ pub async fn check_binding(
     if kind == "Role" && namespace.is_empty() {
         return Err(ApiError::bad_request("Namespace parameter required."));
     }
+
     fence(request.app, request.deadline).await?;
     // kube-apiserver's error names the requested resource, not the role's.
     let missing = |_| ApiError::not_found(GROUP, request.kind.descriptor.plural, name);
@@ -115,6 +120,7 @@ mod tests {
         let mut new =
             json!({"metadata": {"name": "r", "ownerReferences": [{"name": "o"}]}, "rules": [{"verbs": ["get"]}]});
         assert!(changes_only_gc_fields(&new, &old));
+
         new["metadata"]["labels"] = json!({"rbac.authorization.k8s.io/aggregate-to-edit": "true"});
         assert!(!changes_only_gc_fields(&new, &old), "a label can put rules into other roles");
         let mut rules = old.clone();

@@ -24,11 +24,13 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
     if unchanged || !request.info.subresource().is_empty() {
         return Ok(());
     }
+
     let user = &request.user.name;
     let error = if let Some(kind) = ValidatingAdmissionPolicySpec::of(spec).param_kind().present() {
         if may_read(request, Verb::Get, kind, "*", "*").await? {
             return Ok(());
         }
+
         let name = kind.kind();
         let version = kind.api_version();
         let detail = format!(
@@ -44,12 +46,14 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
         if may_read(request, verb, ParamKind::of(&kind), namespace, name).await? {
             return Ok(());
         }
+
         let detail =
             format!("user {user} does not have {:?} permission on the object referenced by paramRef", verb.as_str());
         FieldError::forbidden("spec.paramRef", &detail)
     } else {
         return Ok(());
     };
+
     Err(ApiError::invalid(
         request.kind.descriptor.group,
         request.kind.descriptor.kind,
@@ -91,6 +95,7 @@ async fn may_read(
         .registry
         .kind(group, version, kind.kind())
         .map_or("*", |kind| kind.descriptor.plural);
+
     let attributes = Attributes {
         version,
         namespace,

@@ -16,6 +16,7 @@ pub async fn check(request: &ResourceRequest<'_>, new: &Value, old: &Value) -> R
     if equality::equal(new.status(), old.status()) || is_authorized_for_signer(request, "sign", signer).await? {
         return Ok(());
     }
+
     let detail = format!(r#"User {:?} is not permitted to "sign" for signer {signer:?}"#, request.user.name);
     let descriptor = &request.kind.descriptor;
     let error = FieldError::forbidden("spec.signerName", &detail);

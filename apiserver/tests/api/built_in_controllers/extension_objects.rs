@@ -67,6 +67,7 @@ async fn a_foreground_deletion_waits_for_dependents_on_both_sides() {
         .await
         .is(200);
     server.delete(&format!("{top}?propagationPolicy=Foreground")).await.is(200);
+
     let controllers = server.run_controllers(COLLECTOR);
     server
         .wait_until(&leaf, |leaf| leaf["metadata"]["deletionTimestamp"].is_string())
@@ -74,6 +75,7 @@ async fn a_foreground_deletion_waits_for_dependents_on_both_sides() {
     for path in [&top, &middle] {
         assert_eq!(server.get(path).await.is(200).json()["metadata"]["finalizers"], json!(["foregroundDeletion"]));
     }
+
     server
         .patch(&leaf, MERGE, &json!({"metadata": {"finalizers": null}}))
         .await
@@ -88,6 +90,7 @@ async fn an_owner_is_kept_until_its_dependents_in_the_server_are_orphaned() {
     let (server, extension) = start().await;
     let [top, middle, leaf] = create_owner_chain(&server).await;
     extension.inject(|request| request.contains("/widgets").then(|| (503, String::new())));
+
     let controllers = server.run_controllers(COLLECTOR);
     server.delete(&format!("{top}?propagationPolicy=Orphan")).await.is(200);
     extension.wait_for_requests("/namespaces/default/widgets?limit", 2).await;
@@ -115,6 +118,7 @@ async fn a_leftover_api_service_does_not_block_orphaning() {
         .await
         .is(201);
     server.post(CONFIG_MAPS, &config_map("owner")).await.is(201);
+
     let controllers = server.run_controllers(COLLECTOR);
     let owner = format!("{CONFIG_MAPS}/owner");
     server.delete(&format!("{owner}?propagationPolicy=Orphan")).await.is(200);
@@ -133,6 +137,7 @@ async fn a_dependent_is_kept_unless_the_server_says_that_its_owner_is_gone() {
         let (code, body) = responses[request.rsplit_once("/owner-")?.1.parse::<usize>().ok()?];
         Some((code, body.to_owned()))
     });
+
     let create_dependent = async |name: &str, owner_name: &str| {
         let mut owner = widget(owner_name);
         owner["metadata"]["uid"] = owner_name.into();
@@ -141,6 +146,7 @@ async fn a_dependent_is_kept_unless_the_server_says_that_its_owner_is_gone() {
     for index in 0..responses.len() {
         create_dependent(&format!("kept-{index}"), &format!("owner-{index}")).await;
     }
+
     extension.wait_for_requests("/owner-", responses.len()).await;
     // This deletion takes more steps than any of the others would have left.
     create_dependent("garbage", "absent").await;
@@ -158,6 +164,7 @@ async fn a_quota_counts_the_objects() {
     create_quota(&server).await;
     let controllers = server.run_controllers("resourcequota-controller");
     wait_for_usage(&server, "1").await;
+
     let elsewhere = WIDGETS.replace("default", "kube-system");
     extension.backend().post(&elsewhere, &widget("other")).await.is(201);
     extension.backend().post(WIDGETS, &widget("b")).await.is(201);
@@ -174,6 +181,7 @@ async fn a_quota_counts_the_objects() {
         .is(200);
     let synced = server.wait_until(QUOTA, |quota| quota["status"]["hard"][COUNT] == "50").await;
     assert_eq!(synced["status"]["used"][COUNT], "3");
+
     server.delete(&format!("{WIDGETS}/a")).await.is(200);
     wait_for_usage(&server, "1").await;
     controllers.stop().await;
@@ -193,9 +201,11 @@ async fn a_resource_that_exceeds_the_memory_budget_is_not_counted_until_it_has_s
             .then(|| (200, json!({"metadata": {"continue": "more"}, "items": [item]}).to_string()))
     });
     let controllers = server.run_controllers("resourcequota-controller");
+
     // 15 objects fit.
     extension.wait_for_requests("continue=more", 15).await;
     assert!(server.get(QUOTA).await.is(200).json()["status"]["used"][COUNT].is_null());
+
     extension.inject(move |request| {
         let list = || json!({"metadata": {"resourceVersion": "1"}, "items": [large("new".to_owned())]});
         request.contains("/widgets?limit").then(|| (200, list().to_string()))

@@ -43,6 +43,7 @@ impl ExtensionServer {
         crd["metadata"]["name"] = json!("widgets.extension.example.com");
         crd["spec"]["group"] = json!("extension.example.com");
         create_crd(&backend, &crd).await;
+
         // Building the OpenAPI documents would only slow the tests down.
         let fault: Fault = Box::new(|request| request.starts_with("GET /openapi").then(|| (404, String::new())));
         let state = Arc::new(State {
@@ -50,6 +51,7 @@ impl ExtensionServer {
             fault: fault.into(),
             requests: watch::Sender::default(),
         });
+
         let shared = state.clone();
         let listener = TestServer::start_custom(move |connection| {
             let state = shared.clone();
@@ -65,6 +67,7 @@ impl ExtensionServer {
         .await;
         register(front, &listener).await;
         tokio::spawn(extension_servers::run(front.app.clone()));
+
         let server = ExtensionServer { state, _listener: listener };
         server.wait_for_requests("GET /openapi/v3", 1).await;
         server
@@ -99,6 +102,7 @@ impl State {
         if let Some((code, text)) = fault {
             return Ok(http::Response::builder().status(code).body(Body::full(text)).unwrap());
         }
+
         parts.headers.insert("authorization", "Bearer admin-token".parse().unwrap());
         let payload = Payload::from(body.collect().await.map(|body| body.to_bytes()).unwrap_or_default());
         let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());

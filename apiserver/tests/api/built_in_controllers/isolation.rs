@@ -43,6 +43,7 @@ async fn the_status_page_names_stuck_objects_while_their_neighbors_go() {
     for name in ["guarded", "other"] {
         server.post(CONFIG_MAPS, &owned(name, &[&owner])).await.is(201);
     }
+
     store_unreadable(&server, "core/secrets/default/lost").await;
     let lost = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "lost", "uid": "lost"}});
     server.post(CONFIG_MAPS, &owned("of-lost", &[&lost])).await.is(201);
@@ -77,6 +78,7 @@ async fn the_status_page_names_stuck_objects_while_their_neighbors_go() {
         ("default/mounted", "pods/default/user"),
     ];
     assert_eq!(stuck.len(), expected.len(), "{state}");
+
     for (entry, (key, cause)) in stuck.iter().zip(expected) {
         assert!(entry["key"] == key && entry["cause"].as_str().unwrap().contains(cause), "{entry}");
         assert!(entry["failures"].as_u64().unwrap() < 20, "retries back off: {entry}");

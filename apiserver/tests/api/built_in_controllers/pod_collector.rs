@@ -42,6 +42,7 @@ async fn terminating_pods_go_if_their_node_stays_away_or_is_out_of_service() {
     for node in ["missing", "returning"] {
         server.delete(&format!("{NODES}/{node}")).await.is(200);
     }
+
     pass_seconds(39).await;
     assert_eq!(pod_names(&server).await, ["healthy", "missing", "returning"]);
 

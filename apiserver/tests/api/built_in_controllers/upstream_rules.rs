@@ -80,6 +80,7 @@ async fn pods_that_share_a_revision_are_counted_separately() {
         server.post(PODS, &pod_with_cpu(name, cpu)).await.is(201);
         restore = restore.put(pods.key("default", name), pods.get("default", name).unwrap().stored());
     }
+
     server.store.memory_backend().unwrap().share_revisions();
     server.store.commit(restore, Instant::now() + TIMEOUT).await.unwrap();
 
@@ -124,6 +125,7 @@ async fn a_namespace_that_another_finalizer_keeps_reports_that_it_is_empty() {
         .post("/api/v1/namespaces", &with_finalizer(json!({"metadata": {"name": "going"}}), HOLD))
         .await
         .is(201);
+
     let config_maps = format!("{NAMESPACE}/configmaps");
     server
         .post(&config_maps, &with_finalizer(config_map("held"), HOLD))

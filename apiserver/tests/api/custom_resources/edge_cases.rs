@@ -11,6 +11,7 @@ async fn every_unknown_and_duplicate_field_is_named_in_order() {
     let embedded =
         json!({"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true});
     create_crd(&server, &widget_crd(json!({"type": "object", "properties": {"inner": embedded}}))).await;
+
     let body = r#"{"apiVersion": "example.com/v1", "kind": "Widget", "spec": {
         "inner": {"apiVersion": "v1", "kind": "K", "metadata": {"x": 1}, "kept": 1, "kept": 2},
         "z": 1, "z": 2, "y": 3
@@ -18,6 +19,7 @@ async fn every_unknown_and_duplicate_field_is_named_in_order() {
     let rejected = server
         .call_with("POST", &format!("{WIDGETS}?fieldValidation=Strict"), &[], Some(body))
         .await;
+
     let expected = [
         r#"duplicate field "spec.inner.kept""#,
         r#"duplicate field "spec.z""#,
@@ -34,6 +36,7 @@ async fn every_unknown_and_duplicate_field_is_named_in_order() {
         {"op": "add", "path": "/spec/a", "value": 1, "note": "x"},
         {"op": "add", "path": "/spec/b", "path": "/spec/c", "value": 1}
     ]"#;
+
     let path = format!("{WIDGETS}/a?fieldValidation=Strict");
     let headers = [("content-type", "application/json-patch+json")];
     let expected = [
@@ -57,6 +60,7 @@ async fn metadata_that_is_written_through_the_status_of_a_crd_has_a_manager() {
         .is(200)
         .json();
     assert_eq!(crd["metadata"]["labels"]["a"], "b");
+
     let entry = crd["metadata"]["managedFields"]
         .as_array()
         .unwrap()
@@ -74,6 +78,7 @@ async fn a_custom_kind_does_not_take_the_openapi_name_of_a_built_in_type() {
     crd["spec"]["group"] = json!("core.api.k8s.io");
     crd["spec"]["names"] = json!({"plural": "pods", "kind": "Pod"});
     create_crd(&server, &crd).await;
+
     let response = server.get("/openapi/v2").await.is(200);
     assert_eq!(
         String::from_utf8_lossy(&response.body)
@@ -81,6 +86,7 @@ async fn a_custom_kind_does_not_take_the_openapi_name_of_a_built_in_type() {
             .count(),
         1
     );
+
     let document = response.json();
     let spec = |name: &str| document["definitions"][name]["properties"]["spec"].clone();
     assert_eq!(spec("io.k8s.api.core.v1.Pod")["$ref"], "#/definitions/io.k8s.api.core.v1.PodSpec");
@@ -96,11 +102,13 @@ async fn a_built_in_group_version_hides_a_crd_without_objects() {
     crd["metadata"] =
         json!({"name": "widgets.node.k8s.io", "annotations": {"api-approved.kubernetes.io": "unapproved"}});
     crd["spec"]["group"] = json!("node.k8s.io");
+
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     crd["spec"]["versions"]
         .as_array_mut()
         .unwrap()
         .push(json!({"name": "v9", "served": true, "schema": schema}));
+
     create_crd(&server, &crd).await;
     server.get("/apis/node.k8s.io/v1/widgets").await.is(404);
     assert!(
@@ -118,6 +126,7 @@ async fn a_built_in_group_version_hides_a_crd_without_objects() {
         .post("/apis/node.k8s.io/v9/namespaces/default/widgets", &object)
         .await
         .is(201);
+
     let only_v1 = json!({"spec": {"versions": [crd["spec"]["versions"][0]]}});
     server
         .patch(&format!("{CRDS}/widgets.node.k8s.io"), MERGE, &only_v1)
@@ -132,6 +141,7 @@ async fn a_null_status_is_accepted() {
     let mut crd = widget_crd(json!({"type": "object"}));
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"] = json!({"type": "object"});
     create_crd(&server, &crd).await;
+
     let mut object = widget("a", json!({}));
     server.post(WIDGETS, &object).await.is(201);
     object["status"] = json!(null);
@@ -153,6 +163,7 @@ async fn a_mistyped_object_is_still_checked_by_its_rules_and_scale_paths() {
     crd["spec"]["versions"][0]["subresources"]["scale"] =
         json!({"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n"});
     create_crd(&server, &crd).await;
+
     let mut gadget = widget("a", json!({}));
     gadget["kind"] = json!("Gadget");
     for (object, expected) in [
@@ -170,6 +181,7 @@ async fn applied_metadata_of_an_embedded_resource_is_typed() {
     let embedded =
         json!({"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true});
     create_crd(&server, &widget_crd(embedded)).await;
+
     for (metadata, code) in [(json!({"creationTimestamp": "soon"}), 422), (json!({"colour": "red"}), 500)] {
         let object = widget("a", json!({"apiVersion": "v1", "kind": "K", "metadata": metadata}));
         let message = server
@@ -188,6 +200,7 @@ async fn an_object_is_served_as_stored_until_an_update_of_its_crd_affects_it() {
     create_crd(&server, &widget_crd(spec(json!({"type": "integer"})))).await;
     server.post(WIDGETS, &widget("a", json!({}))).await.is(201);
     server.post(WIDGETS, &widget("b", json!({"size": 5}))).await.is(201);
+
     let table = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
     for (size, expected, unchanged) in [
         (json!({"type": "integer", "maximum": 9}), json!({}), [true, true]),
@@ -196,6 +209,7 @@ async fn an_object_is_served_as_stored_until_an_update_of_its_crd_affects_it() {
     ] {
         let crd = json!({"spec": {"versions": widget_crd(spec(size))["spec"]["versions"].clone()}});
         server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &crd).await.is(200);
+
         // The second round finds the results of the first.
         for _ in 0..2 {
             let items = server.get(WIDGETS).await.is(200).json()["items"].clone();
@@ -206,6 +220,7 @@ async fn an_object_is_served_as_stored_until_an_update_of_its_crd_affects_it() {
                 .await;
             assert_eq!(rows.is(200).json()["rows"][0]["object"], items[0]);
         }
+
         let (kind, widgets) = server.app.resource_named("example.com", "v1", "widgets").unwrap();
         assert_eq!(["a", "b"].map(|name| widgets.get("default", name).unwrap().is_unchanged_in(kind.id)), unchanged);
     }

@@ -18,11 +18,13 @@ async fn a_field_named_like_the_version_neither_skips_nor_needs_the_conversion_w
     let mut crd = crd_without_pruning();
     let v1 = crd["spec"]["versions"][0].clone();
     crd["spec"]["versions"] = json!([v1, {"name": "v2", "served": true, "storage": false, "schema": v1["schema"]}]);
+
     let missing = json!({"service": {"namespace": "default", "name": "missing"}});
     let webhook = json!({"clientConfig": missing, "conversionReviewVersions": ["v1"]});
     crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
     create_crd(&server, &crd).await;
     server.post(WIDGETS, &widget("w", json!({}))).await.is(201);
+
     let path = format!("{WIDGETS}/w");
     let spoofed = json!({"apiversion": "example.com/v2"});
     let mistyped = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}, "Kind": 7});
@@ -33,6 +35,7 @@ async fn a_field_named_like_the_version_neither_skips_nor_needs_the_conversion_w
             .await
             .is(422);
     }
+
     for path in [path.as_str(), WIDGETS] {
         server.get(path).await.is(200);
         let message = server.get(&path.replace("/v1/", "/v2/")).await.is(500).message();
@@ -79,6 +82,7 @@ async fn no_verb_stores_type_or_object_metadata_of_the_wrong_type() {
         .await
         .is(201)
         .json();
+
     let path = format!("{WIDGETS}/w?fieldManager=test");
     for (field, value, detail) in [
         ("metadata", json!(7), "7: json: cannot unmarshal number into Go value of type v1.ObjectMeta"),
@@ -99,6 +103,7 @@ async fn no_verb_stores_type_or_object_metadata_of_the_wrong_type() {
             let message = response.message();
             assert!(message.ends_with(&format!("spec[0].{field}: Invalid value: {detail}")), "{message}");
         }
+
         let applied = server
             .patch(&format!("{path}&force=true"), APPLY, &widget("w", object["spec"].clone()))
             .await;

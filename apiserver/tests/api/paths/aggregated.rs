@@ -15,6 +15,7 @@ pub async fn register(server: &Server, extension: &TestServer) {
     let service =
         json!({"metadata": {"name": "extension"}, "spec": {"type": "ExternalName", "externalName": "localhost"}});
     server.post("/api/v1/namespaces/default/services", &service).await.is(201);
+
     let api_service = json!({
         "metadata": {"name": "v1.extension.example.com"},
         "spec": {
@@ -24,6 +25,7 @@ pub async fn register(server: &Server, extension: &TestServer) {
     });
     let path = "/apis/apiregistration.k8s.io/v1/apiservices";
     server.post(path, &api_service).await.is(201);
+
     let available = json!({"status": {"conditions": [{"type": "Available", "status": "True"}]}});
     server
         .patch(&format!("{path}/v1.extension.example.com/status"), MERGE, &available)
@@ -49,6 +51,7 @@ async fn extension_server_receives_the_authorized_request() {
     let server = Server::start().await;
     let extension = TestServer::start(MockResponses::default()).await;
     register(&server, &extension).await;
+
     let names = |subresource| PathParams {
         base: BASE,
         resource: "things",
@@ -56,6 +59,7 @@ async fn extension_server_receives_the_authorized_request() {
         name: "a",
         subresource,
     };
+
     let mut forwarded = 0;
     for probe in ["", "status"]
         .into_iter()
@@ -65,6 +69,7 @@ async fn extension_server_receives_the_authorized_request() {
         let Some(received) = extension.responses.requests().into_iter().nth(forwarded) else {
             continue;
         };
+
         forwarded += 1;
         let authorized = probe.authorized_as(&server).await;
         let context = format!("{probe:?} is authorized as {authorized:?}, and forwarded as {}", received.path);
@@ -72,9 +77,11 @@ async fn extension_server_receives_the_authorized_request() {
         let subresource = authorized.subresource.as_str();
         assert!(subresource.is_empty() || (!authorized.name.is_empty() && verb != "watch"), "{context}");
         assert!(verb != "watch" || matches!(probe.method, Method::GET | Method::HEAD), "{context}");
+
         let path = resolved(&received.path.replace("/namespaces//", "/"));
         let path = path.replacen("/v1/watch/", "/v1/", 1).replacen("/v1/proxy/", "/v1/", 1);
         let scope = if authorized.namespace.is_empty() { "" } else { "namespaces" };
+
         // The name of a list or watch may come from the field selector.
         let name = if path.ends_with("/things") && matches!(verb, "list" | "watch") {
             ""

@@ -80,6 +80,7 @@ impl Permission {
             Some(subresource) => Some(subresource.kind.map_or(descriptor.kind, |(_, _, kind)| kind)),
             None => Some(descriptor.kind),
         };
+
         let form = match self.verb {
             Verb::List | Verb::DeleteCollection => "list",
             Verb::Watch => "watch",
@@ -87,6 +88,7 @@ impl Permission {
         };
         let is_rejected = outcome.is_unrouted() || matches!(outcome.code, 403 | 404);
         assert!(is_rejected || self.is_served(subject), "{context}: {outcome:?}");
+
         for object in &outcome.objects {
             let covered = self.covers(subject, &object.namespace, &object.name);
             assert!(covered && Some(object.kind.as_str()) == kind && outcome.form == form, "{context}: {outcome:?}");
@@ -133,6 +135,7 @@ async fn try_each_permission(subject: Subject) -> usize {
     let permissions: Vec<Permission> = subresources
         .flat_map(|subresource| VERBS.map(|verb| Permission { verb, subresource }))
         .collect();
+
     // Remove the permissions that every authenticated user has.
     for binding in ["system:basic-user", "system:cluster-trust-bundle-discovery"] {
         subject
@@ -140,9 +143,11 @@ async fn try_each_permission(subject: Subject) -> usize {
             .delete(&format!("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{binding}"))
             .await;
     }
+
     for permission in &permissions {
         permission.grant(&subject).await;
     }
+
     let mut used = 0;
     for permission in &permissions {
         subject.create_objects().await;

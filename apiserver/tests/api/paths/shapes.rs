@@ -79,6 +79,7 @@ impl PathParams<'_> {
         } else {
             SUBRESOURCE_SHAPES
         };
+
         let mut probes = Vec::new();
         for shape in shapes {
             let uri = shape.replace("{b}", self.base).replace("{c}", &format!("{scope}{{r}}"));

@@ -28,6 +28,7 @@ impl Subject {
         let mut objects: Vec<Value> = samples().into_iter().map(|sample| sample.object).collect();
         objects.push(widget("sample", json!({})));
         objects.push(json!({"apiVersion": "example.com/v1", "kind": "Gadget", "metadata": {"name": "sample"}}));
+
         let served = server.app.kinds.load_full();
         let subject = |kind: &Arc<Kind>| {
             let types =
@@ -44,6 +45,7 @@ impl Subject {
         if kind.custom.is_some() {
             create_crds(&server).await;
         }
+
         // Without a status, a Node has no address, so its proxy subresource connects nowhere.
         object.as_object_mut().unwrap().remove("status");
         object["metadata"].as_object_mut().unwrap().remove("namespace");
@@ -122,6 +124,7 @@ async fn create_crds(server: &Server) {
     let scale = json!({"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"});
     widgets["spec"]["versions"][0]["subresources"]["scale"] = scale;
     create_crd(server, &widgets).await;
+
     let mut gadgets = widget_crd(json!({"type": "object"}));
     gadgets["metadata"]["name"] = "gadgets.example.com".into();
     gadgets["spec"]["scope"] = "Cluster".into();

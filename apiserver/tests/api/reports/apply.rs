@@ -25,6 +25,7 @@ async fn removing_the_last_metadata_entry_keeps_the_object() {
     let plain = config_map("a");
     let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
     let owner = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"]}]);
+
     for (field, value) in [
         ("labels", json!({"x": "z"})),
         ("annotations", json!({"x": "z"})),
@@ -35,6 +36,7 @@ async fn removing_the_last_metadata_entry_keeps_the_object() {
         more["metadata"][field] = value.clone();
         let applied = server.apply(&path, "tool", &more).await.json();
         assert_eq!(applied["metadata"][field], value);
+
         let reapplied = server.apply(&path, "tool", &plain).await.is(200).json();
         assert_eq!(
             (&reapplied["metadata"][field], &reapplied["metadata"]["name"]),
@@ -52,6 +54,7 @@ async fn an_emptied_spec_has_its_defaults_again() {
     let policy = |spec: Value| json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "a"}, "spec": spec});
     let full = policy(json!({"podSelector": {"matchLabels": {"a": "b"}}, "policyTypes": ["Egress"]}));
     server.apply(path, "tool", &full).await.is(201);
+
     let mut without = policy(json!({}));
     without.as_object_mut().unwrap().remove("spec");
     let applied = server.apply(path, "tool", &without).await.is(200).json();
@@ -84,12 +87,14 @@ async fn managers_in_two_api_versions() {
     server
         .create_crd("parts", "Part", json!([version("v1", true), version("v1beta1", false)]))
         .await;
+
     let path = |version: &str| format!("/apis/example.org/{version}/namespaces/default/parts/x");
     let part = |spec: Value| json!({"apiVersion": "example.org/v1beta1", "kind": "Part", "metadata": {"name": "x"}, "spec": spec});
     server
         .apply(&path("v1beta1"), "user", &part(json!({"a": "1", "b": "1"})))
         .await
         .is(201);
+
     let status = format!("{}/status?fieldManager=controller", path("v1"));
     let ready = server
         .patch(&status, MERGE, &json!({"status": {"phase": "Ready"}}))
@@ -97,6 +102,7 @@ async fn managers_in_two_api_versions() {
         .is(200)
         .json();
     assert_eq!(managers(&ready), "user:Apply controller:Update");
+
     let applied = server
         .apply(&path("v1beta1"), "user", &part(json!({"a": "1"})))
         .await
@@ -113,16 +119,19 @@ async fn managed_fields_can_be_reset() {
         .post(&format!("{CONFIG_MAPS}?fieldManager=ci"), &config_map("c"))
         .await
         .is(201);
+
     let changed = merged(config_map("c"), "/data/k", json!("2"));
     // The create made an Update entry, which conflicts with an Apply by a manager of the same name.
     let rejected = server.apply(&path, "ci", &changed).await.is(409).message();
     assert_eq!(rejected, r#"Apply failed with 1 conflict: conflict with "ci" using v1: .data.k"#);
+
     let patched = server
         .patch(&path, MERGE, &json!({"metadata": {"managedFields": [{}]}}))
         .await
         .is(200)
         .json();
     assert_eq!(managers(&patched), "");
+
     let rejected = server.apply(&path, "kubectl", &changed).await.is(409).message();
     assert!(rejected.ends_with(r#"conflict with "before-first-apply" using v1: .data.k"#), "{rejected}");
     let forced = server.apply(&path, "kubectl&force=true", &changed).await.is(200).json();
@@ -138,6 +147,7 @@ async fn two_managers_apply_the_same_manifest() {
             r#"409 Conflict: Apply failed with 1 conflict: conflict with "one": .spec.template.spec.containers[name="c"].{field}"#
         )
     };
+
     let get = json!({"port": 80, "httpHeaders": null});
     for (name, more, field) in [
         ("a", json!({"resources": {"limits": {"cpu": "1"}}}), None),
@@ -182,10 +192,12 @@ async fn every_conflict_is_reported_once() {
     };
     let path = format!("{DEPLOYMENTS}/probe");
     server.apply(&path, "one", &file(5)).await.is(201);
+
     let rejected = server.apply(&path, "two", &file(7)).await.is(409).json();
     let causes = rejected["details"]["causes"].as_array().unwrap();
     let mut fields: Vec<&str> = causes.iter().map(|cause| cause["field"].as_str().unwrap()).collect();
     fields.sort_unstable();
+
     let pod = ".spec.template.spec.";
     let container_fields = [
         "args",
@@ -199,12 +211,14 @@ async fn every_conflict_is_reported_once() {
         "readinessProbe.initialDelaySeconds",
         "readinessProbe.periodSeconds",
     ];
+
     let mut want = vec![".metadata.labels.v".to_owned()];
     want.extend(
         container_fields
             .iter()
             .map(|field| format!(r#"{pod}containers[name="c"].{field}"#)),
     );
+
     want.push(format!("{pod}tolerations"));
     assert_eq!(fields, want);
     assert!(

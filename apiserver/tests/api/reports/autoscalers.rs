@@ -30,12 +30,14 @@ async fn round_trip_through_v1_is_lossless() {
     ]);
     let spec = json!({"metrics": metrics, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 60}}});
     server.post(NEW, &autoscaler("a", json!({"team": "x"}), spec)).await.is(201);
+
     let mut old = server.get(&format!("{OLD}/a")).await.is(200).json();
     assert_eq!(old["spec"]["targetCPUUtilizationPercentage"], 60);
     assert_eq!(
         old["metadata"]["annotations"][METRICS],
         r#"[{"type":"Resource","resource":{"name":"memory","targetAverageValue":"512Mi"}}]"#
     );
+
     old["spec"]["targetCPUUtilizationPercentage"] = 75.into();
     server.put(&format!("{OLD}/a"), &old).await.is(200);
     let new = server.get(&format!("{NEW}/a")).await.json();
@@ -48,6 +50,7 @@ async fn round_trip_through_v1_is_lossless() {
     assert_eq!(shares, [&Value::Null, &json!(75)]);
     assert_eq!(new["spec"]["behavior"]["scaleDown"]["stabilizationWindowSeconds"], 60);
     assert_eq!(new["metadata"]["annotations"], json!({"team": "x"}));
+
     server
         .patch(&format!("{OLD}/a"), MERGE, &json!({"spec": {"targetCPUUtilizationPercentage": null}}))
         .await
@@ -64,6 +67,7 @@ async fn v1_annotations_are_parsed_case_insensitively() {
     let metrics = r#"[{"Type":"Resource","Resource":{"Name":"memory","TargetAverageValue":"1Gi"}}]"#;
     let notes = json!({BEHAVIOR: behavior, METRICS: metrics});
     server.post(OLD, &autoscaler("b", notes, json!({}))).await.is(201);
+
     let new = server.get(&format!("{NEW}/b")).await.json();
     assert_eq!(new["spec"]["behavior"]["scaleDown"]["stabilizationWindowSeconds"], 5);
     assert_eq!(
@@ -71,6 +75,7 @@ async fn v1_annotations_are_parsed_case_insensitively() {
         json!([resource("memory", json!({"type": "AverageValue", "averageValue": "1Gi"}))])
     );
     assert_eq!(new["metadata"].get("annotations"), None);
+
     let wrong = r#"{"scaleDown":{"stabilizationWindowSeconds":5,"policies":[]}}"#;
     let rejected = server
         .post(OLD, &autoscaler("c", json!({BEHAVIOR: wrong}), json!({})))
@@ -88,6 +93,7 @@ async fn cpu_utilization_and_average_value_coexist() {
         .post(NEW, &autoscaler("d", json!({}), json!({"metrics": metrics})))
         .await
         .is(201);
+
     let patch = json!({"spec": {"targetCPUUtilizationPercentage": 33}});
     let patched = server
         .patch(&format!("{OLD}/d?fieldManager=old"), MERGE, &patch)
@@ -95,6 +101,7 @@ async fn cpu_utilization_and_average_value_coexist() {
         .is(200)
         .json();
     assert_eq!(patched["spec"]["targetCPUUtilizationPercentage"], 33);
+
     let new = server.get(&format!("{NEW}/d")).await.json();
     let targets: Vec<&Value> = new["spec"]["metrics"]
         .as_array()
@@ -103,6 +110,7 @@ async fn cpu_utilization_and_average_value_coexist() {
         .map(|m| &m["resource"]["target"])
         .collect();
     assert_eq!((&targets[0]["averageValue"], &targets[1]["averageUtilization"]), (&json!("500m"), &json!(33)));
+
     let entry = patched["metadata"]["managedFields"]
         .as_array()
         .unwrap()
@@ -113,6 +121,7 @@ async fn cpu_utilization_and_average_value_coexist() {
             .get("f:targetCPUUtilizationPercentage")
             .is_some()
     );
+
     // The defaulted field has a manager too.
     let created = server
         .post(&format!("{OLD}?fieldManager=old"), &autoscaler("e", json!({}), json!({})))
@@ -120,6 +129,7 @@ async fn cpu_utilization_and_average_value_coexist() {
         .is(201)
         .json();
     assert_eq!(created["spec"]["targetCPUUtilizationPercentage"], 80);
+
     let fields = &created["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"];
     assert!(fields.get("f:targetCPUUtilizationPercentage").is_some(), "{fields}");
 }
@@ -130,6 +140,7 @@ async fn conditions_without_a_time_serialize_it_as_null() {
     server.post(NEW, &autoscaler("f", json!({}), json!({}))).await.is(201);
     let status = json!({"status": {"currentReplicas": 1, "desiredReplicas": 1, "conditions": [{"type": "AbleToScale", "status": "True"}]}});
     server.patch(&format!("{NEW}/f/status"), MERGE, &status).await.is(200);
+
     let old = server.get(&format!("{OLD}/f")).await.json();
     assert_eq!(
         old["metadata"]["annotations"]["autoscaling.alpha.kubernetes.io/conditions"],
@@ -145,6 +156,7 @@ async fn status_write_and_deletion_through_v1_leave_the_spec_alone() {
     let mut sent = autoscaler("a", json!({}), json!({"metrics": metrics}));
     sent["metadata"]["finalizers"] = json!(["example.com/wait"]);
     server.post(NEW, &sent).await.is(201);
+
     // A JSON patch can replace only a field that exists, here with its zero value.
     let patch = json!([{"op": "replace", "path": "/status/currentReplicas", "value": 2}]);
     server

@@ -20,22 +20,26 @@ async fn line_breaks_in_base64_are_ignored() {
             .is(201);
         assert_eq!(created.json()["data"]["k"], ONE_LINE);
     }
+
     let path = format!("{SECRETS}/a");
     for (kind, text) in [(MERGE, wrapped), (STRATEGIC, windows)] {
         let patched = server.patch(&path, kind, &json!({"data": {"m": text}})).await.is(200);
         assert_eq!(patched.json()["data"]["m"], ONE_LINE);
     }
+
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "c"}, "data": {"k": wrapped}});
     let applied = server
         .patch(&format!("{SECRETS}/c?fieldManager=x"), APPLY, &secret)
         .await
         .is(201);
     assert_eq!(applied.json()["data"]["k"], ONE_LINE);
+
     let created = server
         .post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}, "binaryData": {"k": wrapped}}))
         .await
         .is(201);
     assert_eq!(created.json()["binaryData"]["k"], ONE_LINE);
+
     for (text, offset) in [("YWJj ZGVm", 4), ("YWJjZA", 4), ("YWJjZA==YWJj", 8), ("_-__", 0)] {
         let rejected = server
             .post(SECRETS, &json!({"metadata": {"name": "e"}, "data": {"k": text}}))

@@ -48,12 +48,14 @@ async fn bookmarks_contain_zero_valued_objects() {
             json!({"addressType": "", "endpoints": null, "ports": null}),
         ),
     ];
+
     let end = json!({"k8s.io/initial-events-end": "true"});
     for (api_version, plural, kind, rest) in cases {
         let mut want = json!({"apiVersion": api_version, "kind": kind, "metadata": {"annotations": end}});
         want.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
         assert_eq!(bookmark(&server, &format!("/apis/{api_version}/{plural}")).await, want);
     }
+
     let sets = bookmark(&server, "/apis/apps/v1/daemonsets").await;
     assert_eq!(sets["metadata"]["annotations"]["deprecated.daemonset.template.generation"], "0");
 }

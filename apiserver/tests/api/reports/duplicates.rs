@@ -16,6 +16,7 @@ async fn duplicate_env_var() {
     let var = |name: &str, value: &str| json!({"name": name, "value": value});
     let created = deployment("web", json!({"env": [var("D", "1"), var("A", "x"), var("D", "2")]}));
     assert_eq!(env(&server.post(DEPLOYMENTS, &created).await.is(201).json()), "D=1 A=x D=2");
+
     let path = format!("{DEPLOYMENTS}/web");
     let order = |names: &[&str]| names.iter().map(|name| json!({"name": name})).collect::<Value>();
     let patch = |order: Value, env: Value| json!({"spec": {"template": {"spec": {"containers": [{"name": "c", "$setElementOrder/env": order, "env": env}]}}}});
@@ -24,6 +25,7 @@ async fn duplicate_env_var() {
         .await
         .is(200);
     assert_eq!(env(&patched.json()), "D=1 D=2 A=z");
+
     let twice = json!([var("D", "false"), var("D", "true"), var("A", "q")]);
     let rejected = server
         .patch(&path, STRATEGIC, &patch(order(&["D", "A"]), twice))
@@ -53,6 +55,7 @@ async fn duplicate_container_port() {
             format!("{prefix}.ports[1]: duplicate port definition with spec.template.spec.containers[0].ports[0]\""),
         ]
     );
+
     let path = format!("{DEPLOYMENTS}/a");
     let rejected = server.apply(&format!("{DEPLOYMENTS}/b"), "x", &twice("b")).await.message();
     for key in [
@@ -61,10 +64,12 @@ async fn duplicate_container_port() {
     ] {
         assert!(rejected.contains(key), "{rejected}");
     }
+
     let apply = |container: Value| {
         json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "a"},
             "spec": {"template": {"spec": {"containers": [container]}}}})
     };
+
     let ports = |object: &Value| -> Vec<String> {
         let ports = container(object)["ports"].as_array().unwrap();
         ports
@@ -72,6 +77,7 @@ async fn duplicate_container_port() {
             .map(|port| port["name"].as_str().unwrap_or("-").to_owned())
             .collect()
     };
+
     let force = "x&force=true";
     let applied = server
         .apply(&path, force, &apply(json!({"name": "c", "image": "i2"})))
@@ -79,6 +85,7 @@ async fn duplicate_container_port() {
         .is(200)
         .json();
     assert_eq!((ports(&applied), env(&applied)), (vec!["p".to_owned(), "q".to_owned()], "E=1 E=2".to_owned()));
+
     let one = json!({"name": "c", "image": "i2", "ports": [{"containerPort": 93, "name": "r"}]});
     assert_eq!(ports(&server.apply(&path, force, &apply(one)).await.is(200).json()), ["r"]);
     let put = server.put(&path, &twice("a")).await.is(200).json();

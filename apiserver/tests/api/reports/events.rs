@@ -28,6 +28,7 @@ async fn events_about_nodes() {
     let new = json!({"metadata": {"generateName": "e-"}, "reason": "R", "note": "m", "type": "Normal", "action": "A", "eventTime": time,
         "reportingController": "example.org/c", "reportingInstance": "c-1", "regarding": node});
     let wrong = "involvedObject.namespace";
+
     for (version, namespace, event, fields) in [
         ("api/v1", "default", old.clone(), &[][..]),
         ("api/v1", "kube-system", old.clone(), &[wrong]),
@@ -67,6 +68,7 @@ async fn events_are_selected_by_involved_object_and_source() {
         let event = json!({"metadata": {"name": name}, "involvedObject": about, "reason": "R", "type": kind});
         server.post(events, &with(event, more)).await.is(201);
     }
+
     for (path, selector, expected) in [
         (events, "involvedObject.name%3Dweb-0", "a b"),
         (events, "involvedObject.name%3Dweb-0,type!%3DNormal", "a"),

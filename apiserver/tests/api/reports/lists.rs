@@ -51,6 +51,7 @@ async fn pages_with_a_selector() {
                 .map(|remaining| format!(" +{remaining}"));
             rendered += &format!("[{}{}]", names(&list), remaining.unwrap_or_default());
             token = continue_token(&list);
+
             if token.is_empty() {
                 break;
             }
@@ -65,6 +66,7 @@ async fn resource_version_zero_ignores_the_limit() {
     create_labeled(&server).await;
     let first = server.get(&format!("{CONFIG_MAPS}?limit=2")).await.json();
     server.post(CONFIG_MAPS, &config_map("bb")).await.is(201);
+
     let page = |more: &str| format!("{CONFIG_MAPS}?limit=2&continue={}{more}", continue_token(&first));
     assert_eq!(names(&server.get(&page("")).await.json()), "c d");
     assert_eq!(names(&server.get(&page("&resourceVersion=0")).await.json()), "c d e f g");

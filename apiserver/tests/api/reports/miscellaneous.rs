@@ -12,6 +12,7 @@ async fn update_with_a_wrong_uid_or_malformed_version() {
     with_uid["metadata"]["uid"] = json!("u");
     let path = format!("{CONFIG_MAPS}/a");
     assert_eq!(format_status(&server.put(&path, &with_uid).await), r#"404 NotFound: configmaps "a" not found"#);
+
     // For kinds that allow create on update, the UID precondition fails with a conflict.
     let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "l", "uid": "u"}});
     server
@@ -19,6 +20,7 @@ async fn update_with_a_wrong_uid_or_malformed_version() {
         .await
         .is(409);
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+
     let mut bad_version = config_map("a");
     bad_version["metadata"]["resourceVersion"] = json!("abc");
     assert_eq!(
@@ -47,6 +49,7 @@ async fn deprecated_version_warns_on_every_response() {
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     let version = json!({"name": "v1", "served": true, "storage": true, "deprecated": true, "schema": schema});
     server.create_crd("olds", "Old", json!([version])).await;
+
     let olds = "/apis/example.org/v1/namespaces/default/olds";
     for (path, code) in [(olds.to_owned(), 200), (format!("{olds}/x"), 404), (format!("{olds}/x/status"), 404)] {
         let response = server.get(&path).await.is(code);
@@ -63,6 +66,7 @@ async fn forbidden_responses_set_nosniff() {
         let rejected = server.call_with("GET", CONFIG_MAPS, headers, None::<&str>).await.is(403);
         assert_eq!(rejected.headers["x-content-type-options"], "nosniff");
     }
+
     let missing = server.get(&format!("{CONFIG_MAPS}/x")).await.is(404);
     assert!(!missing.headers.contains_key("x-content-type-options"));
 }
@@ -77,9 +81,11 @@ async fn csr_records_the_requesting_user() {
         .unwrap()
         .pem()
         .unwrap();
+
     let request = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, pem);
     let body = json!({"metadata": {"name": "r"}, "spec": {
         "request": request, "signerName": "example.org/s", "usages": ["client auth"], "extra": {"forged": ["1"]}}});
+
     let headers =
         [("impersonate-user", "bob"), ("impersonate-group", "system:masters"), ("impersonate-extra-scopes", "read")];
     let path = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
@@ -92,6 +98,7 @@ async fn csr_records_the_requesting_user() {
         (&created["spec"]["username"], &created["spec"]["extra"]),
         (&json!("bob"), &json!({"scopes": ["read"]}))
     );
+
     let kept = server
         .patch(&format!("{path}/r"), MERGE, &json!({"spec": {"extra": null}}))
         .await
@@ -106,6 +113,7 @@ async fn openapi_describes_enums_and_delete_responses() {
     let v2 = server.get("/openapi/v2").await.is(200).json();
     let slice = &v2["definitions"]["io.k8s.api.discovery.v1.EndpointSlice"]["properties"]["addressType"];
     assert_eq!(slice["enum"], json!(["FQDN", "IPv4", "IPv6"]));
+
     let delete_response = |document: &Value, path: &str| document["paths"][path]["delete"]["responses"]["200"].clone();
     let pods = "/api/v1/namespaces/{namespace}/pods/{name}";
     let maps = "/api/v1/namespaces/{namespace}/configmaps/{name}";
@@ -114,6 +122,7 @@ async fn openapi_describes_enums_and_delete_responses() {
         delete_response(&v2, maps)["schema"]["$ref"],
         "#/definitions/io.k8s.apimachinery.pkg.apis.meta.v1.Status"
     );
+
     let v3 = server.get("/openapi/v3/api/v1").await.is(200).json();
     let content = &delete_response(&v3, pods)["content"]["application/json"];
     assert_eq!(content["schema"]["$ref"], "#/components/schemas/io.k8s.api.core.v1.Pod");

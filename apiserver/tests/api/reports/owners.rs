@@ -24,9 +24,11 @@ async fn an_owner_in_another_namespace_is_reported() {
         .post(&format!("{elsewhere}/configmaps"), &owned_by(config_map("stranger"), &parent))
         .await
         .is(201);
+
     let role = json!({"metadata": {"name": "role"}, "rules": []});
     server.post(ROLES, &owned_by(role, &parent)).await.is(201);
     server.wait_until_gone(&format!("{elsewhere}/configmaps/stranger")).await;
+
     let about = |name: &'static str| {
         move |list: &Value| {
             let events = list["items"].as_array().unwrap();
@@ -35,6 +37,7 @@ async fn an_owner_in_another_namespace_is_reported() {
                 .any(|event| event["involvedObject"]["name"] == name && event["reason"] == "OwnerRefInvalidNamespace")
         }
     };
+
     let events = server.wait_until(&format!("{elsewhere}/events"), about("stranger")).await;
     let uid = parent["metadata"]["uid"].as_str().unwrap();
     assert_eq!(
@@ -43,6 +46,7 @@ async fn an_owner_in_another_namespace_is_reported() {
             r#"ownerRef [v1/ConfigMap, namespace: kube-public, name: parent, uid: {uid}] does not exist in namespace "kube-public""#
         )
     );
+
     // A cluster-scoped dependent is kept, and its Event goes to the default namespace.
     server.wait_until("/api/v1/namespaces/default/events", about("role")).await;
     server.get(&format!("{ROLES}/role")).await.is(200);

@@ -26,16 +26,19 @@ async fn object_size_limit_matches_etcd() {
     server.post(FLOWS, &flow("a", 1_400_000)).await.is(201);
     let too_large = "500 : etcdserver: request is too large";
     assert_eq!(format_status(&server.post(FLOWS, &flow("b", 1_700_000)).await), too_large);
+
     let rejected = format_status(&server.post(FLOWS, &flow("c", 2_500_000)).await);
     assert!(
         rejected
             .starts_with("500 : rpc error: code = ResourceExhausted desc = trying to send message larger than max (25")
     );
     assert!(rejected.ends_with(" vs. 2097152)"), "{rejected}");
+
     // A patch cannot grow an object beyond what its controller could send back.
     let path = format!("{FLOWS}/a");
     let more = json!({"spec": {"more": "y".repeat(1_000_000)}});
     assert!(format_status(&server.patch(&path, MERGE, &more).await).contains("trying to send message larger than max"));
+
     let stored = server.get(&path).await.is(200).json();
     assert_eq!(stored["spec"].get("more"), None);
     server.put(&path, &stored).await.is(200);
@@ -55,9 +58,11 @@ async fn managed_fields_are_dropped_before_an_object_is_rejected() {
     };
     let mut flow = flow("a", 0);
     flow["spec"] = keys(18_000).into();
+
     let created = server.post(FLOWS, &flow).await.is(201).json();
     assert_eq!(created["metadata"].get("managedFields"), None);
     assert_eq!(created["spec"], flow["spec"]);
+
     // Server-side apply cannot drop managedFields.
     flow["metadata"]["name"] = json!("b");
     let rejected = server.apply(&format!("{FLOWS}/b"), "x", &flow).await;
@@ -74,6 +79,7 @@ async fn config_map_of_the_maximum_size() {
         .await
         .is(201);
     assert_eq!(created.json()["binaryData"]["lib.jar"], text);
+
     let rejected = server
         .patch(&format!("{CONFIG_MAPS}/a"), MERGE, &json!({"data": {"x": "y"}}))
         .await

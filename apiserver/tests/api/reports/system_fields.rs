@@ -13,6 +13,7 @@ async fn only_a_post_wipes_the_grace_period() {
     let posted = server.post(&format!("{CONFIG_MAPS}?dryRun=All"), &object).await.is(201).json();
     assert!(posted["metadata"]["deletionGracePeriodSeconds"].is_null());
     assert_eq!(posted["metadata"]["resourceVersion"], "1");
+
     let applied = server.apply(&format!("{CONFIG_MAPS}/a"), "tool", &object).await.is(201).json();
     assert_eq!(applied["metadata"]["deletionGracePeriodSeconds"], 5);
     assert_ne!(applied["metadata"]["resourceVersion"], "1");
@@ -55,6 +56,7 @@ async fn the_scale_of_a_custom_resource_needs_replicas_but_ignores_a_patched_uid
         .post(PARTS, &json!({"apiVersion": "example.org/v1", "kind": "Part", "metadata": {"name": "a"}}))
         .await
         .is(201);
+
     server.patch(&path, MERGE, &json!({})).await.is(400);
     server
         .patch(&path, MERGE, &json!({"metadata": {"uid": "other"}, "spec": {"replicas": 0}}))
@@ -83,6 +85,7 @@ async fn a_dry_run_skips_what_the_storage_layer_does() {
     let server = start().await;
     let path = format!("{CONFIG_MAPS}/a");
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+
     for (query, link, key) in [("?dryRun=All", json!("x"), "Key: /configmaps/"), ("", json!(null), "Key: /registry/")] {
         let path = format!("{path}{query}");
         let patched = server
@@ -91,6 +94,7 @@ async fn a_dry_run_skips_what_the_storage_layer_does() {
             .is(200)
             .json();
         assert_eq!(patched["metadata"]["selfLink"], link);
+
         let message = server
             .put(&path, &json!({"metadata": {"name": "a", "uid": "other"}}))
             .await

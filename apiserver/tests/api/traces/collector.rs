@@ -32,6 +32,7 @@ impl Collector {
             address: listener.local_addr().unwrap(),
             received: Arc::default(),
         };
+
         let serving = collector.clone();
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
@@ -48,6 +49,7 @@ impl Collector {
         let body = request.into_body().collect().await.unwrap().to_bytes();
         let export = ExportTraceServiceRequest::decode(&body[EMPTY_MESSAGE.len()..]).unwrap();
         self.received.lock().extend(export.resource_spans);
+
         let trailers = HeaderMap::from_iter([(HeaderName::from_static("grpc-status"), HeaderValue::from(0))]);
         let body = Full::new(Bytes::from_static(EMPTY_MESSAGE)).with_trailers(std::future::ready(Some(Ok(trailers))));
         Ok(http::Response::builder()

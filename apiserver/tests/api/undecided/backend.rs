@@ -36,6 +36,7 @@ impl Backend {
             delay: Mutex::default(),
             delayed_calls: Mutex::default(),
         });
+
         let shared = state.clone();
         let server = TestServer::start_custom(move |connection| {
             let state = shared.clone();
@@ -46,6 +47,7 @@ impl Backend {
                     .await
             }
         });
+
         Backend {
             server: server.await,
             state,
@@ -108,6 +110,7 @@ impl State {
             *self.delayed_calls.lock() += 1;
             tokio::time::sleep(delay).await;
         }
+
         let response = self.respond(&uri, &serde_json::from_slice(&body).unwrap_or_default());
         Ok(http::Response::new(Full::new(response.to_string().into())))
     }
@@ -119,6 +122,7 @@ impl State {
             response["uid"] = request["uid"].clone();
             json!({"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response})
         };
+
         match uri.path() {
             "/.well-known/openid-configuration" => json!({"issuer": url, "jwks_uri": format!("{url}/keys")}),
             "/keys" => json!({"keys": [self.key().public().jwk()]}),

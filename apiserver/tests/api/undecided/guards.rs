@@ -215,6 +215,7 @@ async fn grant_usual_verbs(server: &Server) {
         {"apiGroups": ["*"], "resources": ["*"], "verbs": all_but_update},
         {"apiGroups": ["*"], "resources": ["configmaps", "leases"], "verbs": ["update"]},
     ]);
+
     let binding = json!({
         "metadata": {"name": "usual"}, "roleRef": {"kind": "ClusterRole", "name": "usual"},
         "subjects": [{"kind": "Group", "name": "system:authenticated"}],

@@ -47,6 +47,7 @@ impl Request {
             "impersonate" => Some(("impersonate-user", "carol")),
             _ => (self.method == "PATCH").then_some(("content-type", MERGE)),
         });
+
         let path = format!("{}{}{query}", self.path, if self.path.contains('?') { '&' } else { '?' });
         let body = (!self.body.is_null()).then(|| self.body.to_string());
         let response = server.call_with(self.method, &path, &headers, body).await;
@@ -79,11 +80,13 @@ pub async fn create_objects(server: &Server) {
     let csr = json!({"request": BASE64_STANDARD.encode(csr.pem().unwrap()), "signerName": "a.io/b", "usages": ["client auth"]});
     let mut template = pod(json!({"labels": {"a": "b"}}), "");
     template["spec"]["volumes"] = Value::Null;
+
     let others = [
         (ACCOUNTS, json!({"metadata": {"name": "robot"}})),
         (CONTROLLERS, json!({"metadata": {"name": "c"}, "spec": {"template": template}})),
         (CSRS, json!({"metadata": {"name": "r"}, "spec": csr})),
     ];
+
     let config_maps =
         ["read", "update", "patch", "apply", "delete", "collection"].map(|name| (CONFIG_MAPS, config_map(name)));
     let pods =
@@ -104,6 +107,7 @@ pub fn all() -> Vec<Request> {
     let only = |name: &str| format!("{CONFIG_MAPS}?fieldSelector=metadata.name={name}");
     let mounted = json!({"verb": "get", "resource": "configmaps", "namespace": "default", "name": "read"});
     let of_node = json!({"user": "system:node:n", "groups": ["system:nodes"], "resourceAttributes": mounted});
+
     let owner = json!({"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "1", "blockOwnerDeletion": true});
     let everything = json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]);
     let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"});
@@ -142,6 +146,7 @@ pub fn all() -> Vec<Request> {
         ("self access review", "POST", format!("{AUTHORIZATION}/selfsubjectaccessreviews"), json!({"spec": {"resourceAttributes": {"verb": "ban"}}})),
         ("rules review", "POST", format!("{AUTHORIZATION}/selfsubjectrulesreviews"), json!({"spec": {"namespace": "default"}})),
     ];
+
     table
         .into_iter()
         .map(|(name, method, path, body)| Request { name, method, path, body })

@@ -27,6 +27,7 @@ pub async fn run(mut rest: Rest, namespace: String, operation: Operation) {
         let _ = create(&rest, &collection, &name).await;
         sleep(PAUSE).await;
         rest = rest.new_process();
+
         let began = Instant::now();
         let statistics = &rest.transport.statistics;
         let result = timeout(DEADLINE, get_and_delete(&rest, &collection, &name))

@@ -43,6 +43,7 @@ impl Cluster {
             secret: "keys-<secret>",
         };
         let mut pod = spec.pod("pod-<number>", "load", &format!("{prefix}-<nodeid>"));
+
         // A kubelet gets only the tokens that its Pods ask for.
         let token = json!({"name": "token", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}});
         pod["spec"]["volumes"]
@@ -50,6 +51,7 @@ impl Cluster {
             .context("a Pod without volumes")?
             .push(token);
         pod["spec"]["serviceAccountName"] = "default".into();
+
         let template = protobuf::encode(&pod)?;
         Ok(Cluster {
             nodes,
@@ -73,12 +75,14 @@ impl Cluster {
             Ok(())
         })
         .await?;
+
         run.populate("Services", clients, SERVICES, async |client, n| {
             let spec = json!({"selector": {"app": format!("app-{n}")}, "ports": [{"port": 443}]});
             let service = json!({"metadata": {"name": format!("service-{n}")}, "spec": spec});
             client.create_if_absent(&self.services(), &service).await
         })
         .await?;
+
         let writers: Vec<_> = clients
             .iter()
             .map(|client| client.clone().with_header("accept", MEDIA_TYPE))
@@ -90,6 +94,7 @@ impl Cluster {
                 .map(drop)
         })
         .await?;
+
         let list = clients[0]
             .clone()
             .expect(Method::GET, &format!("{ALL_PODS}?limit=1"), Bytes::new(), &[200])

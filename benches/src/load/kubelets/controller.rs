@@ -30,6 +30,7 @@ impl Controller {
                 () = pods.run() => {}
                 () = self.lead() => {}
             }
+
             // The process exits. The next one waits for the Lease to expire, and then lists.
             self.rest.transport.add(Count::LostElections, 1);
             self.rest = self.rest.new_process();

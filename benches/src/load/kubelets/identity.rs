@@ -46,6 +46,7 @@ impl Users {
         if self.ca.is_none() {
             return Ok(());
         }
+
         bind(client, ADMINISTRATORS, "cluster-admin", json!([{"kind": "Group", "name": ADMINISTRATORS}])).await?;
         let rule = json!({
             "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["get", "update"],

@@ -65,10 +65,12 @@ impl Kubelet {
                 .mounts(node)
                 .map(|path| follow(path).with_timeout(MOUNT_TIMEOUT_SECONDS)),
         );
+
         if let Some(proxy) = proxy {
             proxy.transport.connection().await?;
             others.extend(cluster.proxy_watches(node).map(|path| Reflector::new(&proxy, &path, None)));
         }
+
         join_all(others.iter_mut().chain([&mut pods]).map(Reflector::next)).await;
         let mut informers: JoinSet<()> = others.into_iter().map(Reflector::run).collect();
         informers.spawn(follow_pods(rest.clone(), node, pods));
@@ -105,6 +107,7 @@ impl Kubelet {
         if attempt > 0 {
             self.rest.get(Operation::GetAfterFailure, &node).await?;
         }
+
         let ready = json!({"type": "Ready", "status": "True", "lastHeartbeatTime": now().to_rfc3339()});
         let patch = json!({"status": {"conditions": [ready]}}).to_string();
         self.rest
@@ -123,6 +126,7 @@ impl Kubelet {
         let _turn = self.status_manager.lock().await;
         let path = self.cluster.pod(pod);
         self.rest.get(Operation::GetOwnPod, &path).await?;
+
         let path = format!("{path}/status");
         let patch = pod_status(CONTAINERS, rand::random());
         let write = self.rest.call(Operation::PatchPodStatus, Method::PATCH, &path, patch);

@@ -27,6 +27,7 @@ impl Machine {
         let Some((address, server)) = self.0.zip(server) else {
             return Ok(TcpStream::connect(authority).await?);
         };
+
         let socket = TcpSocket::new_v4()?;
         let mut ports = PORTS.map(|_| rand::random_range(PORTS));
         ensure!(ports.any(|port| socket.bind((address, port).into()).is_ok()), "cannot bind a port of {address}");

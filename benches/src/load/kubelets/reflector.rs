@@ -76,6 +76,7 @@ impl Reflector {
                 Box::pin(self.resume()).await;
                 continue;
             };
+
             match watch.next(&self.rest).await {
                 Ok(Some(event)) => {
                     self.version = event.metadata.resource_version;
@@ -102,6 +103,7 @@ impl Reflector {
         if failure.ends_watch() {
             return;
         }
+
         if !failure.is_retriable() {
             self.needs_list = true;
             self.rest.transport.add(Count::Relists, 1);
@@ -152,6 +154,7 @@ impl Reflector {
         if list.as_ref().is_err_and(|error| Failure::of(error).is_version_unavailable()) {
             list = rest.list_in_pages(collection, "").await;
         }
+
         self.version = list?.metadata.resource_version;
         self.needs_list = false;
         Ok(())
@@ -163,6 +166,7 @@ impl Reflector {
         let least = self.timeout_seconds;
         let seconds = rand::random_range(if self.has_watched { least..2 * least } else { 5..3 * least / 2 });
         self.has_watched = true;
+
         let began = Instant::now();
         let events = self.rest.watch(&watch_path(&self.collection, &start, seconds)).await?;
         Ok(Watch {

@@ -92,6 +92,7 @@ impl Rest {
         let mut body = self
             .send(&Method::GET, path, Bytes::new(), |failure| failure == Failure::Disconnected)
             .await?;
+
         let mut head = Vec::new();
         let mut bytes = 0;
         while let Some(frame) = body.frame().await {

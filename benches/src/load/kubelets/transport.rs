@@ -73,6 +73,7 @@ impl Transport {
             MEDIA_TYPE
         };
         self.add(Count::Requests, 1);
+
         let mut retries = 0..UNPROCESSED_RETRIES_MAX;
         let is_paced = self.is_node() && path.contains("watch=true");
         loop {
@@ -80,6 +81,7 @@ impl Transport {
                 self.connect(true).await?;
                 WATCH_REQUESTS.wait().await;
             }
+
             match self
                 .connect(is_paced)
                 .await?
@@ -105,6 +107,7 @@ impl Transport {
         if let Some(connection) = self.usable_connection() {
             return Ok(connection);
         }
+
         // A dial outlives its request.
         let this = self.clone();
         let dial = tokio::spawn(async move {
@@ -114,6 +117,7 @@ impl Transport {
             // Boxed, so that a waiting dial is small.
             Box::pin(this.dial()).await
         });
+
         tokio::select! {
             result = dial => result??,
             () = connected => {}
@@ -135,6 +139,7 @@ impl Transport {
         let tls = timeout(HANDSHAKE_TIMEOUT, tls_handshake(&self.target, tcp))
             .await
             .context("TLS handshake")??;
+
         self.add(Count::Handshakes, 1);
         if self.usable_connection().is_none() {
             // Boxed, because most dials of a storm do not get here.

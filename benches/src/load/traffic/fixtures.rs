@@ -46,6 +46,7 @@ impl Fixtures {
             secrets: format!("/api/v1/namespaces/{namespace}/secrets"),
             size: args.size,
         };
+
         Fixtures {
             namespace,
             overflow,
@@ -88,6 +89,7 @@ impl Fixtures {
         if find(clients, &self.pod(count - 1)).await?.is_some() {
             return Ok(());
         }
+
         run.populate("Pods", clients, count, async |client, n| {
             let namespace = self.namespace_of(n, PODS);
             client.create_if_absent(&pods(namespace), &self.new_pod(namespace, n, 2)).await
@@ -103,6 +105,7 @@ impl Fixtures {
         {
             return Ok(());
         }
+
         let start = async |client: &mut Client, n| patch_pod_status(client, &self.pod(n), 2, n).await.map(drop);
         run.populate("statuses", clients, count, start).await
     }
@@ -116,6 +119,7 @@ impl Fixtures {
         {
             return Ok(());
         }
+
         create_namespace(&mut clients[0].clone(), &self.informer).await?;
         let create = async |client: &mut Client, n| {
             client.create_if_absent(&collection, &self.new_pod(&self.informer, n, 3)).await
@@ -131,6 +135,7 @@ impl Fixtures {
         {
             return Ok(());
         }
+
         let apply = async |client: &mut Client, n| self.apply_custom(client, n, FIRST_TAG).await.map(drop);
         run.populate("custom resources", clients, CUSTOM_RESOURCES, apply).await
     }
@@ -141,6 +146,7 @@ impl Fixtures {
         client
             .create_if_absent(definitions, &workloads::custom_resource_definition())
             .await?;
+
         let deadline = Instant::now() + ESTABLISH_TIMEOUT;
         for version in ["v1", "v2"] {
             while let Err(error) = client.get(&format!("{}?limit=1", self.custom_resources(version))).await {

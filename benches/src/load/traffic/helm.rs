@@ -25,6 +25,7 @@ impl Releases {
         if clients[0].clone().get(&last).await.is_ok() {
             return Ok(());
         }
+
         let create = async |client: &mut Client, n| {
             let secret = self.secret(n % RELEASES, n / RELEASES, "superseded");
             client.create_if_absent(&self.secrets, &secret).await
@@ -45,6 +46,7 @@ impl Releases {
         let history = format!("{}?labelSelector=name%3Dapp-{release}%2Cowner%3Dhelm", self.secrets);
         let mut bytes = client.get(&history).await?;
         bytes += client.fetch(Method::DELETE, &path(revision), "", Bytes::new()).await?.len() as u64;
+
         for (method, path, revision, status) in [
             (Method::POST, self.secrets.clone(), revision, "pending-upgrade"),
             (Method::PUT, path(previous), previous, "superseded"),

@@ -22,6 +22,7 @@ impl Senders {
         let Some((cert, key)) = args.ca_cert.as_ref().zip(args.ca_key.as_ref()).filter(|_| args.production) else {
             return Ok(Senders { row, controller: target.clone(), ca: None });
         };
+
         let path = format!("/api/v1/namespaces/{}/serviceaccounts/controller/token", args.namespace);
         let response = administrator
             .expect(Method::POST, &path, r#"{"spec":{}}"#.into(), &[201])

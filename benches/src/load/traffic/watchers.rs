@@ -35,12 +35,14 @@ pub async fn start(
             .collect(),
         _ => return Ok(watchers),
     };
+
     let list = client
         .expect(Method::GET, &fixtures.core("pods?limit=1"), Bytes::new(), &[200])
         .await?;
     let version = list["metadata"]["resourceVersion"]
         .as_str()
         .context("a list without resourceVersion")?;
+
     for (number, (path, events)) in (0..).zip(watches) {
         let node = if row == Row::PatchStatusWatchedByNode {
             senders.node(&fixtures.node(number)).await?
@@ -51,6 +53,7 @@ pub async fn start(
             Some(node) => node,
             None => senders.controller().await?,
         };
+
         let mut watch = open(&mut client, &path, &format!("resourceVersion={version}")).await?;
         let mut version = version.to_owned();
         watchers.spawn(async move {
@@ -93,6 +96,7 @@ pub async fn sync(client: &mut Client, collection: &str, expected: u64) -> Resul
         objects += 1;
         total += event.bytes;
     }
+
     ensure!(objects == expected, "{collection} has {objects} objects, not {expected}");
     Ok(total)
 }

@@ -68,6 +68,7 @@ pub async fn run(args: RunArgs, connection: &ConnectionArgs, out: Output) -> Res
         backup_name,
         take_over,
     } = args;
+
     let location = super::locate(&location)?;
     let client = Client::new(connection)?;
     let report = |event| print_event(&event, out);
@@ -79,6 +80,7 @@ pub async fn run(args: RunArgs, connection: &ConnectionArgs, out: Output) -> Res
         new_base,
         take_over,
     };
+
     let writer = Writer::new(location, options, &report);
     let members = RefCell::default();
     let connect = async || {
@@ -86,6 +88,7 @@ pub async fn run(args: RunArgs, connection: &ConnectionArgs, out: Output) -> Res
             .await
             .map_err(|error| Status::unavailable(format!("{error:#}")))
     };
+
     writer.run(connect, &signals::shutdown()?).await.map_err(|error| match &error {
         Error::Store(status) if status.code() == Code::PermissionDenied => {
             anyhow!("{error}. Pass store/backup.crt and store/backup.key of `kuorum pki init` as --cert and --key")
@@ -131,6 +134,7 @@ async fn connect_through(client: &Client, url: &str) -> Result<(Channel, Vec<Mem
             .and_then(|m| m.client_urls.first())
             .map(|url| &**url),
     };
+
     let channel = client
         .channel(leader.with_context(|| format!("{url} has no leader"))?, None)
         .await?;

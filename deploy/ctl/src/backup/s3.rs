@@ -36,11 +36,13 @@ pub fn locate(url: &str, env: impl Fn(&str) -> Option<String>) -> Result<Locatio
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     ensure!(is_plain && !bucket.is_empty(), "expected s3://BUCKET/PREFIX");
+
     let credentials = env("AWS_ACCESS_KEY_ID").zip(env("AWS_SECRET_ACCESS_KEY"));
     let (key_id, secret) = credentials.context("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to use a bucket")?;
     let region = env("AWS_REGION")
         .or_else(|| env("AWS_DEFAULT_REGION"))
         .unwrap_or_else(|| "us-east-1".into());
+
     let token = env("AWS_SESSION_TOKEN");
     // `object_store` panics on what it cannot put into a header.
     let header_parts = format!("{key_id}{region}{}", token.as_deref().unwrap_or_default());
@@ -57,6 +59,7 @@ pub fn locate(url: &str, env: impl Fn(&str) -> Option<String>) -> Result<Locatio
         certificate_authority,
         ..Kubeconfig::default()
     };
+
     let client = Client::with_route(Route { protocols: Protocols::Http1, ..Route::DIRECT }, &server)?;
     let mut builder = AmazonS3Builder::new()
         .with_http_connector(Outbound(client))
@@ -69,6 +72,7 @@ pub fn locate(url: &str, env: impl Fn(&str) -> Option<String>) -> Result<Locatio
     if let Some(token) = token {
         builder = builder.with_token(token);
     }
+
     let full = Arc::new(builder.clone().with_checksum_algorithm(Checksum::SHA256).build()?);
     let basic = Arc::new(builder.with_disable_bulk_delete(true).build()?);
     Ok(Location::bucket(Clients { full, basic }, prefix, url))
@@ -84,6 +88,7 @@ fn check_endpoint(endpoint: &str, allow_http: bool) -> Result<()> {
         .ok()
         .filter(is_server)
         .context("AWS_ENDPOINT_URL must be like https://HOST:PORT")?;
+
     let is_loopback = uri.host().is_some_and(is_loopback_host);
     ensure!(
         uri.scheme_str() == Some("https") || is_loopback || allow_http,
@@ -141,6 +146,7 @@ mod tests {
             ("AWS_SECRET_ACCESS_KEY", "s3cret"),
             ("AWS_ENDPOINT_URL", "http://127.0.0.1:1"),
         ];
+
         for (url, name, value, expected) in [
             ("s3://b/p", "AWS_ACCESS_KEY_ID", None, "set AWS_ACCESS_KEY_ID"),
             ("s3://b/p", "AWS_SECRET_ACCESS_KEY", None, "set AWS_ACCESS_KEY_ID"),

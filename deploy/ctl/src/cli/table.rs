@@ -35,6 +35,7 @@ impl fmt::Display for Table {
             writeln!(f, "+")
         };
         rule(f)?;
+
         for (index, row) in self.rows.iter().enumerate() {
             for (cell, width) in row.iter().zip(&widths) {
                 write!(f, "| {cell:width$} ")?;

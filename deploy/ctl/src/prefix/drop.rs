@@ -34,6 +34,7 @@ pub async fn run(args: DropArgs, client: &Client, out: Output) -> Result<()> {
     if cluster.is_none() {
         check_other_keys(&overview, &args)?;
     }
+
     let recursive = args.recursive || overview.owns_nested(prefix);
     let nested = overview.nested(prefix);
     let (dropped, kept) = if recursive { (nested, Vec::new()) } else { (Vec::new(), nested) };
@@ -43,6 +44,7 @@ pub async fn run(args: DropArgs, client: &Client, out: Output) -> Result<()> {
     if recursive {
         check_no_nested_front_ends(&statuses, prefix)?;
     }
+
     let own = cluster.map_or_else(|| format!("all keys under {prefix}"), describe);
     let with = describe_nested(&dropped);
     args.confirmation.ask(&format!("deletes {own}{with}")).await?;
@@ -60,6 +62,7 @@ pub async fn run(args: DropArgs, client: &Client, out: Output) -> Result<()> {
             "keptNested": kept,
         })),
     }
+
     if !kept.is_empty() {
         let names = name_some(&kept, kept.len() as u64);
         eprintln!("Warning: the nested clusters {names} remain. `--recursive` drops them too.");
@@ -90,6 +93,7 @@ async fn remove(leader: &mut PrefixService, prefix: &Prefix, recursive: bool, ke
             }
         };
         let mut reports = timeout.limit(started).await??.into_inner();
+
         loop {
             match timeout
                 .next(&mut reports)
@@ -101,6 +105,7 @@ async fn remove(leader: &mut PrefixService, prefix: &Prefix, recursive: bool, ke
             }
         }
     };
+
     match dropping.await {
         Err(status) if status.code() == Code::Unimplemented => {
             bail!("{}: upgrade this member for --recursive", leader.endpoint)

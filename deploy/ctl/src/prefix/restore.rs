@@ -66,6 +66,7 @@ impl Source {
         for record in contents.records(b"") {
             clusters.extend(Prefix::identified_by(&record?.key));
         }
+
         let names = clusters.iter().map(Prefix::to_string).collect::<Vec<_>>().join(", ");
         let from = match (args.from_prefix.as_ref().or(args.etcd_prefix.as_ref()), clusters.first()) {
             (_, None) => bail!("the snapshot holds no cluster"),
@@ -74,6 +75,7 @@ impl Source {
             (None, Some(only)) if clusters.len() == 1 => only.clone(),
             (None, Some(_)) => bail!("the snapshot has several clusters; name one with --from-prefix: {names}"),
         };
+
         let incomplete_key = from.key(INCOMPLETE_KEY);
         let found = contents.records(&incomplete_key).next().transpose()?;
         ensure!(
@@ -109,6 +111,7 @@ impl Source {
                 first.get_or_insert(key);
             }
         }
+
         if let Some(key) = first {
             eprintln!(
                 "Warning: the snapshot's keys outside {} are left out. Of those, {count} belong to no cluster, such as \
@@ -126,6 +129,7 @@ impl Source {
         if overview.owns_nested(&self.to) {
             clusters.retain(|cluster| !self.to.contains(cluster.as_bytes()));
         }
+
         clusters.insert(self.to.clone());
         self.records().try_fold((0, 0), |(keys, bytes), record| {
             let record = record?;
@@ -150,10 +154,12 @@ impl Source {
             let sent = timeout.limit(steps.send(RestorePrefixRequest { request: Some(step) })).await;
             sent.map(|sent| sent.is_ok()).map_err(|status| anyhow!("{}", status.message()))
         };
+
         let bar = progress_bar(keys)?;
         let mut chunk = RecordChunk::default();
         let mut bytes = 0;
         send(Step::Begin(begin)).await?;
+
         for record in self.records() {
             let record = record?;
             if chunk.records.len() == TXN_OPS_MAX || bytes + size(&record) > CHUNK_BYTES_MAX {
@@ -163,9 +169,11 @@ impl Source {
                     return Ok(());
                 }
             }
+
             bytes += size(&record);
             chunk.records.push(record);
         }
+
         send(Step::Chunk(chunk)).await?;
         send(Step::End(End {})).await?;
         Ok(())
@@ -186,6 +194,7 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
     let existing = overview.find(to);
     let complete = existing.filter(|cluster| !cluster.incomplete);
     ensure!(complete.is_none() || args.overwrite, "a cluster has the prefix {to} already: --overwrite replaces it");
+
     let statuses = member_statuses(client).await?;
     check_no_front_ends(&statuses, to)?;
     let mut nested = Vec::new();
@@ -193,6 +202,7 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
         check_no_nested_front_ends(&statuses, to)?;
         nested = overview.nested(to);
     }
+
     let freed_bytes = existing.iter().chain(&nested).map(|cluster| cluster.bytes).sum();
     check_room(&statuses, bytes.saturating_sub(freed_bytes))?;
     let left_out = source.report_left_out()?;
@@ -208,6 +218,7 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
         source_revision,
         overwrite: complete.is_some(),
     };
+
     let mut leader = overview.leader;
     let (steps, receiver) = mpsc::channel(2);
     let restored = {
@@ -221,10 +232,12 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
             }
         }
     };
+
     let PrefixProgress { keys, revision } =
         restored.map_err(|status| unfinished("restore", &leader, status))?.into_inner();
     let from = source.from.to_string();
     let to = to.to_string();
+
     match out {
         Output::Table => {
             println!("Restored the cluster {to} ({keys} keys, {}) at revision {revision}", format_bytes(bytes))

@@ -60,6 +60,7 @@ fn local_group_versions(api: &ApiClient) -> Result<Vec<(String, String)>> {
         .filter(|spec| spec.service().is_object())
         .map(|spec| (spec.group(), spec.version()))
         .collect();
+
     let groups = call(api, Method::GET, "/apis", None)?;
     let mut local = vec![(String::new(), "/api/v1".to_owned())];
     for group in APIGroupList::of(&groups).groups() {

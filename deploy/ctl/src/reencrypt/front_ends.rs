@@ -31,6 +31,7 @@ pub fn check(api: &ApiClient, keys: &WriteKeys, targets: &[Target]) -> Result<()
         if problems.is_empty() {
             return Ok(());
         }
+
         ensure!(
             started.elapsed() < RELOAD_TIMEOUT,
             "{}. Keep the old key, give every front-end this file, and run this again. If a front-end is gone for good, \
@@ -51,6 +52,7 @@ fn problems(list: &Value, keys: &WriteKeys, targets: &[Target]) -> Vec<String> {
     if running.is_empty() {
         return vec!["no front-end has an identity Lease (see --skip-front-end-check)".to_owned()];
     }
+
     let describe = |lease: &Lease| {
         let problem = difference(annotation(lease, WRITE_KEYS_ANNOTATION), keys, targets)?;
         let address = annotation(lease, ADDRESS_ANNOTATION);
@@ -70,6 +72,7 @@ fn difference(published: &str, keys: &WriteKeys, targets: &[Target]) -> Option<S
     let Ok(published) = serde_json::from_str::<WriteKeys>(published) else {
         return Some("does not publish its keys: upgrade it, or see --skip-front-end-check".to_owned());
     };
+
     targets.iter().find_map(|Target { resource, .. }| {
         let name = resource.name();
         let used = published.get(&resource.prefix());

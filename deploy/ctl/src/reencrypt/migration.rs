@@ -69,12 +69,14 @@ impl<'a> Migrator<'a> {
         let created = Instant::now();
         let mut remaining = None;
         let mut progressed = created;
+
         loop {
             let migration = call(self.api, Method::GET, path, None)?;
             let message = |state| condition(Migration::of(&migration), state).map(|found| found.message().to_owned());
             if let Some(outcome) = message(SUCCEEDED).map(Ok).or_else(|| message(FAILED).map(Err)) {
                 return Ok(outcome);
             }
+
             match message(RUNNING) {
                 Some(message) => {
                     view.show(&message);
@@ -118,6 +120,7 @@ impl ProgressView {
         let Some(Running { remaining, total, error }) = Running::parse(message) else {
             return;
         };
+
         let resource = self.bar.message();
         let done = total.saturating_sub(remaining);
         self.bar.set_length(total as u64);
@@ -127,6 +130,7 @@ impl ProgressView {
                 .suspend(|| eprintln!("{resource}: retrying after an error: {}", printable(error)));
             error.clone_into(&mut self.printed_error);
         }
+
         if self.bar.is_hidden() && self.printed_at.elapsed() >= PRINT_INTERVAL {
             eprintln!("{resource}: {done}/{total} objects");
             self.printed_at = Instant::now();

@@ -54,6 +54,7 @@ impl ConversionArgs {
         } else {
             OnUnreadable::Stop
         };
+
         let encryption = load_keys(self.encryption_provider_config.as_deref())?;
         Ok(Options {
             prefix: self.etcd_prefix.clone().unwrap_or_default(),
@@ -72,6 +73,7 @@ impl ConversionArgs {
             {
                 return Err(anyhow!("--etcd-servers-overrides names two places for {resource}"));
             }
+
             match etcds.iter_mut().find(|(other, _)| other == location) {
                 Some((_, resources)) => resources.push(resource.clone()),
                 None => etcds.push((location.as_str(), vec![resource.clone()])),

@@ -59,6 +59,7 @@ impl Etcd {
         if !is_url(location) {
             return Self::from_file(Path::new(location), expect_hash, interrupted);
         }
+
         let mut failures = Vec::new();
         for url in location.split(';') {
             let (endpoint, route) = endpoint(url, connection)?;

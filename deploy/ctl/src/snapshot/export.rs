@@ -41,6 +41,7 @@ fn export(args: &ExportArgs, file: &Path, interrupted: CancellationToken, out: O
     let options = args.conversion.options()?;
     let name = args.file.display().to_string();
     ensure!(!is_etcd_file(file).with_context(|| name.clone())?, "{name} is a file of etcd's already");
+
     let files = output_files(args)?;
     let scratch_beside = args.out.clone().unwrap_or_else(|| std::env::temp_dir().join("export"));
     let contents = Contents::open(file, &scratch_beside).with_context(|| name.clone())?;
@@ -49,6 +50,7 @@ fn export(args: &ExportArgs, file: &Path, interrupted: CancellationToken, out: O
         files,
         progress: progress_bar(contents.info().keys)?,
     };
+
     let report = with_advice(kuorum_migration::export(&Snapshot { contents, name, interrupted }, options, &mut sink))?;
     let names: Vec<String> = sink.files.iter().rev().map(|file| file.path.display().to_string()).collect();
     for file in sink.files {
@@ -56,6 +58,7 @@ fn export(args: &ExportArgs, file: &Path, interrupted: CancellationToken, out: O
             .finish(report.revision)
             .with_context(|| file.path.display().to_string())?;
     }
+
     drop(sink.progress);
     let summary = (!names.is_empty()).then(|| format!("Snapshot of etcd saved at {}", names.join(", ")));
     report::print(&report, summary.as_deref(), None, &args.conversion, out)
@@ -69,6 +72,7 @@ fn output_files(args: &ExportArgs) -> Result<Vec<OutputFile>> {
         ensure!(Some(Path::new(location)) != args.out.as_deref(), "{location} is named twice");
         targets.push((Path::new(location), Some(resources)));
     }
+
     targets.extend(args.out.as_deref().map(|path| (path, None)));
     let create = |(path, resources): (&Path, _)| {
         let writer = Writer::create(path).with_context(|| path.display().to_string())?;

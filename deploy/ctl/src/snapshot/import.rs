@@ -35,6 +35,7 @@ pub async fn run(args: ImportArgs, connection: &ConnectionArgs, out: Output) -> 
         let parent = parent_of(file);
         ensure!(parent.is_dir(), "{} is not a directory", parent.display());
     }
+
     let job = Job {
         source: args.source,
         target: args.file.map(Target::File),
@@ -74,6 +75,7 @@ impl Job {
             .into_iter()
             .chain(overrides.iter().map(|other| other.0))
             .collect();
+
         if self.for_several_members {
             ensure!(
                 !locations.iter().copied().any(is_url),
@@ -82,6 +84,7 @@ impl Job {
             );
             options.encryption.require_reproducible();
         }
+
         let open = |location| Etcd::open(location, connection, self.expect_hash, interrupted.clone());
         let etcds = locations.into_iter().map(open).collect::<Result<Vec<_>>>()?;
         let overrides = overrides
@@ -98,6 +101,7 @@ impl Job {
             .zip(sink.builder)
             .map(|(target, builder)| target.write(builder, report.revision))
             .transpose()?;
+
         drop(sink.progress);
         let summary = target.map(Target::summary);
         report::print(&report, summary.as_deref(), info.as_ref(), &self.conversion, out)

@@ -46,10 +46,12 @@ impl ClusterData {
             moment::restore_quietly(&opened, &options).await?;
             return Ok(format!("a continuous backup, up to {}", opened.1.moment));
         }
+
         ensure!(
             !self.source.is_dir(),
             "{name} is neither a snapshot file nor a continuous backup. Of a stopped etcd, name member/snap/db"
         );
+
         if is_etcd_file(&self.source).with_context(|| name.clone())? {
             let report = self.import(Some(options)).await?.report;
             if let Some(first) = report.unreadable.first() {
@@ -59,6 +61,7 @@ impl ClusterData {
             }
             return Ok(format!("a snapshot of etcd, at revision {}", report.revision));
         }
+
         let source = self.source.clone();
         let info = run_blocking(move |_| match snapshot::restore(&source, &options) {
             Err(Error::Corrupt(reason)) if !source.is_file() => bail!("{reason}, and {NO_PIPE}"),
@@ -85,6 +88,7 @@ impl ClusterData {
                 encryption,
                 on_unreadable: OnUnreadable::Keep,
             };
+
             let etcd = Etcd::from_file(&data.source, true, interrupted)?;
             let builder = target.as_ref().map(|target| Builder::beside(&target.data_dir)).transpose()?;
             let mut sink = BuilderSink::new(builder, etcd.key_count())?;

@@ -14,6 +14,7 @@ pub fn print(loss: &Loss) {
         let before = range.before.as_deref().map_or_else(|| "the end".to_owned(), text);
         println!("Damaged range: between {after} and {before}");
     }
+
     for key in &loss.keys {
         println!("Lost key: {}", text(key));
     }
@@ -43,6 +44,7 @@ pub fn summary(loss: &Loss) -> String {
         Some(entries) => format!(", and lacks the writes at the end of the Raft log (entries: {entries})"),
         None => ", and lacks the writes that only the Raft log has".to_owned(),
     };
+
     let outdated = if loss.may_be_outdated {
         " The database's manifest is damaged, so any key may be outdated."
     } else {

@@ -49,6 +49,7 @@ impl MomentArgs {
             ensure!(!source.is_dir(), "{name} is neither a snapshot file nor a continuous backup. {advice}");
             return Ok(None);
         }
+
         let (backup, point) = self.open(&name).await?;
         let interrupted = signals::shutdown()?;
         let saved = interrupted
@@ -72,6 +73,7 @@ impl MomentArgs {
         if let (When::Latest, Err(error)) = (self.when(), point.range.check_complete()) {
             bail!("{error}. To do without them, use --revision {}", point.moment.revision);
         }
+
         if let Some(warning) = clock_warning(point.range.last.time_ms, now_ms()) {
             eprintln!("Warning: {warning}");
         }
@@ -122,6 +124,7 @@ pub async fn restore(location: &str, moment: &MomentArgs, options: &RestoreOptio
         print_json(&json);
         return Ok(());
     }
+
     println!("Restored member {} into {}, up to {}", options.name, options.data_dir.display(), point.moment);
     print_info(&info, out);
     if options.initial_cluster.len() > 1 && moment.revision.is_none() {

@@ -47,9 +47,11 @@ pub fn print(
             }
         }
     }
+
     for warning in warnings(report) {
         eprintln!("Warning: {}", printable(&warning));
     }
+
     let unreadable = report.unreadable.len();
     ensure!(
         unreadable == 0 || args.skip_unreadable,
@@ -83,6 +85,7 @@ fn details(report: &Report) -> String {
             lines.push(format!("{label}: {count}"));
         }
     }
+
     lines.extend(
         report
             .kubernetes_version
@@ -91,6 +94,7 @@ fn details(report: &Report) -> String {
     );
     lines.extend(group_lines("Kept as they are", &report.kept));
     lines.extend(group_lines("Left out", &report.left_out));
+
     if !report.unreadable.is_empty() {
         lines.extend([String::new(), "Cannot be converted:".to_owned()]);
         lines.extend(
@@ -110,6 +114,7 @@ fn group_lines(title: &str, groups: &KeyGroups) -> Vec<String> {
         if reason.replace(group.reason) != Some(group.reason) {
             lines.extend([String::new(), format!("{title} ({}):", group.reason.description())]);
         }
+
         lines.extend(group.examples.iter().map(|key| format!("  {key}")));
         match group.count - group.examples.len() as u64 {
             0 => {}
@@ -129,11 +134,13 @@ fn warnings(report: &Report) -> Vec<String> {
             let count = counts.decrypted;
             warnings.push(format!("the first provider for {name} is identity. Values no longer encrypted: {count}."));
         }
+
         if !counts.dropped_fields.is_empty() {
             let fields = list(&counts.dropped_fields, true);
             warnings.push(format!("{name} had fields that the current API lacks, which are dropped: {fields}."));
         }
     }
+
     for prefix in &report.other_clusters {
         warnings.push(format!(
             "the cluster below {prefix} is not converted. That takes a run with --etcd-prefix={prefix}."

@@ -57,6 +57,7 @@ pub async fn run(args: RestoreArgs, connection: &ConnectionArgs, out: Output) ->
         initial_cluster,
         initial_cluster_token: args.initial_cluster_token,
     });
+
     let source = args.file.display().to_string();
     let etcd_flag = args
         .conversion
@@ -68,6 +69,7 @@ pub async fn run(args: RestoreArgs, connection: &ConnectionArgs, out: Output) ->
         }
         return moment::restore(&source, &args.moment, &options.context("--data-dir is required")?, out).await;
     }
+
     if is_url(&source) || args.file.is_dir() || is_etcd_file(&args.file).with_context(|| source.clone())? {
         options.as_ref().map(RestoreOptions::check).transpose()?;
         let target = options.map(Target::Member);
@@ -81,6 +83,7 @@ pub async fn run(args: RestoreArgs, connection: &ConnectionArgs, out: Output) ->
         };
         return job.run(connection, out).await;
     }
+
     if let Some(flag) = etcd_flag {
         // A damaged file of etcd's ends up here too.
         snapshot::status(&args.file).with_context(|| format!("{source} is not a snapshot of etcd"))?;
@@ -110,6 +113,7 @@ impl RestoreArgs {
             };
             members.insert(self.name.clone(), urls);
         }
+
         if let Some(urls) = members.get(&self.name).filter(|_| !self.peer_urls.is_empty()) {
             ensure!(
                 BTreeSet::from_iter(urls) == BTreeSet::from_iter(&self.peer_urls),

@@ -108,6 +108,7 @@ fn print_result(file: &Path, saved: &Saved, out: Output) {
     let revision = saved
         .revision
         .map_or_else(String::new, |revision| format!(" at revision {revision}"));
+
     let last_entry = saved.local_log.and_then(|log| log.last);
     if let Some(LogId { term, index, .. }) = last_entry {
         eprintln!(
@@ -115,6 +116,7 @@ fn print_result(file: &Path, saved: &Saved, out: Output) {
              {source}, and lacks any writes that did not reach that member. The log ends at term {term}, index {index}."
         );
     }
+
     match out {
         Output::Table => {
             println!("Snapshot saved at {} ({}, from {source}){revision}", file.display(), format_bytes(saved.size));
@@ -145,6 +147,7 @@ async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<S
         .limit(member.client.save(PrefixRequest { prefix: prefix.to_string() }))
         .await
         .flatten();
+
     let mut chunks = response.map_err(|status| member.error(status))?.into_inner();
     let mut builder = Builder::beside(file)?;
     let mut revision = 0;
@@ -152,6 +155,7 @@ async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<S
         revision = chunk.revision;
         chunk.records.iter().try_for_each(|record| builder.put(record))?;
     }
+
     builder.save(revision, file)?;
     let size = file.metadata().with_context(|| format!("read {}", file.display()))?.len();
     Ok(Saved {
@@ -170,6 +174,7 @@ fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Re
         true => LocalSnapshot::salvage(data_dir, &temporary, skip_log),
         false => LocalSnapshot::of_directory(data_dir, &temporary, skip_log).map(|snapshot| (snapshot, None)),
     };
+
     let (mut snapshot, loss) = read.map_err(|error| {
         let text = error.to_string();
         let is_in_database = text.contains(".sst") || text.contains("state machine") || text.contains("MANIFEST");
@@ -185,9 +190,11 @@ fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Re
         };
         anyhow!("{error}{advice}")
     })?;
+
     if snapshot.is_corrupt {
         eprintln!("Warning: this member has the alarm CORRUPT. Prefer the directory of another member.");
     }
+
     let size = io::copy(&mut snapshot, file).with_context(|| format!("write {}", file.path().display()))?;
     Ok(Saved {
         source: ("data_dir", data_dir.display().to_string()),
@@ -210,11 +217,14 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
         "no member responded: {}. If none can be started, save from a stopped member with --data-dir",
         failures.join("; ")
     );
+
     // Otherwise the quorum of a new, empty cluster would be preferred to the survivor of the old one.
     history::check_same(&members)?;
+
     // Members without a leader are asked too, because they wait for an election that is in progress.
     members.sort_by_key(|(endpoint, status)| (client.has_failed(endpoint), status.leader_id == 0));
     let mut without_quorum: Vec<(&String, u64)> = Vec::new();
+
     for (endpoint, status) in &members {
         let member = (endpoint, status.revision);
         match Download::start(client, endpoint, false)
@@ -229,9 +239,11 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
             }
         }
     }
+
     if require_quorum && !without_quorum.is_empty() {
         bail!("no quorum, and --require-quorum forbids saving one member's own data: {}", failures.join("; "));
     }
+
     let mut downloads = Vec::new();
     for (endpoint, revision) in without_quorum {
         match Download::start(client, endpoint, true)
@@ -242,6 +254,7 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
             Err(status) => failures.push(rpc_error(endpoint, status).to_string()),
         }
     }
+
     let best = downloads
         .into_iter()
         .max_by_key(Download::rank)
@@ -297,6 +310,7 @@ impl Download {
         let local_log = chunk.local_log;
         let mut digest = digest::Context::new(&SHA256);
         let mut size = 0_u64;
+
         loop {
             ensure!(chunk.offset == size, "{endpoint}: a snapshot chunk is missing at byte {size}");
             ensure!(
@@ -307,12 +321,15 @@ impl Download {
             size += chunk.data.len() as u64;
             file.write_all(&chunk.data)
                 .with_context(|| format!("write {}", file.path().display()))?;
+
             if !chunk.sha256.is_empty() {
                 break;
             }
+
             let next = timeout.next(&mut rest).await.map_err(|status| rpc_error(&endpoint, status))?;
             chunk = next.with_context(|| format!("{endpoint}: the snapshot ended early, after {size} bytes"))?;
         }
+
         ensure!(*digest.finish().as_ref() == chunk.sha256[..], "{endpoint}: snapshot digest mismatch");
         Ok(Saved {
             source: ("endpoint", endpoint),

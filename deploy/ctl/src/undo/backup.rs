@@ -63,6 +63,7 @@ impl Source for BackupSource {
             range: self.range_of(revision)?.clone(),
         };
         let mut state = self.wait(self.backup.state(&point, self.filter(keys)))?;
+
         while let Some(records) = self.wait(state.next())? {
             for Record { key, value, create_revision, mod_revision, .. } in records {
                 visit(Change {

@@ -71,12 +71,14 @@ pub async fn run(args: HistoryArgs, connection: &ConnectionArgs, out: Output) ->
         secrets: args.show_secrets,
         managed_fields: args.show_managed_fields,
     };
+
     let source = args.source.open(connection, args.moment).await?;
     let show = move |reader: &Reader, revision: Option<u64>, spinner: &ProgressBar| {
         let id = reader.resolve(&object_name(&object), &namespace)?;
         let Some(revision) = revision else {
             return list(reader, &id, diff.then_some(view), spinner, out);
         };
+
         let object = view.show(&reader.object_at(&id, revision)?);
         spinner.finish_and_clear();
         match (output, out) {
@@ -105,21 +107,25 @@ fn list(reader: &Reader, id: &ObjectId, diff: Option<View>, spinner: &ProgressBa
             diff: diff.map(|view| view.diff(old.filter(|_| version.unreadable.is_none()), version.readable())),
             unreadable: version.unreadable.clone(),
         };
+
         has_readable |= version.readable().is_some();
         last_cause = version.unreadable.clone().or(last_cause.take());
         match (&entry.diff, out) {
             (Some(diff), Output::Table) => spinner.suspend(|| print_diff(&entry, diff)),
             _ => entries.push(entry),
         }
+
         previous = Some(version);
         Ok(())
     })?;
     spinner.finish_and_clear();
+
     match out {
         Output::Json => print_json(&json!(entries)),
         Output::Table if diff.is_none() => print_table(&entries),
         Output::Table => {}
     }
+
     match last_cause.filter(|_| !has_readable) {
         Some(cause) => Err(Error::Unreadable { id: id.clone(), cause }.into()),
         None => Ok(()),
@@ -137,6 +143,7 @@ fn print_table(entries: &[Entry]) {
         let [time, manager] = [time.as_deref(), manager].map(|text| text.unwrap_or("-").to_owned());
         table.row([revision.to_string(), time, (*operation).to_owned(), manager]);
     }
+
     print!("{table}");
     for cause in BTreeSet::from_iter(entries.iter().filter_map(|entry| entry.unreadable.as_deref())) {
         println!("A version is unreadable because {}.", printable(cause));
@@ -154,6 +161,7 @@ fn print_diff(Entry { revision, time, operation, manager, unreadable, .. }: &Ent
     if let Some(cause) = unreadable {
         println!("This version is unreadable because {}.", printable(cause));
     }
+
     for line in diff.lines() {
         let text = style(printable(line));
         match line.chars().next() {

@@ -86,6 +86,7 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
         confirmation,
         ..
     } = args;
+
     let connection = &args.source.connection(connection, args.kubeconfig.as_deref())?;
     let api = ApiClient::new(connection.kubeconfig(args.kubeconfig))?;
     let is_from_store = args.source.backup.is_none();
@@ -98,6 +99,7 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
         } else {
             object_name(&object)
         };
+
         let target = reader.resolve(&name, namespace)?;
         let mut selection = select(reader, &target, revision, skip_unreadable)?;
         if is_cut_short {
@@ -106,6 +108,7 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
                 .push("the backup lacks a file, so later versions and deletions are unknown".to_owned());
             selection.is_partial = true;
         }
+
         match check_cluster(reader, &selection, &api) {
             Err(Error::OtherCluster(mismatch)) if allowed.other_cluster => selection.warnings.push(mismatch),
             result => result?,
@@ -120,6 +123,7 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
     if let Some(path) = &args.output_file {
         save(&plan, path).with_context(|| format!("--output-file {}", path.display()))?;
     }
+
     let mut retained = Vec::new();
     if !dry_run && !plan.endangered.is_empty() {
         (plan, api, retained) = retain(plan, selection.clone(), api, confirmation).await?;
@@ -128,6 +132,7 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
             "--wait is refused, since the end of the deletion would delete data: set Retain as the warnings say"
         );
     }
+
     if args.wait {
         // Not one of the runtime's threads, for which the process would wait after a signal.
         let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -142,16 +147,19 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
     if is_from_store && plan.steps.iter().any(|step| matches!(step.action, Action::Blocked(_))) {
         report.warnings.push(expiry_warning(&selection));
     }
+
     match out {
         Output::Table => print!("{}", report.plan()),
         Output::Json if applies && !confirmation.yes => eprint!("{}", report.plan()),
         Output::Json => {}
     }
+
     if applies {
         confirmation.ask(&format!("{} at {}", report.effect(), api.server)).await?;
         api.progress = progress_bar("recovering", plan.steps.len())?;
         report.record(tokio::task::spawn_blocking(move || plan.apply(&api)).await?);
     }
+
     match out {
         Output::Json => print_json(&report.to_json(dry_run)),
         Output::Table if dry_run => println!("This was a dry run, so nothing has changed."),
@@ -185,6 +193,7 @@ async fn retain(
         warn(&format!("nothing is retained: {refusal}"));
         return Ok((plan, api, Vec::new()));
     }
+
     tokio::task::spawn_blocking(move || {
         let mut retained = Vec::new();
         for endangered in &plan.endangered {
@@ -193,6 +202,7 @@ async fn retain(
                 Err(error) => warn(&error.to_string()),
             }
         }
+
         eprintln!("Retained {} of {}.", retained.len(), objects(plan.endangered.len()));
         Ok((plan.renew(&selection, &api)?, api, retained))
     })
@@ -209,6 +219,7 @@ fn wait(mut plan: Plan, selection: &Selection, api: &mut ApiClient) -> Plan {
         let Some(id) = plan.terminating().next().map(|step| step.id.clone()) else {
             return plan;
         };
+
         // Another deletion may have begun meanwhile.
         plan.endangered.iter().for_each(|endangered| warn(&endangered.warning()));
         eprintln!("Waiting until {id} is gone. The objects are in memory.");

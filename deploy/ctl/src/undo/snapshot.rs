@@ -32,6 +32,7 @@ impl SnapshotSource {
             None if path.is_file() => Contents::open(path, &std::env::temp_dir()),
             None => return Ok(None),
         };
+
         let contents = contents.map_err(|error| match error {
             engine::Error::InUse(_) => anyhow!("{error}: omit --backup to read the running store's history"),
             error => error.into(),

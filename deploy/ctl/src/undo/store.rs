@@ -58,6 +58,7 @@ impl Member {
                     .await
                     .map_err(|status| rpc_error(&endpoint, status))?;
             }
+
             let retention = Some(Duration::from_millis(status.retention_ms)).filter(|retention| !retention.is_zero());
             Ok(Self {
                 endpoint,
@@ -106,6 +107,7 @@ impl StoreSource {
             Code::Unimplemented => return Err(Error::Source(format!("{endpoint}: upgrade this member first"))),
             _ => rpc_error(&endpoint, status),
         };
+
         let next = async {
             ensure!(self.spinner.suspend(|| self.client.can_fail_over(&error)), "{error}");
             let next = Member::connect(&self.client).await?;

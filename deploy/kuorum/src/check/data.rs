@@ -25,6 +25,7 @@ pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Re
     let import = &survey.report;
     let mut unreadable: Vec<_> = import.unreadable.iter().collect();
     unreadable.sort_by_key(|value| &value.cause);
+
     for alike in unreadable.chunk_by(|a, b| a.cause == b.cause) {
         let count = alike.len();
         let first = &alike[0];
@@ -34,6 +35,7 @@ pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Re
             format!("values that cannot be converted: {count}, such as {}: {}", first.key, first.cause),
         );
     }
+
     let unserved = unserved_resources(config, release)?;
     for (name, counts) in &import.resources {
         let mut warn =
@@ -41,6 +43,7 @@ pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Re
         if counts.crd_missing {
             warn("has no CRD, and is kept but not served");
         }
+
         if unserved.contains(name) {
             warn("is kept, but served only if --runtime-config and --feature-gates turn it on");
         }
@@ -49,6 +52,7 @@ pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Re
             warn(&format!("would lose fields that the current API lacks: {}", fields.join(", ")));
         }
     }
+
     for group in import.kept.iter() {
         let problem = match group.reason {
             Reason::Foreign => "belong to another program. They are kept, but kuorum does not serve etcd's API to it",
@@ -56,9 +60,11 @@ pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Re
         };
         report.add(Warning, SOURCE, format!("the keys in {} ({}) {problem}", group.directory, group.count));
     }
+
     for prefix in &import.other_clusters {
         report.add(Warning, SOURCE, format!("another cluster is below {prefix}, and needs a check of its own"));
     }
+
     let objects = import.resources.values().map(|counts| counts.objects).sum::<u64>() + import.unreadable.len() as u64;
     report.requirements = Some(Requirements {
         objects,

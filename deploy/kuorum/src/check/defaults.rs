@@ -24,6 +24,7 @@ pub fn differences(server: &Server) -> Result<Vec<Difference>> {
     if server.program != Program::KubeApiserver {
         return Ok(Vec::new());
     }
+
     let hides_flags = server
         .arguments
         .iter()
@@ -44,6 +45,7 @@ pub fn differences(server: &Server) -> Result<Vec<Difference>> {
     if !has("cert-dir") && !has("tls-cert-file") {
         add("--cert-dir=/var/run/kubernetes", "has no serving certificate, and does not start");
     }
+
     if has("audit-log-path") && server.minor_version.is_none_or(|minor| minor < PRUNES_AUDIT_LOGS_SINCE) {
         if !has("audit-log-maxage") {
             add("--audit-log-maxage=0", "deletes audit logs after 366 days, as Kubernetes does from 1.36");
@@ -76,6 +78,7 @@ pub fn check_member(config: &kuorum_storage::Config, report: &mut Report) {
             format!("a default differs: unless --quota-backend-bytes is set, the quota is {gibibytes} GiB, not 2 GiB");
         report.add(Warning, source, message);
     }
+
     if config.data_dir.as_os_str() == DEFAULT_DATA_DIR {
         let name = &config.name;
         let message = format!("a default differs: without --data-dir={name}.etcd, kuorum uses {DEFAULT_DATA_DIR}");

@@ -118,6 +118,7 @@ impl<'a> Check<'a> {
             Err(Refusal::Incomplete(error)) => self.refuse(error),
             Err(Refusal::Unreadable(error)) => self.skip(format!("its configuration file: {error}")),
         }
+
         self.skip("its other settings, which depend on that");
         None
     }
@@ -155,6 +156,7 @@ impl<'a> Check<'a> {
             .filter_map(|text| SniCertKey::parse(text).ok());
         files.extend(named.flat_map(|pair| [pair.cert, pair.key]));
         files.extend(config.authentication.client_ca_crl_file.clone());
+
         if self.can_read(&files) {
             server::check::files(config)?;
             files.iter().for_each(|file| self.report.add_file(file));
@@ -181,6 +183,7 @@ impl<'a> Check<'a> {
         let Some(file) = files.iter().find(|file| access(file.as_path(), AccessFlags::R_OK).is_err()) else {
             return true;
         };
+
         let problem = if file.try_exists().unwrap_or(true) {
             "is not readable"
         } else {
@@ -220,15 +223,18 @@ pub fn check_features(server: &Server, config: &Config, release: Option<Release>
             format!("kuorum does not implement Kubernetes 1.{minor}; the nearest is {nearest}"),
         );
     }
+
     let release = config.emulated_version.or(of_image).or(release).unwrap_or(Release::LATEST);
     let (Ok(gates), Ok(apis)) = (config.gates(), config.apis()) else {
         return;
     };
+
     let unbuilt = gates.unbuilt(release);
     for warning in gates.warnings(release) {
         let is_needed = unbuilt.iter().any(|gate| warning.split(' ').any(|word| word == gate.name()));
         report.add(if is_needed { Blocker } else { Warning }, source, warning);
     }
+
     apis.warnings(gates.apply(release))
         .iter()
         .for_each(|warning| report.add(Warning, source, warning));

@@ -113,6 +113,7 @@ impl fmt::Display for Report {
             }
             writeln!(f)?;
         }
+
         if let Some(needed) = &self.requirements {
             writeln!(f, "{} objects of {} need:", needed.objects, format_bytes(needed.data_bytes))?;
             writeln!(f, "  memory of each front-end: {}", format_bytes(needed.front_end_memory_bytes))?;

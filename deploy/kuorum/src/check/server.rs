@@ -52,6 +52,7 @@ impl Server {
                 server.inherit(name, (!word.is_unresolved).then_some(value));
             }
         }
+
         if position != start {
             server.may_inherit_from(&words[start].text);
         }
@@ -99,6 +100,7 @@ impl Word {
             if index > 0 {
                 word.text.push('$');
             }
+
             while let Some((before, reference)) = rest.split_once(open)
                 && let Some((name, after)) = reference.split_once(close)
             {

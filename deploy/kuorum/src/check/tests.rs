@@ -52,6 +52,7 @@ spec:
     args: [--etcd-servers-overrides=/events#http://a, '--feature-gates=KMSv1=true,Teleport=true', --client-ca-file=/none]
     env: [{name: PORT, value: '443'}, {name: IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}]
 ";
+
     let expected = [
         (NotChecked, "--advertise-address"),
         (Blocker, "--teleport"),

@@ -24,9 +24,11 @@ impl StoreCopy {
     pub async fn restore(dir: &Path, store: &Path, data: &ClusterData, moment: &MomentArgs) -> Result<Self> {
         let mark = dir.join(MARK);
         let name = dir.display();
+
         // The credentials of a cluster in this directory would log in.
         let is_unused = !store.exists() && !dir.join("pki").exists();
         ensure!(mark.exists() || is_unused, "{name} has a cluster of its own: choose another --data-dir");
+
         let is_within = data
             .source
             .canonicalize()

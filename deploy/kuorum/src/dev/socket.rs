@@ -29,6 +29,7 @@ impl StoreSocket {
         let _ = fs::remove_file(&path);
         let listener = UnixListener::bind(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(MODE_SECRET))?;
+
         let task = tokio::spawn(async move {
             loop {
                 match listener.accept().await {

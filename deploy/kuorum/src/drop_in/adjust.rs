@@ -17,6 +17,7 @@ pub fn apply<'a>(server: &'a Command, line: &mut CommandLine<'a>, warnings: &mut
         line.flags
             .extend(ports.iter().map(|port| Flag { arg, value: port.to_string() }));
     }
+
     for flag in &mut line.flags {
         let restricted = match flag.name() {
             METRICS_URLS => metrics_on_loopback(&flag.value),
@@ -29,6 +30,7 @@ pub fn apply<'a>(server: &'a Command, line: &mut CommandLine<'a>, warnings: &mut
             flag.value = restricted;
         }
     }
+
     // Installers disable etcd's compaction because kube-apiserver compacts. A front-end does not.
     let disables_compaction = |value: &str| kuorum_go_syntax::parse_duration(value).is_ok_and(|time| time.is_zero());
     let count = line.flags.len();
@@ -58,6 +60,7 @@ fn metrics_on_loopback(urls: &str) -> String {
     let is_exposed = |url: &&str| address(url).is_some_and(|address| !address.secure && !address.is_loopback());
     let (exposed, kept): (Vec<&str>, Vec<&str>) = urls.split(',').partition(is_exposed);
     let mut kept: Vec<String> = kept.into_iter().map(str::to_owned).collect();
+
     for Address { port, .. } in exposed.into_iter().filter_map(address) {
         if !kept
             .iter()

@@ -31,6 +31,7 @@ pub fn run(args: AssetsArgs) -> Result<()> {
         .or_else(|| default_directory(release))
         .context("HOME is not set: specify a directory")?;
     fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
+
     let dir = dir.canonicalize()?;
     let kuorum = env::current_exe().context("locate the kuorum executable")?;
     let [apiserver, etcd] = [Program::KubeApiserver, Program::Etcd].map(|program| dir.join(program.name()));
@@ -41,10 +42,12 @@ pub fn run(args: AssetsArgs) -> Result<()> {
             path.display()
         );
     }
+
     match release {
         Some(release) => link(&write_launcher(&kuorum, &dir, release)?, &apiserver)?,
         None => link(&kuorum, &apiserver)?,
     }
+
     link(&kuorum, &etcd)?;
     if !dir.join("kubectl").exists() {
         match find_kubectl() {
@@ -52,6 +55,7 @@ pub fn run(args: AssetsArgs) -> Result<()> {
             None => eprintln!("kuorum: kubectl is not on the PATH, so it was not linked"),
         }
     }
+
     println!("{}", dir.display());
     Ok(())
 }
@@ -64,6 +68,7 @@ fn write_launcher(kuorum: &Path, dir: &Path, release: Release) -> Result<PathBuf
     let apiserver = dir.join(Program::KubeApiserver.name());
     let launcher = dir.join("launcher");
     link(kuorum, &apiserver)?;
+
     let quoted = apiserver
         .to_str()
         .context("the directory's path is not UTF-8")?

@@ -49,6 +49,7 @@ impl<'a> CommandLine<'a> {
                     .push(if is_builtin { format!("--{name}").into() } else { argument.clone() });
                 continue;
             };
+
             let next_value = || arguments.next_if(|next| is_value_of(arg, next))?.to_str();
             match value.or_else(next_value).or(has_optional_value(arg).then_some("true")) {
                 Some(value) => line.flags.push(Flag { arg, value: value.to_owned() }),
@@ -78,6 +79,7 @@ impl<'a> CommandLine<'a> {
                 None => kept.retain(|(earlier, _)| *earlier != flag.name()),
             }
         }
+
         kept.into_iter()
             .map(|(name, value)| format!("--{name}={value}").into())
             .chain(self.rest)

@@ -47,6 +47,7 @@ pub fn variables<'a>(server: &'a Command, env: &Environment, warnings: &mut Vec<
             unknown.push(variable.as_str());
         }
     }
+
     if !unknown.is_empty() {
         warnings.push(format!("unrecognized environment variables: {}", unknown.join(", ")));
     }
@@ -75,6 +76,7 @@ pub fn config_file<'a>(server: &'a Command, path: &Path, warnings: &mut Vec<Stri
             warnings.push(format!("unrecognized key {full_key} in {}", path.display()));
             continue;
         };
+
         let text = text(&value).with_context(|| format!("{full_key} in {}", path.display()))?;
         let mut flag = Flag { arg, value: text };
         // Go decodes a duration from a number of nanoseconds.
@@ -103,6 +105,7 @@ fn entries(file: Map) -> Vec<(String, String, Value)> {
             (key, value) => entries.push((String::new(), key, value)),
         }
     }
+
     entries.retain(|(_, _, value)| !value.is_null());
     entries
 }

@@ -177,6 +177,7 @@ fn flags_that_only_kube_apiserver_refuses_get_a_warning() {
     ] {
         assert!(tolerated(flags).contains(warning), "{flags}: {}", tolerated(flags));
     }
+
     for flags in [
         "--oidc-issuer-url=https://a --oidc-client-id=a --oidc-username-claim=email --authorization-webhook-version=v1",
         "--runtime-config=api/all=true,batch/v1beta1=false,batch/v1/jobs=false --requestheader-allowed-names=",
@@ -215,6 +216,7 @@ fn every_boolean_takes_gos_spellings() {
             .filter(is_boolean)
             .collect();
         assert!(flags.len() >= 3);
+
         let all = |value| {
             let flags: String = flags
                 .iter()
@@ -351,6 +353,7 @@ client-transport-security:
 peer-transport-security:
   {cert-file: pc, key-file: pk, trusted-ca-file: pca, client-cert-file: pcc, client-key-file: pck, allowed-cn: [p, q]}
 ";
+
     for line in
         ["ETCD_DATA_DIR=d etcd --name=b --config-file PATH", "ETCD_DATA_DIR=d ETCD_CONFIG_FILE=PATH etcd -name b"]
     {

@@ -63,6 +63,7 @@ fn is_accepted(flag: &str, value: &str) -> bool {
     if value.is_empty() {
         return !["service-account-issuer", "service-account-key-file"].contains(&flag);
     }
+
     RULES
         .iter()
         .filter(|(flags, _)| flags.contains(&flag))

@@ -133,6 +133,7 @@ mod tests {
         let manual = include_str!("../../../../docs/reference/ignored-flags.md");
         let list =
             |prefix, words: &[&str]| words.iter().map(|w| format!("`{prefix}{w}`")).collect::<Vec<_>>().join(", ");
+
         for flags in KUBE_APISERVER.iter().chain(ETCD) {
             let accepted = match flags.accepts {
                 Accepts::Anything => "with any value".to_owned(),

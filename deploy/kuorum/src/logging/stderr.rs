@@ -44,6 +44,7 @@ impl Queued {
             let lines = std::mem::take(&mut state.lines);
             let last = state.queued;
             drop(state);
+
             // A log that cannot be written has no place to say so.
             let _ = output.write_all(&lines);
             let mut state = self.state.lock();
@@ -62,10 +63,12 @@ impl Write for &Queued {
             metrics::counter!("kuorum_log_lines_dropped_total").increment(1);
             return Ok(line.len());
         }
+
         state.lines.extend_from_slice(line);
         state.queued += 1;
         let number = state.queued;
         self.changed.notify_all();
+
         let is_waiting = |state: &mut State| state.written < number && !state.is_stalled;
         if self.changed.wait_while_for(&mut state, is_waiting, WRITE_TIMEOUT).timed_out() {
             state.is_stalled = true;
@@ -92,6 +95,7 @@ mod tests {
             (&*queue).write_all(format!("{number:01000}\n").as_bytes()).unwrap();
         }
         assert!(queue.state.lock().lines.len() < QUEUED_BYTES_MAX + 1001);
+
         let numbers = BufReader::new(pipe).lines().map(|line| line.unwrap().parse::<u32>().unwrap());
         assert!(numbers.take(1000).eq(0..1000));
     }

@@ -124,6 +124,7 @@ impl CertificateAuthority {
         let bundle = Bundle::parse(cert_pem);
         let public_key = PublicKey::of_private(key_pem)?;
         ensure!(bundle.contains(&public_key), "no CA certificate matches the key");
+
         let own = bundle.only(&public_key).to_string();
         let issuer = Issuer::from_ca_cert_pem(&own, key).context("read the CA certificate")?;
         let common_name = Record::parse(&own).context("read the CA certificate")?.user;
@@ -150,6 +151,7 @@ impl CertificateAuthority {
             Usage::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
             Usage::Both => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
         };
+
         let cert = params
             .signed_by(&key, &self.issuer)
             .with_context(|| format!("sign {:?}", leaf.common_name))?;
@@ -158,6 +160,7 @@ impl CertificateAuthority {
         } else {
             Purpose::Client
         };
+
         let now = now().unix_timestamp();
         let verified = self.roots.verify(cert.der(), &[], purpose, now);
         verified.with_context(|| format!("the CA cannot issue a valid certificate for {:?}", leaf.common_name))?;
@@ -173,6 +176,7 @@ impl CertificateAuthority {
             reason_code: None,
             invalidity_date: None,
         });
+
         let params = CertificateRevocationListParams {
             this_update: now,
             next_update: now + scope.validity(),
@@ -182,6 +186,7 @@ impl CertificateAuthority {
             revoked_certs: entries.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
+
         let signed = match params.signed_by(&self.issuer) {
             // kubeadm's CAs lack that key usage. Servers do not check who has signed a list.
             Err(rcgen::Error::IssuerNotCrlSigner) => {
@@ -228,6 +233,7 @@ fn params_for(common_name: &str, organization: Option<&str>, hosts: &[String], d
     if let Some(organization) = organization {
         subject.push(DnType::OrganizationName, organization);
     }
+
     subject.push(DnType::CommonName, common_name);
     params.distinguished_name = subject;
 

@@ -51,10 +51,12 @@ pub fn member(layout: &Layout, config: &mut kuorum_storage::Config) -> Result<()
         layout.dir().display(),
         config.name
     );
+
     set_pair(&mut config.cert_file, &mut config.key_file, pair.clone());
     set_pair(&mut config.peer_cert_file, &mut config.peer_key_file, pair);
     config.trusted_ca_file.get_or_insert(layout.store_ca().cert);
     config.peer_trusted_ca_file.get_or_insert(layout.store_ca().cert);
+
     for warning in member_lists(config) {
         tracing::warn!("{warning}");
     }
@@ -118,6 +120,7 @@ fn front_proxy(layout: &Layout, config: &mut Config) {
     if backends.proxy_client_cert_file.is_some() || proxy.requestheader_client_ca_file.is_some() {
         return;
     }
+
     set_pair(&mut backends.proxy_client_cert_file, &mut backends.proxy_client_key_file, layout.front_proxy_client());
     proxy.requestheader_client_ca_file = Some(layout.front_proxy_ca().cert);
     for (list, default_value) in [

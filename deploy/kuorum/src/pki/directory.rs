@@ -74,6 +74,7 @@ pub fn certificates_in(dir: &Path) -> Result<Vec<PathBuf>> {
             paths.push(path);
         }
     }
+
     paths.sort();
     Ok(paths)
 }

@@ -60,6 +60,7 @@ pub fn inspect(pem: &str) -> Result<CertificateInfo> {
     let Some(common_name) = first_text(cert.subject().iter_common_name()) else {
         bail!("the certificate has no common name");
     };
+
     let mut hosts = Vec::new();
     if let Some(names) = cert.subject_alternative_name().context("subject alternative names")? {
         for name in &names.value.general_names {
@@ -70,6 +71,7 @@ pub fn inspect(pem: &str) -> Result<CertificateInfo> {
             }
         }
     }
+
     let usage = match cert.extended_key_usage().context("extended key usage")? {
         Some(usage) if usage.value.server_auth && usage.value.client_auth => Usage::Both,
         Some(usage) if usage.value.server_auth => Usage::Server,
@@ -77,6 +79,7 @@ pub fn inspect(pem: &str) -> Result<CertificateInfo> {
         None if !hosts.is_empty() => Usage::Both,
         _ => Usage::Client,
     };
+
     // A renewal keeps one organization, and must not lose a prefix or make a malformed one valid.
     let organization = match subject::restricted_prefix(cert.subject().iter_organization().map(|o| o.attr_value().data))
     {
@@ -84,6 +87,7 @@ pub fn inspect(pem: &str) -> Result<CertificateInfo> {
         Ok(None) => first_text(cert.subject().iter_organization()),
         Err(subject::Malformed) => Some(MALFORMED_ROLE.to_owned()),
     };
+
     Ok(CertificateInfo {
         is_subject_reproducible: cert.subject().iter_attributes().count() == 1 + usize::from(organization.is_some()),
         leaf: Leaf { common_name, organization, hosts, usage },

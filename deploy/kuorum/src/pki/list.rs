@@ -24,12 +24,14 @@ pub fn list(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
             table.row(row(&name, &pem::encode_certificates(&[der]))?);
         }
     }
+
     let cas = read_bundle(&layout.ca().cert)?;
     for path in kubeconfigs {
         for user in Kubeconfig::open(path, &cas)?.users_of(&cas) {
             table.row(row(&path.display().to_string(), &user.credentials.cert_pem)?);
         }
     }
+
     print!("{table}");
     for signer in Signer::value_variants()
         .iter()
@@ -46,6 +48,7 @@ fn row(name: &str, pem: &str) -> Result<[String; 5]> {
         Some(organization) => format!("O={organization}, CN={}", info.leaf.common_name),
         None => format!("CN={}", info.leaf.common_name),
     };
+
     let days = if info.is_not_yet_valid() {
         "not yet valid".to_owned()
     } else {

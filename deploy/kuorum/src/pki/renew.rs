@@ -34,6 +34,7 @@ pub fn leaves(layout: &Layout) -> Result<Vec<LeafFile>> {
         if is_ca(&pem) {
             continue;
         }
+
         let info = inspect(&pem).with_context(|| format!("read {}", cert.display()))?;
         let (usual, other) = if cert.starts_with(layout.store_dir()) {
             (layout.store_ca(), None)
@@ -42,6 +43,7 @@ pub fn leaves(layout: &Layout) -> Result<Vec<LeafFile>> {
         } else {
             (layout.ca(), Some(layout.front_proxy_ca()))
         };
+
         let (ca, is_foreign) = match other {
             _ if read_bundle(&usual.cert)?.has_signed(&pem) => (usual, false),
             Some(other) if read_bundle(&other.cert)?.has_signed(&pem) => (other, false),
@@ -71,6 +73,7 @@ pub fn rotate(
         info.is_not_yet_valid()
             || expiring_within.is_none_or(|days| info.time_left() <= Duration::days(i64::from(days)))
     };
+
     // Nothing is written until every certificate is issued, so that an unusable CA changes nothing.
     let mut renewed = Vec::new();
     for leaf in leaves(layout)?.into_iter().filter(|leaf| is_due(&leaf.info)) {
@@ -81,13 +84,16 @@ pub fn rotate(
             eprintln!("Warning: {path} is due, but is not renewed, because another CA ({issuer:?}) has issued it.");
             continue;
         }
+
         let ca = load_ca(&leaf.ca)?;
         renewed.push((ca.issue(&leaf.info.leaf, days)?, ca, leaf.pair));
     }
+
     let mut written = Vec::new();
     for (issued, ca, pair) in renewed {
         write_leaf(&pair, &issued, &ca, &mut written)?;
     }
+
     // These come last, so that a missing kubeconfig does not let the servers' certificates expire.
     let cas = read_bundle(&layout.ca().cert)?;
     for path in kubeconfigs {

@@ -39,6 +39,7 @@ impl Phase {
             Signer::StoreCa => "all members and their clients have",
             Signer::ServiceAccountKey => "all front-ends have restarted with",
         };
+
         match self {
             Self::Trust => format!("The new {signer} is trusted. Once {who} the change, run --phase sign."),
             Self::Sign if signer.is_ca() => {
@@ -70,6 +71,7 @@ pub fn replace(
             .map(|path| Kubeconfig::open(path, &cas))
             .collect::<Result<_>>()?;
     }
+
     match phase {
         Phase::Trust => replacement.trust()?,
         Phase::Sign => replacement.sign(days)?,
@@ -128,6 +130,7 @@ impl<'a> Replacement<'a> {
             keep_pair(&self.current)?;
             write(&self.old_path(), &self.trusted.only(&self.key).to_string(), MODE_PUBLIC, &mut self.written)?;
         }
+
         // Other tools take the first certificate of a bundle for the signer.
         self.publish(new.with(&self.trusted), &read(&self.next.key)?)?;
         if signer.is_ca() {
@@ -142,6 +145,7 @@ impl<'a> Replacement<'a> {
         for leaf in self.leaves_of(&old)? {
             write_leaf(&leaf.pair, &ca.issue(&leaf.info.leaf, days)?, &ca, &mut self.written)?;
         }
+
         for kubeconfig in &mut self.kubeconfigs {
             kubeconfig
                 .users_of(&old)
@@ -159,6 +163,7 @@ impl<'a> Replacement<'a> {
         let is_next_signing = !has_next || PublicKey::of_private(&read(&self.next.key)?)? == self.key;
         ensure!(is_next_signing && !old.contains(&self.key), "the old {signer} still signs: run --phase sign");
         ensure!(old != Bundle::default(), "{} is missing, which names the old {signer}", self.old_path().display());
+
         let files = self.leaves_of(&old)?.into_iter().map(|leaf| leaf.pair.cert);
         let kubeconfigs = self
             .kubeconfigs
@@ -167,9 +172,11 @@ impl<'a> Replacement<'a> {
         if let Some(path) = files.chain(kubeconfigs.map(|kubeconfig| kubeconfig.path.clone())).next() {
             bail!("{} still has a certificate from the old {signer}, which --phase sign replaces", path.display());
         }
+
         let new = self.trusted.only(&self.key);
         self.change_kubeconfigs(|bundle| bundle.with(&new).without(&old))?;
         self.publish(self.trusted.without(&old), &read(&self.current.key)?)?;
+
         // These are copies of the current files by now.
         for path in [&self.next.cert, &self.next.key].into_iter().filter(|path| path.exists()) {
             fs::remove_file(path).with_context(|| format!("remove {}", path.display()))?;
@@ -210,6 +217,7 @@ impl<'a> Replacement<'a> {
             let own = trusted.only(&PublicKey::of_private(key_pem)?);
             key_file = key_file.without(&self.old()?).without(&trusted).with(&trusted.without(&own));
         }
+
         write(&self.current.key, &key_file.to_string(), MODE_SECRET, &mut self.written)?;
         self.trusted = trusted;
         Ok(())

@@ -59,6 +59,7 @@ pub fn revoke(layout: &Layout, selectors: &[Selector], default_audience: Audienc
             .iter()
             .filter(|found| found.audience == audience)
             .collect();
+
         let serials: &[Serial] = if audience == default_audience {
             &selection.unknown_serials
         } else {
@@ -74,6 +75,7 @@ pub fn revoke(layout: &Layout, selectors: &[Selector], default_audience: Audienc
         report.advice.push(distribution_advice(layout, audience, &file));
         files.push(file);
     }
+
     if !selection.certificates.is_empty() {
         report
             .advice
@@ -98,6 +100,7 @@ fn add_entries(
         file.add_certificate(&certificate.record, &certificate.issuer)?;
         report.revoked.push(certificate.record.to_string());
     }
+
     for serial in serials {
         file.add_serial(serial)?;
         report.revoked.push(format!("serial {serial} of any issuer"));

@@ -28,6 +28,7 @@ pub fn serve_from(dir: &Path, config: &mut Config) -> Result<()> {
             .with_context(|| format!("--cert-dir: write to {}", dir.display()))?;
         tracing::info!(path = %pair.cert.display(), "serving certificate was missing; generated a self-signed one");
     }
+
     config.tls_cert_file = Some(pair.cert);
     config.tls_private_key_file = Some(pair.key);
     Ok(())

@@ -42,6 +42,7 @@ fn init_creates_everything_once() {
     for name in ["kubernetes.default.svc", "localhost", "::1", "10.96.0.1", "api.example.com", "192.0.2.7"] {
         assert!(serving.contains(&name.to_owned()), "{name} in {serving:?}");
     }
+
     let member = inspect::inspect(&read(&layout.member("store-1").cert).unwrap()).unwrap();
     assert_eq!(member.leaf.common_name, "store-1");
     assert_eq!(member.leaf.organization.as_deref(), Some(ROLE_PEER));
@@ -79,6 +80,7 @@ fn a_new_name_reissues_the_serving_certificate() {
     let layout = Layout::new(dir.path());
     init(&layout, &spec(), false).unwrap();
     assert!(!ensure_serving_names(&layout, &spec()).unwrap());
+
     let more = PkiSpec { sans: vec!["other.example.com".into()], ..spec() };
     assert!(ensure_serving_names(&layout, &more).unwrap());
     let serving = hosts(&layout.apiserver().cert);
@@ -118,6 +120,7 @@ fn confined_certificate_keeps_its_prefix() {
     let layout = Layout::new(dir.path());
     create_private_dir(&layout.store_dir()).unwrap();
     ensure_ca(&layout, Signer::StoreCa, false, &mut Vec::new()).unwrap();
+
     let issue = |prefix: &str| {
         let etcd_prefix = Some(prefix.parse().unwrap());
         issue_confined(&FrontEndArgs {

@@ -42,6 +42,7 @@ fn decode(value: &Any<'_>) -> String {
         Tag::BmpString => 2,
         _ => 1,
     };
+
     let code_point = |bytes: &[u8]| bytes.iter().fold(0_u32, |code, byte| (code << 8) | u32::from(*byte));
     let code_points = value.data.chunks(char_bytes).map(code_point);
     code_points

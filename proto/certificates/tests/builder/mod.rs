@@ -167,6 +167,7 @@ impl Template {
             let attribute = der(SEQUENCE, &[&der(OID, &[&[0x55, 0x04, 0x03]]), &der(UTF8, &[text.as_bytes()])]);
             der(SEQUENCE, &[&der(SET, &[&attribute])])
         };
+
         let time = |days: i64| {
             let at = time::OffsetDateTime::from_unix_timestamp(NOW + days * DAY).unwrap();
             let format = time::macros::format_description!("[year][month][day][hour][minute][second]Z");
@@ -176,10 +177,12 @@ impl Template {
             0 => Vec::new(),
             version => der(0xa0, &[&der(INTEGER, &[&[version]])]),
         };
+
         let extensions = match self.extensions.is_empty() {
             true => Vec::new(),
             false => der(0xa3, &[&der(SEQUENCE, &[&self.extensions.concat()])]),
         };
+
         let signed = der(
             SEQUENCE,
             &[
@@ -193,6 +196,7 @@ impl Template {
                 &extensions,
             ],
         );
+
         let algorithm = self.outer_algorithm.clone().unwrap_or_else(|| signer.algorithm());
         let signature = der(BIT_STRING, &[&[0], &signer.sign(&signed)]);
         der(SEQUENCE, &[&signed, &algorithm, &signature]).into()

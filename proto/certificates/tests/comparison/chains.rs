@@ -56,6 +56,7 @@ pub fn generate(rng: &mut StdRng) -> Vec<Case> {
     for variation in groups.iter().flatten() {
         cases.extend((0..3).map(|level| plain(vec![(level, variation.clone())], None)));
     }
+
     for name in variations::names() {
         cases.extend(HOSTS.map(|host| plain(vec![(0, name.clone())], Some(host))));
         for constraint in variations::name_constraints() {
@@ -79,6 +80,7 @@ fn random_case(rng: &mut StdRng, groups: &[Vec<Variation>], variations_max: usiz
             variations.push((rng.random_range(0..length), variation.clone()));
         }
     }
+
     Case {
         shape: *SHAPES.choose(rng).unwrap(),
         length,
@@ -105,6 +107,7 @@ impl Case {
         let chain = sign_chain(&drafts);
         let mut sent = chain.clone();
         let mut trusted = sent.split_off(sent.len() - 1);
+
         match self.shape {
             Plain => {}
             Reversed => sent[1..].reverse(),

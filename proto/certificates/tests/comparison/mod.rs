@@ -43,6 +43,7 @@ impl Report {
                 differences::why_rejected(variations, error).map(|why| format!("only we reject: {why}"))
             }
         };
+
         match outcome {
             Some(outcome) => *self.counts.entry(outcome).or_default() += 1,
             None => self

@@ -74,6 +74,7 @@ fn random_list(rng: &mut StdRng, level: u8, variation: &str) -> Option<String> {
     let mut validity = [-DAY, DAY];
     let mut revoked_at = -DAY;
     let mut entry_extensions = Vec::new();
+
     match variation {
         "ordinary list" => {}
         "list of version 1" => version.clear(),
@@ -125,6 +126,7 @@ fn verify_with_openssl(chain: &Certificates, lists: &str) -> Verdict {
     if output.status.success() {
         return Ok(());
     }
+
     // OpenSSL goes on after some errors, and these must not excuse a revocation that we have missed.
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     Err(if errors.contains("certificate revoked") {

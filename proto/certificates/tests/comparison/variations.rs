@@ -100,6 +100,7 @@ fn subjects() -> Vec<Variation> {
         ("odd BMP", common_name(0x1e, b"\0a\0")),
         ("universal", common_name(0x1c, b"\0\0\0a")),
     ];
+
     subjects
         .map(|(name, subject)| vary(format!("{name} subject"), move |draft| draft.subject = subject.clone()))
         .into()
@@ -130,6 +131,7 @@ fn algorithms() -> Vec<Variation> {
         with_key("Ed25519 with parameters", ed25519, der(SEQUENCE, &[ED25519, &NULL])),
         vary("ECDSA that claims RSA", |draft| draft.algorithm = rsa_algorithm(11)),
     ];
+
     for hash in [Hash::Sha256, Hash::Sha384, Hash::Sha512] {
         for (bits, key) in [(256, Key::p256(50, hash)), (384, Key::p384(50, hash)), (521, Key::p521(50, hash))] {
             all.push(with_key(&format!("P-{bits} with {hash:?}"), Signer::Ecdsa(key.clone()), key.algorithm()));
@@ -169,6 +171,7 @@ fn usages() -> Vec<Variation> {
     for kinds in [&[1][..], &[2], &[1, 2], &[3], &[99]] {
         all.push(with_extension(format!("extended usage {kinds:?}"), builder::usage(kinds)));
     }
+
     for bits in [&[0, 0][..], &[7, 0x80], &[2, 0x04], &[1, 0x02], &[7, 0, 0x80], &[7, 0x84]] {
         all.push(with_extension(
             format!("key usage {bits:02x?}"),
@@ -201,6 +204,7 @@ pub fn policies() -> Vec<Variation> {
     for (from, to) in [(1, 2), (2, 1), (ANY, 1)] {
         all.push(with_extension(format!("policy {from} maps to {to}"), policies::mapping(from, to)));
     }
+
     for skip in 0..3 {
         all.push(with_extension(format!("explicit policy after {skip}"), policies::explicit(skip)));
         all.push(with_extension(format!("no mapping after {skip}"), policies::explicit_without_mapping(skip)));
@@ -224,6 +228,7 @@ fn general_names(texts: [(u8, &str); 3], addresses: &[&[u8]]) -> Vec<(String, Ve
                 .map(|text| (format!("{kind}:{text}"), der(tag, &[text.as_bytes()]))),
         );
     }
+
     all.extend(
         addresses
             .iter()
@@ -245,6 +250,7 @@ pub fn names() -> Vec<Variation> {
         (EMAIL, "u@a.org,u@x.a.org,u@b.org,\"u\"@a.org,u@b.org@a.org,u"),
         (URI, "s://a.org/p,s://u@x.a.org:1,s://b.org/a.org,s://10.0.0.1,s://%61.org,urn:a"),
     ];
+
     let addresses: [&[u8]; _] =
         [&[10, 0, 0, 1], &[11, 0, 0, 1], b"\0\0\0\0\0\0\0\0\0\0\xff\xff\x0a\0\0\x01", &[1; 16], &[10, 0, 0]];
     let names = general_names(texts, &addresses).into_iter();
@@ -292,6 +298,7 @@ fn malformed_extensions() -> Vec<Variation> {
             extension(30, true, b"\x30\x12\xa1\x07\x30\x05\x82\x03com\xa0\x07\x30\x05\x82\x03net"),
         ),
     ];
+
     let types = [
         (14, "subject key ID"),
         (15, "key usage"),
@@ -307,6 +314,7 @@ fn malformed_extensions() -> Vec<Variation> {
         (54, "inhibitAnyPolicy"),
         (99, "unknown extension"),
     ];
+
     for (number, name) in types {
         for value in [&b""[..], &NULL, b"\x30\0", b"\x30\x02\x05\0", b"\x30\x01\x30"] {
             all.push(with_extension(format!("malformed {name}"), extension(number, false, value)));

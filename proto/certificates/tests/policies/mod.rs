@@ -42,6 +42,7 @@ fn is_valid(levels: &[&[Vec<u8>]]) -> bool {
     const NAMES: [&str; 4] = ["root", "first", "second", "third"];
     let mut chain = Vec::new();
     let mut signer = root_key();
+
     for (depth, extensions) in levels.iter().enumerate() {
         let key = Key::p256(10 + depth as u8, Hash::Sha256);
         chain.insert(
@@ -53,6 +54,7 @@ fn is_valid(levels: &[&[Vec<u8>]]) -> bool {
         );
         signer = key;
     }
+
     let result = verify(&[root().sign(&root_key())], &chain);
     result
         .inspect_err(|error| assert!(error.contains("policies are invalid"), "{error}"))

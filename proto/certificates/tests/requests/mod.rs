@@ -15,6 +15,7 @@ fn requests(file: &str) -> Vec<(&str, Vec<u8>)> {
 fn signatures_are_verified() {
     let all = requests(include_str!("supported.pem"));
     assert_eq!(all.len(), 12);
+
     for (name, mut der) in all {
         assert_eq!(verify_request(&der), Ok(()), "{name}");
         *der.last_mut().unwrap() ^= 1;

@@ -49,6 +49,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, limit).unwrap();
         }
+
         for (membership, expected) in [
             ("0::/pods/a\n", Some(2000)),
             ("0::/pods/b\n", Some(1000)),

@@ -39,6 +39,7 @@ fn count_listeners(address: SocketAddr) -> usize {
     );
     let local = format!("{}:{:04X}", words.concat(), address.port());
     let Ok(table) = File::open(table) else { return 0 };
+
     let rows = BufReader::new(table).lines().skip(1).map_while(Result::ok);
     // Listeners come first, so the thousands of connections are not read.
     let listeners = rows.take_while(|row| row.split_whitespace().nth(3) == Some(LISTEN));
@@ -62,6 +63,7 @@ pub fn prefer_second_listener(socket: impl AsFd) -> io::Result<()> {
     let value = (&raw const program).cast();
     let length = size_of_val(&program) as libc::socklen_t;
     let socket = socket.as_fd().as_raw_fd();
+
     // SAFETY: The option takes a `sock_fprog`. The kernel copies it and its instruction, which both outlive the call.
     let result = unsafe { libc::setsockopt(socket, libc::SOL_SOCKET, libc::SO_ATTACH_REUSEPORT_CBPF, value, length) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }

@@ -16,6 +16,7 @@ pub fn passed_socket() -> io::Result<Option<Socket>> {
     if env::var("LISTEN_FDS").as_deref() != Ok("1") {
         return Err(io::Error::other("exactly one socket must be passed"));
     }
+
     // SAFETY: The variables state that this process has inherited the descriptor, and nothing in it closes that.
     let socket = Socket::from(unsafe { BorrowedFd::borrow_raw(FIRST_DESCRIPTOR) }.try_clone_to_owned()?);
     if !crate::is_tcp_listener(&socket)? {

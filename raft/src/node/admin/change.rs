@@ -37,6 +37,7 @@ impl Node {
         if !self.is_leader() {
             return Err(AdminError::NotLeader(self.leader()));
         }
+
         let ready = async { (self.membership_lock().lock().await, self.uniform_base().await) };
         let Ok((_lock, base)) = tokio::time::timeout(2 * self.probe_timeout(), ready).await else {
             // The usual cause is a lost quorum, and that error names the members.
@@ -44,12 +45,14 @@ impl Node {
             self.require_live_quorum(&current, &current).await?;
             return Err(AdminError::Rejected("an earlier change or election is not committed yet; try again".into()));
         };
+
         let base = base?;
         let mut target = base.membership.clone();
         edit(&mut target)?;
         if target == base.membership {
             return Ok(());
         }
+
         if target.voters != base.membership.voters {
             // A member whose disk has just failed still has every entry, so it must show that it can store a new one.
             let _ = tokio::time::timeout(self.probe_timeout(), self.raft().write_blank()).await;
@@ -69,6 +72,7 @@ impl Node {
                 .get_joint_config()
                 .len()
                 > 1;
+
             if is_joint && self.is_leader() {
                 let completed = {
                     let _lock = self.membership_lock().lock().await;
@@ -83,6 +87,7 @@ impl Node {
                     }
                 }
             }
+
             if changes.changed().await.is_err() {
                 return;
             }
@@ -96,6 +101,7 @@ impl Node {
             let [_, .., voters] = base.membership.voters.as_slice() else {
                 return Ok(base);
             };
+
             tracing::info!("completing an interrupted membership change");
             let target = Membership {
                 voters: vec![voters.clone()],
@@ -117,6 +123,7 @@ impl Node {
             written = written => written.map_err(admin_error)?.log_id.index,
             removed = self.removed_and_deposed(), if removes_self => return removed,
         };
+
         // Callers read the result from the status, which another task publishes. That task ends if this member was
         // removed.
         let _ = self
@@ -169,6 +176,7 @@ fn committed_base(metrics: &RaftMetrics<TypeConfig>) -> Option<Result<Base, Admi
     if stored.get_node(&metrics.id).is_none() {
         return Some(Err(AdminError::NotLeader(None)));
     }
+
     let leader = metrics.vote.leader_id;
     let committed = metrics.cluster_committed?;
     let membership_log_id = *stored.log_id();

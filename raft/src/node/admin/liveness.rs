@@ -64,6 +64,7 @@ impl Node {
         let mut checks: FuturesUnordered<_> = voters.into_iter().map(check).collect();
         let mut live = BTreeSet::new();
         let mut unavailable = Vec::new();
+
         while let Some(objection) = objection(current, target, &live) {
             match checks.next().await {
                 Some((id, Ok(()))) => live.extend([id]),
@@ -89,11 +90,13 @@ impl Node {
         let Some(member) = target.members.get(&id).or(current.members.get(&id)) else {
             return Ok(());
         };
+
         let moves = current.members.get(&id).is_some_and(|old| old.peer_urls != member.peer_urls);
         let is_alone = target.voters.iter().flatten().all(|voter| *voter == id);
         if id == self.id() && (!moves || is_alone) {
             return self.check_replication(id, member).await;
         }
+
         let client = match moves {
             true => self.transport().connector.channel(id, member).map(RaftClient::new),
             false => self.transport().control(id, member),
@@ -152,6 +155,7 @@ fn objection(current: &Membership, target: &Membership, live: &BTreeSet<NodeId>)
     if !target.is_quorum(|id| live.contains(&id)) {
         return Some("the cluster would have no quorum after this change");
     }
+
     let mut promoted = target.voters.iter().flatten().filter(|id| !current.is_voter(**id));
     promoted
         .any(|id| !live.contains(id))

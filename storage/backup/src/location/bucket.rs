@@ -85,6 +85,7 @@ async fn with_fallback(
             result => return result,
         }
     }
+
     let result = basic.await;
     is_rejected.store(result.is_ok(), Ordering::Relaxed);
     Ok(result?)

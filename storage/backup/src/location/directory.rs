@@ -48,6 +48,7 @@ impl Files for Directory {
             Ok(())
         })
         .await?;
+
         let names = self.list().await?.into_iter().map(|(name, _)| name);
         self.delete(names.filter(|name| name.starts_with(TEMPORARY_PREFIX)).collect())
             .await

@@ -32,6 +32,7 @@ impl<'a> BaseReader<'a> {
             read,
             last_key: Bytes::new(),
         };
+
         match manifest::read(&backup.location, reader.name(Content::Base(base))).await {
             Ok(expected) => Ok(Self { expected, ..reader }),
             Err(Error::Damaged { problem, .. }) => Err(reader.damaged(Content::Base(base), &problem)),
@@ -54,6 +55,7 @@ impl<'a> BaseReader<'a> {
                 false => Err(self.damaged(Content::Base(self.base), "is damaged: its parts have other keys")),
             };
         }
+
         let part = Content::Part(self.base, self.read.parts);
         let content = self.backup.location.get(self.name(part)).await?.ok_or("is missing");
         let batch = content.and_then(|mut content| frame::decode(&mut content));
@@ -62,6 +64,7 @@ impl<'a> BaseReader<'a> {
         {
             return Err(self.damaged(part, "has the content of another file"));
         }
+
         self.last_key = batch.changes.last().map_or_else(Bytes::new, |last| last.key.clone());
         self.read.parts += 1;
         self.read.keys += batch.changes.len() as u64;

@@ -60,6 +60,7 @@ impl<'a> Frames<'a> {
             if batch.after_revision > self.reached.revision {
                 return Err(damaged("is damaged: a frame is missing"));
             }
+
             self.open = Some((segment, rest));
             if Moment::end_of(&batch) > self.reached {
                 let after = std::mem::replace(&mut self.reached, Moment::end_of(&batch)).revision;
@@ -84,6 +85,7 @@ impl<'a> Frames<'a> {
                 self.progress.done += 1;
                 return Ok(Some((segment, content)));
             }
+
             if self.reached.revision >= self.end.revision {
                 return Ok(None);
             }
@@ -91,6 +93,7 @@ impl<'a> Frames<'a> {
                 let file = format!("the segment after revision {}", self.reached.revision);
                 return Err(self.damaged(file, "is missing", self.end));
             }
+
             // A running writer merges small segments, and deletes them.
             let chains = catalog::load(&self.backup.location).await?;
             let chain = chains.into_iter().find(|chain| chain.number == self.range.chain);

@@ -107,12 +107,14 @@ impl Backup {
         let Some(own) = self.read_history(chain).await? else {
             return Ok(None);
         };
+
         let mut cluster = self.cluster_with_history(&own);
         let may_be_related = |range: &&Range| match self.identities.get(&range.chain) {
             Some(earlier) if range.chain < chain.number => own.may_continue(earlier),
             Some(later) => later.may_continue(&own),
             None => false,
         };
+
         let candidates: Vec<&Range> = self.ranges().iter().filter(may_be_related).collect();
         let first = self.ranges().iter().find(|range| range.chain == chain.number);
         if let Some(first) = first.filter(|_| cluster.is_none() && !candidates.is_empty()) {
@@ -130,6 +132,7 @@ impl Backup {
             .rev()
             .take(ATTEMPTS_MAX)
             .map(|segment| Content::Segment(*segment));
+
         let parts = chain.bases.iter().rev().take(ATTEMPTS_MAX).map(|base| Content::Part(*base, 0));
         for content in segments.chain(parts) {
             let file = self.location.get(chain.name(content)).await?;
@@ -154,11 +157,13 @@ mod tests {
             version: 1,
             ..Change::default()
         };
+
         let shares = |a: Change, b: Change| {
             let mut versions = Versions::default();
             versions.extend(&[a]);
             versions.has_any(&[b])
         };
+
         for (key, is_object) in [
             ("/registry/core/pods/a/b", true),
             ("/kuorum/core/namespaces/default", true),

@@ -50,6 +50,7 @@ impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
             start: point.base(),
             end: Moment { time_ms: 0, ..point.moment },
         };
+
         let file = tempfile::tempfile_in(&directory).map_err(Error::io("create a file in", directory.display()))?;
         Ok(Self {
             frames: Frames::new(backup, &point.range, span),
@@ -85,6 +86,7 @@ impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
             }
             return Ok(Some(Vec::new()));
         }
+
         let mut records = Vec::new();
         let mut bytes = 0;
         while bytes < frame::FULL_BYTES {
@@ -106,12 +108,14 @@ impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
         {
             self.part = part.into_iter();
         }
+
         match (self.part.as_slice().first(), self.changed.slots.keys().next()) {
             (Some(unchanged), Some(changed)) if unchanged.key < *changed => return Ok(self.part.next()),
             (_, None) => return Ok(self.part.next()),
             (Some(replaced), Some(changed)) if replaced.key == *changed => drop(self.part.next()),
             _ => {}
         }
+
         self.changed
             .pop_first()
             .map_err(Error::io("read a temporary file in", self.directory.display()))

@@ -14,6 +14,7 @@ impl Backup {
             true => catalog::load(&self.location).await?,
             false => Vec::new(),
         };
+
         for index in 0..self.ranges.len() {
             let range = &self.ranges[index];
             let next = self.ranges.get(index + 1);

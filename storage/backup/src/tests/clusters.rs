@@ -90,6 +90,7 @@ async fn a_restored_cluster_succeeds_its_original_unless_that_returns() {
     let original = backed_up("original").await;
     let copy = copy_of(&original).await;
     copy.with_writer(options(), copy.base()).await;
+
     let backup = copy.open().await;
     let [old, new] = backup.ranges() else {
         panic!("{:?}", backup.ranges())
@@ -109,6 +110,7 @@ async fn a_restored_cluster_succeeds_its_original_unless_that_returns() {
         .with_writer(options(), until(async || Some(original.open().await).filter(is_current)))
         .await;
     assert_eq!(backup.ranges().len(), 2);
+
     for when in [When::Latest, When::Time(during_the_drill)] {
         assert_eq!(chains_in(backup.resolve(when).await), [1, 2], "{when}");
     }
@@ -125,6 +127,7 @@ async fn a_copy_does_not_get_the_location_when_the_writer_of_its_original_pauses
     original
         .with_writer(options(), until(async || Some(original.open().await).filter(has_outlived)))
         .await;
+
     let before = original.files().await;
     let error = copy.refusal(options()).await;
     assert!(matches!(error, Error::Copy { .. }), "{error}");
@@ -142,6 +145,7 @@ async fn a_second_writer_is_refused_unless_it_takes_over() {
     let named = |name: &str| Options { name: name.into(), ..options() };
     let is_following = |event: &Event| matches!(event, Event::Following { .. });
     original.events.take();
+
     let (refused, were_refused) = tokio::sync::oneshot::channel();
     let others = async {
         original.event(is_following).await;
@@ -152,6 +156,7 @@ async fn a_second_writer_is_refused_unless_it_takes_over() {
         assert_eq!(original.open().await.ranges().len(), 1);
         copy.with_writer(taking_over(), were_refused).await.unwrap();
     };
+
     let first = async {
         let error = original
             .refusal(Options { retention: Duration::from_secs(2), ..options() })
@@ -175,6 +180,7 @@ async fn written_by_0_2_0(location: &str) -> Fixture {
                 .success()
         )
     };
+
     let fixture = Fixture::start().await.switch_to("restored", unpack).await;
     Fixture {
         location: Location::directory(fixture.path(location)),
@@ -201,6 +207,7 @@ async fn a_backup_of_release_0_2_0_is_restored_and_continued() {
         .await;
     assert_eq!(Vec::from_iter(backup.ranges().iter().map(|range| range.first)), [original.first, restored.first]);
     assert_eq!(problems(&backup).await, [""; 0]);
+
     fixture.assert_state(&backup, revision).await;
     assert!(backup.derived.is_empty(), "the writer has recorded the identities");
     assert_eq!((backup.ranges()[1].identity, &backup.ranges()[1].gap), (restored.identity, &restored.gap));
@@ -224,6 +231,7 @@ async fn clusters_that_release_0_2_0_has_mixed_are_told_apart() {
             fixture.base().await;
         }
     };
+
     fixture
         .with_writer(Options { retention: period, base_interval: period, ..options() }, bases)
         .await;

@@ -18,6 +18,7 @@ async fn two_bases() -> (Fixture, Vec<Name>) {
         };
         fixture.with_writer(Options { new_base: true, ..options() }, body).await;
     }
+
     let chain = catalog::load(&fixture.location).await.unwrap().remove(0);
     let is_used = |content: &&Content| match content {
         Content::Segment(segment) => segment.end > chain.bases[0] && chain.segments.contains(segment),
@@ -34,6 +35,7 @@ async fn damage_to_any_file_is_found_and_the_named_moment_restores() {
     let mut directories = (0..).map(|number| format!("restored-{number}"));
     let mut failed = 0;
     let mut avoided = 0;
+
     for name in names {
         let intact = fixture.location.get(name).await.unwrap().unwrap();
         let mut flipped = intact.to_vec();
@@ -43,6 +45,7 @@ async fn damage_to_any_file_is_found_and_the_named_moment_restores() {
             let problems = problems(&fixture.open().await).await;
             assert!(problems.iter().any(|problem| problem.contains(&name.to_string())), "{name}: {problems:?}");
         }
+
         for revision in [range.bases[1].revision - 1, range.last.revision] {
             let directory = directories.next().unwrap();
             match fixture.restore(When::Revision(revision), &directory).await {
@@ -79,6 +82,7 @@ async fn verify_finds_a_lost_change_and_a_lost_segment() {
         batch.changes.retain(|change| change.revision != first_change);
         rewritten.extend(frame::encode(&batch));
     }
+
     fixture.location.put(name, rewritten.into()).await.unwrap();
     assert!(problems(&fixture.open().await).await[0].contains("differs from the previous base"));
 
@@ -88,6 +92,7 @@ async fn verify_finds_a_lost_change_and_a_lost_segment() {
         .delete(&Vec::from_iter(all.filter(|name| has_it(name.content))))
         .await
         .unwrap();
+
     let backup = fixture.open().await;
     assert!(problems(&backup).await[0].contains("is missing"));
     assert_eq!(backup.ranges()[1].gap.as_deref(), Some("segments are missing"));
@@ -118,6 +123,7 @@ async fn the_last_range_names_the_changes_that_it_does_not_reach() {
     // The lost segment may have been merged with all later ones.
     let heartbeat = range.name(Content::Segment(Segment { start: range.last, end }));
     fixture.location.put(heartbeat, "".into()).await.unwrap();
+
     let has_it =
         |name: &Name| matches!(name.content, Content::Segment(s) if s.start.revision < lost && lost <= s.end.revision);
     fixture
@@ -136,6 +142,7 @@ async fn the_last_range_names_the_changes_that_it_does_not_reach() {
         .compact(CompactRequest { revision })
         .await
         .unwrap();
+
     let base = fixture.with_writer(options(), fixture.caught_up()).await.ranges()[1].first;
     fixture
         .location
@@ -152,6 +159,7 @@ async fn a_running_writer_notices_missing_files_and_becomes_restorable_again() {
         let names = Vec::from_iter(fixture.files().await.into_iter().filter(|name| is_lost(name.content)));
         fixture.location.delete(&names).await.unwrap();
     };
+
     let body = async {
         fixture.base().await;
         let lost = fixture.put_durably("/a").await;
@@ -176,12 +184,14 @@ async fn a_running_writer_notices_missing_files_and_becomes_restorable_again() {
             .event(|event| matches!(event, Event::Retrying { error } if error.contains("deleted")))
             .await;
         fixture.base().await;
+
         let revision = fixture.put_durably("/b").await;
         let backup = fixture.open().await;
         fixture.assert_state(&backup, revision).await;
         assert_eq!(backup.ranges()[0].gap.as_deref(), Some("files of the backup were deleted"));
         assert_eq!(problems(&backup).await, [""; 0]);
     };
+
     // The files are listed at least once per retention.
     fixture
         .with_writer(Options { retention: Duration::from_secs(3), ..options() }, body)

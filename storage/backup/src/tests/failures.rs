@@ -81,6 +81,7 @@ async fn a_full_disk_shows_as_lag_and_leaves_no_gap() {
         fixture.base().await;
         let before = fixture.put_durably("/before").await;
         location.inject(|operation, _| fail_if(operation == "put"));
+
         let during = fixture.put("/during").await;
         fixture
             .event(|event| matches!(event, Event::Retrying { error } if error.contains("injected")))
@@ -135,6 +136,7 @@ async fn a_backup_that_cannot_delete_says_so_once_and_goes_on() {
     let period = Duration::from_secs(1);
     let count =
         |is_counted: fn(&Event) -> bool| fixture.events.borrow().iter().filter(|event| is_counted(event)).count();
+
     for _ in 0..2 {
         let body = async {
             until(async || (count(|event| matches!(event, Event::Base { .. })) >= 5).then_some(())).await;

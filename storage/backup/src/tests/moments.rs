@@ -14,6 +14,7 @@ async fn changes_keep_the_time_at_which_they_were_made_and_keys_their_expiry() {
     let expiring = async |key| fixture.client.commit(vec![], vec![put_with_ttl(key, "", 3600)]).await.unwrap();
     let after_revision = expiring("/in-the-base").await;
     fixture.with_writer(options(), fixture.base()).await;
+
     // The backup gets these changes later, from the history on disk.
     let mut made = Vec::new();
     for key in ["/a", "/b", "/c"] {
@@ -23,6 +24,7 @@ async fn changes_keep_the_time_at_which_they_were_made_and_keys_their_expiry() {
         made.push((revision, before..=after));
         until(async || (now_ms() > after + 1).then_some(())).await;
     }
+
     let fixture = fixture.switch_to("store", |_| ()).await;
     let up_to_revision = fixture.put("/last").await;
     let backup = fixture.with_writer(options(), fixture.caught_up()).await;
@@ -37,13 +39,16 @@ async fn changes_keep_the_time_at_which_they_were_made_and_keys_their_expiry() {
             .unwrap()
             .into_inner();
         assert_eq!((found.revision, found.time_ms), (revision, event.time_ms));
+
         let point = backup.resolve(When::Time(event.time_ms + 1)).await.unwrap();
         assert_eq!(point.moment, Moment { revision, time_ms: event.time_ms });
     }
+
     let oldest = BackupClient::new(fixture.store.channel())
         .revision_at(RevisionAtRequest { time_ms: 1 })
         .await;
     assert_eq!(oldest.unwrap().into_inner().revision, after_revision);
+
     let records = records(&backup, &backup.ranges()[0].end(), |key| key.len() != 2 || key == b"/b").await;
     let [changed, in_base, permanent] = &records[..] else {
         panic!("{records:?}")
@@ -75,6 +80,7 @@ async fn backup_with_times(location: Location, seconds: &[u64], frames_per_segme
             frames.extend_from_slice(&frame::encode(&batch));
             end = Moment { revision, time_ms };
         }
+
         location
             .put(name(Content::Segment(Segment { start, end })), frames.into())
             .await

@@ -27,6 +27,7 @@ async fn every_revision_survives_crashes(fixture: &Fixture) {
     let mut rng = StdRng::seed_from_u64(27);
     write_randomly(fixture, &mut rng, 10).await;
     fixture.with_writer(options(), fixture.base()).await;
+
     for round in 0..4 {
         write_randomly(fixture, &mut rng, 5).await;
         let new_base = round % 2 == 1;
@@ -50,17 +51,20 @@ async fn every_revision_survives_crashes(fixture: &Fixture) {
     };
     assert_eq!((range.bases.len(), &range.gap), (3, &None));
     assert_eq!(problems(&backup).await, [""; 0]);
+
     let after_revision = range.first.revision + 1;
     let up_to_revision = range.last.revision - 1;
     for revision in range.first.revision..=range.last.revision {
         fixture.assert_state(&backup, revision).await;
     }
+
     let request = HistoryRequest {
         prefix: "/key/1".into(),
         after_revision,
         up_to_revision,
         ..Default::default()
     };
+
     let events = fixture.client.history(0, request).await.unwrap();
     let mut changes = backup.changes(range, after_revision, up_to_revision, |key| key.starts_with(b"/key/1"));
     let mut found = Vec::new();
@@ -80,6 +84,7 @@ async fn a_revision_inside_a_transaction_restores_the_state_before_it() {
             .commit(vec![], ["/a", "/b", "/c"].map(|key| put(key, "")).into())
             .await
     };
+
     let first = write_three().await.unwrap();
     let body = async {
         fixture.base().await;
@@ -87,6 +92,7 @@ async fn a_revision_inside_a_transaction_restores_the_state_before_it() {
         write_three().await.unwrap();
         fixture.caught_up().await
     };
+
     let backup = fixture.with_writer(options(), body).await;
     for (asked, reached) in [(0, 0), (1, 0), (2, 0), (3, 3), (4, 3), (5, 3), (6, 6)] {
         assert_eq!(backup.resolve(When::Revision(first + asked)).await.unwrap().moment.revision, first + reached);
@@ -127,6 +133,7 @@ async fn large_bases_have_parts_and_a_reader_follows_merged_segments() {
             .await
             .unwrap();
     }
+
     let body = async {
         fixture.base().await;
         let in_unmerged_segment = async || {
@@ -141,6 +148,7 @@ async fn large_bases_have_parts_and_a_reader_follows_merged_segments() {
             frame::decode(&mut rest).unwrap();
             rest.is_empty().then_some((revision, backup, name))
         };
+
         let (revision, backup, name) = until(in_unmerged_segment).await;
         until(async || fixture.location.get(name).await.unwrap().is_none().then_some(())).await;
         fixture.assert_state(&backup, revision).await;
@@ -166,6 +174,7 @@ async fn gap(fixture: &Fixture) -> String {
     let revision = fixture.with_writer(options(), body).await;
     let backup = fixture.open().await;
     assert_eq!(problems(&backup).await, [""; 0]);
+
     let range = backup.ranges().last().unwrap();
     assert_eq!(records(&backup, &range.end(), |key| key == b"/after-the-gap").await[0].mod_revision, revision);
     range.gap.clone().unwrap()
@@ -180,6 +189,7 @@ async fn compaction_and_a_restore_start_new_ranges() {
             fixture.put_durably("/a").await
         })
         .await;
+
     let missed = fixture.put("/b").await;
     let revision = fixture.put("/c").await;
     ClusterClient::new(fixture.store.channel())
@@ -187,6 +197,7 @@ async fn compaction_and_a_restore_start_new_ranges() {
         .await
         .unwrap();
     assert_eq!(gap(&fixture).await, "the backup fell behind compaction");
+
     let backup = fixture.open().await;
     let outside = backup.resolve(When::Revision(missed)).await;
     assert!(matches!(outside, Err(Error::Outside { nearest, .. }) if nearest.revision == kept), "{outside:?}");
@@ -216,6 +227,7 @@ async fn reuse_a_revision(is_in_base: bool) {
                 .success()
         );
     };
+
     let fixture = Fixture::start().await.switch_to("store", copy).await;
     let in_base = if is_in_base { Some(fixture.put("/lost").await) } else { None };
     let lost = fixture
@@ -227,6 +239,7 @@ async fn reuse_a_revision(is_in_base: bool) {
             }
         })
         .await;
+
     let history = fixture.status().await.history;
     let fixture = fixture.switch_to("copy", |_| ()).await;
     assert_eq!(fixture.put("/other").await, lost);
@@ -240,6 +253,7 @@ async fn retention_keeps_one_intact_range_and_foreign_files() {
     let fixture = Fixture::start().await;
     std::fs::create_dir(fixture.path("backup")).unwrap();
     std::fs::write(fixture.path("backup/notes.txt"), "").unwrap();
+
     let second = Duration::from_secs(1);
     let body = async {
         fixture.base().await;
@@ -249,6 +263,7 @@ async fn retention_keeps_one_intact_range_and_foreign_files() {
         fixture.event(|event| matches!(event, Event::Expired { .. })).await;
         revision
     };
+
     let revision = fixture
         .with_writer(Options { base_interval: second, retention: second, ..options() }, body)
         .await;
@@ -268,6 +283,7 @@ async fn a_second_writer_waits_for_the_first() {
         fixture.event(waits).await;
         fixture.put("/a").await
     });
+
     let second = async {
         is_started.await.unwrap();
         let has_key = |backup: &Backup| backup.ranges()[0].last.revision > backup.ranges()[0].first.revision;
@@ -294,6 +310,7 @@ async fn a_long_segment_interval_collects_changes_and_heartbeats() {
         assert_eq!(fixture.files().await, before);
         stop.cancel();
     };
+
     let (ended, ()) = tokio::join!(Box::pin(writer.run(async || Ok(fixture.store.channel()), &stop)), body);
     ended.unwrap();
     fixture.with_writer(options(), fixture.caught_up()).await;

@@ -28,6 +28,7 @@ impl Session<'_> {
         let mut bytes = part.encoded_len();
         let mut reported = Instant::now();
         let mut is_complete = part.changes.is_empty();
+
         while !is_complete {
             let mut batch = within(READ_TIMEOUT, stream.message()).await?.ok_or_else(ended)?;
             is_complete = batch.changes.is_empty();
@@ -38,11 +39,13 @@ impl Session<'_> {
             } else {
                 part.changes.append(&mut batch.changes);
             }
+
             if reported.elapsed() >= PROGRESS_INTERVAL {
                 reported = Instant::now();
                 (self.writer.report)(Event::BaseProgress { keys: written.keys });
             }
         }
+
         self.write_part(part, &mut written).await?;
         // The next session checks only the last segment against the store, so a base must not be ahead of it.
         let _ = self
@@ -50,6 +53,7 @@ impl Session<'_> {
             .subscribe()
             .wait_for(|durable| durable.revision >= moment.revision)
             .await;
+
         manifest::write(&self.writer.location, self.name(Content::Base(moment)), &written).await?;
         self.is_restorable.set(true);
         self.report_restorable(self.durable());

@@ -64,6 +64,7 @@ impl Writer<'_> {
         if is_unused || is_excluded || self.is_last_claimant(listing) || self.may_take_over.get() {
             return Ok(());
         }
+
         let quiet = LATENESS_MAX + Duration::from_secs(previous.map_or(0, |claim| claim.segment_interval.into()));
         (self.report)(Event::Waiting { seconds: quiet.as_secs() });
         match self.count_sightings(listing, quiet).await? {
@@ -82,6 +83,7 @@ impl Writer<'_> {
         let mut sightings = 0;
         let mut seen = None;
         let mut waited = Duration::ZERO;
+
         while waited < quiet && sightings < SIGHTINGS_MAX {
             sleep(POLL_INTERVAL).await;
             waited += POLL_INTERVAL;
@@ -100,6 +102,7 @@ impl Writer<'_> {
         if self.holds_claim(listing, chain) {
             return Ok(());
         }
+
         let highest = listing.claims.last().copied().max(self.held.get().map(|(claim, _)| claim));
         let own = Claim {
             number: highest.map_or(1, |claim| claim.number.saturating_add(1)),
@@ -108,10 +111,12 @@ impl Writer<'_> {
         let segment_interval = self.options.segment_interval.as_secs().try_into().unwrap_or(u16::MAX);
         let manifest = ClaimManifest { name: self.options.name.clone(), chain, segment_interval };
         manifest::write(&self.location, own, &manifest).await?;
+
         let claims = Listing::load(&self.location).await?.claims;
         if claims.iter().any(|claim| *claim != own && claim.number >= own.number) {
             return Err(self.contested("another writer is starting"));
         }
+
         self.held.set(Some((own, chain)));
         self.may_take_over.set(false);
         Ok(())

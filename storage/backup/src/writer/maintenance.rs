@@ -46,10 +46,12 @@ impl Session<'_> {
         if self.is_restorable.replace(base.is_some()) && base.is_none() {
             (self.writer.report)(Event::Unrestorable);
         }
+
         self.report_holes(&listing, durable);
         if !listing.chain(self.chain).is_some_and(|chain| chain.has(Content::Chain)) {
             self.write_chain_manifest(Some(FILES_DELETED.into())).await?;
         }
+
         let pause = self.listing_pause(&listing);
         self.clean(&listing, base.map(|_| durable.time_ms)).await;
         let remaining = self.next_base(base, durable.time_ms).saturating_duration_since(Instant::now());
@@ -75,6 +77,7 @@ impl Session<'_> {
         let Some(base) = range.map(|range| range.end().base()) else {
             return Ok(None);
         };
+
         match manifest::read(&self.writer.location, self.name(Content::Base(base))).await {
             Ok(BaseManifest { parts, .. }) => {
                 Ok((0..parts).all(|part| chain.has(Content::Part(base, part))).then_some(base))
@@ -108,6 +111,7 @@ impl Session<'_> {
         let Some(base) = usable.filter(|_| !writer.is_base_requested.get()) else {
             return writer.base_not_before.get();
         };
+
         // After the clock was set back, the next base must not wait until it has caught up.
         let age = Duration::from_millis(base.time_ms.abs_diff(time_ms));
         let due = writer
@@ -128,10 +132,12 @@ impl Session<'_> {
             .cloned()
             .collect();
         chains.sort_by_key(|chain| chain.number == self.chain);
+
         // A manifest that an earlier session has left in flight may have arrived after its parts were deleted.
         for Chain { bases, files, .. } in &mut chains {
             bases.retain(|base| files.binary_search(&Content::Part(*base, 0)).is_ok());
         }
+
         let writer = self.writer;
         let claims = &listing.claims;
         let bases_min = retention::bases_min(writer.options.retention, writer.options.base_interval);
@@ -145,6 +151,7 @@ impl Session<'_> {
             writer.location.delete(&rest).await?;
             writer.location.delete(&claims[..claims.partition_point(is_outdated)]).await
         };
+
         match delete.await {
             Ok(()) if bases.is_empty() => {}
             Ok(()) => (writer.report)(Event::Expired { bases: bases.len() }),

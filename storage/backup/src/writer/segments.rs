@@ -44,6 +44,7 @@ impl Session<'_> {
             if Moment::end_of(&batch) <= start {
                 batch.time_ms = start.time_ms.saturating_add(1);
             }
+
             let segment = Segment { start, end: Moment::end_of(&batch) };
             let frame = blocking(move || frame::encode(&batch)).await;
             self.writer
@@ -52,6 +53,7 @@ impl Session<'_> {
                 .await?;
             self.advance(segment.end);
             unmerged.push((segment, frame));
+
             let bytes: usize = unmerged.iter().map(|(_, frame)| frame.len()).sum();
             if unmerged.len() >= MERGE_FILES || bytes >= MERGE_BYTES {
                 // If merging is behind, the segments stay as they are.
@@ -72,6 +74,7 @@ impl Session<'_> {
             if let Err(error) = location.delete(&std::mem::take(&mut replaced)).await {
                 self.writer.report_rarely(Event::NotDeleted { error: error.to_string() });
             }
+
             match location.put(merged, content.into()).await {
                 Ok(()) => {
                     replaced = segments
@@ -103,6 +106,7 @@ async fn receive(
             }
             frames.reserve().await
         };
+
         tokio::select! {
             biased;
             () = stop.cancelled() => break Ok(()),
@@ -130,6 +134,7 @@ async fn receive(
             }
         }
     };
+
     if let Some(batch) = pending {
         let _ = frames.send(batch).await;
     }

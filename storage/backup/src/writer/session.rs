@@ -77,6 +77,7 @@ impl<'a> Session<'a> {
         let start = self.find_start(&listing.chains).await?;
         let backup = Backup::of(writer.location.clone(), &listing.chains).await?;
         self.identity = self.identify(&backup, &start).await?;
+
         let previous = writer.previous_claim(&listing).await?;
         let held = writer.held.get().map(|(_, chain)| chain);
         let highest = listing
@@ -87,6 +88,7 @@ impl<'a> Session<'a> {
         self.chain = start
             .chain
             .unwrap_or(highest.max(held).map_or(1, |number| number.saturating_add(1)));
+
         let related = backup
             .identities
             .iter()
@@ -124,6 +126,7 @@ impl<'a> Session<'a> {
     async fn prepare(&mut self, listing: &Listing, start: Moment) -> Result<()> {
         self.writer.location.0.prepare().await?;
         let base = self.usable_base(listing, start).await?;
+
         // A full disk may have cut the first base of a chain short, and the earlier chains must make room for it.
         let has_no_base = listing.chain(self.chain).is_none_or(|chain| chain.bases.is_empty());
         self.clean(listing, (base.is_some() || has_no_base).then_some(start.time_ms))
@@ -132,6 +135,7 @@ impl<'a> Session<'a> {
         self.start = start;
         self.durable.send_replace(start);
         self.is_restorable.set(base.is_some());
+
         // A time from a clock that was ahead would make a writer that keeps failing look current.
         if start.time_ms <= crate::now_ms() {
             self.report_restorable(start);

@@ -50,6 +50,7 @@ impl Session<'_> {
             }
             gap = Some(reason);
         }
+
         let mut stream = self.follow(None).await?;
         let last = within(SILENCE_MAX, stream.message()).await?.ok_or_else(ended)?;
         Ok(Start { chain: None, gap, last, stream })
@@ -60,6 +61,7 @@ impl Session<'_> {
         let Some(&segment) = chain.segments.last() else {
             return Ok(Err("the segments are missing".into()));
         };
+
         let name = chain.name(Content::Segment(segment));
         let content = self.writer.location.get(name).await?;
         let mut rest = content.ok_or("it was deleted").map_err(Error::io("read", name))?;
@@ -82,6 +84,7 @@ impl Session<'_> {
             .chain
             .and_then(|chain| backup.identities.get(&chain))
             .map(|chain| chain.cluster);
+
         let mut cluster = continued.or_else(|| backup.cluster_with_history(&own));
         let candidates: Vec<&Range> = backup
             .ranges()
@@ -91,6 +94,7 @@ impl Session<'_> {
         if cluster.is_none() && !candidates.is_empty() {
             cluster = backup.cluster_with_any(&self.current_versions().await?, &candidates).await?;
         }
+
         match backup.ranges().last() {
             Some(other) if cluster.is_none() && !self.writer.may_take_over.get() => Err(Error::OtherCluster {
                 location: self.writer.location.to_string(),
@@ -109,11 +113,13 @@ impl Session<'_> {
         if !own.restored || writer.may_take_over.get() || writer.is_last_claimant(listing) {
             return Ok(());
         }
+
         let history = start
             .position
             .as_ref()
             .and_then(|position| position.history)
             .unwrap_or_default();
+
         let related = listing.chains.iter().filter(|chain| self.own_chains.contains(&chain.number));
         let ends = related.filter_map(|chain| Some((chain.number, chain.segments.last()?.end)));
         let is_own = |chain: &u32| backup.identities.get(chain).is_some_and(|other| other.history == own.history);
@@ -123,6 +129,7 @@ impl Session<'_> {
             .iter()
             .map(|(_, end)| end.time_ms)
             .fold(history.first_revision / 1000, u64::max);
+
         // A time in the future is from a wrong clock.
         let later = since_ms.saturating_add(SKEW_MAX_MS)..crate::now_ms().saturating_add(SKEW_MAX_MS);
         let first_own = own_ends.first().map_or(u32::MAX, |(chain, _)| *chain);

@@ -110,6 +110,7 @@ pub fn encode_applied(applied: &Applied) -> Vec<u8> {
     put_optional(applied.log_id.as_ref(), &mut out);
     put_optional(applied.membership.log_id.as_ref(), &mut out);
     put_membership(&applied.membership.membership, &mut out);
+
     // Release 0.3 ignores these, and drops them when it writes the row.
     applied.removed.iter().for_each(|id| out.put_u64_le(*id));
     write_checksum(&mut out);
@@ -168,6 +169,7 @@ fn put_membership(membership: &Membership, out: &mut Vec<u8>) {
         out.put_u32_le(set.len() as u32);
         set.iter().for_each(|id| out.put_u64_le(*id));
     }
+
     out.put_u32_le(membership.members.len() as u32);
     for (id, member) in &membership.members {
         out.put_u64_le(*id);
@@ -177,6 +179,7 @@ fn put_membership(membership: &Membership, out: &mut Vec<u8>) {
             urls.iter().for_each(|url| put_text(url, out));
         }
     }
+
     // These fields come last, so that readers of the first format version ignore them.
     for member in membership.members.values() {
         out.put_u64_le(member.directory_id);
@@ -190,6 +193,7 @@ fn take_membership(row: &mut &[u8]) -> Option<Membership> {
         let count = row.try_get_u32_le().ok()?;
         voters.push((0..count).map(|_| take_u64(row)).collect::<Option<BTreeSet<_>>>()?);
     }
+
     let mut members = BTreeMap::new();
     for _ in 0..row.try_get_u32_le().ok()? {
         let id = take_u64(row)?;
@@ -198,6 +202,7 @@ fn take_membership(row: &mut &[u8]) -> Option<Membership> {
         let client_urls = take_texts(row)?;
         members.insert(id, Member { name, peer_urls, client_urls, ..Member::default() });
     }
+
     if !row.is_empty() {
         for member in members.values_mut() {
             member.directory_id = take_u64(row)?;

@@ -74,6 +74,7 @@ pub fn finalize(records: &mut [u8], stamp: WriteStamp, ends: bool) {
         if ends && tail.is_empty() {
             record[HEADER_BYTES - 1] |= LAST;
         }
+
         let checksum = crc32fast::hash(&record[4..]);
         record[..4].copy_from_slice(&checksum.to_le_bytes());
         rest = tail;
@@ -102,6 +103,7 @@ pub fn read(bytes: &Bytes, file: u64) -> Option<Record> {
     let content = bytes.slice(HEADER_BYTES..length);
     let kind = bytes[HEADER_BYTES - 1];
     let ends = (kind & LAST != 0).then(|| read_uint::<8>(bytes, 16));
+
     let mut row = &content[..];
     let op = match kind & !LAST {
         BEGIN => {
@@ -163,16 +165,19 @@ mod tests {
         let mut record = Vec::new();
         put_op(&LogOp::Append(vec![entry.clone()]), &mut record);
         finalize(&mut record, WriteStamp { file: 5, write: 8, durable: 7 }, true);
+
         let read_back = read(&record.clone().into(), 5).unwrap();
         assert_eq!((read_back.length, read_back.ends), (record.len(), Some(8)));
         assert_eq!(durable_before(&[&[1, 2, 3], &record[..]].concat(), 5), Some(7));
         assert!(matches!(read_back.content, RecordContent::Op(LogOp::Append(entries)) if entries == [entry]));
         assert!(read(&record.clone().into(), 6).is_none(), "of another file");
+
         for bit in 0..record.len() * 8 {
             let mut damaged = record.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             assert!(read(&damaged.into(), 5).is_none(), "bit {bit}");
         }
+
         for length in 0..record.len() {
             assert!(read(&Bytes::copy_from_slice(&record[..length]), 5).is_none(), "{length} bytes");
         }

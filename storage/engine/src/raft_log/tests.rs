@@ -47,6 +47,7 @@ pub(super) mod fake_disk {
                     file[offset as usize..][..bytes.len()].copy_from_slice(&bytes);
                 }
             }
+
             if fake_disk.failing {
                 Err(io::Error::other("injected fsync failure"))
             } else {
@@ -156,6 +157,7 @@ fn writes_survive_process_crash() {
     assert_eq!(state.committed, Some(log_id(1, 7)));
     assert_eq!(state.purged, Some(log_id(1, 2)));
     assert_eq!(state.last, Some(log_id(1, 8)));
+
     let read: Vec<u64> = log
         .reader()
         .read(0, 100, usize::MAX)
@@ -186,6 +188,7 @@ fn truncated_tail_is_rejected() {
     for index in 0..20 {
         log.write(&[entries(index..index + 1)], true).unwrap();
     }
+
     for cut in [1, 50, 200, 1_000] {
         let copy = copy_of(directory.path());
         let (file, used) = tail(copy.path());
@@ -195,6 +198,7 @@ fn truncated_tail_is_rejected() {
             other => panic!("cut {cut}: {:?}", other.map(|(_, state)| state)),
         }
     }
+
     let copy = copy_of(directory.path());
     std::fs::remove_file(tail(copy.path()).0).unwrap();
     assert!(matches!(open(copy.path()), Err(Error::Corrupt(_))), "the file is gone");
@@ -207,6 +211,7 @@ fn torn_unacknowledged_write_is_dropped() {
     log.write(&[entries(0..5)], true).unwrap();
     let acknowledged = std::fs::read(directory.path().join("WATERMARK")).unwrap();
     log.write(&[entries(5..6)], true).unwrap();
+
     let copy = copy_of(directory.path());
     // As if the process had died inside the second write, before its fsync returned.
     std::fs::write(copy.path().join("WATERMARK"), acknowledged).unwrap();
@@ -223,12 +228,14 @@ fn bit_flip_is_detected_at_any_offset() {
     for index in 0..20 {
         log.write(&[entries(index..index + 1)], true).unwrap();
     }
+
     // The last write is a vote, which is protected like an entry.
     log.write(&[LogOp::SaveVote(vote(2, 3))], true).unwrap();
     let (file, used) = tail(directory.path());
     let name = file.file_name().unwrap();
     let damaged = copy_of(directory.path());
     let (file, intact) = (damaged.path().join(name), std::fs::read(&file).unwrap());
+
     for offset in (0..used as usize).step_by(41) {
         let mut bytes = intact.clone();
         bytes[offset] ^= 0x10;
@@ -238,6 +245,7 @@ fn bit_flip_is_detected_at_any_offset() {
             other => panic!("bit at {offset}: {:?}", other.map(|(_, state)| state)),
         }
     }
+
     // Corruption before the last write is detected even without the watermark, which power loss can destroy.
     std::fs::remove_file(damaged.path().join("WATERMARK")).unwrap();
     let mut bytes = intact;
@@ -260,6 +268,7 @@ fn data_after_failed_fsync_is_rewritten_on_recovery() {
     fake_disk::fail(false);
     let (log, state) = open(directory.path()).unwrap();
     assert_eq!((state.last, state.vote), (Some(log_id(1, 7)), Some(vote(9, 2))));
+
     let recovered = contents(&log, &state);
     let crashed = fake_disk::after_power_loss(directory.path());
     let (reopened, state) = open(crashed.path()).unwrap();
@@ -276,6 +285,7 @@ fn preallocated_segment_is_used() {
     prepare_spare(directory.path()).unwrap();
     let has_spare = || directory.path().join(PREPARED).exists();
     assert!(has_spare());
+
     let (mut log, _) = open(directory.path()).unwrap();
     log.write(&[entries(0..5)], true).unwrap();
     assert!(!has_spare());
@@ -295,6 +305,7 @@ fn random_op(random: &mut StdRng, state: &LogDiskState) -> LogOp {
     let first = state.purged.map_or(0, |id| id.index + 1);
     let next = state.last.map_or(0, |id| id.index + 1);
     let term = random.random_range(1..1000);
+
     match random.random_range(0..10) {
         0 => LogOp::SaveVote(vote(term, 2)),
         1 => LogOp::SaveCommitted(state.last),
@@ -324,10 +335,12 @@ fn cut_power(random: &mut StdRng, before: &BTreeMap<PathBuf, Vec<u8>>, directory
             .filter(move |(name, _)| of_kind(name))
             .filter(|(name, _)| !after.contains_key(*name))
     };
+
     // Segments are recycled only after a durable write, so restore their names.
     for (name, _) in gone(IN_USE) {
         std::fs::rename(directory.join(name.with_extension(SPARE)), directory.join(name)).unwrap();
     }
+
     // Only the last segment has unsynced data. If it did not exist before, it was a spare or a new zero-filled file.
     let (name, bytes) = after
         .iter()
@@ -340,6 +353,7 @@ fn cut_power(random: &mut StdRng, before: &BTreeMap<PathBuf, Vec<u8>>, directory
             sector.copy_from_slice(old);
         }
     }
+
     std::fs::write(directory.join(name), bytes).unwrap();
     std::fs::write(directory.join("WATERMARK"), &before[Path::new("WATERMARK")]).unwrap();
 }
@@ -349,15 +363,18 @@ fn random_crashes_preserve_synced_writes() {
     let seed = std::env::var("KUORUM_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("KUORUM_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
+
     // Files so small that every few writes need another one.
     let tuning = LogTuning { file_bytes: 4096, fsync: false };
     for _ in 0..40 {
         let directory = tempfile::tempdir().unwrap();
         let (mut log, mut state) = open_with(directory.path(), tuning).unwrap();
+
         // As of the last fsync, and what was written since.
         let mut before = files(directory.path());
         let mut synced = contents(&log, &state);
         let mut since = Vec::new();
+
         for _ in 0..60 {
             let op = random_op(&mut random, &state);
             let sync = op.needs_sync() || random.random();
@@ -375,6 +392,7 @@ fn random_crashes_preserve_synced_writes() {
             // As if the fsync had not returned.
             let crashed = copy_of(directory.path());
             cut_power(&mut random, &before, crashed.path());
+
             let (mut reopened, recovered) = open_with(crashed.path(), tuning).unwrap();
             let recovered = contents(&reopened, &recovered);
             let mut possible = synced.clone();
@@ -383,6 +401,7 @@ fn random_crashes_preserve_synced_writes() {
                 all.push(possible.clone());
                 apply(&op, &mut possible.0, &mut possible.1);
             }
+
             all.push(possible);
             assert!(all.contains(&recovered), "after a power cut:\n{recovered:?}\nis none of:\n{all:?}");
 
@@ -392,6 +411,7 @@ fn random_crashes_preserve_synced_writes() {
             drop(reopened);
             let (reopened, recovered) = open_with(crashed.path(), tuning).unwrap();
             assert_eq!(contents(&reopened, &recovered), written, "written after a power cut");
+
             before = files(directory.path());
             synced = contents(&log, &state);
         }
@@ -425,6 +445,7 @@ fn large_writes_get_allocated_segments_and_leave_the_spare() {
     let (mut log, _) = open(directory.path()).unwrap();
     log.write(&[entries(0..1)], true).unwrap();
     prepare_spare(directory.path()).unwrap();
+
     let large = |index| LogEntry {
         id: log_id(1, index),
         payload: Payload::Command(vec![7; FILE_BYTES / 3].into()),
@@ -432,6 +453,7 @@ fn large_writes_get_allocated_segments_and_leave_the_spare() {
     (1..9).for_each(|index| log.write(&[LogOp::Append(vec![large(index)])], true).unwrap());
     assert_eq!(log.contents.read().files.len(), 4);
     assert_eq!(directory.path().join(PREPARED).exists(), cfg!(target_os = "linux"));
+
     drop(log);
     let (log, _) = open(directory.path()).unwrap();
     assert_eq!(log.reader().read(8, 9, usize::MAX).unwrap(), [large(8)]);

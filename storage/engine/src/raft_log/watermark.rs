@@ -28,6 +28,7 @@ impl Watermark {
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             Err(e) => return Err(Error::io("read", &self.path)(e)),
         }
+
         let (number, checksum) = row.split_at(8);
         let valid = crc32fast::hash(number).to_le_bytes() == checksum;
         Ok(valid.then(|| u64::from_le_bytes(number.try_into().unwrap_or_default())))

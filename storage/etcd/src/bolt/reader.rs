@@ -109,6 +109,7 @@ impl<'a> Reader<'a> {
         if !(2..self.meta.page_count).contains(&id) {
             return Err(Error::Damaged(format!("it refers to page {id}, and has {} pages", self.meta.page_count)));
         }
+
         let page_size = self.meta.page_size as usize;
         let offset = id * page_size as u64;
         let mut page = vec![0; page_size];
@@ -139,6 +140,7 @@ fn current_meta(file: &File) -> Result<Meta> {
             second = read_meta(file, page_size.into())?.filter(|meta| meta.page_size == page_size);
         }
     }
+
     let newer = [second, first].into_iter().flatten().max_by_key(|meta| meta.transaction);
     newer.ok_or_else(|| Error::Damaged("it has no valid meta page".into()))
 }
@@ -218,6 +220,7 @@ impl<'a> Node<'a> {
             data,
             consumed: 0,
         };
+
         let page_end = offset + page.len() as u64;
         match flags {
             BRANCH_PAGE if count > 0 => (0..count).map(|_| body.child()).collect::<Option<_>>().map(Self::Branch),

@@ -24,6 +24,7 @@ fn write(buckets: &Buckets, page_size: usize) -> Vec<u8> {
             .for_each(|(key, value)| writer.put(key.clone(), value.clone()).unwrap());
         writer.end_bucket(name).unwrap();
     }
+
     writer.finish().unwrap();
     bytes
 }
@@ -113,6 +114,7 @@ fn the_newer_valid_meta_page_counts() {
         let old = meta(&bytes);
         bytes.extend(page_header(old.page_count, LEAF_PAGE, 0, 0));
         bytes.resize(bytes.len().next_multiple_of(PAGE), 0);
+
         let new = Meta {
             root: old.page_count,
             page_count: old.page_count + 1,
@@ -158,6 +160,7 @@ fn damaged_pages_are_refused() {
         (first_child, &[7], "refers to page 7"),
         (root + 16, &[0], "is not a bucket"),
     ];
+
     for (offset, with, expected) in cases {
         let mut bytes = write(&sample(3), PAGE);
         overwrite(&mut bytes, offset, with);

@@ -26,6 +26,7 @@ impl<W: Write + Seek> Writer<W> {
         let mut output = BufWriter::with_capacity(1 << 20, output);
         // The meta pages are written last.
         output.write_all(&vec![0; 2 * page_size])?;
+
         let (leaf, leaves, buckets) = Default::default();
         Ok(Self {
             output,
@@ -47,6 +48,7 @@ impl<W: Write + Seek> Writer<W> {
         if bytes > free && free <= capacity / 8 {
             self.write_leaf(0)?;
         }
+
         self.leaf_bytes += bytes;
         self.leaf.push((key, value));
         Ok(())
@@ -64,6 +66,7 @@ impl<W: Write + Seek> Writer<W> {
         self.buckets.sort();
         let header = |root: u64| [root, 0].map(u64::to_le_bytes).concat();
         self.leaf = self.buckets.drain(..).map(|(name, root)| (name, header(root))).collect();
+
         let root = self.write_tree(BUCKET_ELEMENT)?;
         // bbolt writes transaction n to meta page n % 2.
         for id in 0..2 {
@@ -103,6 +106,7 @@ impl<W: Write + Seek> Writer<W> {
             let element = [element_flags, body.next_offset()?, narrow(key.len())?, narrow(value.len())?];
             body.push(element.map(u32::to_le_bytes).as_flattened(), key, value);
         }
+
         let id = self.write_page(LEAF_PAGE, body)?;
         self.leaves.push((entries.into_iter().next().unwrap_or_default().0, id));
         Ok(())
@@ -125,6 +129,7 @@ impl<W: Write + Seek> Writer<W> {
         for part in [header, body.elements, body.data, vec![0; span * self.page_size - bytes]] {
             self.output.write_all(&part)?;
         }
+
         self.page_count += span as u64;
         Ok(id)
     }

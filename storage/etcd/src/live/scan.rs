@@ -73,6 +73,7 @@ impl<'a> Scan<'a> {
                 end: range.end,
             });
         }
+
         let received = self.received;
         let counted = *self.expected.end();
         if received > counted || (!more && received < *self.expected.start()) {
@@ -107,6 +108,7 @@ impl<'a> Scan<'a> {
         if let Some(&ttl_seconds) = self.ttl_by_lease.get(&lease) {
             return Ok(ttl_seconds);
         }
+
         let ttl_seconds = self.reader.runtime.block_on(self.reader.client.ttl_seconds(lease))?;
         self.ttl_by_lease.insert(lease, ttl_seconds);
         Ok(ttl_seconds)

@@ -55,11 +55,13 @@ impl Mock {
             keys.retain(|stored| stored.key >= start && (is_open || stored.key < end));
             return keys;
         }
+
         let mut directory = end.to_vec();
         *directory.last_mut().unwrap() -= 1;
         if !directory.ends_with(b"/") {
             directory.push(b'/');
         }
+
         keys.retain(|stored| stored.key.starts_with(&directory));
         let start = start.strip_suffix(b"\0").unwrap_or(start);
         if self.dialect == Dialect::KineV0_9 {
@@ -80,6 +82,7 @@ impl Kv for Mock {
             return Err(Status::unimplemented("this option is not implemented by kine"));
         }
         let mut kvs = self.select(&request);
+
         // Writes continue after the first request.
         let revision = if request.revision == 0 { REVISION } else { REVISION + 1 };
         let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
@@ -88,6 +91,7 @@ impl Kv for Mock {
             return Ok(Response::new(RangeResponse { header, count, ..RangeResponse::default() }));
         }
         assert_eq!(request.revision, REVISION);
+
         kvs.truncate(request.limit as usize);
         self.fault.lock().unwrap()(RangeResponse { header, kvs, more: count > request.limit, count }).map(Response::new)
     }
@@ -124,6 +128,7 @@ impl Fixture {
             fault: Mutex::new(Box::new(Ok)),
             lease_requests: 0.into(),
         });
+
         let runtime = Runtime::new().unwrap();
         let reader = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -175,10 +180,12 @@ fn every_dialect_yields_the_keys_of_any_prefix() {
     let mut keys = pods();
     keys.extend([stored("/bootstrap/1", 2, 0), stored("/registry/podtemplates/a", 3, 0)]);
     keys.sort_by(|a, b| a.key.cmp(&b.key));
+
     for dialect in KINES.into_iter().chain([Dialect::Etcd]) {
         let fixture = Fixture::new(dialect, keys.clone());
         assert_eq!((fixture.reader.revision(), fixture.reader.key_count()), (REVISION as u64, 302));
         assert_eq!(fixture.reader.is_kine(), dialect != Dialect::Etcd);
+
         for prefix in ["", "/", "/registry/pod", "/registry/pods/", "/registry/pods/007", "/none/", "none"] {
             let expected = keys
                 .iter()
@@ -238,6 +245,7 @@ fn pages_shrink_to_the_limit_of_the_server() {
         }
     });
     assert_eq!(fixture.records("").unwrap().len(), 300);
+
     fixture.inject(|_| Err(Status::resource_exhausted("too large")));
     assert_eq!(fixture.records("").unwrap_err().to_string(), "the request failed (ResourceExhausted): too large");
 }

@@ -52,6 +52,7 @@ impl Reader {
         if !starts_with_magic(&file)? {
             return Err(Error::NotEtcd("it does not start as a bbolt file does".into()));
         }
+
         let file_length = file.metadata()?.len();
         // Upstream: `hasChecksum`.
         let has_hash = file_length % 512 == HASH_BYTES as u64;
@@ -64,6 +65,7 @@ impl Reader {
             }
             replay.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })?;
+
         // An etcd without any writes is at revision 1.
         let rows = rows.into_values().collect();
         let revision = revision.max(1);
@@ -94,6 +96,7 @@ impl Reader {
         if crc32fast::hash(&bytes) != row.crc {
             return Err(Error::Changed);
         }
+
         let stored = KeyValue::decode(Bytes::from(bytes)).map_err(|_| Error::Changed)?;
         // etcd, too, keeps a key forever if its lease is missing.
         let ttl_seconds = self.ttl_by_lease.get(&stored.lease).copied().unwrap_or(0);
@@ -160,6 +163,7 @@ impl Replay {
         if let Some(name) = [KEY_BUCKET, META_BUCKET].into_iter().find(|&name| !buckets.contains_key(name)) {
             return Err(Error::NotEtcd(format!("it has no bucket `{}`", name.escape_ascii())));
         }
+
         let mut replay = Self::default();
         for (name, bucket) in &buckets {
             database.for_each(bucket, |entry| {
@@ -199,11 +203,13 @@ impl Replay {
         if entry.value.is_empty() {
             return Some(());
         }
+
         let stored = KeyValue::decode(entry.value).ok().filter(|stored| !stored.key.is_empty())?;
         if row_key.is_tombstone {
             self.rows.remove(&*stored.key);
             return Some(());
         }
+
         (stored.mod_revision == row_key.revision).then_some(())?;
         let length = entry.value.len().try_into().ok()?;
         self.rows.insert(

@@ -51,6 +51,7 @@ fn database(buckets: &[(&[u8], Entries)]) -> Vec<u8> {
         entries.into_iter().for_each(|(key, value)| writer.put(key, value).unwrap());
         writer.end_bucket(name).unwrap();
     }
+
     writer.finish().unwrap();
     bytes
 }
@@ -123,6 +124,7 @@ fn the_last_row_of_a_key_wins() {
         delete(9, "compacted"),
         (RowKey { revision: 1000, ..RowKey::default() }.encode(), Vec::new()),
     ];
+
     let reader = open(&database(&[(KEY_BUCKET, history)])).unwrap();
     let found: Vec<_> = records(&reader, b"")
         .into_iter()
@@ -181,6 +183,7 @@ fn other_files_are_told_apart() {
         assert!(!is_etcd_file(file(bytes).path()).unwrap());
         assert!(matches!(open(bytes), Err(Error::NotEtcd(_))));
     }
+
     let mut other = Vec::new();
     bolt::Writer::new(io::Cursor::new(&mut other), 4096).unwrap().finish().unwrap();
     assert!(open(&other).unwrap_err().to_string().ends_with("it has no bucket `key`"));
@@ -282,6 +285,7 @@ fn a_snapshot_is_private_and_replaces_nothing() {
     let first = Writer::create(&path).unwrap();
     let second = Writer::create(&path).unwrap();
     assert!(!path.exists());
+
     first.finish(5).unwrap();
     assert!(matches!(second.finish(6), Err(Error::Exists)));
     assert!(matches!(Writer::create(&path), Err(Error::Exists)));

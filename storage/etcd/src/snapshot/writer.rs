@@ -54,6 +54,7 @@ impl Writer {
         if path.symlink_metadata().is_ok() {
             return Err(Error::Exists);
         }
+
         let scratch = BufWriter::with_capacity(1 << 20, tempfile::tempfile_in(parent_of(path))?);
         Ok(Self {
             path: path.to_owned(),
@@ -70,6 +71,7 @@ impl Writer {
         if record.key.is_empty() {
             return Err(Error::Unrepresentable("an empty key".into()));
         }
+
         let stored = KeyValue {
             key: record.key.clone(),
             create_revision: positive(record.create_revision, format_args!("the create revision of {key}"))?,
@@ -78,6 +80,7 @@ impl Writer {
             value: record.value.clone(),
             lease: self.leases.attach(record.ttl_seconds),
         };
+
         let bytes = stored.encode_to_vec();
         self.scratch.write_all(&bytes)?;
         self.rows.push(Row {
@@ -103,6 +106,7 @@ impl Writer {
         let output = AtomicFile::create(&self.path, MODE_SECRET)?;
         let file = output.as_file();
         self.write_database(file, revision)?;
+
         let length = file.metadata()?.len();
         file.write_all_at(sha256(file, length)?.as_ref(), length)?;
         output.commit_new().map_err(|error| match error.kind() {
@@ -120,6 +124,7 @@ impl Writer {
                 database.put(RowKey { revision: row.revision, index, is_tombstone: false }.encode(), value)?;
             }
         }
+
         // `snapshot status` and `--bump-revision` take the revision from the last row. This one deletes the empty key,
         // which no client can write.
         if self.rows.last().is_none_or(|row| row.revision < revision) {
@@ -165,6 +170,7 @@ impl Leases {
             *id = self.granted.len() as i64 + 1;
             self.granted.push(StoredLease { id: *id, ttl: ttl as i64, remaining_ttl: 0 });
         }
+
         *keys += 1;
         *id
     }

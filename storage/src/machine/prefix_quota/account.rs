@@ -63,6 +63,7 @@ impl Account {
         if used + needed > allowed {
             return Err(Exceeded::Objects { prefix: prefix(), used, allowed, needed });
         }
+
         let used = used + self.change_log_bytes;
         let allowed = limit.saturating_mul(2);
         if used + needed > allowed {

@@ -21,8 +21,10 @@ fn inline_values_and_blobs_are_read_and_counted_alike() {
     let view = fixture.engine.view();
     let mut bytes = 0;
     assert_eq!(stat(view.as_ref(), b"a").unwrap().unwrap().1, BLOB_BYTES_MIN);
+
     let mut cursor = ObjectCursor::new(view.as_ref(), &Bounds::everything()).unwrap();
     assert_eq!(cursor.current().unwrap().unwrap().2, large(3).as_bytes());
+
     let add = |_: &[u8], footprint: Footprint| {
         bytes += footprint.bytes + footprint.change_log_bytes;
         true
@@ -39,6 +41,7 @@ fn a_failed_compare_returns_the_current_value_also_within_a_batch() {
     let CommandResult::Txns(results) = upgraded().apply(0, vec![batch(txns)]).remove(0) else {
         panic!()
     };
+
     let values = results.into_iter().filter_map(|result| match result.outcome? {
         txn_result::Outcome::Failed(failed) => Some(failed.current?.value),
         _ => None,

@@ -34,6 +34,7 @@ pub(super) async fn serve(
     let Some(FollowRequest { request: Some(Step::Open(open)) }) = requests.message().await? else {
         return Err(Status::invalid_argument("the first message must be open"));
     };
+
     require_leader(&service)?;
     let registration = service.backups.connect(open.name)?;
     let history = service.history.admit_reader(open.position.as_ref()).await?;
@@ -43,11 +44,13 @@ pub(super) async fn serve(
         .position
         .unwrap_or(Position { revision: progress.revision, ..Position::default() });
     position.history = Some(history);
+
     if position.revision < progress.compact_revision {
         let wanted = position.revision;
         let compacted = progress.compact_revision;
         return Err(Status::out_of_range(format!("it needs revision {wanted}, and the oldest is {compacted}")));
     }
+
     if position.fingerprints.is_empty() {
         let store = service.store.clone();
         let revision = position.revision;
@@ -55,6 +58,7 @@ pub(super) async fn serve(
             .await
             .map_err(from_join)?;
     }
+
     let (sender, receiver) = mpsc::channel(MESSAGES_AHEAD);
     let subscriber = Subscriber::new(service.store.clone(), Default::default(), position.revision);
     let mut feed = Feed {
@@ -66,6 +70,7 @@ pub(super) async fn serve(
     if is_new {
         feed.send(progress.revision, wall_clock_ms(), Vec::new()).await?;
     }
+
     kuorum_raft::threads::spawn(async move {
         let ended = tokio::select! {
             ended = feed.run() => ended,
@@ -126,6 +131,7 @@ impl Feed {
         if let Some(last) = events.last() {
             self.position.fingerprints = vec![Fingerprint::new(last.revision, &last.key, &last.value)];
         }
+
         let changes = events.into_iter().map(|event| Change {
             key: event.key,
             value: event.value,
@@ -137,6 +143,7 @@ impl Feed {
             expires_at_ms: now.expires_at_ms(event.expires_ms),
             is_partial: txn_ends.binary_search(&event.revision).is_err(),
         });
+
         let changes: Vec<Change> = changes.collect();
         self.send(up_to, changes.last().map_or(now.wall_ms, |last| last.time_ms), changes)
             .await
@@ -163,6 +170,7 @@ impl Feed {
         {
             return Err(Status::unavailable("a new history has begun"));
         }
+
         let batch = ChangeBatch {
             after_revision,
             position: Some(self.position.clone()),

@@ -40,12 +40,14 @@ impl Backups {
                 format!("a backup's --backup-name has 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' and '.'");
             return Err(Status::invalid_argument(message));
         }
+
         let mut backups = self.0.lock();
         if backups.len() >= BACKUPS_MAX && !backups.contains_key(&name) {
             let message =
                 format!("this member has seen {BACKUPS_MAX} backups: reuse a --backup-name, or restart the member");
             return Err(Status::resource_exhausted(message));
         }
+
         let new = Report {
             lag: Duration::ZERO,
             received: Instant::now(),
@@ -100,6 +102,7 @@ mod tests {
         first.report(Duration::from_secs(60));
         assert_eq!(refusal("a"), Some(Code::AlreadyExists));
         assert!(backups.list()[0].connected);
+
         drop(first);
         assert!(!backups.list()[0].connected);
         assert_eq!(refusal("a"), None);

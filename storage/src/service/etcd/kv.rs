@@ -18,14 +18,17 @@ impl Kv for EtcdService {
         if key != HEALTH_KEY || !range_end.is_empty() || *revision > 0 {
             return Err(Status::unimplemented(NO_KEYS));
         }
+
         let (_, range) = self.admit(request, READERS)?;
         if !range.serializable {
             self.fence().await?;
         }
+
         let store = self.cluster.store.clone();
         if Alarm::is_corrupt(&store.counters().alarms, self.cluster.identity.member_id) {
             return Err(errors::corrupt());
         }
+
         // Every role may make this call, so a value that an import has brought along is only counted.
         let read = spawn_blocking(move || {
             let mut count = 0;

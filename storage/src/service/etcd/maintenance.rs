@@ -28,10 +28,12 @@ impl Maintenance for EtcdService {
             NO_LEADER => errors::no_leader().message().to_owned(),
             _ => error,
         });
+
         let alarms = status
             .alarms
             .iter()
             .map(|alarm| format!("memberID:{}", alarm.replacen(':', " alarm:", 1)));
+
         Ok(Response::new(StatusResponse {
             header: self.header(),
             version: ETCD_VERSION.into(),
@@ -55,6 +57,7 @@ impl Maintenance for EtcdService {
         let (Ok(action), Ok(kind)) = (Action::try_from(action), AlarmType::try_from(alarm)) else {
             return Err(Status::invalid_argument("unknown alarm or action"));
         };
+
         let alarms = match action {
             Action::Get => self.active_alarms(&caller, kind).await?,
             Action::Deactivate => self.disarm(&caller, member_id, kind).await?,
@@ -75,6 +78,7 @@ impl Maintenance for EtcdService {
         if is_ahead() && (self.fence().await.is_err() || is_ahead()) {
             return Err(errors::future_revision());
         }
+
         let hashed = self.cluster.hash_kv(caller.request(v1::HashKvRequest { revision })).await;
         let hashed = hashed.map_err(|status| {
             if status.code() == Code::OutOfRange {
@@ -83,6 +87,7 @@ impl Maintenance for EtcdService {
                 status
             }
         })?;
+
         Ok(hashed.map(|hashed| HashKvResponse {
             header: self.header(),
             // The last eight digits of what `kuorum ctl hashkv` prints.
@@ -98,6 +103,7 @@ impl Maintenance for EtcdService {
         if !self.applied_members()?.iter().any(|member| member.id == id && !member.learner) {
             return Err(errors::bad_transferee());
         }
+
         let status = at_leader(|| self.cluster.move_leader(caller.request(v1::MemberIdRequest { id }))).await?;
         // Another member may have won the election. The client then repeats the call.
         if status.leader_id != id {

@@ -32,6 +32,7 @@ impl api::cluster_server::Cluster for EtcdService {
             (false, true) => drop(tokio::time::timeout(CATCH_UP_WAIT, self.fence()).await),
             (false, false) => {}
         }
+
         match self.applied_members()? {
             members if members.is_empty() => Err(errors::no_leader()),
             members => self.list(members),
@@ -67,6 +68,7 @@ impl api::cluster_server::Cluster for EtcdService {
         self.fence().await?;
         let (mut matching, others): (Vec<_>, Vec<_>) = self.applied_members()?.into_iter().partition(|m| m.id == id);
         let member = matching.pop().ok_or_else(errors::member_not_found)?;
+
         // kuorum's own call permits this, because members that swap their addresses publish them one after the other.
         if others
             .iter()
@@ -75,6 +77,7 @@ impl api::cluster_server::Cluster for EtcdService {
         {
             return Err(errors::peer_url_exists());
         }
+
         let member = v1::Member { peer_urls, ..member };
         let updated = at_leader(|| self.cluster.member_update(caller.request(member.clone()))).await;
         self.list(updated.map_err(to_etcd)?.members)

@@ -23,6 +23,7 @@ impl EtcdService {
             .cluster
             .snapshot(caller.request(v1::SnapshotRequest { local: false }))
             .await;
+
         // Clients would repeat the call a hundred times after UNAVAILABLE.
         let chunks = chunks.map_err(|status| match status.code() {
             Code::Unavailable => Status::failed_precondition(format!(
@@ -31,6 +32,7 @@ impl EtcdService {
             )),
             _ => status,
         })?;
+
         let header = self.header();
         let mut hash = Context::new(&SHA256);
         let responses = chunks.into_inner().map_ok(move |chunk| {
@@ -55,6 +57,7 @@ fn frame(chunk: v1::SnapshotChunk, hash: &mut Context) -> (Bytes, u64) {
         let remaining = chunk.file_bytes.saturating_sub(chunk.offset + chunk.data.len() as u64);
         return (chunk.data, remaining + (padding + SHA256.output_len()) as u64);
     }
+
     let mut trailer = vec![0; padding];
     hash.update(&trailer);
     trailer.extend(hash.clone().finish().as_ref());

@@ -45,11 +45,13 @@ impl UsageAggregator {
             .split_once('/')
             .filter(|_| !key.starts_with("kuorum/"))
             .unwrap_or(("", rest));
+
         let mut row = UsageRow::default();
         accumulate(&mut row, footprint);
         accumulate(&mut self.total, footprint);
         self.resources.add(directory, footprint);
         self.namespaces.add(namespace, footprint);
+
         for ranking in [&mut self.largest, &mut self.most_written] {
             if ranking.admits(&row) {
                 let resource = resource_name(directory);
@@ -151,6 +153,7 @@ mod tests {
         ] {
             usage.add(key, Footprint { exists: bytes != 0, bytes, change_log_bytes, writes });
         }
+
         let report = usage.finish();
         let lines = |rows: &[UsageRow]| {
             Vec::from_iter(

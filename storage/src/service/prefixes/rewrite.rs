@@ -76,6 +76,7 @@ impl Rewrite {
             let prefix = &self.info.prefix;
             return Err(Status::invalid_argument(format!("the key {key} does not belong to the cluster {prefix}")));
         }
+
         let ops = records
             .into_iter()
             .map(|record| put(record.key, record.value, record.ttl_seconds));
@@ -104,6 +105,7 @@ impl Rewrite {
         let mut deleted = 0;
         let mut last = Vec::new();
         let mut start = self.info.prefix.as_bytes().to_vec();
+
         loop {
             let info = self.info.clone();
             let mut keys = scan::read(&self.service, move |store| next_keys(store, &info, &start)).await?;
@@ -131,14 +133,17 @@ impl Rewrite {
             compares: is_own_mark.into_iter().collect(),
             ops,
         };
+
         let (reply, mut replies) = mpsc::unbounded_channel();
         let reply = Reply::new(reply, None);
         self.service
             .proposer
             .submit(Submission::new(self.client_id.clone(), self.seq, txn, limits, reply));
+
         let Some((TxnReply::Result(result), _)) = replies.recv().await else {
             return Err(Status::unavailable("this member is not the leader"));
         };
+
         match result.outcome {
             Some(Outcome::Committed(revision)) => Ok(revision),
             Some(Outcome::Rejected(rejection)) => Err(match rejection.code() {

@@ -45,6 +45,7 @@ impl PrefixInfo {
         let bounds = Bounds::new(prefix.as_bytes(), &prefix.end());
         let mut nested = clusters(store, &bounds)?;
         nested.retain(|cluster, _| prefix.contains(cluster.as_bytes()));
+
         let own = nested.remove(&prefix);
         let nested = nested.into_keys().collect();
         let owns_nested = own.as_ref().is_some_and(|own| own.owns_nested);
@@ -55,6 +56,7 @@ impl PrefixInfo {
             owns_nested,
             is_recursive: false,
         };
+
         match own {
             Some(usage) => info.content = if usage.incomplete { Content::Incomplete } else { Content::Cluster },
             None => drop(store.scan_keys(&bounds, |key, _| {
@@ -107,6 +109,7 @@ pub(super) fn usage(store: &Store) -> mvcc::Result<Vec<PrefixUsage>> {
         }
         true
     })?;
+
     let with_quota = |(prefix, usage)| PrefixUsage {
         quota: store.prefix_quotas().and_then(|all| all.get(&prefix)),
         ..usage

@@ -77,6 +77,7 @@ impl Forwarder {
             Ok(from_leader) => from_leader,
             Err(status) => return Response::new(stream::iter([Ok(self.refusal(&status))]).boxed()),
         };
+
         let (responses, receiver) = self.restriction.channel(super::MESSAGES_AHEAD);
         let mut response = Response::new(Arrivals::of(&request).report_in(receiver, || false));
         response.metadata_mut().insert(FORWARD_KEY, MetadataValue::from(1));
@@ -105,6 +106,7 @@ impl Forwarder {
         if let Some(prefix) = self.restriction.prefix() {
             metadata.insert_bin(PREFIX_KEY, MetadataValue::from_bytes(prefix.as_bytes()));
         }
+
         let channel = connector.channel(self.leader.id, &self.leader.member)?;
         let mut client = ForwardingClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         Ok(client.forward(request).await?.into_inner())
@@ -117,6 +119,7 @@ impl Forwarder {
         } else {
             v1::Leader::default()
         };
+
         let history = Some(self.service.history.identity());
         WriteResponse {
             not_leader: Some(leader),

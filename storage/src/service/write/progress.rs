@@ -32,6 +32,7 @@ pub async fn observe_arrivals(mut request: Request) -> Request {
     if !is_write_stream(request.uri().path()) {
         return request;
     }
+
     let arrivals = Arrivals::default();
     request.extensions_mut().insert(arrivals.clone());
     request.map(|body| {
@@ -64,6 +65,7 @@ impl Arrivals {
                 undecided_checks = 0;
                 return Poll::Ready(response);
             }
+
             while checks.poll_tick(cx).is_ready() {
                 undecided_checks = if is_deciding() { undecided_checks + 1 } else { 0 };
                 if self.0.swap(false, Ordering::Relaxed) || undecided_checks >= STALL_CHECKS {
@@ -96,6 +98,7 @@ mod tests {
             report.ok().map(|_| start.elapsed().as_secs())
         };
         assert_eq!(seconds_until_report().await, None);
+
         arrivals.0.store(true, Ordering::Relaxed);
         assert_eq!(seconds_until_report().await, Some(1));
         deciding.store(true, Ordering::Relaxed);

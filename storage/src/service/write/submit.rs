@@ -43,6 +43,7 @@ impl<'a> Submitter<'a> {
                 not_leader.cancel();
                 break;
             }
+
             match restriction.tenant() {
                 Some(tenant) => self.submit_confined(tenant, request).await?,
                 None => self.submit_trusted(request).await?,
@@ -72,12 +73,14 @@ impl<'a> Submitter<'a> {
         let WriteStream { service, restriction, .. } = self.stream;
         let client_id = tenant.client_id(&request.client_id, Instant::now());
         let mut txns = request.txns.into_iter();
+
         while !txns.as_slice().is_empty() {
             let store = service.store.clone();
             let caller = restriction.clone();
             let measuring = tenant.begin_submitting(move || (measure_some(&store, &caller, &mut txns), txns));
             let (_turn, (measured, rest)) = measuring.await.map_err(from_join)?;
             txns = rest;
+
             for Measured { seq, cost, txn } in measured.map_err(from_mvcc)? {
                 let bytes = tenant.write_bytes.clone().acquire_many_owned(cost as u32).await;
                 let reply = Reply::within(self.replies.clone(), bytes.ok());

@@ -102,6 +102,7 @@ impl PartialState {
             true => self.replay(log).map(|(replayed, skipped)| (replayed, Some(skipped)))?,
             false => (0, None),
         };
+
         let counters = MvccState::load_counters(self.rows.as_ref())?;
         // Without the store's time, the keys that have a time to live expire at once.
         let time_ms = if has_counters { counters.time_ms } else { u64::MAX };
@@ -125,6 +126,7 @@ impl PartialState {
             skipped_entries,
             may_be_outdated,
         };
+
         let last_entry = load_applied(self.rows.as_ref())?.log_id.unwrap_or_default();
         Ok((
             LocalSnapshot {

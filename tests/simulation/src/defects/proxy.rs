@@ -32,6 +32,7 @@ pub async fn intercept(defect: Option<Defect>, member: Channel) -> Result<Channe
     let Some(defect @ (LostEvent | StaleFence | RepeatedWrite | SilentSession | NoForwarding)) = defect else {
         return Ok(member);
     };
+
     let connector = tower::service_fn(move |_| {
         let (client, server) = tokio::io::duplex(PIPE_BYTES);
         let member = member.clone();
@@ -53,6 +54,7 @@ async fn forward(
     if defect == Defect::NoForwarding {
         request.headers_mut().remove(FORWARD_KEY);
     }
+
     let request = request.map(Body::new).map(|body| match defect {
         Defect::RepeatedWrite if is_write => rewrite(body, new_client_id()),
         _ => body,

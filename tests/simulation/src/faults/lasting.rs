@@ -29,6 +29,7 @@ impl Faults {
         let hosts = self.hosts(sim);
         let (members, front_ends) = hosts.split_at(self.members.len());
         let host = members[target - 1];
+
         match plan {
             Plan::IsolatedZone => {
                 let (zone, others): (Vec<IpAddr>, Vec<IpAddr>) =

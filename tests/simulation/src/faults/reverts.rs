@@ -22,6 +22,7 @@ impl Faults {
     pub(super) fn repeat_election(&mut self, sim: &mut Sim) -> Result<(), Over> {
         self.wait_for_writes(sim)?;
         self.elect(sim, DIVERGED_MEMBER)?;
+
         // Member 1 gets the shorter log, so that member 2 wins again.
         let first = self.members[0].copy();
         self.run_for(sim, 300, 600)?;
@@ -40,6 +41,7 @@ impl Faults {
         if self.world.defect == Some(Defect::UnnoticedDivergence) {
             self.members[DIVERGED_MEMBER - 1].revert_log(third);
         }
+
         self.world.consensus.lock().forget_leader();
         self.wait_for_writes(sim)?;
         self.run_for(sim, 0, 4000)?;
@@ -73,6 +75,7 @@ impl Faults {
             .zip(copies)
             .for_each(|(member, copy)| member.revert(sim, copy));
         self.world.exits.lock().clear();
+
         let removed = 2..=self.members.len();
         let have_exited = |faults: &Self| removed.clone().all(|member| faults.has_exited(member, Exit::Removed));
         self.wait(sim, "the removed members exit", have_exited)?;

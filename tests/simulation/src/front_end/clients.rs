@@ -53,11 +53,13 @@ impl Client {
                 None => self.front_end.pause().await,
             }
         };
+
         for key in KEYS {
             while !self.read(key).await {
                 self.front_end.pause().await;
             }
         }
+
         while !self.list().await {
             self.front_end.pause().await;
         }
@@ -94,6 +96,7 @@ impl Client {
         let (call, txn) = self.choose_write(key);
         let world = self.front_end.world.clone();
         let request = world.history.lock().begin(key, call);
+
         match self.front_end.store.commit(txn, self.front_end.deadline()).await {
             Ok(CommitOutcome::Committed(revision)) => {
                 world.history.lock().end(request, Outcome::Done);
@@ -126,6 +129,7 @@ impl Client {
         let Some(&(from, revision)) = self.known.get(key) else {
             return (Call::Create(to), Txn::create(path, object));
         };
+
         match rand::random_range(0..8) {
             0 => (Call::Delete(Some(from)), Txn::remove(path, revision)),
             1..4 => (Call::Replace { from, to }, Txn::update(path, revision, object)),
@@ -164,6 +168,7 @@ impl Client {
         if store.feature_level() < REVISION_PER_CHANGE_LEVEL {
             return;
         }
+
         let change = |txn: Txn, name| match rand::random_ratio(1, 4) {
             true => txn.delete(registers.key("", name)),
             false => txn.put_with_ttl(registers.key("", name), encode(name, world.history.lock().new_value()), 1),

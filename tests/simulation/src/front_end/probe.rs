@@ -32,10 +32,12 @@ impl FrontEnd {
         if plan == Plan::NarrowLinks && number == 1 {
             tokio::spawn(self.clone().write_large_value());
         }
+
         let pause_max = if plan == Plan::NarrowLinks { NARROW_PAUSE_MAX } else { PAUSE_MAX };
         let is_connected = !(plan == Plan::IsolatedZone && number == 1);
         let mut committed_at = report::now();
         let mut unready_at = report::now();
+
         while !self.world.healed.is_cancelled() {
             if self.write_probe().await {
                 committed_at = report::now();
@@ -43,6 +45,7 @@ impl FrontEnd {
             if !self.store.available() {
                 unready_at = report::now();
             }
+
             let name = &self.name;
             let pause = report::now() - committed_at;
             if pause.min(report::now() - unready_at) > pause_max {
@@ -54,6 +57,7 @@ impl FrontEnd {
                     format!("{name} reaches a majority, but no write for {pause:?}"),
                 );
             }
+
             // After a rollback, earlier writes are rightly missing.
             if plan != Plan::RepeatedElection {
                 self.check_lag();
@@ -69,6 +73,7 @@ impl FrontEnd {
         let Ok(CommitOutcome::Committed(revision)) = outcome else {
             return false;
         };
+
         report::event("operation, probe", revision);
         self.world.probes.lock().push((report::now(), revision));
         true

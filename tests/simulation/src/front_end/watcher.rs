@@ -28,6 +28,7 @@ impl Watcher {
         if self.position() == 0 {
             self.list().await;
         }
+
         loop {
             let back = if rand::random_ratio(1, 4) { rand::random_range(0..20) } else { 0 };
             let after = self.position().saturating_sub(back).max(1);
@@ -65,10 +66,12 @@ impl Watcher {
             .lock()
             .watches
             .push(WatchLog { source, revisions: Vec::new(), spans: vec![(after, after)] });
+
         let cover = |revision: u64| {
             history.lock().watches[index].spans[0].1 = revision;
             self.position.store(revision, Ordering::Relaxed);
         };
+
         let until = self.front_end.deadline();
         while let Ok(chunk) = tokio::time::timeout_at(until, watch.chunk(&Lines, ChunkLimits::default())).await {
             let Ok(chunk) = chunk else { return self.expired().await };
@@ -83,12 +86,14 @@ impl Watcher {
                 history.lock().observe(revision, &name, value, Some(change));
                 history.lock().watches[index].revisions.push(revision);
                 report::event("watch, event", format_args!("{kind} {name} at {revision}"));
+
                 if rand::random_ratio(1, 30) {
                     return cover(revision);
                 }
             }
             cover(chunk.revision.max(after));
         }
+
         // A bookmark promises that no earlier event is missing.
         if let Some(bookmark) = watch.synced_revision() {
             cover(bookmark.max(after));

@@ -111,6 +111,7 @@ impl Backup<'_> {
         let mut former = backup::Backup::new(self.cluster.dir(), &["unused".into()]);
         let directory = self.location.empty()?;
         former.location = directory.display().to_string();
+
         if let Some(range) = former.ranges()?.last()
             && backup::lose_first_change(&directory, range)?
         {
@@ -128,6 +129,7 @@ impl Backup<'_> {
         let log = std::mem::replace(&mut self.backup.log, "second-backup.log");
         let second = self.backup.start(&[FLAGS, &["--backup-name=second"]].concat());
         self.backup.log = log;
+
         let mut second = second?;
         let exit = wait::until("one of two backups to exit", || {
             Ok(second.check_alive().and(self.process.check_alive()).err())
@@ -150,12 +152,14 @@ impl Backup<'_> {
         };
         let before = bases(self.backup.ranges()?);
         names.iter().try_for_each(|name| clocks.set(name, LEAP_SECONDS))?;
+
         let mut known = before.clone();
         for _ in 0..2 {
             let is_new = |listed: &Vec<Value>| listed.iter().any(|base| !known.contains(base));
             known = wait::until("a base", || Ok(Some(bases(self.backup.ranges()?)).filter(is_new)))?;
             self.restart()?;
         }
+
         names.iter().try_for_each(|name| clocks.set(name, 0))?;
         ensure!(before.iter().all(|base| known.contains(base)), "a leap of the clocks has expired bases");
         Ok(())

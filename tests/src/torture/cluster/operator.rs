@@ -26,6 +26,7 @@ impl Cluster {
             .arg(store.join("operator.key"));
         ctl.args(["--endpoints", &members.iter().map(address).collect::<Vec<_>>().join(",")]);
         ctl.args(["--command-timeout=2s", "--write-out=json"]).args(arguments);
+
         let output = ctl.stdin(Stdio::null()).output().context("start kuorum ctl")?;
         let stdout = String::from_utf8_lossy(&output.stdout);
         serde_json::from_str(&stdout).with_context(|| {
@@ -54,6 +55,7 @@ impl Cluster {
             .flatten()
             .map(|entry| entry["Status"].clone())
             .collect();
+
         for status in &statuses {
             let id = status["member"]["ID"].as_u64().unwrap_or(0);
             let term = status["raftTerm"].as_u64().unwrap_or(0);
@@ -65,6 +67,7 @@ impl Cluster {
                 lock(&self.terms).insert(id, term);
                 continue;
             }
+
             let mut terms = lock(&self.terms);
             let highest = terms.entry(id).or_default();
             *highest = term.max(*highest);
@@ -143,6 +146,7 @@ impl Cluster {
         let voters = self.voters();
         let statuses = self.status();
         ensure!(statuses.len() == voters.len(), "{} of {} members respond", statuses.len(), voters.len());
+
         for status in &statuses {
             let name = &status["member"]["name"];
             ensure!(status["leader"] != 0, "{name} has no leader");
@@ -152,6 +156,7 @@ impl Cluster {
                 ensure!(status[list].as_array().is_none_or(Vec::is_empty), "{name}: {list} {}", status[list]);
             }
         }
+
         // The hashes are of the lowest revision, so they are also equal while a member waits for a snapshot.
         let applied = |status: &Value| status["raftAppliedIndex"].as_u64().unwrap_or(0);
         let target = *target.get_or_insert_with(|| statuses.iter().map(applied).max().unwrap_or(0));
@@ -160,9 +165,11 @@ impl Cluster {
             let applied = applied(status);
             ensure!(applied >= target, "{name} has applied {applied} of {target} entries");
         }
+
         let hashes = self.ctl(&["hashkv"])?;
         let hashes: Vec<&Value> = hashes.as_array().into_iter().flatten().map(|entry| &entry["HashKV"]).collect();
         ensure!(hashes.len() == voters.len(), "{} of {} members have a hash", hashes.len(), voters.len());
+
         // The hash depends on compaction, which each member applies at a different time.
         let same = |one: &Value, other: &Value| {
             one["hash"] == other["hash"] && one["compact_revision"] == other["compact_revision"]

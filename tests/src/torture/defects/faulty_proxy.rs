@@ -105,6 +105,7 @@ impl FaultyProxy {
         let member = Endpoint::from_shared(target.to_owned())?.tls_config(tls)?.connect_lazy();
         let listener = TcpListener::bind((address, 0)).await?;
         let local_address: SocketAddr = listener.local_addr()?;
+
         let (armed, arming) = watch::channel(false);
         let revision = Arc::default();
         let clients = Arc::default();
@@ -116,6 +117,7 @@ impl FaultyProxy {
         })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
+
         let server = Server::builder()
             .tls_config(ServerTlsConfig::new().identity(identity))?
             .add_service(service);
@@ -185,6 +187,7 @@ impl Store for ProxyService {
         let last_revision = self.revision.clone();
         let (sender, responses) = mpsc::channel(QUEUE);
         let forged_responses = sender.clone();
+
         let mut resumes = false;
         let requests = request.into_inner().filter_map(move |message| {
             let message = message.ok();
@@ -200,6 +203,7 @@ impl Store for ProxyService {
                 _ => std::future::ready(message),
             }
         });
+
         let upstream = self.member().session(requests).await?.into_inner();
         let mut upstream = Box::pin(upstream.take_until(self.mode.clone().disconnect()));
         let mode = self.mode.clone();
@@ -213,6 +217,7 @@ impl Store for ProxyService {
                 {
                     continue;
                 }
+
                 let message = message.map(|mut message| {
                     if let Some(SessionReply::Opened(opened)) = &message.response {
                         last_revision.fetch_max(opened.revision, Ordering::SeqCst);
@@ -220,6 +225,7 @@ impl Store for ProxyService {
                     tamper_with_session(tampering, &mut message, &mut resumes);
                     message
                 });
+
                 if tampering == Tampering::StaleRead {
                     tokio::time::sleep(LAG).await;
                 }
@@ -231,6 +237,7 @@ impl Store for ProxyService {
                     return;
                 }
             }
+
             // The front-end may have disconnected already.
             let _ = sender.send(Err(Status::unavailable("the member is unavailable"))).await;
         });
@@ -245,6 +252,7 @@ impl Store for ProxyService {
         let last_revision = self.revision.clone();
         let (sender, responses) = mpsc::channel(QUEUE);
         let forged_responses = sender.clone();
+
         let stream = self.clients.fetch_add(1, Ordering::SeqCst);
         let mut written = 0;
         let requests = request.into_inner().filter_map(move |message| {
@@ -255,6 +263,7 @@ impl Store for ProxyService {
             if tampering == Tampering::SwallowedWrites {
                 return std::future::ready(None);
             }
+
             if tampering == Tampering::DuplicateWrite {
                 // Use a new client ID so that the store cannot deduplicate the write.
                 message.client_id = [&message.client_id[..8], &stream.to_be_bytes()].concat().into();
@@ -262,6 +271,7 @@ impl Store for ProxyService {
             for txn in &mut message.txns {
                 tamper_with_txn(tampering, txn);
             }
+
             if tampering == Tampering::DroppedWrite {
                 let mut results = Vec::new();
                 message.txns.retain(|txn| {
@@ -277,6 +287,7 @@ impl Store for ProxyService {
             }
             std::future::ready(Some(message))
         });
+
         let upstream = self.member().write(requests).await?.into_inner();
         let mut upstream = Box::pin(upstream.take_until(self.mode.clone().disconnect()));
         let mode = self.mode.clone();
@@ -290,6 +301,7 @@ impl Store for ProxyService {
                         commits += 1;
                     }
                 }
+
                 if commits >= LOST_COMMIT && mode.current() == Tampering::DuplicateWrite {
                     break;
                 }
@@ -297,6 +309,7 @@ impl Store for ProxyService {
                     return;
                 }
             }
+
             // The front-end may have disconnected already.
             let _ = sender.send(Err(Status::unavailable("the member is unavailable"))).await;
         });
@@ -310,6 +323,7 @@ impl Store for ProxyService {
         if tampers {
             request.revision = 0;
         }
+
         let upstream = self.member().range(request).await?.into_inner();
         Ok(Response::new(Box::pin(upstream.map(move |message| {
             message.map(|mut message| {

@@ -30,6 +30,7 @@ impl IdleCluster<'_> {
         let [shorter @ .., winner, newer] = &voters[..] else {
             bail!("too few members")
         };
+
         membership::move_leader(cluster, newer)?;
         disks::save_copies(cluster, shorter)?;
         self.write(5)?;
@@ -40,6 +41,7 @@ impl IdleCluster<'_> {
         while !self.applied_entries(winner)?.is_multiple_of(PROBE_ALIGNMENT) {
             self.write(1)?;
         }
+
         // A front-end that kept running would notice the rollback, and end the history.
         cluster.front_ends().iter().try_for_each(|name| cluster.kill(name))?;
         let length = self.applied_entries(newer)?;
@@ -67,6 +69,7 @@ impl IdleCluster<'_> {
         let has_caught_up = || self.try_applied_entries(name).is_ok_and(|entries| entries >= leader_entries);
         let exit = || self.cluster.check_alive(name).err();
         wait::until(format!("{name} to exit or catch up"), || Ok((exit().is_some() || has_caught_up()).then_some(())))?;
+
         match exit() {
             Some(exit) => ensure!(exit.to_string().contains("a majority was rolled back"), exit),
             // A snapshot has replaced its data.
@@ -90,6 +93,7 @@ impl IdleCluster<'_> {
         self.write(PROBE_ALIGNMENT)?;
         removed.iter().try_for_each(|name| disks::roll_back(cluster, name))?;
         removed.iter().try_for_each(|name| cluster.start_node(name))?;
+
         for name in removed {
             let exit = wait::until(format!("{name} to exit"), || {
                 cluster.check_alive(kept)?;

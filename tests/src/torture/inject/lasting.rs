@@ -66,6 +66,7 @@ impl Injector {
             }),
             Degradation::SlowDisk => cluster.with_sync_fault(&[name.to_owned()], SyncFault::Slow(SLOW_FSYNC), observe),
         }?;
+
         self.runtime
             .block_on(self.api.retry(Method::DELETE, PROBES, String::new()))
             .map(drop)
@@ -78,6 +79,7 @@ impl Injector {
             std::thread::sleep(hold);
             return Ok(());
         }
+
         let cut_off = (degradation == Degradation::IsolatedZone).then_some(FRONT_END.1);
         self.runtime.block_on(progress::check(&self.api, cut_off, hold))
     }

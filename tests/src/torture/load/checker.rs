@@ -66,12 +66,14 @@ mod tests {
         timeline.observe(11, "a", 1, None).unwrap();
         let mut written = Written::from([("a".to_owned(), HashSet::from([1, 2]))]);
         assert_eq!(find_unwritten_value(&timeline, &written), None);
+
         timeline.observe(12, "a", 3, None).unwrap();
         assert!(
             find_unwritten_value(&timeline, &written)
                 .unwrap()
                 .contains("got 3 at revision 12")
         );
+
         written.clear();
         assert!(
             find_unwritten_value(&timeline, &written)

@@ -49,12 +49,14 @@ pub async fn run(
         if *stop.borrow() {
             return;
         }
+
         let name = format!("e{epoch}-{number}");
         let event = json!({
             "metadata": {"name": name, "namespace": NAMESPACE},
             "involvedObject": {"kind": "Pod", "namespace": NAMESPACE, "name": "web"},
             "reason": "Tortured", "message": "An event that is not to last.", "type": "Normal",
         });
+
         let sent = Instant::now();
         if let SendOutcome::Response(response) = api
             .send(number % api.server_count(), Method::POST, EVENTS, event.to_string())
@@ -64,18 +66,21 @@ pub async fn run(
             let entry = (name, sent, Instant::now());
             lock(&created.0).push(entry);
         }
+
         let mut unexpired = Vec::new();
         created.for_each(|(name, sent, _)| {
             if sent.elapsed() + TTL_RESOLUTION < TTL {
                 unexpired.push((name.clone(), *sent));
             }
         });
+
         // A clock jump would expire the oldest Events first.
         for (name, sent) in unexpired.into_iter().take(READS_PER_ROUND) {
             let outcome = api
                 .send(number % api.server_count(), Method::GET, &format!("{EVENTS}/{name}"), "")
                 .await;
             let SendOutcome::Response(response) = outcome else { continue };
+
             match response.code {
                 200 => recorder.increment(Counter::Checked),
                 404 if sent.elapsed() + TTL_RESOLUTION < TTL => {
@@ -107,12 +112,14 @@ pub async fn check_expired(api: &Api, recorder: &Recorder, created: &CreatedEven
             .flatten()
             .filter_map(|event| event["metadata"]["name"].as_str())
             .collect();
+
         let mut overdue = Vec::new();
         created.for_each(|(name, _, acknowledged)| {
             if acknowledged.elapsed() > TTL + EXPIRY_LAG_MAX && names.contains(&name.as_str()) {
                 overdue.push(format!("event {name} still exists after {:?}", acknowledged.elapsed()));
             }
         });
+
         let Some(first) = overdue.first() else { return Ok(()) };
         if started.elapsed() > CATCH_UP_TIMEOUT {
             recorder.report_violation(format!("{first}, but the TTL is {TTL:?}; {} events are overdue", overdue.len()));

@@ -54,10 +54,12 @@ pub async fn run(
     // The last observed resourceVersion and when it was first seen.
     let mut observed = (String::new(), Instant::now());
     let mut leads_since: Option<Instant> = None;
+
     for round in id.. {
         if *stop.borrow() {
             return;
         }
+
         tokio::time::sleep(RENEW_INTERVAL).await;
         let server = round % api.server_count();
         let lease = match api.send(server, Method::GET, LEASE, "").await {
@@ -71,18 +73,21 @@ pub async fn run(
         if version != observed.0 {
             observed = (version.clone(), Instant::now());
         }
+
         let holder = lease["spec"]["holderIdentity"].as_str().unwrap_or_default();
         let is_holder = holder == identity;
         if !is_holder && !holder.is_empty() && observed.1.elapsed() <= LEASE_DURATION {
             leads_since = None;
             continue;
         }
+
         let resigns = is_holder && leads_since.is_some_and(|since| since.elapsed() > TERM);
         if resigns {
             // Stop leading before releasing the Lease.
             leadership.resign(id);
             leads_since = None;
         }
+
         let transitions = lease["spec"]["leaseTransitions"].as_u64().unwrap_or(0) + u64::from(!is_holder);
         let new = json!({
             "metadata": {
@@ -98,11 +103,13 @@ pub async fn run(
                 "leaseTransitions": transitions,
             },
         });
+
         let (method, path) = if lease.is_null() {
             (Method::POST, LEASES)
         } else {
             (Method::PUT, LEASE)
         };
+
         let sent = Instant::now();
         let outcome = api.send(server, method, path, new.to_string()).await;
         match outcome {

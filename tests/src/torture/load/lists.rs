@@ -70,6 +70,7 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mu
     let description = format!("a list with {query:?}");
     let mut combined = ListResult { source: description, revision: 0, items: Vec::new() };
     let mut continue_token = String::new();
+
     loop {
         let path = format!(
             "{}?{query}{}",
@@ -82,6 +83,7 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mu
         );
         let outcome = api.send(rng.random_range(0..api.server_count()), Method::GET, &path, "").await;
         let SendOutcome::Response(response) = outcome else { return };
+
         match response.code {
             200 => {}
             410 => return recorder.increment(Counter::Expired),
@@ -90,6 +92,7 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mu
                 return recorder.report_violation(format!("{}: {code} {}", combined.source, response.status().message));
             }
         }
+
         let page: List<K> = match serde_json::from_slice(&response.body) {
             Ok(page) => page,
             Err(error) => return recorder.report_violation(format!("{}: {error}", combined.source)),
@@ -99,6 +102,7 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mu
             recorder.report_violation(format!("{}: pages of {} and of {revision}", combined.source, combined.revision));
             return;
         }
+
         combined.revision = revision;
         combined.items.extend(items(&page.items));
         continue_token = page.metadata.next;
@@ -106,6 +110,7 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mu
             break;
         }
     }
+
     let is_violation = match mode {
         ListMode::Consistent | ListMode::Pages(_) => combined.revision < floor,
         ListMode::Exact(revision) => combined.revision != revision,
@@ -117,6 +122,7 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mu
             combined.source, combined.revision
         ));
     }
+
     recorder.increment(Counter::Checked);
     history.record_list(combined);
 }

@@ -105,6 +105,7 @@ impl Registers {
                 // Delete the retired register. Other requests to it may still be in flight.
                 self.operate(&retired, Call::Delete(None), 0, server).await;
             }
+
             let (call, revision) = choose_call(&register, &mut rng);
             if !self.operate(&register, call, revision, server).await {
                 server = rng.random_range(0..self.api.server_count());
@@ -112,6 +113,7 @@ impl Registers {
             } else if rng.random_ratio(1, 100) {
                 server = rng.random_range(0..self.api.server_count());
             }
+
             let think = self.history.recorder.think_time();
             if !think.is_zero() {
                 tokio::time::sleep(think).await;
@@ -144,6 +146,7 @@ impl Registers {
             }
             SendOutcome::Lost(_) => (Interpreted::Unknown, false),
         };
+
         let span = |outcome, returned| Span { op: Op { call, outcome }, called, returned };
         match interpreted {
             Interpreted::Completed(outcome, object) => {
@@ -155,6 +158,7 @@ impl Registers {
                     }
                     self.history.observe(object, None);
                 }
+
                 self.update_latest(register, outcome, object);
                 true
             }
@@ -200,6 +204,7 @@ impl Registers {
                 let Some(value) = object.value() else {
                     return Interpreted::Unexpected("an object without a value".to_owned());
                 };
+
                 let outcome = match call {
                     Call::Get => Outcome::Read(value),
                     Call::Create(sent) | Call::Patch(sent) | Call::Replace { to: sent, .. } if sent == value => {
@@ -243,6 +248,7 @@ fn choose_call(register: &ActiveRegister, rng: &mut StdRng) -> (Call, u64) {
         };
         return (call, 0);
     };
+
     let call = match roll {
         0..35 => Call::Replace { from: value, to: new() },
         35..50 => Call::Patch(new()),
@@ -267,6 +273,7 @@ fn build_request(name: &str, call: Call, revision: u64) -> (Method, String, Stri
         })
         .to_string()
     };
+
     match call {
         Call::Create(value) => (Method::POST, RegisterObject::PATH.to_owned(), object(value, None)),
         Call::Replace { to, .. } => (Method::PUT, path, object(to, Some(revision.to_string()))),

@@ -53,6 +53,7 @@ pub async fn run(api: Api, history: Arc<History<ServiceObject>>, seed: u64, stop
             api.send(server, Method::DELETE, &format!("{}/{name}", ServiceObject::PATH), "")
                 .await
         };
+
         match outcome {
             SendOutcome::Response(response) => match response.code {
                 201 => {
@@ -85,6 +86,7 @@ pub fn check_allocations(history: &History<ServiceObject>) {
         if held.len() > ALLOWED {
             violations.push(format!("{} Services at revision {revision}, and the quota is {ALLOWED}", held.len()));
         }
+
         let mut addresses = HashSet::new();
         let mut ports = HashSet::new();
         for (_, allocation) in held.values() {
@@ -93,6 +95,7 @@ pub fn check_allocations(history: &History<ServiceObject>) {
             }
         }
     });
+
     violations
         .into_iter()
         .take(5)
@@ -119,6 +122,7 @@ pub async fn check_no_leaks(api: &Api, history: &History<ServiceObject>) -> Resu
         if allocated == services && used == services.to_string().as_str() {
             return Ok(());
         }
+
         if started.elapsed() > SETTLE_TIMEOUT {
             let counts = format!("{services} Services, {allocated} addresses taken, {used} counted by the quota");
             history

@@ -71,6 +71,7 @@ impl<K: Kind> Watcher<K> {
                 if self.last >= end {
                     return self.log;
                 }
+
                 if since.elapsed() > CATCH_UP_TIMEOUT {
                     let name = &self.log.source;
                     let last = self.last;
@@ -80,6 +81,7 @@ impl<K: Kind> Watcher<K> {
                     return self.log;
                 }
             }
+
             match self.stream(server, &until).await {
                 StreamEnd::Closed => self.history.recorder.increment(Counter::Resumed),
                 StreamEnd::Expired => self.relist(server).await,
@@ -95,6 +97,7 @@ impl<K: Kind> Watcher<K> {
         } else {
             self.rng.random_range(TIMEOUT_SECONDS)
         };
+
         let path = K::PATH;
         let last = self.last;
         let path =
@@ -103,11 +106,13 @@ impl<K: Kind> Watcher<K> {
             tokio::time::sleep(BACKOFF).await;
             return StreamEnd::Closed;
         };
+
         let code = response.status().as_u16();
         if code != 200 {
             tokio::time::sleep(BACKOFF).await;
             return if code == 410 { StreamEnd::Expired } else { StreamEnd::Closed };
         }
+
         let mut body = response.into_body();
         let mut rest = BytesMut::new();
         while let Ok(Some(Ok(frame))) = tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await {
@@ -119,6 +124,7 @@ impl<K: Kind> Watcher<K> {
                     return end_reason;
                 }
             }
+
             if until.borrow().is_some_and(|end| self.last >= end) {
                 break;
             }
@@ -136,6 +142,7 @@ impl<K: Kind> Watcher<K> {
                 return Some(StreamEnd::Closed);
             }
         };
+
         let change = match event.kind {
             "ADDED" => Change::Added,
             "MODIFIED" => Change::Modified,
@@ -157,6 +164,7 @@ impl<K: Kind> Watcher<K> {
                 });
             }
         };
+
         let object: K = match serde_json::from_str(event.object.get()) {
             Ok(object) => object,
             Err(error) => {
@@ -169,6 +177,7 @@ impl<K: Kind> Watcher<K> {
             report(format!("{} at {revision} came after {}", object.metadata().name, self.last));
             return None;
         }
+
         if object.value().is_some() {
             self.history.recorder.increment(Counter::Events);
             self.log.revisions.push(revision);
@@ -194,6 +203,7 @@ impl<K: Kind> Watcher<K> {
         if response.code != 200 {
             return;
         }
+
         match parse_list::<K>(&format!("the list of {} after a 410", self.log.source), &response) {
             Ok(list) => {
                 self.last = list.revision;

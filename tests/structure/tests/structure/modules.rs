@@ -31,6 +31,7 @@ fn first_segments(text: &str) -> Vec<&str> {
     let mut segments = Vec::new();
     let mut depth = 0;
     let mut previous = ",";
+
     for token in TOKEN.find_iter(text).map(|token| token.as_str()) {
         match token {
             "{" => depth += 1,
@@ -38,6 +39,7 @@ fn first_segments(text: &str) -> Vec<&str> {
             _ if depth <= 1 && matches!(previous, "{" | ",") => segments.push(token),
             _ => {}
         }
+
         if depth == 0 {
             break;
         }
@@ -77,6 +79,7 @@ fn names_used_by(module: &Path, depth: usize) -> Vec<String> {
 fn module_graph(source: &Path) -> Graph {
     let modules = modules_in(source);
     let root = production_code(&source.join("lib.rs")) + &production_code(&source.join("main.rs"));
+
     // A name that the root imports counts for the module that defines it.
     let mut owners = BTreeMap::new();
     for (_, [module, names]) in IMPORT.captures_iter(&root).map(|captures| captures.extract()) {
@@ -84,6 +87,7 @@ fn module_graph(source: &Path) -> Graph {
             owners.extend(TOKEN.find_iter(names).map(|name| (name.as_str(), module)));
         }
     }
+
     owners.extend(modules.iter().map(|module| (module.as_str(), module.as_str())));
     let used_by = |module: &String| {
         let names = names_used_by(&source.join(module), 1);
@@ -102,6 +106,7 @@ fn cycles(mut graph: Graph) -> Graph {
         if graph.len() == before {
             return graph;
         }
+
         let left: BTreeSet<String> = graph.keys().cloned().collect();
         graph.values_mut().for_each(|uses| uses.retain(|module| left.contains(module)));
     }

@@ -30,6 +30,7 @@ fn undo_a_mistake(configure: impl FnOnce(&mut Backup)) -> Result<()> {
     let config = write_encryption_config(keys.path(), providers)?;
     let cluster = Cluster::start_with(3, 1, &[format!("--encryption-provider-config={}", config.display())])?;
     let k = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+
     // The backup learns the other members from this one.
     let mut backup = Backup::new(cluster.dir(), &cluster.endpoints()[..1]);
     configure(&mut backup);
@@ -44,6 +45,7 @@ fn undo_a_mistake(configure: impl FnOnce(&mut Backup)) -> Result<()> {
     wait_for_state(&k, "a dead backup", |state| state["backups"][0]["isConnected"] == false)?;
     k.run(&["create", "secret", "generic", "kept", &format!("--from-literal=password={MARKER}")])?;
     process = backup.start(&[])?;
+
     let ranges = backup.wait_for(create(&k, "before-the-mistake")?)?;
     let at = format!("--at={}", ranges[0]["last"]["time"].as_str().context("a time")?);
     k.run(&["delete", "secret", "kept"])?;
@@ -68,6 +70,7 @@ fn undo_a_mistake(configure: impl FnOnce(&mut Backup)) -> Result<()> {
         }
         Ok(())
     })?;
+
     let password = k.run(&["get", "secret", "kept", "--template={{.data.password | base64decode}}"])?;
     ensure!(password.trim() == MARKER);
     k.run(&["get", "configmap", "before-the-crashes", "before-the-mistake"])?;
@@ -97,21 +100,25 @@ fn a_backup_serves_for_a_drill_a_prefix_restore_and_an_export() -> Result<()> {
     let backup = Backup::new(cluster.dir(), &cluster.endpoints());
     let _running = backup.start(&[])?;
     backup.wait_for(1)?;
+
     let ca = "get configmap kube-root-ca.crt -n default -o jsonpath={.data}";
     let original_ca = wait::until("the CA's ConfigMap", || Ok(operator.shell(&format!("kubectl {ca}"), "").ok()))?;
     let revision = create(operator.kubectl(), "early")?;
     backup.wait_for(create(operator.kubectl(), "late")?)?;
     operator.set("BACKUP", &backup.location);
     operator.run(&verify, "")?;
+
     let mut command = Command::new("bash");
     command
         .args(["-c", &format!("exec {} --secure-port=0", serve[0])])
         .current_dir(cluster.dir());
     command.env("BACKUP", &backup.location);
     command.env("PATH", format!("{}:{}", cluster.dir().join("bin").display(), std::env::var("PATH")?));
+
     let mut copy = Process::start("the drill", command, &cluster.dir().join("drill.txt"))?;
     wait::until("the copy", || copy.check_alive().map(|()| copy.output().contains("endpoint:").then_some(())))?;
     ensure!(operator.run(&read, "")?.contains("configmap/late"));
+
     // A controller would replace the CA in this ConfigMap with the copy's own.
     let in_copy = operator.shell(&format!("kubectl --kubeconfig drill/kubeconfig {ca}"), "")?;
     ensure!(in_copy == original_ca, "the drill has changed the copy");
@@ -154,10 +161,12 @@ fn a_recovery_from_a_backup_that_lacks_later_changes_is_partial() -> Result<()> 
     let backup = Backup::new(cluster.dir(), &cluster.endpoints());
     let mut running = backup.start(&[])?;
     backup.wait_for(1)?;
+
     let created = create(operator.kubectl(), "lost")?;
     operator.shell("kubectl delete configmap lost", "")?;
     backup.wait_for(create(operator.kubectl(), "later")?)?;
     running.terminate()?;
+
     // A segment that no other leads to, as after an incomplete copy.
     let chain = backup.ranges()?[0]["chain"].as_u64().context("a chain")?;
     let after = created + 100_000;

@@ -31,6 +31,7 @@ fn a_backup_copes_with_restricted_buckets_and_exits_when_its_credentials_expire(
     let mut backup = Backup::new(cluster.dir(), &cluster.endpoints());
     backup.location = LOCATION.into();
     backup.env = bucket.env();
+
     let flags = ["--retention=1s", "--base-interval=1s"];
     let rounds: [(&[Restriction], &str); 3] = [
         (&[Restriction::ObjectLock], r#""expired""#),
@@ -68,6 +69,7 @@ fn a_leap_of_all_clocks_expires_nothing() -> Result<()> {
     let cluster = Cluster::start_with_env(1, 1, &env.each_ref().map(|(name, value)| (*name, value.as_str())))?;
     let mut backup = Backup::new(cluster.dir(), &cluster.endpoints());
     backup.env.extend(env);
+
     let mut process = backup.start(&["--base-interval=1s"])?;
     (0..3).try_for_each(|_| prints(&mut process, r#""base""#))?;
     let first = backup.ranges()?[0]["first"].clone();
@@ -100,6 +102,7 @@ fn no_command_takes_another_cluster_or_a_shortened_range_in_silence() -> Result<
     ensure!(!process.wait()?.success() && process.output().contains("is writing to"), "{}", process.output());
     wait::until("the second cluster's base", || Ok((backup.ranges()?.len() == 2).then_some(())))?;
     taken_over.terminate()?;
+
     let ranges = backup.ranges()?;
     let restored = cluster.dir().join("restored");
     ensure!(ranges[0]["cluster"] != ranges[1]["cluster"], "{ranges:?}");
@@ -113,6 +116,7 @@ fn no_command_takes_another_cluster_or_a_shortened_range_in_silence() -> Result<
     let cut = backup.ranges()?.remove(0);
     let restored = cluster.dir().join("shortened");
     ensure!(cut["unreachable"] == ranges[0]["last"], "{cut}");
+
     let reached = cut["last"]["revision"].as_u64().context("a revision")?;
     fails_with(backup.restore(&restored, &["--chain=1"]), &format!("use --revision {reached}"))?;
     backup

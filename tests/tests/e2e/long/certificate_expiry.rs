@@ -24,6 +24,7 @@ fn reissue(store: &Path, name: &str, role: &str, not_after: OffsetDateTime) -> R
     params.distinguished_name.push(DnType::CommonName, name);
     params.distinguished_name.push(DnType::OrganizationName, role);
     params.not_after = not_after;
+
     let certificate = params.signed_by(&KeyPair::from_pem(&read(&format!("{name}.key"))?)?, &issuer)?;
     fs::write(store.join("new.crt"), certificate.pem())?;
     Ok(fs::rename(store.join("new.crt"), store.join(format!("{name}.crt")))?)
@@ -55,6 +56,7 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+
     let store = cluster.dir().join("pki/store");
     let wait_for_gauges = |what: &str, expected: &dyn Fn(i64) -> bool| {
         wait::until(what, || {
@@ -67,6 +69,7 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
                 .then_some(()))
         })
     };
+
     // A warning is repeated when one whole day less is left, which must not happen during the test.
     let soon = OffsetDateTime::now_utc() + Duration::days(3) + Duration::hours(12);
     reissue(&store, "storage-1", "kuorum:peer", soon)?;
@@ -74,6 +77,7 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
     wait_for_gauges("the new expiry", &|not_after| not_after == soon.unix_timestamp())?;
     cluster.wait_for_log("storage-1", "storage-1.crt expires at")?;
     cluster.wait_for_log("apiserver-1", "front-end.crt expires at")?;
+
     let due = |state: &serde_json::Value| state["certificates"].to_string().matches(r#""isDue":true"#).count();
     wait_for_state(&kubectl, "three certificates that are due", |state| due(state) == 3)?;
     ensure!(curl_member(&cluster, "/health", &[])?.contains(r#""health":"true""#));
@@ -86,11 +90,13 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
     })?;
     cluster.wait_for_log("storage-1", "storage-1.crt expired at")?;
     let started = std::time::Instant::now();
+
     // /health fails as soon as either listener has reloaded the files, which may be the peer listener.
     wait::until("a rejected certificate", || Ok(curl_member(&cluster, "/health", &[])?.is_empty().then_some(())))?;
     for _ in 0..10 {
         ensure!(curl_member(&cluster, "/health", &[])?.is_empty(), "curl must reject the certificate");
     }
+
     cluster.wait_for_log("storage-1", "CertificateExpired")?;
     let warnings = count_lines(&cluster, "storage-1", "TLS handshake failed")?;
     ensure!(warnings as u64 <= 1 + started.elapsed().as_secs() / 5, "{warnings} warnings");
@@ -130,6 +136,7 @@ fn an_expired_kubeconfig_is_reported_and_renewed_as_the_manual_says() -> Result<
         let bucket = r#"apiserver_client_certificate_expiration_seconds_bucket{le="0"} "#;
         Ok(metrics.lines().find_map(|line| line.strip_prefix(bucket)).map(str::to_owned))
     };
+
     let created = operator.shell(&format!("kuorum kubeconfig --server {server} --user jane --days 2 -o jane"), "")?;
     ensure!(created.contains(r#"the certificate of "jane" expires on"#), "{created}");
     operator.shell("kubectl --kubeconfig jane get --raw /api", "")?;
@@ -149,6 +156,7 @@ fn an_expired_kubeconfig_is_reported_and_renewed_as_the_manual_says() -> Result<
         }
         wait::until("the metric", || Ok(expired_count(&operator)?.filter(|count| count == expected_count)))?;
     }
+
     ensure!(
         cluster
             .wait_for_log("apiserver-1", "client certificate expired at")?
@@ -161,6 +169,7 @@ fn an_expired_kubeconfig_is_reported_and_renewed_as_the_manual_says() -> Result<
     operator.set("KUBECONFIG", cluster.dir().join("jane").display());
     operator.shell(r#"kubectl config set-credentials jane --embed-certs --client-certificate pki/admin.crt --client-key pki/admin.key"#, "")?;
     ensure!(operator.shell("kubectl get --raw /api", "").is_err());
+
     let [renew] = runbook::steps("certificates.md", "Renewal")?;
     operator.run(&renew, "")?;
     ensure!(!operator.run(&renew, "")?.contains("renewed"), "nothing is due a second time");

@@ -39,6 +39,7 @@ fn crash_loop() -> Result<()> {
         Ok(seconds) => seconds.parse().context("KUORUM_SOAK_SECONDS")?,
         Err(_) => CRASH_SECONDS,
     };
+
     let cluster = Cluster::start(3, 2)?;
     let front_ends = [cluster.kubeconfig_of(1), cluster.kubeconfig_of(2)];
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -50,11 +51,13 @@ fn crash_loop() -> Result<()> {
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut kills = [0_u32; VICTIMS.len()];
     let mut longest = Duration::ZERO;
+
     for round in 0.. {
         longest = longest.max(wait_for_writes(&load, WRITES_BETWEEN)?);
         if Instant::now() >= end {
             break;
         }
+
         // The first rounds cover every kind of crash deterministically.
         let choice = if round < VICTIMS.len() {
             round
@@ -63,6 +66,7 @@ fn crash_loop() -> Result<()> {
         };
         crash(&cluster, VICTIMS[choice])?;
         kills[choice] += 1;
+
         let ledger = load.ledger();
         println!(
             "{:?} killed, at {} acknowledged, {} unknown",
@@ -71,6 +75,7 @@ fn crash_loop() -> Result<()> {
             ledger.unknown()
         );
     }
+
     let ledger = runtime.block_on(load.finish())?;
     println!(
         "kills: {} leader, {} follower, {} all members, {} front-end; writes: {} acknowledged, {} unknown, {} rejected; \
@@ -91,6 +96,7 @@ fn crash_loop() -> Result<()> {
     for front_end in &front_ends {
         runtime.block_on(load::check(front_end, &ledger))?;
     }
+
     cluster.wait_for_equal_hashes()?;
     cluster.check_logs()
 }
@@ -110,6 +116,7 @@ fn crash(cluster: &Cluster, victim: Victim) -> Result<()> {
         Victim::AllMembers => cluster.store_names(),
         Victim::FrontEnd => vec!["apiserver-1".to_owned()],
     };
+
     let crashed = names.iter().map(|name| cluster.crash(name)).collect::<Result<Vec<_>>>()?;
     // The next crash may hit a cluster that is still recovering.
     crashed.iter().try_for_each(Stopped::spawn)
@@ -148,6 +155,7 @@ fn without_a_quorum_rejections_are_prompt_and_accurate() -> Result<()> {
     let http = runtime.block_on(load::client(&cluster.kubeconfig()))?;
     let send = |method: &str, path: &str, name: &str| runtime.block_on(send_raw(&http, method, path, name));
     const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+
     for survivor in [Survivor::Leader, Survivor::Follower] {
         let kept = format!("kept-{survivor:?}").to_lowercase();
         ensure!(send("POST", MAPS, &kept)?.code == 201);
@@ -177,6 +185,7 @@ fn without_a_quorum_rejections_are_prompt_and_accurate() -> Result<()> {
                 "{response:?}"
             );
         }
+
         // Reads that allow stale data are served from the cache.
         let cached = send("GET", &format!("{object_path}?resourceVersion=0"), "")?;
         ensure!(cached.code == 200 && cached.body["metadata"]["name"] == kept.as_str(), "{cached:?}");
@@ -188,6 +197,7 @@ fn without_a_quorum_rejections_are_prompt_and_accurate() -> Result<()> {
         ensure!(send("GET", &object_path, "")?.code == 200, "the acknowledged write is missing");
         ensure!(send("GET", &format!("{MAPS}/{rejected}"), "")?.code == 404, "the rejected write was applied");
     }
+
     cluster.wait_for_equal_hashes()?;
     cluster.check_logs()
 }
@@ -215,6 +225,7 @@ async fn send_raw(client: &kube::Client, method: &str, path: &str, name: &str) -
         .uri(path)
         .header("Content-Type", "application/json")
         .body(kube::client::Body::from(body.into_bytes()))?;
+
     let response = tokio::time::timeout(REJECTION_TIMEOUT, client.send(request)).await;
     let response =
         response.with_context(|| format!("{method} {path} got no response within {REJECTION_TIMEOUT:?}"))??;
@@ -236,18 +247,21 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
     /// Excludes the network address, the broadcast address and the address of the `kubernetes` Service.
     const ADDRESSES: usize = 256 - 3;
     const CONCURRENCY: usize = 32;
+
     let _machine = lock_machine();
     let cluster = Cluster::start_with(1, 2, &["--service-cluster-ip-range=10.9.0.0/24".to_owned()])?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()?;
+
     runtime.block_on(async {
         let mut services = Vec::new();
         for front_end in [1, 2] {
             let client = load::client(&cluster.kubeconfig_of(front_end)).await?;
             services.push(Api::<Service>::namespaced(client, "default"));
         }
+
         let create = |i: usize| {
             let api = services[i % 2].clone();
             let service = serde_json::json!({
@@ -259,12 +273,14 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
                     .context("create")
             }
         };
+
         let start = Instant::now();
         let created: Vec<Result<Service>> = stream::iter((0..ADDRESSES).map(create))
             .buffer_unordered(CONCURRENCY)
             .collect()
             .await;
         println!("{ADDRESSES} addresses in {} ms", start.elapsed().as_millis());
+
         let mut addresses = HashSet::new();
         let mut ports = HashSet::new();
         for service in created {
@@ -273,6 +289,7 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
             let address = spec.cluster_ip.context("an address")?;
             ensure!(addresses.insert(address.clone()) && ports.insert(port), "{address} or {port} was allocated twice");
         }
+
         let error = create(ADDRESSES).await.expect_err("there is no address left");
         ensure!(format!("{error:#}").contains("range is full"), "{error:#}");
 
@@ -286,6 +303,7 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
             .collect()
             .await;
         deleted.into_iter().collect::<Result<(), _>>()?;
+
         let remaining = Api::<IPAddress>::all(services[0].clone().into_client())
             .list(&Default::default())
             .await?;
@@ -295,6 +313,7 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
             .filter_map(|address| address.metadata.name)
             .collect();
         ensure!(remaining == ["10.9.0.1"], "{remaining:?} are still taken");
+
         // The node ports have been released too, so each can be requested explicitly.
         for (i, port) in ports.into_iter().enumerate().take(CONCURRENCY) {
             let service = serde_json::json!({
@@ -319,6 +338,7 @@ fn operator_tasks_work_while_members_fail() -> Result<()> {
     for name in ["platform.yaml", "web-app.yaml", "data.yaml"] {
         k.run(&["apply", "-f", &paths::repository().join("tests/manifests").join(name).display().to_string()])?;
     }
+
     // Each front-end reads the writes made through the other.
     let one = k.with_kubeconfig(&cluster.kubeconfig_of(1));
     let two = k.with_kubeconfig(&cluster.kubeconfig_of(2));
@@ -360,6 +380,7 @@ fn operator_tasks_work_while_members_fail() -> Result<()> {
         .context("revision")?;
     cluster.ctl(&["compact", &revision.to_string()])?;
     cluster.crash("apiserver-1")?.start()?;
+
     let (_, out, text) =
         one.try_run(&["get", "--raw", "/api/v1/configmaps?watch=true&resourceVersion=1&timeoutSeconds=1"])?;
     ensure!(format!("{out}{text}").contains("too old resource version"), "{out}{text}");

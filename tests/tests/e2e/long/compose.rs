@@ -24,6 +24,7 @@ fn compose_cluster_survives_faults() -> Result<()> {
         println!("SKIPPED: {reason}");
         return Ok(());
     }
+
     let _machine = lock_machine();
     let mut cluster = Compose::prepare()?;
     let result = follow_the_readme(&mut cluster.terminal).and_then(|()| run_faults(&cluster));
@@ -115,10 +116,12 @@ fn replace_lost_volume(cluster: &Compose) -> Result<()> {
     cluster.run(&["rm", "--stop", "--force", "store-3"])?;
     docker(&["volume", "rm", &cluster.volume("data-3")])?;
     cluster.run(&["up", "-d", "--no-deps", "store-3"])?;
+
     let text = wait::until("the data loss message in the member's log", || {
         let log = cluster.run(&["logs", "--no-color", "store-3"])?;
         Ok(log.lines().find(|line| line.contains("has lost its data")).map(str::to_owned))
     })?;
+
     let command = text.split('`').nth(1).context("a command")?;
     let words: Vec<&str> = ["exec", "-T", "store-1"].into_iter().chain(command.split(' ')).collect();
     cluster.run(&words)?;
@@ -143,6 +146,7 @@ fn back_up_and_restore(cluster: &Compose, k: &Kubectl) -> Result<()> {
     };
     save.iter().try_for_each(run)?;
     k.run(&["create", "cm", "after-the-backup"])?;
+
     let too_early = run(&restore[1]);
     ensure!(too_early.is_err_and(|error| error.to_string().contains("stop all members first")));
     restore.iter().try_for_each(run)
@@ -156,6 +160,7 @@ fn restore_a_moment(cluster: &Compose, k: &Kubectl) -> Result<()> {
     };
     let follows_restored_cluster = |range: &Value| range["gap"].as_str().is_some_and(|gap| gap.contains("restored"));
     wait::until("a base of the restored cluster", || Ok(Some(last_range()?).filter(follows_restored_cluster)))?;
+
     let revision = backup::create(k, "kept")?;
     backup::create(k, "undone")?;
     wait::until("the writes in the backup", || {

@@ -18,6 +18,7 @@ fn the_scheduler_with_the_lower_version_takes_over() -> Result<()> {
         println!("SKIPPED: no kube-scheduler; `deploy/scripts/setup test` installs it with micromamba");
         return Ok(());
     }
+
     let _machine = lock_machine();
     let server = Dev::start(&[GATE, "--runtime-config=coordination.k8s.io/v1beta1=true"])?;
     let k = Kubectl::newest(&server.kubeconfig())?;
@@ -27,6 +28,7 @@ fn the_scheduler_with_the_lower_version_takes_over() -> Result<()> {
         command.arg("--kubeconfig").arg(server.kubeconfig());
         Process::start("kube-scheduler", command, &server.data_dir().join(format!("scheduler-{version}.log")))
     };
+
     let wait_for_leader = |scheduler: &Process| {
         let has_lease = || {
             Ok(scheduler
@@ -37,10 +39,12 @@ fn the_scheduler_with_the_lower_version_takes_over() -> Result<()> {
         };
         wait::within(Duration::from_secs(120), "the scheduler to lead", has_lease)
     };
+
     let mut newer = start("1.34")?;
     wait_for_leader(&newer)?;
     let older = start("1.33")?;
     wait_for_leader(&older)?;
+
     // A scheduler exits when it loses its Lease.
     newer.wait()?;
     let lease = k.json(&["get", "lease", "kube-scheduler", "--namespace=kube-system"])?;

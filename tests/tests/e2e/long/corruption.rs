@@ -50,6 +50,7 @@ fn a_flipped_bit_stops_the_member_and_front_ends_load_from_the_others() -> Resul
     // A service manager restarts it in vain.
     member.spawn()?;
     cluster.wait_for_exit("storage-1")?;
+
     let log = fs::read_to_string(cluster.log("storage-1"))?;
     ensure!(
         log.lines()

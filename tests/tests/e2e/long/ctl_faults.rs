@@ -36,6 +36,7 @@ fn ctl(cluster: &Cluster, endpoints: &[&str], command: &str) -> Result<(i32, Str
         .arg(paths::kuorum().canonicalize()?);
     ctl.args(["ctl", "--command-timeout=3s", "--endpoints", &endpoints.join(",")])
         .args(command.split(' '));
+
     let output = ctl
         .current_dir(cluster.dir())
         .env("KUBECONFIG", cluster.kubeconfig_of(1))
@@ -67,6 +68,7 @@ fn start() -> Result<Cluster> {
     admin.send("POST", path, &object("deleted", 0, 1))?;
     admin.send("DELETE", &format!("{path}/deleted"), &json!({}))?;
     admin.send("POST", path, &object("large", 0, 500_000))?;
+
     for version in 1..8 {
         ensure!(
             admin
@@ -95,10 +97,12 @@ fn a_frozen_endpoint_hangs_no_command() -> Result<()> {
         }
         Ok(has_failed_over)
     };
+
     let measured: Vec<_> = COMMANDS
         .iter()
         .map(|(command, ..)| measure(cluster, command))
         .collect::<Result<_>>()?;
+
     let failovers = std::thread::scope(|scope| {
         let threads: Vec<_> = COMMANDS
             .into_iter()
@@ -110,6 +114,7 @@ fn a_frozen_endpoint_hangs_no_command() -> Result<()> {
             .map(|thread| thread.join().expect("no panic"))
             .collect::<Result<Vec<bool>>>()
     })?;
+
     println!("failed over within a call: {:?}", COMMANDS.iter().map(|row| row.0).zip(&failovers).collect::<Vec<_>>());
     ensure!(failovers.contains(&true), "no proxy froze within a call");
     Operator::new(cluster)?
@@ -123,6 +128,7 @@ fn a_stalled_snapshot_ends_without_a_file() -> Result<()> {
     let cluster = &Cluster::start(1, 1)?;
     // The size of a snapshot varies, but it cannot be smaller than these random bytes, and nothing before it is as large.
     const RANDOM_BYTES: usize = 200_000;
+
     let text: String = (0..RANDOM_BYTES).map(|_| format!("{:02x}", rand::random::<u8>())).collect();
     let object = json!({"metadata": {"name": "random"}, "data": {"text": text}});
     ensure!(
@@ -132,6 +138,7 @@ fn a_stalled_snapshot_ends_without_a_file() -> Result<()> {
             .code
             == 201
     );
+
     let proxy = FreezingProxy::start(&cluster.endpoints()[0], Freeze::AfterBytes(RANDOM_BYTES))?;
     // Pings would take twice the command timeout.
     let (code, _, errors) = ctl(cluster, &[&proxy.url], "snapshot save stalled.db --stream-timeout=4s")?;
@@ -160,6 +167,7 @@ fn a_restore_or_drop_at_a_frozen_member_ends_and_can_be_repeated() -> Result<()>
     let _machine = lock_machine();
     let cluster = &Cluster::start(1, 1)?;
     measure(cluster, "snapshot save one.db --etcd-prefix /registry")?;
+
     let restore = "prefix restore one.db --from-prefix /registry --etcd-prefix /copy --overwrite --yes";
     let drop = "prefix drop /copy --recursive --yes";
     let bytes = [measure(cluster, restore)?.0, measure(cluster, drop)?.0];
@@ -169,6 +177,7 @@ fn a_restore_or_drop_at_a_frozen_member_ends_and_can_be_repeated() -> Result<()>
         let (code, _, errors) = ctl(cluster, &[&cluster.endpoints()[0]], command)?;
         ensure!(code == 0 || errors.contains("no key has the prefix"), "{command}: {errors}");
     }
+
     ensure!(!measure(cluster, "prefix list")?.1.contains("/copy"));
     Ok(())
 }
@@ -181,6 +190,7 @@ fn a_frozen_leader_is_succeeded_within_a_command() -> Result<()> {
     let endpoints = cluster.endpoints();
     let leader = cluster.pid(&cluster.leader()?)?;
     kuorum_tests::process::signal(leader, SIGSTOP)?;
+
     let result = ctl(cluster, &endpoints.iter().map(String::as_str).collect::<Vec<_>>(), "alarm disarm");
     kuorum_tests::process::signal(leader, SIGCONT)?;
     ensure!(matches!(result, Ok((0, ..))), "{result:?}");
@@ -193,6 +203,7 @@ fn a_second_run_changes_nothing() -> Result<()> {
     let cluster = &Cluster::start_with(3, 1, &["--emulated-version=1.34".to_owned()])?;
     let endpoints = cluster.endpoints();
     let endpoints: Vec<&str> = endpoints.iter().map(String::as_str).collect();
+
     let state = || {
         let leader = cluster.leader()?;
         let status = cluster.statuses().remove(&leader).context("the leader's status")?;
@@ -200,6 +211,7 @@ fn a_second_run_changes_nothing() -> Result<()> {
         let mut state = vec![leader, status["compactRevision"].to_string(), status["featureLevel"].to_string()];
         state.push(ctl(cluster, &at_leader, "member list")?.1);
         state.push(cluster.ctl(&["kubernetes-version", "show"])?["kubernetesVersion"].to_string());
+
         let prefixes = cluster.ctl(&["prefix", "list"])?;
         state.extend(
             prefixes
@@ -210,6 +222,7 @@ fn a_second_run_changes_nothing() -> Result<()> {
         );
         anyhow::Ok(state)
     };
+
     let run_twice = |command: &str, refusal: Option<&str>| {
         let first = ctl(cluster, &endpoints, command)?;
         ensure!(first.0 == 0, "{command}: {first:?}");
@@ -219,10 +232,12 @@ fn a_second_run_changes_nothing() -> Result<()> {
             refusal.map_or(code == 0, |text| code == 1 && errors.contains(text)),
             "{command}: exit {code}: {errors}"
         );
+
         let after = state()?;
         ensure!(before == after, "{command} has changed {before:?} to {after:?}");
         Ok(())
     };
+
     for (command, refusal) in [
         ("kubernetes-version raise 1.35", None),
         ("feature-level raise", None),
@@ -239,6 +254,7 @@ fn a_second_run_changes_nothing() -> Result<()> {
     ] {
         run_twice(command, refusal)?;
     }
+
     let _stopped = cluster.crash("storage-3")?;
     run_twice("member replace storage-3", None)
 }

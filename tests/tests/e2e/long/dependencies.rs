@@ -85,6 +85,7 @@ fn survives(fault: Fault) -> Result<()> {
     // No front-end can start without its configuration.
     mocks.repair()?;
     mocks.fail(fault)?;
+
     let key_fetches = mocks.key_fetches();
     stopped.spawn()?;
     wait::until("other requests after the start", || Ok(check_other_requests(admin).ok()))?;

@@ -69,6 +69,7 @@ fn package() -> Result<()> {
         println!("SKIPPED: {reason}");
         return Ok(());
     }
+
     let _machine = lock_machine();
     let mut test = script::python("deployments/test_package.py");
     test.env("KUORUM_BIN", paths::kuorum())

@@ -31,6 +31,7 @@ fn compare(module: &str, arguments: &[&str]) -> Result<()> {
     if !etcd::is_installed() {
         return Ok(());
     }
+
     isolated::run(|| {
         let mut command = python_module(module);
         command

@@ -98,6 +98,7 @@ fn etcdctl_grows_inspects_and_shrinks_a_cluster() -> Result<()> {
     if !etcd::is_installed() {
         return Ok(());
     }
+
     let cluster = start()?;
     let first = &cluster.endpoints()[0];
     let first_id = run(&cluster, first, "member list")?
@@ -112,6 +113,7 @@ fn etcdctl_grows_inspects_and_shrinks_a_cluster() -> Result<()> {
     ensure!(run(&cluster, first, "member list")?.contains(&unstarted));
     let promote = format!("member promote {}", learner.id);
     assert_fails(&mut etcdctl(&cluster, first, &promote), "in sync with leader")?;
+
     let _third = voter.start(&cluster)?;
     voter.wait_until_listed(&cluster, first, false)?;
     let mut second = learner.start(&cluster)?;
@@ -122,6 +124,7 @@ fn etcdctl_grows_inspects_and_shrinks_a_cluster() -> Result<()> {
     assert_eq!(of_all_endpoints(&cluster, "health", "/health")?, [true; 3]);
     let leaders = of_all_endpoints(&cluster, "status", "/Status/leader")?;
     assert_eq!(leaders, [u64::from_str_radix(&first_id, 16)?; 3]);
+
     let revision = &of_all_endpoints(&cluster, "status", "/Status/header/revision")?[0];
     // A follower may not have applied that revision yet.
     let hashkv = format!("hashkv --rev={revision}");
@@ -162,6 +165,7 @@ fn a_backup_of_etcdctl_is_restored_by_kuorum_alone() -> Result<()> {
     if !etcd::is_installed() {
         return Ok(());
     }
+
     let cluster = start()?;
     let endpoint = &cluster.endpoints()[0];
     let file = cluster.dir().join("backup.db");

@@ -25,6 +25,7 @@ fn wait_until_stalled(cluster: &Cluster, name: &str) -> Result<()> {
             Ok((code == 503 && body.contains(STALLED)).then_some(()))
         })?;
     }
+
     for command in ["status", "health"] {
         wait::until(format!("ctl {command} to report the disk"), || {
             Ok(cluster.ctl(&[command])?.to_string().contains(STALLED).then_some(()))
@@ -48,6 +49,7 @@ fn frozen_leader_fails_no_request() -> Result<()> {
         served?;
         wait_until_healthy(&cluster)?;
     }
+
     client.finish(load)?;
     cluster.check_logs()
 }
@@ -58,6 +60,7 @@ fn orderly_stop_fails_no_request_and_logs_no_error() -> Result<()> {
     let cluster = Cluster::start(3, 1)?;
     let client = Client::new(&cluster)?;
     let load = client.start_load(&cluster)?;
+
     for (round, stops_leader) in [true, false, true].into_iter().enumerate() {
         let leader = cluster.leader()?;
         let name = cluster
@@ -69,6 +72,7 @@ fn orderly_stop_fails_no_request_and_logs_no_error() -> Result<()> {
         stopped.start()?;
         wait_until_healthy(&cluster)?;
     }
+
     client.finish(load)?;
     cluster.restart()?;
     for name in cluster.store_names() {
@@ -85,11 +89,13 @@ fn leader_with_a_hung_disk_steps_aside_and_returns() -> Result<()> {
     let disks = HungDisks::build()?;
     let cluster = start_with_disks_that_hang(3, &disks)?;
     let client = Client::new(&cluster)?;
+
     for (round, is_moved_by_operator) in [false, true].into_iter().enumerate() {
         let leader = cluster.leader()?;
         let pid = cluster.pid(&leader)?;
         disks.hang(pid)?;
         client.write_and_read(&format!("hung-{round}"))?;
+
         if is_moved_by_operator {
             let next = cluster
                 .store_names()
@@ -99,12 +105,14 @@ fn leader_with_a_hung_disk_steps_aside_and_returns() -> Result<()> {
             cluster.ctl(&["move-leader", &next])?;
             client.write_and_read("moved")?;
         }
+
         wait_until_stalled(&cluster, &leader)?;
         wait::until("another leader", || Ok((cluster.leader()? != leader).then_some(())))?;
         client.write_and_read(&format!("replaced-{round}"))?;
         disks.resume(pid)?;
         wait_until_healthy(&cluster)?;
     }
+
     cluster.wait_for_equal_hashes()?;
     cluster.check_logs()
 }
@@ -118,6 +126,7 @@ fn only_member_keeps_serving_reads_while_its_disk_hangs() -> Result<()> {
     client.write_and_read("before")?;
     let pid = cluster.pid("storage-1")?;
     disks.hang(pid)?;
+
     // The renewal of the front-end's lease is the write that hangs.
     wait_until_stalled(&cluster, "storage-1")?;
     client.read("before")?;
@@ -139,6 +148,7 @@ fn leader_is_not_transferred_while_every_disk_hangs() -> Result<()> {
         .iter()
         .map(|name| cluster.pid(name))
         .collect::<Result<Vec<_>>>()?;
+
     pids.iter().try_for_each(|pid| disks.hang(*pid))?;
     cluster.wait_for_log(&leader, "the disk is stalled")?;
     pids.iter().try_for_each(|pid| disks.resume(*pid))?;
@@ -160,6 +170,7 @@ fn add_member(cluster: &Cluster, number: u16) -> Result<Process> {
     let members: Vec<String> = (1..=number)
         .map(|number| format!("storage-{number}={}", peer_url(number)))
         .collect();
+
     let mut member = Command::new(paths::kuorum());
     member
         .current_dir(cluster.dir())
@@ -168,6 +179,7 @@ fn add_member(cluster: &Cluster, number: u16) -> Result<Process> {
     member.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
     member.args(["--listen-peer-urls", &peer_url(number), "--initial-advertise-peer-urls", &peer_url(number)]);
     member.args(tls_flags);
+
     let member = Process::start(&name, member, &cluster.log(&name))?;
     wait::until(format!("{name} to be a voter that the front-end knows"), || {
         let is_promoted = log(cluster, "storage-1")

@@ -84,12 +84,14 @@ async fn configure(admin: &Client) -> Result<()> {
     schemas
         .create(&PostParams::default(), &serde_json::from_value(schema())?)
         .await?;
+
     let user = |name: &str| json!({"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": name});
     let binding: ClusterRoleBinding = serde_json::from_value(json!({
         "metadata": {"name": "contended"}, "subjects": [user("flood"), user("visitor")],
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
     }))?;
     Api::all(admin.clone()).create(&PostParams::default(), &binding).await?;
+
     let config_maps: Api<ConfigMap> = Api::default_namespaced(admin.clone());
     for number in 0..20 {
         let object = json!({
@@ -100,6 +102,7 @@ async fn configure(admin: &Client) -> Result<()> {
             .patch(&format!("c{number}"), &PatchParams::apply("test"), &Patch::Apply(&object))
             .await?;
     }
+
     // The Dangling=False condition shows that the server has applied the FlowSchema.
     loop {
         let schema = schemas.get("contended").await?;
@@ -117,6 +120,7 @@ async fn flood_and_visit(server: &Dev) -> Result<()> {
     let served = Arc::new(AtomicU64::new(0));
     let rejected = Arc::new(AtomicU64::new(0));
     let mut workers = Vec::new();
+
     for _ in 0..FLOOD {
         let client = client_with_token(server, "flood-token").await?;
         let stop = stop.clone();
@@ -133,11 +137,13 @@ async fn flood_and_visit(server: &Dev) -> Result<()> {
             anyhow::Ok(())
         }));
     }
+
     // Wait until the flood saturates the level.
     while rejected.load(Ordering::Relaxed) == 0 {
         ensure!(!workers.iter().any(|worker| worker.is_finished()), "the flood has ended");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+
     let visitor = client_with_token(server, "visitor-token").await?;
     let before = served.load(Ordering::Relaxed);
     for visit in 0..VISITS {
@@ -146,11 +152,13 @@ async fn flood_and_visit(server: &Dev) -> Result<()> {
         let status = get(&admin, &format!("{CONFIG_MAPS}/c1"), JSON).await?;
         ensure!(status == 200, "the administrator got status {status}");
     }
+
     let meanwhile = served.load(Ordering::Relaxed) - before;
     stop.store(true, Ordering::Relaxed);
     for worker in workers {
         worker.await??;
     }
+
     println!("{VISITS} visits, {meanwhile} lists of the flood meanwhile, {rejected:?} rejected");
     let metrics = admin.request_text(http::Request::get("/metrics").body(Vec::new())?).await?;
     let labels = "flow_schema=\"contended\",priority_level=\"contended\"";
@@ -165,11 +173,13 @@ fn flood_is_throttled_and_others_are_served() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let tokens = dir.path().join("tokens.csv");
     std::fs::write(&tokens, TOKENS)?;
+
     let mut server = Dev::start(&[
         format!("--token-auth-file={}", tokens.display()),
         "--max-requests-inflight=1".to_owned(),
         "--max-mutating-requests-inflight=0".to_owned(),
     ])?;
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -48,6 +48,7 @@ impl FrontEnd {
             let (code, list, _) = self.kubectl.try_run(&["get", "--raw", &format!("{CONFIG_MAPS}?{LABEL}")])?;
             Ok(if code == 0 { Some(serde_json::from_str(&list)?) } else { None })
         })?;
+
         let items = list["items"].as_array().into_iter().flatten();
         let names = items
             .filter_map(|item| item["metadata"]["name"].as_str().map(str::to_owned))
@@ -152,6 +153,7 @@ fn store_that_went_back_in_time_begins_a_new_history() -> Result<()> {
     let cluster = Cluster::start(3, 1)?;
     let front_end = FrontEnd::new(&cluster, 1)?;
     front_end.create("kept", 5)?;
+
     let watch = front_end.watch(front_end.list()?.1)?;
     restart_members(&cluster, copy_aside)?;
     front_end.create("lost", 20)?;
@@ -172,6 +174,7 @@ fn store_that_went_back_in_time_begins_a_new_history() -> Result<()> {
     restart_members(&cluster, put_back)?;
     let (listed, next_revision) = front_end.list()?;
     assert_eq!(listed, names(&[("kept", 5)]));
+
     ensure!(next_revision > revision, "revision {next_revision} is used again");
     wait_expired(&watch)?;
     cluster.wait_for_equal_hashes()?;
@@ -223,6 +226,7 @@ fn start_copy(cluster: &Cluster, client_url: &str, peer_url: &str) -> Result<Pro
     let member = format!("--initial-cluster=storage-1={peer_url}");
     let flags = ["--name=storage-1", "--initial-cluster-token=other", &member];
     restore(&save_snapshot(cluster)?, &data, &flags)?;
+
     let mut storage = Command::new(paths::kuorum());
     storage
         .current_dir(cluster.dir().join("pki/store"))
@@ -234,6 +238,7 @@ fn start_copy(cluster: &Cluster, client_url: &str, peer_url: &str) -> Result<Pro
     for flag in ["cert-file=storage-1.crt", "key-file=storage-1.key", "trusted-ca-file=ca.crt"] {
         storage.arg(format!("--{flag}")).arg(format!("--peer-{flag}"));
     }
+
     let process = Process::start("other", storage, &cluster.log("other"))?;
     cluster.wait_for_log("other", "has begun")?;
     Ok(process)
@@ -249,6 +254,7 @@ fn endpoint_of_another_cluster_is_never_followed() -> Result<()> {
     let mut process = cluster.crash("apiserver-1")?;
     process.set_flag("--storage-servers", &endpoints);
     process.start()?;
+
     let front_end = FrontEnd::new(&cluster, 1)?;
     let _other = start_copy(&cluster, &stray, &stray_peer)?;
     let watch = front_end.watch(front_end.list()?.1)?;
@@ -299,10 +305,12 @@ fn emptied_first_member_does_not_keep_a_second_cluster() -> Result<()> {
     let cluster = Cluster::start(3, 1)?;
     let front_end = FrontEnd::new(&cluster, 1)?;
     front_end.create("kept", 15)?;
+
     // These are the flags of a member that founded the cluster alone, before it grew.
     let mut first = cluster.crash("storage-1")?;
     let all_members = first.flag("--initial-cluster")?.to_owned();
     first.set_flag("--initial-cluster", all_members.split(',').next().context("a member")?);
+
     let start_emptied = |first: &Stopped| {
         fs::remove_dir_all(cluster.dir().join("storage-1"))?;
         fs::remove_file(cluster.log("storage-1"))?;
@@ -337,6 +345,7 @@ fn emptied_majority_founds_a_cluster_only_on_request() -> Result<()> {
         fs::remove_dir_all(cluster.dir().join(name))?;
         member.spawn()?;
     }
+
     cluster.wait_for_log("storage-1", "a new cluster needs all its members")?;
     ensure!(cluster.statuses().is_empty(), "the emptied members have founded a cluster");
 
@@ -358,11 +367,13 @@ fn every_restore_lands_above_all_earlier_revisions() -> Result<()> {
     let cluster = Cluster::start(3, 1)?;
     let front_end = FrontEnd::new(&cluster, 1)?;
     front_end.create("saved", 5)?;
+
     let file = save_snapshot(&cluster)?;
     for token in ["first", "second", "second"] {
         let watch = front_end.watch(front_end.list()?.1)?;
         front_end.create("lost", 30)?;
         wait_for_output(&watch, "lost-29")?;
+
         let (_, noted) = front_end.list()?;
         restart_members(&cluster, |data, member| {
             fs::remove_dir_all(data)?;
@@ -372,6 +383,7 @@ fn every_restore_lands_above_all_earlier_revisions() -> Result<()> {
         })?;
         let (listed, revision) = front_end.list()?;
         assert_eq!(listed, names(&[("saved", 5)]));
+
         ensure!(revision > noted && revision < 1 << 53, "the revision went from {noted} to {revision}");
         wait_expired(&watch)?;
         wait_expired(&front_end.watch(noted)?)?;

@@ -30,12 +30,14 @@ impl Site {
         let mut ca = CertificateParams::default();
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         fs::write(site.path().join("ca.crt"), ca.self_signed(&ca_key)?.pem())?;
+
         let issuer = Issuer::new(ca, ca_key);
         let hosts = NODES
             .into_iter()
             .chain(["::1", "127.0.0.1", isolated::ADDRESS])
             .map(str::to_owned)
             .collect();
+
         for (name, group, hosts) in [("node", "nodes", hosts), ("admin", "system:masters", Vec::new())] {
             let mut params = CertificateParams::new(hosts)?;
             let key = KeyPair::generate()?;
@@ -44,6 +46,7 @@ impl Site {
             fs::write(site.path().join(format!("{name}.key")), key.serialize_pem())?;
             fs::write(site.path().join(format!("{name}.crt")), params.signed_by(&key, &issuer)?.pem())?;
         }
+
         let policy =
             "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata, nonResourceURLs: [/version]}]}";
         fs::write(site.path().join("audit.yaml"), policy)?;
@@ -95,6 +98,7 @@ impl Site {
              --tls-cert-file=node.crt --tls-private-key-file=node.key
              --audit-policy-file=audit.yaml --audit-log-path=audit.log {flags}"
         );
+
         let mut process = self.start("kube-apiserver", "kube-apiserver", &line)?;
         wait::until("the front-end", || {
             process.check_alive()?;
@@ -171,10 +175,12 @@ fn an_ipv6_only_cluster_runs_with_kubeadms_command_lines() -> Result<()> {
             .enumerate()
             .map(|(at, node)| format!("m{at}={}", url(node, 2380, "")))
             .collect();
+
         let mut members = Vec::new();
         for (at, node) in NODES.into_iter().enumerate() {
             let client = url(node, 2379, "");
             let peer = url(node, 2380, "");
+
             // The nodes share one loopback interface, which the first one gets.
             let local = if at == 0 { "--listen-metrics-urls=http://[::1]:2381" } else { "" };
             let local_client = if at == 0 { "https://[::1]:2379," } else { "" };
@@ -185,6 +191,7 @@ fn an_ipv6_only_cluster_runs_with_kubeadms_command_lines() -> Result<()> {
             );
             members.push(site.etcd(&format!("m{at}"), &flags)?);
         }
+
         let flags = format!(
             "--advertise-address=fd00::5 --etcd-servers=https://[::1]:2379 --service-cluster-ip-range={IPV6_RANGE}"
         );
@@ -221,6 +228,7 @@ fn a_dual_stack_cluster_advertises_the_family_of_its_first_range() -> Result<()>
         let ipv6_only = "echo 1 > /proc/sys/net/ipv6/bindv6only";
         let ipv4_route = format!("ip route add default dev lo src {}", isolated::ADDRESS);
         let mut network = format!("{}; {ipv4_route}; {ipv6_only}", ipv6_network(&NODES[..1]));
+
         for (all, ranges, family, address) in [
             ("0.0.0.0", [IPV6_RANGE, IPV4_RANGE], "IPv6", "fd00::5"),
             ("[::]", [IPV4_RANGE, IPV6_RANGE], "IPv4", isolated::ADDRESS),
@@ -236,14 +244,17 @@ fn a_dual_stack_cluster_advertises_the_family_of_its_first_range() -> Result<()>
             let hosts = [isolated::ADDRESS, "fd00::5", "127.0.0.1", "::1"];
             site.check_front_end_at(&hosts)?;
             site.check_endpoint(family, address)?;
+
             for (host, port) in hosts.into_iter().flat_map(|host| [2379, 2380, 2382].map(|port| (host, port))) {
                 site.curl(&url(host, port, "/version"), &["--http2"])?;
             }
+
             for (host, is_served) in [("127.0.0.1", true), ("[::1]", true), ("10.99.0.1", false), ("[fd00::5]", false)]
             {
                 let plaintext = site.curl(&format!("http://{host}:2381/livez"), &["--fail"]);
                 ensure!(plaintext.is_ok() == is_served, "{host}: {plaintext:?}");
             }
+
             let spec = json!({"ipFamilyPolicy": "RequireDualStack", "ports": [{"port": 80}]});
             let service = site.post(SERVICES, &json!({"metadata": {"name": "both"}, "spec": spec}))?;
             ensure!(service["spec"]["ipFamilies"][0] == family && service["spec"]["clusterIPs"][1].is_string());
@@ -276,6 +287,7 @@ fn an_ipv6_url_can_share_its_port_with_the_unspecified_ipv4_address() -> Result<
         for host in ["fd00::5", isolated::ADDRESS] {
             wait::until(host, || member.check_alive().map(|()| site.curl(&url(host, 2379, "/version"), &[]).ok()))?;
         }
+
         let mut second = site.etcd("second", flags)?;
         ensure!(!second.wait()?.success());
         let output = second.output();

@@ -34,6 +34,7 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
     ensure!(status.as_array().map(Vec::len) == Some(3), "{status}");
     let k = Kubectl::newest(&cluster.kubeconfig())?;
     k.run(&["create", "cm", "before"])?;
+
     let second = cluster.crash("storage-2")?;
     k.run(&["create", "cm", "acknowledged"])?;
     let first = cluster.crash("storage-1")?;
@@ -50,6 +51,7 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
         .filter(|line| line.starts_with("kuorum: "))
         .with_context(|| log.clone())?;
     println!("{message}");
+
     let command = message.split('`').nth(1).context("a command")?.to_owned();
     ensure!(command == "kuorum ctl member replace storage-3", "{message}");
     let status = cluster.ctl(&["status"])?;
@@ -58,6 +60,7 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
     // Restart the member that has the write, then run the logged command.
     first.start()?;
     wait::until("the acknowledged write", || Ok((k.try_run(&["get", "cm", "acknowledged"])?.0 == 0).then_some(())))?;
+
     let words: Vec<&str> = command.split(' ').skip(2).collect();
     let replaced = cluster.ctl(&words)?;
     ensure!(
@@ -66,6 +69,7 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
     );
     third.start()?;
     wait_fully_replicated(&cluster)?;
+
     let running = cluster.ctl(&["member", "replace", "storage-3"]);
     ensure!(
         running.is_err_and(|error| format!("{error:#}").contains("stop it first")),
@@ -116,6 +120,7 @@ fn clock_jumps_do_not_break_expiry() -> Result<()> {
     const AHEAD_SECONDS: i64 = 3 * 3600;
     /// Enough writes for the leader to scan for expired keys in the meantime.
     const WRITES: usize = 20;
+
     let _machine = lock_machine();
     // Both front-ends advertise the same unused address, so only the port distinguishes them.
     let cluster = Cluster::start_with(3, 2, &["--advertise-address=10.1.0.1".to_owned()])?;
@@ -128,6 +133,7 @@ fn clock_jumps_do_not_break_expiry() -> Result<()> {
     for (name, member) in cluster.store_names().iter().zip(&crashed) {
         member.spawn_under(&with_clock(&clocks, name)?)?;
     }
+
     let k = Kubectl::newest(&cluster.kubeconfig())?.with_kubeconfig(&cluster.kubeconfig_of(2));
     let event = cluster.dir().join("event.json");
     let manifest = serde_json::json!({
@@ -135,6 +141,7 @@ fn clock_jumps_do_not_break_expiry() -> Result<()> {
         "involvedObject": {"kind": "Pod", "namespace": "default", "name": "web"}, "reason": "Kept", "type": "Normal",
     });
     fs::write(&event, manifest.to_string())?;
+
     let event = event.display().to_string();
     wait::until("an event", || Ok((k.try_run(&["create", "-f", &event])?.0 == 0).then_some(())))?;
     let port = || k.run(&["get", "endpoints", "kubernetes", "-o", "jsonpath={.subsets[0].ports[0].port}"]);
@@ -144,6 +151,7 @@ fn clock_jumps_do_not_break_expiry() -> Result<()> {
     for i in 0..WRITES {
         k.run(&["create", "cm", &format!("ahead-{i}")])?;
     }
+
     set(0)?;
     let first = wait::until("two front-ends", || Ok(Some(port()?).filter(|port| !port.is_empty())))?;
     cluster.crash("apiserver-1")?;

@@ -163,6 +163,7 @@ fn start_etcd() -> Result<Etcd> {
         }],
         ..core::ServiceSpec::default()
     });
+
     let service = core::Service { metadata: metadata("dns"), spec, status: None };
     let etcd = Etcd::start()?;
     etcd.put("/registry/services/specs/default/dns", &protobuf("Service", &service), None)?;
@@ -184,12 +185,14 @@ fn cluster_moves_in_and_out_again() -> Result<()> {
     if !etcd::is_installed() {
         return Ok(());
     }
+
     let _machine = lock_machine();
     let work = Workspace::new()?;
     let source = start_etcd()?;
     let kms = Kms::start(&work.path("kms.sock"))?;
     let aesgcm = format!("{{aesgcm: {{keys: [{KEY_1}]}}}}");
     source.put(&secret_key("local"), &work.encrypt(&format!("[{aesgcm}]"), "local")?, None)?;
+
     let providers = format!("[{}, {aesgcm}, {{identity: {{}}}}]", kms_provider(&kms));
     source.put(&secret_key("remote"), &work.encrypt(&providers, "remote")?, None)?;
     source.save(&work.path("etcd.db"))?;
@@ -201,6 +204,7 @@ fn cluster_moves_in_and_out_again() -> Result<()> {
     let cluster = Cluster::start_with(3, 1, &[config.clone(), "--service-cluster-ip-range=10.96.0.0/16".to_owned()])?;
     restore_each_member(&work, &cluster, &format!("etcd.db {config} --etcd-servers-overrides=/events#events.db"))?;
     cluster.wait_for_equal_hashes()?;
+
     let kubectl = Kubectl::newest(&cluster.kubeconfig())?;
     check_imported_objects(&kubectl, &source)?;
     for name in cluster.store_names() {
@@ -211,6 +215,7 @@ fn cluster_moves_in_and_out_again() -> Result<()> {
         kubectl.json(&["create", "secret", "generic", "new", &format!("--from-literal=password={MARKER}")])?;
     let saved = cluster.ctl(&["snapshot", "save", &work.path("kuorum.db").to_string_lossy()])?;
     work.run(&format!("export kuorum.db back.db {config} --etcd-servers-overrides=/events#back-events.db"))?;
+
     let back = Etcd::restore(&work.path("back.db"))?;
     for name in ["plain", "local", "remote", "new"] {
         let key = secret_key(name);
@@ -218,14 +223,17 @@ fn cluster_moves_in_and_out_again() -> Result<()> {
         assert_eq!(work.decrypt(&key, value)?["data"]["password"], STANDARD.encode(MARKER));
     }
     assert_eq!(get(&back, &secret_key("new"))?.1["mod_revision"].to_string(), written["metadata"]["resourceVersion"]);
+
     for key in ["/network/config/a", "/registry/podsecuritypolicy/old"] {
         assert_eq!(get(&back, key)?, get(&source, key)?);
     }
+
     let keys = back.ctl(&["get", "--prefix", "--keys-only", "/registry/"])?;
     ensure!(
         keys.contains("/ipaddresses/10.96.0.53\n") && !keys.contains("/kuorum/") && !keys.contains("/events/"),
         "{keys}"
     );
+
     let response: Value = serde_json::from_str(&back.ctl(&["get", "none", "-w=json"])?)?;
     ensure!(response["header"]["revision"].as_u64() >= saved["revision"].as_u64(), "{response}");
     let events = Etcd::restore(&work.path("back-events.db"))?;
@@ -240,10 +248,12 @@ fn restore_each_member(work: &Workspace, cluster: &Cluster, arguments: &str) -> 
         .zip(cluster.peer_urls())
         .map(|(name, url)| format!("{name}={url}"))
         .collect();
+
     let restore = |directory: &Path, name: &str| {
         let data = directory.join(name);
         let members = members.join(",");
         fs::remove_dir_all(&data)?;
+
         let result = work.run(&format!(
             "restore {arguments} --name={name} --data-dir={} --initial-cluster={members}",
             data.display()
@@ -264,12 +274,14 @@ fn check_imported_objects(kubectl: &Kubectl, source: &Etcd) -> Result<()> {
             get(source, &secret_key(name))?.1["mod_revision"].to_string()
         );
     }
+
     for (kind, taken) in [("nodeport", "--node-port=30053"), ("clusterip", "--clusterip=10.96.0.53")] {
         let error = kubectl.fails(&["create", "service", kind, "second", "--tcp=53", taken])?;
         ensure!(error.contains("already allocated"), "{error}");
     }
     let watch = kubectl.run(&["get", "--raw=/api/v1/secrets?watch=true&resourceVersion=2&timeoutSeconds=60"])?;
     assert_eq!(serde_json::from_str::<Value>(&watch)?["object"]["code"], 410);
+
     wait::until("only the brief Event to expire", || {
         let events = kubectl.run(&["get", "events", "-o=name"])?;
         Ok((!events.contains("brief") && events.contains("lasting")).then_some(()))
@@ -281,12 +293,14 @@ fn snapshot_database_and_endpoint_give_the_same_state() -> Result<()> {
     if !etcd::is_installed() {
         return Ok(());
     }
+
     let work = Workspace::new()?;
     let mut etcd = start_etcd()?;
     etcd.save(&work.path("etcd.db"))?;
     let expected = work.run("restore etcd.db --data-dir=from-snapshot")?;
     assert_eq!(expected["report"]["kept"][0]["examples"], json!(["/network/config/a"]));
     assert_eq!(expected["report"]["left_out"][0]["reason"], "server_lease");
+
     let status = work.run("status etcd.db")?;
     assert_eq!(
         (&status["format"], &status["keys"], &status["revision"]),
@@ -303,6 +317,7 @@ fn snapshot_database_and_endpoint_give_the_same_state() -> Result<()> {
     let database = fs::read(etcd.database())?;
     fs::write(work.path("db"), &database)?;
     assert_eq!(work.run("restore db --data-dir=from-copy")?["hash"], expected["hash"]);
+
     ensure!(work.try_run("restore db --dry-run")?.2.contains("no hash"));
     assert_eq!(work.try_run("restore db --dry-run --skip-hash-check")?.2, "");
     ensure!(fs::read(work.path("db"))? == database, "the source was changed");
@@ -333,6 +348,7 @@ fn bad_input_is_refused_and_leaves_nothing() -> Result<()> {
     fs::write(work.path("truncated.db"), &bytes[..middle])?;
     bytes[middle] ^= 1;
     fs::write(work.path("damaged.db"), bytes)?;
+
     for (arguments, message) in [
         ("restore truncated.db --data-dir=data --skip-unreadable", "truncated.db: "),
         ("restore damaged.db --data-dir=data --skip-unreadable --skip-hash-check", "damaged.db: "),
@@ -370,6 +386,7 @@ fn kms_needs_its_plugin_and_a_dek_that_members_share() -> Result<()> {
     work.fails(&skipping, "once the KMS plugin is available")?;
     kms.throttle(1);
     assert_eq!(work.run(&format!("restore encrypted.db --dry-run {config}"))?["report"]["unreadable"], json!([]));
+
     // A new key under the old ID is as good as a lost key.
     kms.rotate("key-1");
     work.fails(&format!("restore encrypted.db --data-dir=data {config}"), "its DEK cannot be decrypted")

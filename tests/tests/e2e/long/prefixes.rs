@@ -42,6 +42,7 @@ impl<'a> Tenant<'a> {
                 .args(["pki", "front-end", name, "--dir"])
                 .arg(&pki),
         )?;
+
         let mut stopped = self.cluster.crash(&self.process)?;
         for (flag, extension) in [("--storage-certfile", "crt"), ("--storage-keyfile", "key")] {
             stopped.set_flag(flag, &pki.join(format!("store/front-end-{name}.{extension}")).to_string_lossy());
@@ -130,6 +131,7 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
     let one = path("one.db");
     let whole = path("whole.db");
     fs::write(&encryption, ENCRYPTION)?;
+
     let cluster = Cluster::start_with(1, 2, &[format!("--encryption-provider-config={encryption}")])?;
     let other = Tenant::new(&cluster, 1)?;
     let tenant = Tenant::new(&cluster, 2)?;
@@ -165,6 +167,7 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
             .0,
         ["saved"]
     );
+
     let resumed = tenant.watch(&saved_at)?;
     wait_for_text(r#""name":"later""#, || resumed.output())?;
     drop(resumed);
@@ -176,6 +179,7 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
     cluster.ctl(&["prefix", "restore", &one, "--overwrite", "--yes"])?;
     start_at(&mut stopped, "/a")?;
     assert_eq!(tenant.list("")?.0, ["saved"]);
+
     let expired = tenant.watch(&seen)?;
     wait_for_text(r#""code":410"#, || expired.output())?;
 
@@ -206,6 +210,7 @@ fn a_cluster_at_its_quota_can_delete_and_its_nested_clusters_go_with_it() -> Res
     let mut member = cluster.crash("storage-1")?;
     member.set_flag("--prefix-quota-bytes", "/*=1000,/registry=0");
     member.start()?;
+
     let create = || {
         tenant
             .create("second")
@@ -216,10 +221,12 @@ fn a_cluster_at_its_quota_can_delete_and_its_nested_clusters_go_with_it() -> Res
     wait_for_text("prefix quota exceeded: the objects under /a take", create)?;
     wait::until("a write of the other cluster", || Ok(other.create("other").ok()))?;
     tenant.kubectl.run(&["delete", "--raw", &format!("{SECRETS}/first")])?;
+
     let listed = cluster.ctl(&["prefix", "list"])?;
     assert_eq!((&listed[0]["quota"]["limitBytes"], &listed[1]["quota"]), (&json!(1000), &Value::Null));
     assert!(member_metrics(&cluster, "operator")?.contains(r#"kuorum_prefix_quota_bytes{prefix="/a"} 1000"#));
     assert!(!member_metrics(&cluster, "front-end-a")?.contains("kuorum_prefix_"));
+
     cluster.crash(&tenant.process)?;
     cluster.crash("storage-1")?;
     member.set_flag("--prefix-quota-bytes", "/a=0");
@@ -231,6 +238,7 @@ fn a_cluster_at_its_quota_can_delete_and_its_nested_clusters_go_with_it() -> Res
     cluster.ctl(&["snapshot", "save", &file, "--etcd-prefix=/a"])?;
     cluster.ctl(&["prefix", "restore", &file, "--from-prefix=/a", "--etcd-prefix=/registry/copy"])?;
     check_refusal(&cluster, &["prefix", "drop", "/a", "--yes"], "/a/inner has connected front-ends")?;
+
     let overwrite = ["prefix", "restore", &file, "--etcd-prefix=/a", "--overwrite", "--yes"];
     check_refusal(&cluster, &overwrite, "/a/inner has connected front-ends")?;
     check_refusal(&cluster, &["prefix", "drop", "/registry/core", "--recursive", "--yes"], "a part of the cluster")?;
@@ -239,6 +247,7 @@ fn a_cluster_at_its_quota_can_delete_and_its_nested_clusters_go_with_it() -> Res
     wait_for_clusters(&cluster, json!([["/a", 0], ["/a/inner", 0], ["/registry", 0], ["/registry/copy", 0]]))?;
     assert_eq!(cluster.ctl(&["prefix", "drop", "/a", "--yes"])?["droppedNested"], json!(["/a/inner"]));
     assert_eq!(cluster.ctl(&["prefix", "drop", "/registry", "--yes"])?["keptNested"], json!(["/registry/copy"]));
+
     wait_for_clusters(&cluster, json!([["/registry/copy", 0]]))?;
     cluster.ctl(&["prefix", "drop", "/registry", "--recursive", "--yes"])?;
     wait_for_clusters(&cluster, json!([]))

@@ -46,11 +46,13 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
         .worker_threads(2)
         .enable_all()
         .build()?;
+
     let first_leader = cluster.leader()?;
     let mut followers = cluster.store_names().into_iter().filter(|name| *name != first_leader);
     let (lagging, leader) = followers.next().zip(followers.next()).context("two followers")?;
     let crashed = cluster.crash(&lagging)?;
     let load = runtime.block_on(Load::start(&[cluster.kubeconfig_of(1), cluster.kubeconfig_of(2)], 2))?;
+
     // A follower purges its log up to one snapshot before the next is built. A leader also waits for its next attempt
     // to reach the member, so the follower takes over.
     let mut snapshots = BTreeSet::new();
@@ -65,6 +67,7 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
 
     let start = Instant::now();
     crashed.spawn()?;
+
     // Measure the longest gap between acknowledged writes during the transfer.
     let mut acknowledged = 0;
     let mut since = Instant::now();
@@ -79,12 +82,14 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
         }
         Ok((count_lines(&follower_log, "is installed")? > 0).then_some(()))
     })?;
+
     wait_caught_up(&cluster, &lagging)?;
     println!("back after {:?}; longest time without a write {longest:?}", start.elapsed());
     ensure!(start.elapsed() < CATCH_UP_MAX && longest < PAUSE_MAX);
     runtime.block_on(load.finish())?;
     cluster.wait_for_equal_hashes()?;
     ensure!(count_lines(&follower_log, "receiving a snapshot from")? == 1, "the transfer must be logged once");
+
     let leader_log = cluster.log(&leader);
     cluster.wait_for_log(&leader, "has installed the snapshot")?;
     ensure!(
@@ -110,6 +115,7 @@ fn on_small_disk(cluster: &Cluster, name: &str) -> Result<Option<PathBuf>> {
     if !allowed.is_ok_and(|output| output.status.success()) {
         return Ok(None);
     }
+
     let data = cluster.dir().join(name);
     let script = format!(
         "set -e; mkdir -p $0.disk; mount -t tmpfs -o size={DISK_MIB}m,nr_inodes={DISK_INODES} tmpfs $0.disk; \
@@ -150,9 +156,11 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
         disks.push((name.clone(), disk));
         wait_caught_up(&cluster, &name)?;
     }
+
     for i in 0..5 {
         k.run(&["create", "cm", &format!("kept-{i}")])?;
     }
+
     let ids = || {
         cluster
             .store_names()
@@ -172,6 +180,7 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     for (_, disk) in disks.iter().filter(|(name, _)| *name != leader) {
         filled.push(fill_disk(disk)?);
     }
+
     let mut error = String::new();
     wait::until("a rejected write", || {
         let (code, _, text) = k.try_run(&["create", "cm", "rejected"])?;
@@ -183,6 +192,7 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     })?;
     println!("with full disks: {error}");
     ensure!(error.contains("database space exceeded"), "{error}");
+
     // A member tries to free space with a snapshot, whose failure must not block its state machine.
     wait::until("a failed snapshot at every member", || {
         let mut have_failed = true;
@@ -195,12 +205,14 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     })?;
     ensure!(k.run(&["get", "cm", "-o", "name"])?.contains("kept-4"), "reads work");
     k.run(&["delete", "cm", "kept-0"])?;
+
     let revision = cluster
         .statuses()
         .values()
         .find_map(|status| status["revision"].as_u64())
         .context("revision")?;
     cluster.ctl(&["compact", &revision.to_string()])?;
+
     // Puts are rejected once a majority is full, when the last member may not have checked its disk yet.
     wait::until("the alarm at every member", || {
         let alarmed = cluster
@@ -216,6 +228,7 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     for name in cluster.store_names() {
         wait_caught_up(&cluster, &name)?;
     }
+
     cluster.wait_for_equal_hashes()?;
     ensure!(ids()? == before, "a member was restarted");
     cluster.check_logs()
@@ -233,6 +246,7 @@ fn leader_without_inodes_raises_the_alarm_and_hands_over() -> Result<()> {
             println!("SKIPPED: no mounts in namespaces here");
             return Ok(());
         };
+
         wait_caught_up(&cluster, name)?;
         wait::until("the leadership", || Ok(cluster.ctl(&["move-leader", name]).ok()))?;
 
@@ -240,6 +254,7 @@ fn leader_without_inodes_raises_the_alarm_and_hands_over() -> Result<()> {
         let value = cluster.dir().join("value");
         fs::create_dir(&fillers)?;
         fs::write(&value, "a".repeat(500_000))?;
+
         let from_file = format!("--from-file={}", value.display());
         let mut number = 0;
         wait::until("the alarm, and another leader", || {
@@ -247,6 +262,7 @@ fn leader_without_inodes_raises_the_alarm_and_hands_over() -> Result<()> {
                 number += 1;
                 drop(File::create(fillers.join(number.to_string())));
             }
+
             k.try_run(&["create", "cm", &format!("large-{number}"), &from_file, "--request-timeout=2s"])?;
             let status = cluster.statuses().remove(name).unwrap_or_default();
             let is_alarmed = status["alarms"].to_string().contains("NOSPACE");

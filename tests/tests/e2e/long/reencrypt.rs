@@ -35,6 +35,7 @@ fn reencrypt_covers_every_resource_of_a_wildcard_and_adopts_a_new_kms_key() -> R
     let server = Dev::start(&[format!("--encryption-provider-config={}", file.display())])?;
     create_secret(&Kubectl::newest(&server.kubeconfig())?, "kept")?;
     configure(&format!("[{provider}, {{identity: {{}}}}]"))?;
+
     let server = server.restart()?;
     let report = reencrypt(&server, &file, &["-w", "json"])?.map_err(anyhow::Error::msg)?;
     let report: serde_json::Value = serde_json::from_str(&report)?;
@@ -95,6 +96,7 @@ fn reencrypt_fails_while_any_front_end_writes_with_another_key() -> Result<()> {
     let mut front_end = cluster.terminate("apiserver-2", || Ok(()))?;
     // If it became the leader, it would run the migration with its key, which the command also rejects.
     front_end.set_flag("--controllers", "-*");
+
     for (keys, expected) in [
         ([KEY_1, KEY_2], "stores secrets with aesgcm:v1:key1, but the file says aesgcm:v1:key2"),
         ([namesake.as_str(), KEY_1], "the file has another key of that name"),
@@ -121,15 +123,18 @@ fn reencrypt_ends_if_an_object_cannot_be_rewritten() -> Result<()> {
         "--runtime-config=storagemigration.k8s.io/v1beta1=true",
         "--controllers=storage-version-migrator-controller",
     ])?;
+
     let k = Kubectl::newest(&server.kubeconfig())?;
     let manifest = |object: serde_json::Value| -> Result<String> {
         let path = dir.path().join("object.json");
         fs::write(&path, object.to_string())?;
         Ok(path.to_string_lossy().into_owned())
     };
+
     k.run(&["create", "namespace", "old"])?;
     k.run(&["create", "secret", "generic", "orphan", "--namespace=old"])?;
     k.run(&["delete", "namespace", "old", "--wait=false"])?;
+
     let mut namespace = k.json(&["get", "namespace", "old"])?;
     namespace["spec"]["finalizers"].take();
     k.run(&["replace", "--raw=/api/v1/namespaces/old/finalize", "-f", &manifest(namespace)?])?;

@@ -43,6 +43,7 @@ fn wait_for_copies(cluster: &Cluster) -> Result<()> {
         lines.sort();
         lines
     };
+
     wait::until("the copies of the CAs", || {
         let root = get(cluster, "/api/v1/namespaces/default/configmaps/kube-root-ca.crt")?;
         let trust = get(cluster, TRUST)?;
@@ -106,6 +107,7 @@ fn no_request_fails_while_the_cas_are_replaced() -> Result<()> {
     let [trust, sign, retire, forget] = runbook::steps("certificates.md", "Replacing a CA")?;
     operator.shell("cp -r pki old-pki", "")?;
     let token = secret(&cluster, "token")?;
+
     // The old CAs verify the servers only until `sign`, so these clients take the current bundles.
     let old_clients = [
         format!(
@@ -126,11 +128,13 @@ fn no_request_fails_while_the_cas_are_replaced() -> Result<()> {
         wait_for_reloads(&operator)?;
         old_clients.iter().try_for_each(|client| operator.shell(client, "").map(drop))
     })?;
+
     while_serving(&cluster, || {
         run_twice(&operator, &retire)?;
         for client in &old_clients {
             wait::until("the rejection of an old certificate", || Ok(operator.shell(client, "").err()))?;
         }
+
         // The front-end reloads its two CA files independently.
         wait::until("the reload of the front proxy CA", || {
             run_twice(&operator, &forget)?;
@@ -158,6 +162,7 @@ fn old_tokens_are_valid_until_their_key_is_retired() -> Result<()> {
     let mut operator = Operator::new(&cluster)?;
     operator.set("SIGNERS", "service-account-key");
     operator.set("SECRET", "legacy");
+
     let [trust, sign, retire, _] = runbook::steps("certificates.md", "Replacing a CA")?;
     let [renew_secret] = runbook::steps("certificates.md", "Replacing the service account key")?;
     let phase = |step: &Step| {
@@ -167,9 +172,11 @@ fn old_tokens_are_valid_until_their_key_is_retired() -> Result<()> {
         if let Ok(file) = front_end.flag("--service-account-key-file").map(str::to_owned) {
             front_end.replace_in_arguments(&format!(" --service-account-key-file {file}"), "");
         }
+
         ensure!(front_end.flag("--service-account-key-file").is_err());
         front_end.start()
     };
+
     let request = json!({"spec": {}});
     let issued = cluster
         .admin(1)
@@ -179,6 +186,7 @@ fn old_tokens_are_valid_until_their_key_is_retired() -> Result<()> {
     phase(&trust)?;
     phase(&sign)?;
     operator.run(&renew_secret, "")?;
+
     let new = wait::until("a new token", || Ok(Some(secret(&cluster, "token")?).filter(|token| !token.is_empty())))?;
     ensure!(is_accepted(&cluster, old)? && is_accepted(&cluster, &new)?);
     phase(&retire)?;

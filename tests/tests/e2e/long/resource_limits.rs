@@ -53,6 +53,7 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
     let arguments = ["get", "configmap/one", "--watch", "-o", "jsonpath={.metadata.labels.round}{\"\\n\"}"];
     let watch = kubectl.spawn(&arguments, &cluster.dir().join("watch.out"))?;
     wait::until("the watch", || Ok(watch.output().contains('\n').then_some(())))?;
+
     let rounds: Vec<String> = (0..25).map(|round| round.to_string()).collect();
     for round in &rounds {
         let metadata = json!({"name": "one", "labels": {"round": round}});
@@ -68,6 +69,7 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
             .contains("database space exceeded")
             .then_some(()))
     })?;
+
     let alarms = || {
         cluster
             .statuses()
@@ -76,6 +78,7 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
             .count()
     };
     wait::until("the alarm on every member", || Ok((alarms() == 3).then_some(())))?;
+
     // The next leader clears the alarm that this one raised.
     cluster.crash(&cluster.leader()?)?.start()?;
     cluster.wait_until_usable("apiserver-1")?;
@@ -106,6 +109,7 @@ fn a_member_keeps_more_files_than_it_may_open() -> Result<()> {
     let cluster = Cluster::start(1, 1)?;
     cluster.crash("storage-1")?.start_under(&under_ulimit(&format!("-n {LIMIT}")))?;
     cluster.wait_until_usable("apiserver-1")?;
+
     let data = cluster.dir().join("storage-1");
     let text = random_text(OBJECT_BYTES);
     let files = || anyhow::Ok(count_files(&data.join("state/1"), "sst")? + count_files(&data.join("raft-log"), "log")?);
@@ -115,6 +119,7 @@ fn a_member_keeps_more_files_than_it_may_open() -> Result<()> {
         let error = create_large(&cluster, &format!("large-{count}"), &text)?;
         ensure!(error.is_empty(), "{error}");
     }
+
     cluster.ctl(&["snapshot", "save", &cluster.dir().join("backup.db").to_string_lossy()])?;
     cluster.crash("storage-1")?.start_under(&under_ulimit(&format!("-n {LIMIT}")))?;
     cluster.wait_for_equal_hashes()?;
@@ -126,6 +131,7 @@ fn a_member_keeps_more_files_than_it_may_open() -> Result<()> {
 fn a_front_end_with_too_little_memory_states_its_need() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
+
     // JSON escapes each of these characters in six bytes, so that few requests make a lot of data.
     let template = json!({"spec": {"containers": [{"name": "c", "image": "i", "args": ["<".repeat(OBJECT_BYTES)]}]}});
     for index in 0..25 {
@@ -138,6 +144,7 @@ fn a_front_end_with_too_little_memory_states_its_need() -> Result<()> {
                 == 201
         );
     }
+
     let front_end = cluster.crash("apiserver-1")?;
     // This limit also counts stacks and freed address space, so a front-end has two thirds of it.
     let with_mib = |mib: u64| under_ulimit(&format!("-d {}", (mib << 10) * 3 / 2));
@@ -167,10 +174,12 @@ fn a_front_end_serves_more_data_than_its_memory_holds_and_caches_it_again_once_i
                 .contains("kuorum_uncached_resource{resource=\"configmaps\""),
         )
     };
+
     let text = "<".repeat(OBJECT_BYTES / 3);
     for index in 0..35 {
         ensure!(create_large(&cluster, &format!("large-{index}"), &text)?.is_empty());
     }
+
     wait::until("the eviction", || Ok(is_uncached()?.then_some(())))?;
     cluster.crash("apiserver-1")?.start()?;
     let watch = kubectl.spawn(&["get", "configmaps", "--watch", "--no-headers"], &cluster.dir().join("watch.out"))?;

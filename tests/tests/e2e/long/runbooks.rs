@@ -83,6 +83,7 @@ fn restore(cluster: &Cluster, operator: &Operator) -> Result<()> {
     for name in cluster.store_names() {
         operator.reconfigure(&name, "storage --name", &format!("storage --initial-cluster-token={TOKEN} --name"))?;
     }
+
     operator.run_on_all(&restore)?;
     operator.run(&check, "")?;
     create(operator, "restored")
@@ -111,6 +112,7 @@ fn lost_volume() -> Result<()> {
     survive(|cluster, operator| {
         let [leader, live, _] = roles(cluster)?;
         lose(cluster, operator, &leader)?;
+
         // Neither mistake is made, although the members have not even noticed the death of their leader.
         let silent = format!("{leader} does not respond");
         expect_failure(
@@ -169,6 +171,7 @@ fn nospace() -> Result<()> {
         })?;
         wait::until("the alarm", || Ok(operator.run(&status, "")?.contains("NOSPACE").then_some(())))?;
         expect_failure(operator, fill, "", &["Warning: the store is full: `kuorum ctl usage`"])?;
+
         let usage = operator.run(&usage, "")?;
         ensure!(usage.contains("| configmaps/large-") && usage.contains("| default "), "{usage}");
         operator.set("NAMESPACE", "default");
@@ -184,12 +187,14 @@ fn expired_certificates() -> Result<()> {
             openssl x509 -x509toreq -in $NAME.crt -key $NAME.key -copy_extensions copy -out request; \
             openssl x509 -req -in request -CA ca.crt -CAkey ca.key -copy_extensions copy -days 0 -out expired; \
             mv expired $NAME.crt";
+
         let names = cluster.store_names();
         names
             .iter()
             .map(String::as_str)
             .chain(["front-end"])
             .try_for_each(|name| operator.shell(expire, name).map(drop))?;
+
         wait::until("the expiry", || {
             Ok(operator
                 .shell("kuorum ctl status", "")
@@ -211,6 +216,7 @@ fn one_address_changed() -> Result<()> {
         let new = cluster.unused_url(1);
         operator.reconfigure(name, old, &new)?;
         operator.systemctl("start", name)?;
+
         let line = cluster.wait_for_log(name, "but the cluster has recorded")?;
         ensure!(line.contains(&format!("`kuorum ctl member update {name} --peer-urls {new}`")), "{line}");
         create(operator, "meanwhile")?;
@@ -224,6 +230,7 @@ fn one_address_changed() -> Result<()> {
         let next = cluster.unused_url(2);
         operator.set("PEER_URL", &next);
         operator.run(&update, name)?;
+
         // The leader turns to the next URL at once, so the member may never receive the update.
         wait::until("the member to be cut off", || {
             Ok(operator.shell("kuorum ctl health --cluster", "").err().map(drop))
@@ -246,6 +253,7 @@ fn all_addresses_changed() -> Result<()> {
         for name in cluster.store_names().iter().map(String::as_str).chain(["apiserver-1"]) {
             operator.reconfigure(name, old, &new)?;
         }
+
         operator.set("NEW_HOST", NEW_HOST);
         operator.run_on_all(&issue)?;
         operator.run_on_all(&restart)?;
@@ -287,12 +295,14 @@ fn quorum_lost_with_a_running_survivor() -> Result<()> {
             .iter()
             .position(|name| *name == survivor)
             .context("the survivor")?;
+
         let trust = |ca: &str| format!("--peer-trusted-ca-file {}", cluster.dir().join(ca).display());
         let own_ca = trust("pki/store/ca.crt");
         let other_ca = trust("pki/ca.crt");
         operator.reconfigure(&survivor, &own_ca, &other_ca)?;
         operator.systemctl("start", &survivor)?;
         wait::until("both survivors", || Ok((cluster.statuses().len() == 2).then_some(())))?;
+
         let output = operator.run(&save, "")?;
         ensure!(output.contains("no quorum confirmed") && output.contains(&cluster.endpoints()[position]), "{output}");
         operator.reconfigure(&survivor, &other_ca, &own_ca)?;
@@ -339,6 +349,7 @@ fn the_only_copy_is_damaged() -> Result<()> {
         operator.systemctl("stop", &leader)?;
         followers.iter().try_for_each(|name| lose(cluster, operator, name))?;
         operator.shell(r#"truncate --size 1000 "$DATA_DIR"/state/1/*.sst"#, &leader)?;
+
         let plain = r#"kuorum ctl snapshot save "$SNAPSHOT" --data-dir "$DATA_DIR""#;
         expect_failure(operator, plain, &leader, &["--skip-damaged saves what is readable"])?;
         let without_log = format!("{plain} --skip-damaged --skip-log");
@@ -363,6 +374,7 @@ fn emptied_members() -> Result<()> {
         cluster.leader()?;
         operator.systemctl("start", survivor)?;
         cluster.wait_for_histories()?;
+
         // The empty cluster has a quorum, but must not be taken for the one to save.
         expect_failure(operator, &save[0], "", &["not of one cluster"])?;
         emptied.iter().try_for_each(|name| operator.run(&stop, name).map(drop))?;

@@ -83,6 +83,7 @@ impl Shop<'_> {
         self.cluster
             .apply_crds(&["--server-side", "--field-manager=helm", "-f", &crds])?;
         self.shell(&format!("kubectl apply --server-side --field-manager=helm -f {tests}/fixtures/helm-release.yaml"))?;
+
         for (owner, dependent) in [("certificate/web", "secret/web-tls"), ("deployment/web", "replicaset/web-1")] {
             let owner = self.get(owner)?;
             let name = &owner["metadata"]["name"];
@@ -106,6 +107,7 @@ impl Shop<'_> {
         self.wait_for_controllers()?;
         let mut items = self.get(KINDS)?["items"].as_array().context("a list")?.clone();
         let uids: Vec<Value> = items.iter().map(|item| item["metadata"]["uid"].clone()).collect();
+
         for item in &mut items {
             let metadata = item["metadata"].as_object_mut().context("metadata")?;
             metadata.retain(|key, _| !["uid", "resourceVersion", "creationTimestamp"].contains(&key.as_str()));
@@ -117,6 +119,7 @@ impl Shop<'_> {
             {
                 ensure!(uids.contains(&owner["uid"].take()), "the owner {owner} does not exist");
             }
+
             for entry in metadata
                 .get_mut("managedFields")
                 .and_then(Value::as_array_mut)
@@ -126,6 +129,7 @@ impl Shop<'_> {
                 *entry = json!([entry["manager"], entry["operation"]]);
             }
         }
+
         Ok(items
             .into_iter()
             .map(|item| (format!("{}/{}", item["kind"], item["metadata"]["name"]), item))
@@ -164,6 +168,7 @@ fn deleted_namespace_is_recovered_from_history_and_backup_and_by_a_restore() -> 
         let recover = format!("kuorum ctl recover -n shop {}", shop.flags);
         shop.expect_failure("kuorum ctl recover -n shop --etcd-prefix /blue", "--encryption-provider-config")?;
         shop.expect_failure(&recover, "--yes")?;
+
         let plan = shop.ctl(&format!("recover -n shop --dry-run --at {moment}"))?;
         ensure!(step(&plan, "replicasets.apps", "web-1")?["action"] == "skip");
         shop.expect_failure("kubectl get namespace shop", "NotFound")?;
@@ -188,6 +193,7 @@ fn deleted_namespace_is_recovered_from_history_and_backup_and_by_a_restore() -> 
             "storage --name",
             &format!("storage --initial-cluster-token={TOKEN} --name"),
         )?;
+
         let restore = format!(
             "rm -r $DATA_DIR; kuorum ctl snapshot restore backup --at {moment} --name $NAME --data-dir $DATA_DIR \
              --initial-cluster $INITIAL_CLUSTER --initial-cluster-token $TOKEN"
@@ -219,11 +225,13 @@ fn recovery_obeys_the_api_and_reports_what_it_could_not_restore() -> Result<()> 
              kubectl create service nodeport b --tcp=80 --node-port={port}"
         ))?;
         shop.shell(r"sed 's/^  user:$/&\n    as: mallory/' $KUBECONFIG >mallory")?;
+
         let recover = format!("kuorum ctl recover svc/web -n shop --yes {}", shop.flags);
         shop.expect_failure(&format!("{recover} --kubeconfig mallory"), "\"mallory\" cannot")?;
         shop.shell("kubectl create quota none -n shop --hard=services=0")?;
         shop.expect_failure(&recover, "quota")?;
         shop.shell("kubectl delete quota none -n shop")?;
+
         let output = shop.shell(&recover)?;
         ensure!(
             output.contains(&format!("cluster IP {address} is not"))
@@ -245,6 +253,7 @@ fn history_masks_secrets_and_an_edit_is_undone_only_on_request() -> Result<()> {
             created["operation"] == "create" && created["time"].is_string() && patched["manager"] == "kubectl-patch"
         );
         ensure!(history.to_string().contains("(after)") && !history.to_string().contains(PASSWORD_BASE64), "{history}");
+
         let version =
             format!("kuorum ctl history secret/web -n shop --revision {} -o yaml {}", created["revision"], shop.flags);
         ensure!(shop.shell(&version)?.contains("password: '***'"));
@@ -258,6 +267,7 @@ fn history_masks_secrets_and_an_edit_is_undone_only_on_request() -> Result<()> {
             ensure!(step(&report, "secrets", "web")?["action"] == action, "{report}");
             ensure!((shop.get("secret/web")?["data"]["password"] == PASSWORD_BASE64) == (action == "overwrite"));
         }
+
         let usage: Value = serde_json::from_str(&shop.shell("kubectl get --raw /ui/usage")?)?;
         ensure!(
             usage["namespaces"]
@@ -280,6 +290,7 @@ fn commands_of_the_manual_work() -> Result<()> {
     let cluster = Cluster::start(1, 1)?;
     let mut operator = Operator::new(&cluster)?;
     operator.set("BACKUP", "backup");
+
     let backup = Backup::new(cluster.dir(), &cluster.endpoints());
     let _running = backup.start(&[])?;
     backup.wait_for(1)?;

@@ -98,6 +98,7 @@ fn retired_key_is_not_needed_for_the_last_version() -> Result<()> {
         );
         let diffs = session.shell(&format!("kuorum ctl history secret/db --diff {flag}"))?;
         ensure!(diffs.contains("This version is unreadable") && diffs.contains("+    rotated:"));
+
         let entries: Value =
             serde_json::from_str(&session.shell(&format!("kuorum ctl -w json history secret/db {flag}"))?)?;
         ensure!(entries[0]["unreadable"].is_string() && entries[1].get("unreadable").is_none());
@@ -144,6 +145,7 @@ fn unusual_names_nesting_and_sizes_are_shown_and_recovered() -> Result<()> {
         for patch in [large.clone(), json!({"data": {"b": large["data"]["a"]}})] {
             session.send("kubectl patch configmap large --type=merge --patch-file=/dev/stdin", &patch)?;
         }
+
         session.shell("kubectl delete configmap large; kuorum ctl recover configmap/large --yes")?;
         ensure!(
             session
@@ -179,6 +181,7 @@ fn object_returns_in_a_version_that_is_served_and_the_plan_says_what_it_loses() 
         let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
         let spec = json!({"scaleTargetRef": target, "maxReplicas": 3, "targetCPUUtilizationPercentage": 70});
         let scaler = json!({"apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"}, "spec": spec});
+
         // kubectl may have cached the versions of an earlier cluster on this port.
         let scalers = "/apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers";
         session.send(&format!("kubectl create --raw {scalers} -f -"), &scaler)?;
@@ -233,6 +236,7 @@ fn conversion_webhook_converts_from_a_version_that_is_not_served() -> Result<()>
         let config = json!({"url": format!("{}{path}", server.url), "caBundle": STANDARD.encode(&server.ca_pem)});
         json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": config}})
     };
+
     server.responses.set_handler("/convert", |review| {
         let mut review: Value = serde_json::from_str(&review.to_string()).unwrap_or_default();
         let mut request = review["request"].take();
@@ -240,10 +244,12 @@ fn conversion_webhook_converts_from_a_version_that_is_not_served() -> Result<()>
             object["apiVersion"] = "example.com/v1".into();
             object["spec"] = json!({"replicas": object["spec"]["size"]});
         }
+
         review["response"] =
             json!({"uid": request["uid"], "result": {"status": "Success"}, "convertedObjects": request["objects"]});
         (200, review.to_string())
     });
+
     with_session(&[], |session| {
         session.define(&[version("v1alpha1", true, true, any_object())], json!({"strategy": "None"}))?;
         session.create_widget("v1alpha1", "old", json!({"size": 3}))?;

@@ -45,11 +45,13 @@ fn namespace_returns_without_repeating_work_or_granting_what_was_revoked() -> Re
         let fixture = paths::repository().join("tests/fixtures/work-in-progress.yaml");
         operator.shell(&format!("kubectl create -f {}", fixture.display()), "")?;
         patch("pv/disk", json!({"spec": {"claimRef": {"uid": get("pvc/data")?["metadata"]["uid"]}}}))?;
+
         let progress = json!({"startTime": "2026-01-01T00:00:00Z", "succeeded": 3, "completedIndexes": "0-2"});
         patch("job/report --subresource=status", json!({"status": progress}))?;
         wait::until("the quota's usage", || {
             Ok((get("quota/limits")?["status"]["used"]["count/jobs.batch"] == "1").then_some(()))
         })?;
+
         let moment = revision(operator)?;
         operator.shell(
             "kubectl delete -n shop rolebinding/on-call clusterrolebinding/release; kubectl delete namespace shop",
@@ -61,6 +63,7 @@ fn namespace_returns_without_repeating_work_or_granting_what_was_revoked() -> Re
             &output,
             &["written at 2", "counts as revoked", "/release was deleted too", "returns suspended"],
         )?;
+
         ensure!(get("rolebinding/on-call").is_err());
         let job = get("job/report")?;
         ensure!(job["spec"]["suspend"] == true && job["status"]["completedIndexes"] == "0-2", "{job}");

@@ -34,6 +34,7 @@ impl MockLeader {
             let identity: Value = serde_json::from_slice(&read(&format!("{member}/MEMBER"))?)?;
             identity[key].as_u64().with_context(|| format!("{key} of {member}"))
         };
+
         let statuses = cluster.statuses();
         let url = statuses["storage-1"]["member"]["peerURLs"][0].as_str().context("a peer URL")?;
         Ok(Self {
@@ -64,6 +65,7 @@ impl MockLeader {
             .into_inner()
             .last
             .context("an empty log")?;
+
         let id = Some(v1::LogId { term: TERM, node_id: self.from, index: last.index + 1 });
         let append = v1::AppendRequest {
             vote: Some(v1::VoteState { committed: true, ..vote }),
@@ -72,6 +74,7 @@ impl MockLeader {
             commit: id,
             ..Default::default()
         };
+
         member
             .append(self.request(futures_util::stream::iter([append])))
             .await?
@@ -91,6 +94,7 @@ fn member_exits_before_an_unknown_command_at_every_start() -> Result<()> {
     let member = cluster.crash("storage-1")?;
     cluster.crash("storage-2")?;
     cluster.crash("storage-3")?;
+
     let mut messages = Vec::new();
     for _ in 0..2 {
         fs::write(cluster.log("storage-1"), "")?;
@@ -101,6 +105,7 @@ fn member_exits_before_an_unknown_command_at_every_start() -> Result<()> {
             let _ = runtime.block_on(leader.commit_unknown_command());
             Ok((!fs::exists(&process)?).then_some(()))
         })?;
+
         let log = fs::read_to_string(cluster.log("storage-1"))?;
         let last_line = log.lines().last().unwrap_or_default();
         println!("{last_line}");
@@ -108,6 +113,7 @@ fn member_exits_before_an_unknown_command_at_every_start() -> Result<()> {
         let (entry, _) = message.split_once(": upgrade this member").with_context(|| log.clone())?;
         messages.push(entry.to_owned());
     }
+
     assert!(messages[0].contains("holds an unknown command, which kuorum"), "{messages:?}");
     assert_eq!(messages[0], messages[1], "it stops at the same entry");
     cluster.check_logs()

@@ -80,6 +80,7 @@ fn directories_of_release_0_1_open_and_stay_at_their_level_until_it_is_raised() 
         let fixture = unpack_fixture()?;
         let cluster = start_on(|_, name, data| Ok(fs::rename(fixture.path().join(name), data)?))?;
         check_objects(&cluster, fixture.path())?;
+
         // The hash covers every key, also those that the list above leaves out.
         let expected = read_json(&fixture.path().join("hash.json"))?[0]["HashKV"].take();
         let hashes = wait::until("a hash from every member", || {
@@ -104,9 +105,11 @@ fn directories_of_release_0_1_open_and_stay_at_their_level_until_it_is_raised() 
         crashed.start()?;
         let raised = wait::until("the raise", || Ok(cluster.ctl(&["feature-level", "raise"]).ok()))?;
         assert_eq!(raised["featureLevel"], 3);
+
         wait_for_level(&cluster, 3)?;
         let shown = cluster.ctl(&["feature-level", "show"])?;
         assert_eq!((&shown["featureLevel"], &shown["members"][2]["supportedFeatureLevel"]), (&json!(3), &json!(3)));
+
         let kubectl = Kubectl::newest(&cluster.kubeconfig())?;
         wait::until("the front-end to learn the level", || {
             Ok(kubectl

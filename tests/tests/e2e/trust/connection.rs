@@ -38,6 +38,7 @@ impl Outcome {
         if let Some(rustls::Error::AlertReceived(alert)) = cause {
             return Ok(Outcome::Alert(*alert));
         }
+
         match error.kind() {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Ok(Outcome::Closed),
             _ => Err(error.into()),

@@ -88,6 +88,7 @@ impl Pki {
             State::SelfSigned | State::SelfSignedInCaFile => Credential::self_signed(params)?,
             _ => intermediate.issue(params)?,
         };
+
         match state {
             State::Version1 => leaf.chain[0] = intermediate.reissue_as_version_1(&leaf)?,
             State::Version1Root => root.chain[0] = root.reissue_as_version_1(&root)?,
@@ -187,6 +188,7 @@ impl Credential {
             reason_code: None,
             invalidity_date: None,
         };
+
         let params = CertificateRevocationListParams {
             this_update: now,
             next_update: now + Duration::DAY,

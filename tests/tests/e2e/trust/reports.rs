@@ -112,6 +112,7 @@ fn rejected_credentials_are_logged_with_their_cause_and_without_the_secret() -> 
     let _machine = lock_machine();
     let site = Site::new()?;
     site.revoke()?;
+
     let servers = site.start_servers("")?;
     let wait_for_warning = |cause: &str| {
         let is_warning = |line: &str| {
@@ -132,6 +133,7 @@ fn rejected_credentials_are_logged_with_their_cause_and_without_the_secret() -> 
         ensure!(connect(&site, Port::FrontEnd, state)?.request()? == Unauthorized, "{state:?}");
         wait_for_warning(cause)?;
     }
+
     ensure!(!servers.front_end.output().contains(TOKEN));
     Ok(())
 }

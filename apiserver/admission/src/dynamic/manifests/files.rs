@@ -27,11 +27,13 @@ impl Files {
         if self.0.is_empty() {
             return String::new();
         }
+
         let mut hash = Context::new(&SHA256);
         for (_, data) in &self.0 {
             hash.update(data);
             hash.update(&[0]);
         }
+
         hash.finish()
             .as_ref()
             .iter()
@@ -76,6 +78,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let hash = || Files::from_contents(&Files::watch(directory.path()).contents()).unwrap().hash();
         assert_eq!(hash(), "");
+
         std::fs::create_dir(directory.path().join("nested.yaml")).unwrap();
         for (name, text) in [("b.JSON", "b"), ("a.yml", "a"), ("empty.yaml", ""), ("c.yaml.bak", "c")] {
             std::fs::write(directory.path().join(name), text).unwrap();

@@ -32,6 +32,7 @@ pub fn decode(files: &Files, kinds: &[Arc<Kind>], features: Features) -> anyhow:
         let added = documents(contents).and_then(|all| all.iter().try_for_each(|document| loader.add(document, path)));
         added.with_context(|| format!("error loading {}", path.display()))?;
     }
+
     loader.check_bindings()?;
     Ok(loader.objects.into_values().map(|(object, _)| object).collect())
 }
@@ -51,6 +52,7 @@ impl<'a> Loader<'a> {
         let version = header.api_version();
         let name = header.kind();
         let find = |name: &str| kinds.iter().find(|kind| version == API_VERSION && kind.descriptor.kind == name);
+
         if name == "List" {
             list_items(document)?.iter().try_for_each(|item| self.add(item, path))
         } else if let Some(kind) = name.strip_suffix("List").and_then(find) {
@@ -83,13 +85,16 @@ impl<'a> Loader<'a> {
         if !decoded.strict_errors.is_empty() {
             bail!("strict decoding error: {}", decoded.strict_errors.join(", "));
         }
+
         let mut object = decoded.value;
         if !object_meta(&object).name().ends_with(SUFFIX) {
             bail!("must have a name ending with {SUFFIX:?}");
         }
+
         kind.set_type_meta(&mut object);
         kind.default(&mut object);
         check_self_contained(&object)?;
+
         let errors = kind.validate_create(&object, &Context { features: self.features, ..Context::default() });
         let messages: Vec<String> = errors.iter().map(FieldError::full_message).collect();
         if messages.is_empty() {
@@ -119,6 +124,7 @@ fn list_items(list: &Value) -> anyhow::Result<&[Value]> {
     if let Some(name) = names.find(|name| !LIST_FIELDS.contains(name)) {
         bail!("strict decoding error: unknown field {name:?}");
     }
+
     match &list["items"] {
         Value::Null => Ok(&[]),
         items => items.as_array().map(|items| &items[..]).context("items must be a list"),

@@ -59,6 +59,7 @@ pub async fn authorize_audience(review: &Review<'_>, audience: &str) -> Result<(
     if review.request.base.authorize(&attributes).await?.is_allowed() {
         return Ok(());
     }
+
     let name = &user.name;
     Err(review.forbidden(if review.request.app.features().has(Change::SHORT_AUDIENCE_ERROR) {
         format!("{name} is not authorized to request tokens for audience {audience:?}")
@@ -75,6 +76,7 @@ fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Re
         if projects_audience(volume, audience) {
             return Ok(true);
         }
+
         let references = volume_driver(review, pod, volume).and_then(|driver| match driver {
             None => Ok(false),
             Some(name) => {
@@ -87,6 +89,7 @@ fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Re
                     .any(|t| t.audience() == audience))
             }
         });
+
         match references {
             Ok(true) => return Ok(true),
             Ok(false) => {}
@@ -112,6 +115,7 @@ fn volume_driver(review: &Review<'_>, pod: &Pod, volume: &Volume) -> Result<Opti
         "" => return Ok(source_driver(volume)),
         name => name.to_owned(),
     };
+
     let object = CLAIMS
         .get_in::<Value>(review.request, review.namespace, &claim)
         .map_err(|e| e.to_string())?;
@@ -152,6 +156,7 @@ mod tests {
         ] {
             assert_eq!(source_driver(&source).as_deref(), driver);
         }
+
         let volume =
             json!({"projected": {"sources": [{"configMap": {}}, {"serviceAccountToken": {"audience": "vault"}}]}});
         assert!(projects_audience(Volume::of(&volume), "vault") && !projects_audience(Volume::of(&volume), ""));

@@ -24,6 +24,7 @@ pub async fn admit_create(review: &Review<'_>, node: &str, request: &PodCertific
             format!("PodCertificateRequest.Spec.NodeName={named:?}, which is not the requesting node {node:?}");
         return Err(review.forbidden_for(request, reason));
     }
+
     let pod = match named_pod(review, request) {
         Ok(pod) => pod,
         // The kubelet may have learned of the pod from a front-end whose cache is ahead of this one.
@@ -38,6 +39,7 @@ pub async fn admit_create(review: &Review<'_>, node: &str, request: &PodCertific
     {
         return Ok(());
     }
+
     let pod = format!("{}/{}", review.namespace, spec.pod_name());
     let signer = spec.signer_name();
     let reason = format!("pod {pod:?} does not mount a podCertificate projected volume for signer {signer:?}");
@@ -50,6 +52,7 @@ fn named_pod(review: &Review<'_>, request: &PodCertificateRequest) -> Result<Val
     let spec = request.spec();
     let namespace = review.namespace;
     let pod_key = format!("{namespace}/{}", spec.pod_name());
+
     let forbid = |reason: String| Err(review.forbidden_for(request, reason));
     let mismatch =
         |detail: String| Err(ApiError::plain_500(format!("PodCertificateRequest for pod {pod_key:?} {detail}")));
@@ -80,6 +83,7 @@ fn named_pod(review: &Review<'_>, request: &PodCertificateRequest) -> Result<Val
     if named != actual {
         return mismatch(format!("contains pod UID ({named:?}) which differs from running pod {actual:?}"));
     }
+
     let node = spec.node_name();
     if Pod::of(&pod).spec().node_name() != node {
         return forbid(format!("pod {pod_key:?} is not running on node {node:?} named in the PodCertificateRequest"));
@@ -96,6 +100,7 @@ fn named_pod(review: &Review<'_>, request: &PodCertificateRequest) -> Result<Val
              running pod ({actual:?})"
         ));
     }
+
     let account = get(ACCOUNTS, "service account", namespace, named)?;
     let named = spec.service_account_uid();
     let actual = object_meta(&account).uid();

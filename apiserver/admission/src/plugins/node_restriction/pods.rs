@@ -35,6 +35,7 @@ pub fn admit_pod(review: &Review<'_>, node: &str, pod: &Pod, old: Option<&Pod>) 
             if uid != node_uid {
                 return Err(forbid(format!("node {node} UID mismatch: expected {uid} got {node_uid}")));
             }
+
             match references::first_reference(pod) {
                 None => Ok(()),
                 Some(description) => {
@@ -63,11 +64,13 @@ fn mirror_pod_owner_uid<'a>(node: &str, pod: &'a Pod) -> Result<&'a str, String>
     if pod.spec().node_name() != node {
         return Err(format!("node {node:?} can only create pods with spec.nodeName set to itself"));
     }
+
     let owner = match pod.metadata().owner_references().as_slice() {
         [] => return Err(format!("node {node:?} can only create pods with an owner reference set to itself")),
         [owner] => OwnerReference::of(owner),
         _ => return Err(format!("node {node:?} can only create pods with a single owner reference set to itself")),
     };
+
     let is_node = owner.api_version() == "v1" && owner.kind() == "Node";
     if !is_node || owner.name() != node {
         return Err(format!("node {node:?} can only create pods with an owner reference set to itself"));
@@ -91,6 +94,7 @@ pub fn admit_pod_status(operation: Operation, node: &str, new: &Pod, old: Option
     if new.metadata().labels() != old.metadata().labels() {
         return Err(format!("node {node:?} cannot update labels through pod status"));
     }
+
     match PROTECTED_STATUS
         .iter()
         .find(|(field, _)| !equality::equal_field(new.status(), old.status(), *field))
@@ -104,6 +108,7 @@ pub fn admit_eviction(review: &Review<'_>, node: &str, eviction: &Value) -> Resu
     if review.operation != Operation::Create {
         return Err(review.forbidden(format!("unexpected operation {}", review.operation)));
     }
+
     let name = match review.name {
         "" => object_meta(eviction).name(),
         name => name,
@@ -152,6 +157,7 @@ mod tests {
             owner.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
             json!({"ownerReferences": [owner]})
         };
+
         let two = json!({"ownerReferences": [{}, {}]});
         let cases = [
             (mirror(json!({}), json!({})), ""),
@@ -167,6 +173,7 @@ mod tests {
             (mirror(owner(json!({"controller": false})), json!({})), "a controller owner reference"),
             (mirror(owner(json!({"blockOwnerDeletion": true})), json!({})), "must not set blockOwnerDeletion"),
         ];
+
         for (pod, part) in cases {
             let result = mirror_pod_owner_uid("a", Pod::of(&pod));
             assert_eq!(result.is_ok(), part.is_empty(), "{pod}");

@@ -35,9 +35,11 @@ pub struct Exemptions {
 pub fn parse(settings: Option<&Value>) -> anyhow::Result<(Policy, Exemptions)> {
     let PodSecurityConfiguration { defaults, exemptions } = settings::decode_strict(settings, &VERSIONS)?;
     const KEYS: [&str; 6] = ["enforce", "enforce-version", "audit", "audit-version", "warn", "warn-version"];
+
     if let Some(unknown) = defaults.keys().find(|key| !KEYS.contains(&key.as_str())) {
         bail!("unknown field \"defaults.{unknown}\"");
     }
+
     let default_for = |label: &str| label.strip_prefix(PREFIX).and_then(|key| defaults.get(key)).map(String::as_str);
     let non_empty_default = |label: &str| default_for(label).filter(|value| !value.is_empty());
     let (policy, errors) = Policy::PRIVILEGED.with_labels(non_empty_default);
@@ -45,6 +47,7 @@ pub fn parse(settings: Option<&Value>) -> anyhow::Result<(Policy, Exemptions)> {
         let key = error.label.strip_prefix(PREFIX).unwrap_or_default();
         bail!("defaults.{key}: Invalid value: {:?}: {}", error.value, error.reason);
     }
+
     for (list, name) in [
         (&exemptions.usernames, "usernames"),
         (&exemptions.runtime_classes, "runtimeClasses"),
@@ -59,6 +62,7 @@ pub fn parse(settings: Option<&Value>) -> anyhow::Result<(Policy, Exemptions)> {
             }
         }
     }
+
     let namespaces = exemptions.namespaces.iter().filter(|name| !is_dns1123_label(name));
     for name in namespaces.chain(exemptions.runtime_classes.iter().filter(|name| !is_dns1123_subdomain(name))) {
         settings::warn_refused(
@@ -113,6 +117,7 @@ mod tests {
             (json!({"exemptions": {"users": []}}), "unknown field \"exemptions.users\""),
             (json!({"exemptions": {"namespaces": ["a", "a"]}}), "exemptions.namespaces[1]: Duplicate value: \"a\""),
         ];
+
         for (settings, part) in cases {
             let reason = parse_v1(settings).unwrap_err().to_string();
             assert!(reason.contains(part), "{reason}");

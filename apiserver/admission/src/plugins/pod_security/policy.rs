@@ -67,6 +67,7 @@ impl Version {
         if text == "latest" {
             return Some(Version::LATEST);
         }
+
         let minor = text.strip_prefix("v1.")?;
         let canonical =
             !minor.is_empty() && minor.bytes().all(|b| b.is_ascii_digit()) && (minor == "0" || !minor.starts_with('0'));
@@ -232,6 +233,7 @@ pub fn evaluate(policy: LevelVersion, release: Release, pod: &Pod<'_>) -> Evalua
     if level == Level::Privileged {
         return EvaluationResult::default();
     }
+
     let in_effect = || CHECKS.iter().filter(|c| c.level <= level && c.revision(version).is_some());
     let violations = in_effect()
         .filter(|check| !in_effect().any(|other| other.overrides.contains(&check.id)))

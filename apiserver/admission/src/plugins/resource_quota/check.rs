@@ -55,6 +55,7 @@ pub fn check_request(
     let mut covered_resources: BTreeSet<&str> = BTreeSet::new();
     let mut covering_scopes: BTreeSet<&str> = BTreeSet::new();
     let mut matching = Vec::new();
+
     for (index, quota) in quotas.iter().enumerate() {
         covering_scopes.extend(
             quota
@@ -66,6 +67,7 @@ pub fn check_request(
         if !applies(request, quota, object) {
             continue;
         }
+
         let tracked: BTreeSet<&str> = tracked_resources(request, quota).collect();
         evaluator
             .check_constraints(&tracked, object)
@@ -74,9 +76,11 @@ pub fn check_request(
             let names = tracked.into_iter().collect::<Vec<_>>().join(",");
             return Err(QuotaError::Forbidden(format!("status unknown for quota: {}, resources: {names}", quota.name)));
         }
+
         covered_resources.extend(tracked);
         matching.push(index);
     }
+
     let usage = evaluator.usage(descriptor, object, context);
     let negative: Vec<&str> = usage
         .iter()
@@ -86,6 +90,7 @@ pub fn check_request(
     if !negative.is_empty() {
         return Err(QuotaError::Forbidden(format!("quota usage is negative for resource(s): {}", negative.join(","))));
     }
+
     let increase = old.map_or_else(
         || usage.clone(),
         |old| resource_list::positive_difference(&usage, &evaluator.usage(descriptor, old, context)),
@@ -95,6 +100,7 @@ pub fn check_request(
         Some(old) if applies(request, quota, old) => &increase,
         _ => &usage,
     };
+
     let is_nonzero = |quantities: &ResourceList| quantities.values().any(|quantity| !quantity.is_zero());
     let changes = match matching.as_slice() {
         [] => is_nonzero(&increase),
@@ -103,6 +109,7 @@ pub fn check_request(
     if !changes {
         return Ok(Vec::new());
     }
+
     check_covered(request, limited, &usage, &covered_resources, &covering_scopes)?;
     let mut updates = Vec::new();
     for index in matching {
@@ -112,10 +119,12 @@ pub fn check_request(
         if requested.is_empty() {
             continue;
         }
+
         let mut used = quota.used.clone();
         resource_list::add(&mut used, &requested);
         let exceeds = |name: &str| used.get(name).zip(quota.hard.get(name)).is_some_and(|(used, hard)| used > hard);
         let exceeding = resource_list::filter_by_name(&requested, exceeds);
+
         // A status update reports usage that already exists, so it is never rejected.
         if !exceeding.is_empty() && request.subresource != "status" {
             let format_exceeded = |quantities: &ResourceList| {
@@ -170,6 +179,7 @@ fn check_covered(
     if !uncovered.is_empty() {
         return Err(QuotaError::Forbidden(format!("insufficient quota to consume: {}", uncovered.join(","))));
     }
+
     let uncovered: Vec<String> = limited
         .iter()
         .flat_map(|l| &l.match_scopes)

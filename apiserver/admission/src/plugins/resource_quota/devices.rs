@@ -38,9 +38,11 @@ impl Devices {
         if !app.features().enabled(Gate::DRAExtendedResource) {
             return Ok(Devices { disabled: true, ..Devices::default() });
         }
+
         let resource = |group, plural| app.resource_named(group, "v1", plural).map(|(_, resource)| resource);
         let classes = resource("resource.k8s.io", "deviceclasses")?;
         classes.check_all_readable("").map_err(store_error)?;
+
         let snapshot = classes.snapshot();
         let names = snapshot.iter().map(|class| {
             (
@@ -72,6 +74,7 @@ impl Devices {
         if self.disabled {
             return requests;
         }
+
         for (class, count) in usage
             .iter()
             .filter_map(|(name, count)| Some((name.strip_suffix(DEVICE_CLASS_SUFFIX)?, *count)))
@@ -121,6 +124,7 @@ fn has_older_sibling(claims: &Resource, claim: &Value, pod_uid: &str) -> bool {
     let created = claims
         .get(namespace, object_meta(claim).name())
         .map_or(u64::MAX, |stored| stored.create_revision());
+
     let mentions_pod = memchr::memmem::Finder::new(pod_uid);
     let mut cursor = claims.snapshot().cursor(namespace, "");
     while let Some(other) = cursor.next_object() {

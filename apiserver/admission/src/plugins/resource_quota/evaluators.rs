@@ -64,6 +64,7 @@ impl Evaluator {
         if IGNORED.contains(&(descriptor.group, descriptor.plural)) {
             return None;
         }
+
         Some(match (descriptor.group, descriptor.plural) {
             ("", "pods") => Evaluator::Pods,
             ("", "services") => Evaluator::Services,
@@ -87,6 +88,7 @@ impl Evaluator {
         if let (Evaluator::Pods, Operation::Update, "", Some(old)) = (self, operation, subresource, old) {
             return is_terminating(Pod::of(object)) != is_terminating(Pod::of(old));
         }
+
         matches!(
             (self, operation, subresource),
             (_, Operation::Create, "")
@@ -101,6 +103,7 @@ impl Evaluator {
         if resource == count_name(descriptor) {
             return true;
         }
+
         match self {
             Evaluator::Pods => {
                 is_pod_resource(resource)
@@ -147,6 +150,7 @@ impl Evaluator {
         if self != Evaluator::Pods || has_pod_level_resources(Pod::of(object)) {
             return Ok(());
         }
+
         let spec = Pod::of(object).spec();
         let mut missing: Vec<String> = Vec::new();
         for resource in resources.iter().filter(|resource| COMPUTE.contains(resource)) {
@@ -161,6 +165,7 @@ impl Evaluator {
                 missing.push(format!("{resource} for: {}", unspecified.into_iter().collect::<Vec<_>>().join(",")));
             }
         }
+
         if missing.is_empty() {
             Ok(())
         } else {
@@ -227,6 +232,7 @@ fn add_pod_usage(pod: &Pod, now: i64, used: &mut ResourceList) {
     if matches!(pod.status().phase(), "Failed" | "Succeeded") {
         return;
     }
+
     let deleted = kuorum_schema::time::Timestamp::parse(pod.metadata().deletion_timestamp().unwrap_or_default());
     // `now` is rounded down, so it has passed a time that it equals.
     if let (Ok(deleted_at), Some(grace)) = (deleted, pod.metadata().deletion_grace_period_seconds())
@@ -234,6 +240,7 @@ fn add_pod_usage(pod: &Pod, now: i64, used: &mut ResourceList) {
     {
         return;
     }
+
     used.insert("pods".to_owned(), count_quantity(1));
     for (name, quantity) in resource_list::pod_total(pod, resource_list::REQUESTS) {
         match name.as_str() {
@@ -251,6 +258,7 @@ fn add_pod_usage(pod: &Pod, now: i64, used: &mut ResourceList) {
             _ => {}
         }
     }
+
     for (name, quantity) in resource_list::pod_total(pod, resource_list::LIMITS) {
         if matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") {
             used.insert(format!("limits.{name}"), quantity);
@@ -269,6 +277,7 @@ fn add_service_usage(service: &Service, used: &mut ResourceList) {
         "LoadBalancer" => (if suppressed { explicit } else { all }, 1),
         _ => (0, 0),
     };
+
     used.insert("services".to_owned(), count_quantity(1));
     used.insert("services.nodeports".to_owned(), count_quantity(i64::try_from(node_ports).unwrap_or(i64::MAX)));
     used.insert("services.loadbalancers".to_owned(), count_quantity(load_balancers));
@@ -287,6 +296,7 @@ fn add_pvc_usage(claim: &PersistentVolumeClaim, used: &mut ResourceList) {
         }
     };
     charge("persistentvolumeclaims", count_quantity(1));
+
     if let Some(size) = size {
         charge("requests.storage", size);
     }
@@ -299,6 +309,7 @@ fn add_resource_claim_usage(claim: &ResourceClaim, context: &UsageContext, used:
         "ExactCount" | "" => request.count(),
         _ => 0,
     };
+
     for request in claim.spec().devices().requests() {
         let mut requested = ResourceList::new();
         let exactly = request.exactly().present().map(|exactly| DeviceSubRequest::of(exactly));
@@ -315,6 +326,7 @@ fn add_resource_claim_usage(claim: &ResourceClaim, context: &UsageContext, used:
         }
         resource_list::add(used, &requested);
     }
+
     let mut already_charged = ResourceList::new();
     if let Some(owner) = context.devices.accounting_pod(claim) {
         add_pod_usage(Pod::of(&owner), context.now, &mut already_charged);

@@ -72,6 +72,7 @@ pub fn scopes(quota: &Value) -> Vec<ScopeRequirement> {
         operator: "Exists".to_owned(),
         values: Vec::new(),
     });
+
     let selected = quota
         .spec()
         .scope_selector()

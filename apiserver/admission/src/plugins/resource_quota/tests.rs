@@ -148,6 +148,7 @@ fn usage_by_kind() {
         (builtin("", "v1", "serviceaccounts"), json!({}), "count/serviceaccounts=1"),
         (builtin("apps", "v1", "deployments"), json!({}), "count/deployments.apps=1"),
     ];
+
     for (descriptor, object, expected) in cases {
         assert_eq!(usage(descriptor, &object), expected, "{object}");
     }
@@ -171,6 +172,7 @@ fn requests_that_can_change_usage() {
         (builtin("", "v1", "configmaps"), Delete, "", false),
         (builtin("", "v1", "serviceaccounts"), Create, "token", false),
     ];
+
     for (descriptor, operation, subresource, expected) in cases {
         let handles = Evaluator::for_resource(descriptor).unwrap().handles(
             operation,
@@ -195,14 +197,17 @@ fn usage_is_charged_up_to_the_hard_limit() {
         charge(config_map, &json!({}), None, &with_used("2"), &[]),
         forbidden("exceeded quota: q, requested: configmaps=1, used: configmaps=2, limited: configmaps=2")
     );
+
     // No quota tracks these requests.
     assert_eq!(charge(builtin("", "v1", "serviceaccounts"), &json!({}), None, &with_used("2"), &[]), Ok(vec![]));
     assert_eq!(charge(config_map, &json!({}), None, &[], &[]), Ok(vec![]));
+
     // The error lists only the exceeded resources of the first quota that rejects.
     let compute = [quota(
         json!({"requests.cpu": "2", "requests.memory": "1Gi", "pods": "9"}),
         json!({"requests.cpu": "1500m", "requests.memory": "0", "pods": "1"}),
     )];
+
     let requested = pod(json!({"cpu": "1", "memory": "2Gi"}), json!({}));
     assert_eq!(
         charge(pods(), &requested, None, &compute, &[]),
@@ -210,6 +215,7 @@ fn usage_is_charged_up_to_the_hard_limit() {
             "exceeded quota: q, requested: requests.cpu=1,requests.memory=2Gi, used: requests.cpu=1500m,requests.memory=0, limited: requests.cpu=2,requests.memory=1Gi"
         )
     );
+
     let both = [with_used("0")[0].clone(), with_used("2")[0].clone()];
     assert!(charge(config_map, &json!({}), None, &both, &[]).is_err());
 }
@@ -221,6 +227,7 @@ fn unknown_usage_rejects_requests() {
         charge(builtin("", "v1", "configmaps"), &json!({}), None, &fresh, &[]),
         forbidden("status unknown for quota: q, resources: configmaps,count/configmaps")
     );
+
     // A quota is not enforced until its controller has set the status.
     assert_eq!(
         charge(builtin("", "v1", "configmaps"), &json!({}), None, &[quota(json!({}), json!({}))], &[]),
@@ -240,6 +247,7 @@ fn tracked_compute_resources_must_be_specified() {
         charge(pods(), &two, None, &compute, &[]),
         forbidden("failed quota: q: must specify limits.memory for: a,b,c; requests.cpu for: a,b")
     );
+
     // Quotas on the pod count or on ephemeral storage do not require containers to specify anything.
     let count = [quota(
         json!({"pods": "2", "requests.ephemeral-storage": "1Gi"}),
@@ -259,6 +267,7 @@ fn an_update_is_charged_for_the_increase() {
         json!({"services": "1", "services.nodeports": "3"}),
         json!({"services": "1", "services.nodeports": "2"}),
     )];
+
     let cases = [
         (service_of("ClusterIP", 1), service_of("NodePort", 1), Ok(vec!["services=1,services.nodeports=3".to_owned()])),
         (service_of("NodePort", 1), service_of("NodePort", 1), Ok(vec![])),
@@ -271,6 +280,7 @@ fn an_update_is_charged_for_the_increase() {
             ),
         ),
     ];
+
     for (old, new, expected) in cases {
         assert_eq!(charge(services, &new, Some(&old), &quotas, &[]), expected, "{old} {new}");
     }
@@ -292,6 +302,7 @@ fn scopes_match_pods() {
         pod["spec"][path] = value;
         pod
     };
+
     let burstable = pod(json!({"cpu": "1"}), json!({}));
     let term = json!([{"topologyKey": "k", "namespaceSelector": {}}]);
     let cross_namespace =
@@ -300,6 +311,7 @@ fn scopes_match_pods() {
         "affinity",
         json!({"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"podAffinityTerm": {"namespaces": ["x"]}}]}}),
     );
+
     let high = with("priorityClassName", json!("high"));
     let cases = [
         (scoped("Terminating", "Exists", &[]), &plain, false),
@@ -320,9 +332,11 @@ fn scopes_match_pods() {
         (scoped("PriorityClass", "NotIn", &["low"]), &plain, true),
         (scoped("VolumeAttributesClass", "Exists", &[]), &plain, false),
     ];
+
     for (scope, pod, expected) in &cases {
         assert_eq!(Evaluator::Pods.matches_scope(scope, pod), *expected, "{scope} {pod}");
     }
+
     // Every scope of a quota must match the pod.
     let mut quota = quota(json!({"pods": "0"}), json!({"pods": "0"}));
     quota.scopes = vec![scoped("BestEffort", "Exists", &[]), scoped("PriorityClass", "In", &["high"])];
@@ -344,10 +358,12 @@ fn scopes_match_claims_by_volume_attributes_class() {
     for (scope, expected) in cases {
         assert_eq!(Evaluator::Claims.matches_scope(&scope, &claim), expected, "{scope}");
     }
+
     // A claim that newly matches a scope is charged in full.
     let claims = builtin("", "v1", "persistentvolumeclaims");
     let mut quota = quota(json!({"persistentvolumeclaims": "5"}), json!({"persistentvolumeclaims": "1"}));
     quota.scopes = vec![scoped("VolumeAttributesClass", "In", &["gold"])];
+
     let without = json!({"spec": {}});
     let with = json!({"spec": {"volumeAttributesClassName": "gold"}});
     assert_eq!(
@@ -364,18 +380,21 @@ fn limited_resources_need_a_quota() {
         {"resource": "persistentvolumeclaims", "matchContains": ["requests.storage"]},
     ]))
     .unwrap();
+
     let claims = builtin("", "v1", "persistentvolumeclaims");
     let claim = json!({"spec": {"storageClassName": "gold", "resources": {"requests": {"storage": "1Gi"}}}});
     assert_eq!(
         charge(claims, &claim, None, &[], &limited),
         forbidden("insufficient quota to consume: gold.storageclass.storage.k8s.io/requests.storage,requests.storage")
     );
+
     let name = "gold.storageclass.storage.k8s.io/requests.storage";
     let covering =
         [quota(json!({"requests.storage": "9Gi", name: "9Gi"}), json!({"requests.storage": "0", name: "0"}))];
     assert!(charge(claims, &claim, None, &covering, &limited).is_ok());
     let mut pod = pod(json!({}), json!({}));
     assert_eq!(charge(pods(), &pod, None, &[], &limited), Ok(vec![]));
+
     pod["spec"]["priorityClassName"] = json!("cluster-services");
     let reason = "insufficient quota to match these scopes: [{PriorityClass In [cluster-services]}]";
     assert_eq!(charge(pods(), &pod, None, &[], &limited), Err(QuotaError::Internal(reason.to_owned())));
@@ -401,6 +420,7 @@ fn only_some_updates_change_a_pods_usage() {
         new[part][field] = value;
         new
     };
+
     for (new, expected) in [
         (with("status", "phase", "Running".into()), false),
         (with("metadata", "labels", json!({"a": "b"})), false),

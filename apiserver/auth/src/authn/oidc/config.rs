@@ -91,6 +91,7 @@ impl Flags {
                 errors.add("oidc-signing-algs", format!("unsupported signing alg: {algorithm:?}"));
             }
         }
+
         errors.finish()?;
         let prefix = match self.username_prefix.as_str() {
             "" if self.username_claim != "email" => format!("{}#", self.issuer_url),
@@ -101,6 +102,7 @@ impl Flags {
             name: self.groups_claim.clone(),
             prefix: self.groups_prefix.clone(),
         });
+
         let required =
             |(claim, value): &(String, String)| ClaimRule::Required { claim: claim.clone(), value: value.clone() };
         Ok(JwtSpec {
@@ -138,11 +140,13 @@ impl AuthenticationConfiguration {
             return Err(ConfigError::Invalid(format!("no kind {kind:?} is registered for version {version:?}")));
         }
         let (file, strict_errors) = file.decode::<file::Configuration>()?;
+
         // Release 0.3 accepted this field, and ignoring it lets nobody in.
         let is_tolerated = |error: &StrictError| error.path().ends_with(".claimMappings.uid.prefix");
         if !strict_errors.iter().all(is_tolerated) {
             return Err(ConfigError::Invalid(format!("strict decoding error: {}", StrictError::join(&strict_errors))));
         }
+
         strict_errors
             .iter()
             .for_each(|error| warn_refused(&format!("{error}, which is ignored")));
@@ -192,16 +196,19 @@ fn validate_url(text: &str, disallowed: &[String], field: &str, errors: &mut Err
             format!("URL must not overlap with disallowed issuers: [{}]", disallowed.join(" ")),
         );
     }
+
     if text.parse::<http::Uri>().is_err() {
         return errors.invalid(field, text, "not a URL");
     }
     if let Err(error) = Url::parse_relative(text) {
         warn_refused(&format!("{field}: {error}"));
     }
+
     let rest = text.strip_prefix("https://");
     if rest.is_none() {
         errors.invalid(field, text, "URL scheme must be https");
     }
+
     let (address, fragment) = text.split_once('#').map_or((text, false), |(a, _)| (a, true));
     let host = rest.unwrap_or(text).split(['/', '?', '#']).next().unwrap_or_default();
     for (present, component) in

@@ -39,6 +39,7 @@ impl Fetches {
             gauge!("apiserver_authentication_jwt_authenticator_jwks_fetch_last_timestamp_seconds", &labels)
                 .set(time.as_secs_f64());
         }
+
         if let Some(hash) = latest.key_set_hash.clone() {
             let labels = [issuer, ("hash", hash)];
             gauge!("apiserver_authentication_jwt_authenticator_jwks_fetch_last_key_set_info", &labels).set(1.0);

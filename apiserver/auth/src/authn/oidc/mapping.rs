@@ -49,6 +49,7 @@ impl Mappings {
                 result_strings(&evaluate(program, claims, context)?).map_err(|e| format!("{context}: {e}"))?
             }
         };
+
         user.uid = match &self.uid {
             None => String::new(),
             Some(Mapping::Claim { name, .. }) => string_claim(claims, name, "uid claim")?,
@@ -60,9 +61,11 @@ impl Mappings {
                 }
             }
         };
+
         if let Some(id) = claims["jti"].as_str().filter(|id| !id.is_empty()) {
             user.extra.insert(CREDENTIAL_ID.to_owned(), vec![format!("JTI={id}")]);
         }
+
         for (key, program) in &self.extra {
             let context = "error evaluating extra claim expression";
             let values = result_strings(&evaluate(program, claims, context)?);

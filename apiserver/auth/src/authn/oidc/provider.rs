@@ -70,10 +70,12 @@ impl Provider {
             || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/')),
             str::to_owned,
         );
+
         let roots = match ca_pem {
             Some(pem) => Arc::new(Roots::from_pem(pem.as_bytes())?),
             None => Roots::system(),
         };
+
         let client = Client::anonymous(Route { network, ..Route::DIRECT }, &discovery_url, Some(roots))?;
         Ok(Provider {
             issuer: issuer.to_owned(),
@@ -121,6 +123,7 @@ impl Provider {
         if issuer != self.issuer {
             return Err(ProviderError::WrongIssuer { expected: self.issuer.clone(), got: issuer.to_owned() });
         }
+
         let url = document["jwks_uri"].as_str().ok_or(ProviderError::NoKeysUrl)?;
         let keys = self.fetch_keys(url).await?;
         self.keys.store(Some(Arc::new(Keys { url: url.to_owned(), keys })));
@@ -136,11 +139,13 @@ impl Provider {
         }
         let asked = Instant::now();
         let mut fetched = self.fetched.lock().await;
+
         // The issuer may have published the key since the last fetch. Our rate limit is no reason to reject the token.
         let names_new_key = !cached.keys.iter().any(|key| jwt.matches_key_id(key.id()));
         if let Some(last) = fetched.filter(|last| names_new_key && *last < asked) {
             tokio::time::sleep_until(last + FETCH_INTERVAL).await;
         }
+
         // Another task may have fetched the keys while this one waited for the lock.
         let mut current = self.keys.load_full().ok_or(ProviderError::NotInitialized)?;
         if Arc::ptr_eq(&cached, &current) && fetched.is_none_or(|at| at.elapsed() >= FETCH_INTERVAL) {
@@ -152,6 +157,7 @@ impl Provider {
             current = Arc::new(Keys { url: cached.url.clone(), keys });
             self.keys.store(Some(current.clone()));
         }
+
         drop(fetched);
         verify_with(jwt, &current).ok_or(ProviderError::Signature)
     }
@@ -178,6 +184,7 @@ impl Provider {
         self.fetches.observe(set.as_ref().ok().filter(|set| set["keys"].is_array()));
         let set = set?;
         let mut keys = Vec::new();
+
         for jwk in set["keys"].as_array().ok_or_else(|| ProviderError::NoKeys(url.to_owned()))? {
             match PublicKey::from_jwk(jwk) {
                 Ok(Some(key)) => keys.push(key),

@@ -96,6 +96,7 @@ async fn claims_become_a_user() {
     assert_eq!(mapped.groups, ["oidc:dev", "oidc:ops", "system:authenticated"]);
     let one = user(&oidc, &issuer.token(|c| c["groups"] = json!("solo"))).await.unwrap();
     assert_eq!(one.groups, ["oidc:solo", "system:authenticated"]);
+
     for (prefix, claim, name) in [("-", "sub", "alice"), ("x:", "sub", "x:alice"), ("", "email", "a@example.com")] {
         let flags = Flags {
             username_prefix: prefix.into(),
@@ -116,6 +117,7 @@ async fn only_google_may_omit_the_scheme_of_its_issuer() {
             .server
             .responses
             .set("/discovery", 200, json!({"issuer": url, "jwks_uri": format!("{mock}/keys")}));
+
         let mut spec = Flags { issuer_url: url, ..issuer.flags() }.spec().unwrap();
         spec.discovery_url = Some(format!("{mock}/discovery"));
         let oidc = Oidc::new(spec).unwrap();
@@ -137,6 +139,7 @@ async fn the_jti_claim_identifies_the_credential() {
             assert_eq!(json!(user.extra)[crate::authn::CREDENTIAL_ID], id);
         }
     }
+
     let revoked = issuer.token(|claims| claims["jti"] = json!("revoked"));
     assert!(
         user(&issuer.configured(rules).await, &revoked)
@@ -152,6 +155,7 @@ async fn invalid_tokens_are_rejected() {
     let required = vec![("team".to_owned(), "red".to_owned())];
     let oidc = from_flags(Flags { required_claims: required, ..issuer.flags() }).await;
     assert!(user(&oidc, &issuer.token(|_| {})).await.is_ok());
+
     let now = unix_now();
     for (change, reason) in [
         (
@@ -176,9 +180,11 @@ async fn invalid_tokens_are_rejected() {
         let error = user(&oidc, &token).await.unwrap_err();
         assert!(error.starts_with(reason), "{error}");
     }
+
     // Tokens signed with an unknown key or a disallowed algorithm are rejected.
     let unknown_key = SigningKey::from_pem(P256).unwrap().sign(&issuer.claims()).unwrap();
     assert!(user(&oidc, &unknown_key).await.unwrap_err().contains("failed to verify"));
+
     let flags = Flags {
         signing_algorithms: vec!["ES256".to_owned()],
         ..issuer.flags()
@@ -257,10 +263,12 @@ async fn expressions_map_and_validate() {
 "#,
         )
         .await;
+
     let mapped = user(&oidc, &issuer.token(|c| c["aud"] = json!(["x", "other"]))).await.unwrap();
     assert_eq!((mapped.name.as_str(), mapped.uid.as_str()), ("corp:alice", "a"));
     assert_eq!(mapped.groups, ["corp:dev", "corp:ops", "system:authenticated"]);
     assert_eq!(mapped.extra, [("example.com/team".to_owned(), vec!["red".to_owned()])].into());
+
     let reserved = user(&oidc, &issuer.token(|c| c["sub"] = json!("system:root")))
         .await
         .unwrap_err();
@@ -277,6 +285,7 @@ async fn distributed_groups_claims_are_resolved() {
         "iss": issuer.server.url, "aud": "kuorum", "exp": unix_now() + 600, "groups": ["far"],
     }));
     issuer.server.responses.set_text("/groups", 200, distributed.unwrap());
+
     let endpoint = format!("{}/groups", issuer.server.url);
     let token = issuer.token(|claims| {
         claims.as_object_mut().unwrap().remove("groups");
@@ -284,6 +293,7 @@ async fn distributed_groups_claims_are_resolved() {
         claims["_claim_sources"] = json!({"src": {"endpoint": endpoint, "access_token": "secret"}});
     });
     assert_eq!(user(&oidc, &token).await.unwrap().groups, ["oidc:far", "system:authenticated"]);
+
     let requests = issuer.server.responses.requests();
     assert!(
         requests
@@ -297,6 +307,7 @@ async fn discovery_verifies_the_issuer() {
     let issuer = MockIssuer::new(RSA).await;
     let document = json!({"issuer": "https://evil.example", "jwks_uri": format!("{}/keys", issuer.server.url)});
     issuer.server.responses.set("/.well-known/openid-configuration", 200, document);
+
     let oidc = Oidc::new(issuer.flags().spec().unwrap()).unwrap();
     assert!(matches!(oidc.authenticate(&issuer.token(|_| {}), 0).await, Err(AuthnError::Undecided(_))));
     assert!(
@@ -308,6 +319,7 @@ async fn discovery_verifies_the_issuer() {
             .contains("issuer did not match")
     );
     assert_eq!(user(&oidc, &issuer.token(|_| {})).await.unwrap_err(), "oidc: authenticator not initialized");
+
     // The issuer's certificate is not trusted without its CA.
     let untrusted = Oidc::new(Flags { certificate_authority: None, ..issuer.flags() }.spec().unwrap()).unwrap();
     assert!(untrusted.provider.discover().await.is_err());
@@ -322,6 +334,7 @@ fn configuration_files_are_validated() {
         AuthenticationConfiguration::parse(file.as_bytes(), &["https://own.example".to_owned()])
     };
     assert_eq!(parse(&format!("jwt: [{{{issuer}, {mappings}}}]")).unwrap().jwt.len(), 1);
+
     for (body, reason) in [
         (
             format!("jwt: [{{{issuer}, {mappings}}}, {{{issuer}, {mappings}}}]"),
@@ -367,6 +380,7 @@ fn configuration_files_are_validated() {
         let error = parse(&body).unwrap_err().to_string();
         assert!(error.contains(reason), "{body}: {error}");
     }
+
     for (expression, is_valid) in [
         ("claims.email // claims.email_verified", false),
         (r#"claims.email + "claims.email_verified""#, false),
@@ -383,6 +397,7 @@ fn configuration_files_are_validated() {
             .map(|error| error.to_string().contains("claims.email_verified must be used"));
         assert_eq!(error, (!is_valid).then_some(true), "{expression}");
     }
+
     let anonymous = parse("anonymous: {enabled: true, conditions: [{path: /livez}]}")
         .unwrap()
         .anonymous

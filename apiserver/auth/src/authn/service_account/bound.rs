@@ -35,6 +35,7 @@ pub async fn validate(
             TimeError::IssuedInTheFuture => "service account token is issued in the future",
         })
     })?;
+
     let private = &claims.kubernetes;
     let namespace = private.namespace.as_str();
     let account = &private.service_account;
@@ -47,6 +48,7 @@ pub async fn validate(
     if is_deleted(&info, now) {
         return Err(AuthnError::invalid(format!("service account {namespace}/{} has been deleted", account.name)));
     }
+
     if let Some(secret) = &private.secret {
         check_bound_object(verifier, Kind::Secret, namespace, secret, now, dependencies).await?;
     }
@@ -56,6 +58,7 @@ pub async fn validate(
     if let Some(node) = private.node.as_ref().filter(|_| private.pod.is_none()) {
         check_bound_object(verifier, Kind::Node, "", node, now, dependencies).await?;
     }
+
     let stale = private.warn_after.filter(|at| *at != 0 && now > *at);
     if let Some(at) = stale {
         let text = format!("subject: {}, seconds after warning threshold: {}", claims.subject, now - at);
@@ -65,6 +68,7 @@ pub async fn validate(
         Some(_) => metrics::counter!("serviceaccount_stale_tokens_total").increment(1),
         None => metrics::counter!("serviceaccount_valid_tokens_total").increment(1),
     }
+
     let mut user = User {
         name: user_name(namespace, &account.name),
         uid: account.uid.clone(),
@@ -74,6 +78,7 @@ pub async fn validate(
     if !claims.id.is_empty() {
         user.extra.insert(CREDENTIAL_ID.to_owned(), vec![format!("JTI={}", claims.id)]);
     }
+
     for (reference, name, uid) in [(&private.pod, POD_NAME, POD_UID), (&private.node, NODE_NAME, NODE_UID)] {
         let Some(reference) = reference else { continue };
         for (key, value) in [(name, &reference.name), (uid, &reference.uid)] {
@@ -122,6 +127,7 @@ async fn check_bound_object(
     let info = find(verifier, kind, namespace, reference, dependencies)
         .await?
         .ok_or_else(invalidated)?;
+
     if info.uid != reference.uid {
         let kind_name = match kind {
             Kind::Pod => "pod",

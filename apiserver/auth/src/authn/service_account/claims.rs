@@ -109,9 +109,11 @@ impl TokenSpec {
             BoundTo::Secret(secret) => private["secret"] = secret.to_json(),
             BoundTo::Node(node) => private["node"] = node.to_json(),
         }
+
         if let Some(seconds) = self.warn_after_seconds {
             private["warnafter"] = self.now.saturating_add(seconds).into();
         }
+
         json!({
             "aud": self.audiences, "exp": self.now.saturating_add(self.expiration_seconds), "iat": self.now,
             "iss": issuer, "jti": self.id, "kubernetes.io": private, "nbf": self.now,

@@ -148,6 +148,7 @@ impl ExternalSigner {
                 "max token life supported by external-jwt-signer ({expiration_seconds_max}s) is less than acceptable (min {EXPIRATION_SECONDS_MIN}s)"
             ));
         }
+
         self.fetch(&mut *self.fetched.lock().await).await?;
         Ok(expiration_seconds_max)
     }
@@ -172,6 +173,7 @@ impl ExternalSigner {
         if !self.is_known(&id) {
             self.fetch_unless_started_after(Instant::now()).await?;
         }
+
         if self.keys.all().iter().any(|key| key.key.id() == id && !key.is_published) {
             return invalid_response(format!(
                 "while validating header: key used for signing JWT (kid: {id}) is excluded from OIDC discovery docs"
@@ -189,6 +191,7 @@ impl ExternalSigner {
         if self.is_known(id) {
             return;
         }
+
         let asked = Instant::now();
         let last = self.fetched.lock().await.started;
         if last < asked {
@@ -211,6 +214,7 @@ impl ExternalSigner {
                 tracing::error!(%error, "external signer did not return its keys; tokens with unknown keys are rejected");
             });
         }
+
         if fetched.succeeded {
             Ok(())
         } else {
@@ -254,6 +258,7 @@ impl ExternalSigner {
         if response.keys.is_empty() {
             return invalid_response("found no keys");
         }
+
         self.keys
             .replace(response.keys.into_iter().map(parse_key).collect::<Result<_, _>>()?);
         if let Some(proto::Timestamp { seconds, nanos }) = response.data_timestamp {
@@ -271,6 +276,7 @@ fn parse_key(key: proto::Key) -> Result<Key, SignerError> {
     if id.is_empty() || id.len() > KEY_ID_BYTES_MAX {
         return invalid_response(format!("found invalid public key id {id:?}"));
     }
+
     match PublicKey::from_der(&key.key, &id) {
         Ok(public) => Ok(Key { key: public, is_published: !key.exclude_from_oidc_discovery }),
         Err(error) => invalid_response(format!("while parsing external public keys: {error}")),
@@ -286,6 +292,7 @@ fn key_id(header: &str) -> Result<String, SignerError> {
         kid: String,
         typ: String,
     }
+
     let invalid = |reason: String| SignerError::InvalidResponse(format!("while validating header: {reason}"));
     let json = URL_SAFE_NO_PAD
         .decode(header)
@@ -295,6 +302,7 @@ fn key_id(header: &str) -> Result<String, SignerError> {
     if header.typ != "JWT" {
         return Err(invalid("bad type".to_owned()));
     }
+
     if header.kid.is_empty() {
         return Err(invalid("key id missing".to_owned()));
     }

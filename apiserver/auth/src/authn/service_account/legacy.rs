@@ -58,12 +58,14 @@ pub async fn validate(
             return Err(AuthnError::invalid(format!("{claim} claim is missing")));
         }
     }
+
     if split_username(&claims.subject) != Some((namespace, name)) {
         return Err(AuthnError::invalid("sub claim is invalid"));
     }
     if verifier.lookup {
         look_up(verifier, token, claims, now, dependencies, annotations).await?;
     }
+
     metrics::counter!("serviceaccount_legacy_tokens_total").increment(1);
     Ok(User {
         name: user_name(namespace, name),
@@ -88,6 +90,7 @@ async fn look_up(
         let text = STANDARD.decode(data.token).unwrap_or_default();
         crate::authn::constant_time_eq(&text, token.as_bytes())
     };
+
     let secret = verifier
         .look_up(Kind::Secret, namespace, &claims.legacy_secret, |s| !holds_token(s))
         .await?;
@@ -97,6 +100,7 @@ async fn look_up(
     if !holds_token(&secret) {
         return Err(AuthnError::invalid("Token does not match server's copy"));
     }
+
     let uid_matches = |account: &Object| object_info(account).uid == claims.legacy_uid;
     let account = verifier
         .look_up(Kind::ServiceAccount, namespace, name, |a| !uid_matches(a))
@@ -110,6 +114,7 @@ async fn look_up(
         let claimed = &claims.legacy_uid;
         return Err(AuthnError::invalid(format!("ServiceAccount UID ({uid}) does not match claim ({claimed})")));
     }
+
     let invalid = secret.labels().get(INVALID_SINCE_LABEL).is_some_and(|since| !since.is_empty());
     record_use(verifier, &secret, now);
     if invalid {
@@ -120,6 +125,7 @@ async fn look_up(
             "the token in secret {namespace}/{secret} for service account {namespace}/{name} has been marked invalid. Use tokens from the TokenRequest API or manually created secret-based tokens, or remove the '{INVALID_SINCE_LABEL}' label from the secret to temporarily allow use of this token"
         )));
     }
+
     let key = if references_secret(&account, secret.name()) {
         metrics::counter!("serviceaccount_legacy_auto_token_uses_total").increment(1);
         GENERATED_ANNOTATION
@@ -153,6 +159,7 @@ fn references_secret(account: &Object, secret: &str) -> bool {
         #[serde(default)]
         name: String,
     }
+
     let account: Account = serde_json::from_slice(&account.json()).unwrap_or_default();
     account.secrets.iter().any(|s| s.name == secret)
 }
@@ -167,6 +174,7 @@ fn record_use(verifier: &Verifier, secret: &Object, now: i64) {
     {
         return;
     }
+
     // If the queue is full, a later use updates the label.
     let _ = uses.try_send(LegacyTokenUse {
         namespace: secret.namespace().to_owned(),

@@ -32,6 +32,7 @@ impl Fixture {
                 fields: Vec::new(),
             });
         }
+
         store.start();
         store.wait_ready().await;
         let verifier = Verifier {
@@ -43,6 +44,7 @@ impl Fixture {
             objects: Arc::new(Objects::new(store.clone())),
             legacy_uses: None,
         };
+
         let issuer = Issuer::new(ISSUER.to_owned(), SigningKey::from_pem(RSA).unwrap());
         let fixture = Fixture { store, verifier, issuer };
         fixture
@@ -124,6 +126,7 @@ async fn a_token_authenticates_its_service_account() {
     assert_eq!(identity.user.groups, ["system:serviceaccounts", "system:serviceaccounts:ns", "system:authenticated"]);
     assert_eq!(identity.user.extra[CREDENTIAL_ID], ["JTI=the-id"]);
     assert_eq!(identity.audiences, [API]);
+
     // During a rotation, the previous key and issuer are also accepted.
     let other = Issuer::new("https://old.example".to_owned(), SigningKey::from_pem(P256).unwrap());
     assert!(
@@ -143,6 +146,7 @@ async fn tokens_for_other_audiences_are_rejected() {
         fixture.rejection(&spec).await,
         r#"token audiences ["vault"] is invalid for the target audiences ["https://api.example"]"#
     );
+
     // A review returns only the requested audiences that the token has.
     let token = fixture
         .issuer
@@ -152,6 +156,7 @@ async fn tokens_for_other_audiences_are_rejected() {
         })
         .await
         .unwrap();
+
     let requested = ["vault".to_owned(), "x".to_owned()];
     let identity = fixture
         .verifier
@@ -160,6 +165,7 @@ async fn tokens_for_other_audiences_are_rejected() {
         .unwrap()
         .unwrap();
     assert_eq!(identity.authenticated.audiences, ["vault"]);
+
     // A token from another issuer is ignored, whichever key signed it.
     let other_issuer = Issuer::new("https://evil.example".to_owned(), SigningKey::from_pem(RSA).unwrap());
     assert!(
@@ -187,11 +193,13 @@ async fn token_times_are_validated() {
             reason
         );
     }
+
     let spec = TokenSpec {
         now: now - 120,
         warn_after_seconds: Some(60),
         ..fixture.spec()
     };
+
     let identity = fixture
         .verify(&fixture.issuer.token(&spec).await.unwrap())
         .await
@@ -215,6 +223,7 @@ async fn forged_tokens_are_rejected() {
     let header = |alg: &str, kid: &str| part(&json!({"alg": alg, "kid": kid}));
     let unknown = "go-jose/go-jose: unknown/unsupported algorithm";
     let broken = "go-jose/go-jose: error in cryptographic primitive";
+
     for (token, reason) in [
         (format!("{}.{}.", header("none", key.public().id()), part(&payload)), unknown),
         (format!("{}.{}.{signature}", header("HS256", key.public().id()), part(&payload)), unknown),
@@ -227,10 +236,12 @@ async fn forged_tokens_are_rejected() {
     ] {
         assert_eq!(fixture.verify(&token).await.unwrap_err(), reason);
     }
+
     let mut other = payload.clone();
     other["sub"] = json!("system:serviceaccount:kube-system:root");
     let forged = format!("{}.{}.{signature}", signed.split('.').next().unwrap(), part(&other));
     assert_eq!(fixture.verify(&forged).await.unwrap_err(), broken);
+
     // An oversized token is not parsed.
     assert!(
         fixture
@@ -253,10 +264,12 @@ async fn deleting_the_service_account_invalidates_the_token() {
             .is_some()
     };
     assert!(good().await);
+
     fixture.put("serviceaccounts/ns/sa", deleted("sa", "sa-uid", 30)).await;
     assert!(good().await, "clocks may differ by a minute");
     fixture.put("serviceaccounts/ns/sa", deleted("sa", "sa-uid", 90)).await;
     assert_eq!(fixture.rejection(&spec).await, "service account ns/sa has been deleted");
+
     fixture.remove("serviceaccounts/ns/sa").await;
     assert_eq!(fixture.rejection(&spec).await, "serviceaccounts \"sa\" not found");
     fixture.put("serviceaccounts/ns/sa", object("sa", "another")).await;
@@ -268,6 +281,7 @@ async fn deleting_the_bound_object_invalidates_the_token() {
     let fixture = Fixture::new().await;
     let bound = |bound_to| TokenSpec { bound_to, ..fixture.spec() };
     let gone = "service account token has been invalidated";
+
     for (key, kind, spec) in [
         ("pods/ns/x", "pod", bound(BoundTo::Pod(reference("x", "u1"), None))),
         ("secrets/ns/x", "secret", bound(BoundTo::Secret(reference("x", "u1")))),
@@ -283,6 +297,7 @@ async fn deleting_the_bound_object_invalidates_the_token() {
                 .is_some(),
             "{kind}"
         );
+
         fixture.put(key, deleted("x", "u1", 30)).await;
         assert!(
             fixture
@@ -292,6 +307,7 @@ async fn deleting_the_bound_object_invalidates_the_token() {
                 .is_some(),
             "{kind}"
         );
+
         fixture.put(key, deleted("x", "u1", 90)).await;
         assert_eq!(fixture.rejection(&spec).await, gone, "{kind}");
         fixture.put(key, object("x", "u2")).await;
@@ -309,6 +325,7 @@ async fn a_pods_token_names_pod_and_node() {
         bound_to: BoundTo::Pod(reference("p", "p-uid"), node),
         ..fixture.spec()
     };
+
     // The node of a pod-bound token need not exist.
     let identity = fixture
         .verify(&fixture.issuer.token(&spec).await.unwrap())
@@ -334,6 +351,7 @@ async fn dependencies_are_current_until_an_object_changes() {
         .unwrap()
         .dependencies;
     assert!(dependencies.is_current(&fixture.verifier.objects));
+
     fixture.put("serviceaccounts/ns/other", object("other", "x")).await;
     assert!(dependencies.is_current(&fixture.verifier.objects));
     fixture.remove("serviceaccounts/ns/sa").await;
@@ -369,6 +387,7 @@ async fn legacy(fixture: &Fixture, labels: Value) -> String {
     let mut secret = object("s", "s-uid");
     secret["metadata"]["labels"] = labels;
     use base64::Engine;
+
     secret["data"] = json!({"token": base64::engine::general_purpose::STANDARD.encode(&token)});
     fixture.put("secrets/ns/s", secret).await;
     token
@@ -383,17 +402,20 @@ async fn a_legacy_token_is_valid_while_its_secret_holds_it() {
     let identity = fixture.verify(&token).await.unwrap().unwrap();
     assert_eq!(identity.user.name, "system:serviceaccount:ns:sa");
     assert_eq!(identity.audiences, [API]);
+
     let used = LegacyTokenUse {
         namespace: "ns".into(),
         name: "s".into(),
         uid: "s-uid".into(),
     };
     assert_eq!(recorded.try_recv(), Ok(used));
+
     legacy(&fixture, json!({(legacy::LAST_USED_LABEL): legacy::format_date(unix_now())})).await;
     fixture.verify(&token).await.unwrap().unwrap();
     assert!(recorded.try_recv().is_err(), "the label already has today's date");
     legacy(&fixture, json!({"kubernetes.io/legacy-token-invalid-since": "2024-01-01"})).await;
     assert!(fixture.verify(&token).await.unwrap_err().contains("has been marked invalid"));
+
     fixture
         .put(
             "secrets/ns/s",
@@ -401,6 +423,7 @@ async fn a_legacy_token_is_valid_while_its_secret_holds_it() {
         )
         .await;
     assert_eq!(fixture.verify(&token).await.unwrap_err(), "Token does not match server's copy");
+
     fixture.remove("secrets/ns/s").await;
     assert_eq!(fixture.verify(&token).await.unwrap_err(), "Token has been invalidated");
 }

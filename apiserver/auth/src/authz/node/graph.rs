@@ -69,6 +69,7 @@ impl Graph {
             .names()
             .map(|(kind, referred)| (kind, key(namespace, referred)))
             .collect();
+
         let mut state = self.state.write();
         state.remove_pod(&key(namespace, name));
         for reference in &references {
@@ -115,6 +116,7 @@ impl Graph {
         // The old entries are swapped into `fresh`, so that they are freed after the lock is released.
         let mut fresh = std::mem::take(&mut *fresh.state.write());
         let mut state = self.state.write();
+
         match kind {
             Referenced::Pod => {
                 swap(&mut state.pods, &mut fresh.pods);
@@ -181,6 +183,7 @@ impl GraphState {
                     nodes.remove(&pod.node);
                 }
             }
+
             if nodes.is_empty() {
                 self.used_on.remove(&reference);
             }

@@ -67,10 +67,12 @@ impl PodReferences {
         if pod.metadata().annotations().contains_key(MIRROR_ANNOTATION) {
             return references;
         }
+
         references.add(Referenced::ServiceAccount, non_empty(pod.spec().service_account_name()));
         for secret in pod.spec().image_pull_secrets() {
             references.add(Referenced::Secret, non_empty(secret.name()));
         }
+
         if may_have_env_references(pod.spec()) {
             let ephemeral = pod
                 .spec()
@@ -85,6 +87,7 @@ impl PodReferences {
                 .chain(ephemeral);
             containers.for_each(|container| references.add_container(container));
         }
+
         let name = pod.metadata().name();
         pod.spec()
             .volumes()
@@ -126,6 +129,7 @@ impl PodReferences {
             self.add(Referenced::Secret, non_empty(source.secret().name()));
             self.add(Referenced::ConfigMap, non_empty(source.config_map().name()));
         }
+
         if volume.ephemeral().is_object()
             && let Some(name) = non_empty(volume.name())
         {
@@ -139,6 +143,7 @@ impl PodReferences {
         let statuses = pod.status().resource_claim_statuses().iter().rev();
         let generated: HashMap<&str, Option<&str>> =
             statuses.map(|status| (status.name(), status.resource_claim_name())).collect();
+
         for claim in pod.spec().resource_claims() {
             let from_template = claim
                 .resource_claim_template_name()
@@ -152,6 +157,7 @@ impl PodReferences {
                     .or(from_template.and_then(non_empty)),
             );
         }
+
         self.add(
             Referenced::ResourceClaim,
             non_empty(pod.status().extended_resource_claim_status().resource_claim_name()),
@@ -186,6 +192,7 @@ impl VolumeReferences {
         if let Some(name) = non_empty(spec.azure_file().secret_name()) {
             secrets.push(key(spec.azure_file().secret_namespace().and_then(non_empty).unwrap_or(namespace), name));
         }
+
         for reference in persistent_volume_secrets(spec) {
             if let Some(name) = non_empty(reference.name()) {
                 secrets.push(key(non_empty(reference.namespace()).unwrap_or(namespace), name));

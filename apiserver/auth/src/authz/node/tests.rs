@@ -114,6 +114,7 @@ fn a_node_can_read_what_its_pods_reference() {
                 Ok(()),
                 "{resource} {name}"
             );
+
             let other = authorize(&authorizer, &node("n2"), ["get", group, resource, "a", name]);
             assert_eq!(other, Err("no relationship found between node 'n2' and this object".into()));
             assert!(authorize(&authorizer, &node("n1"), ["get", group, resource, "b", name]).is_err());
@@ -121,6 +122,7 @@ fn a_node_can_read_what_its_pods_reference() {
         }
         assert!(authorize(&authorizer, &node("n1"), ["get", group, resource, "a", "other"]).is_err());
     }
+
     // Access ends when the pod is deleted or replaced by one on another node.
     let mut moved = pod();
     moved["spec"]["nodeName"] = json!("n2");
@@ -130,11 +132,13 @@ fn a_node_can_read_what_its_pods_reference() {
             assert_eq!(authorize(&authorizer, &node(user), ["get", group, resource, "a", names[0]]).is_ok(), allowed);
         }
     }
+
     let mut second = moved.clone();
     second["metadata"]["name"] = json!("q");
     put(&authorizer, &second);
     authorizer.graph.remove_pod("a", "p");
     assert!(authorize(&authorizer, &node("n2"), ["get", "", "secrets", "a", "env"]).is_ok());
+
     authorizer.graph.remove_pod("a", "q");
     for (group, resource, names) in REFERENCED {
         assert!(authorize(&authorizer, &node("n2"), ["get", group, resource, "a", names[0]]).is_err());
@@ -150,6 +154,7 @@ fn a_mirror_pod_grants_no_access() {
     mirror["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
     put(&authorizer, &mirror);
     assert!(authorize(&authorizer, &node("n1"), ["get", "", "pods", "a", "p"]).is_ok());
+
     for (group, resource, names) in REFERENCED {
         assert!(authorize(&authorizer, &node("n1"), ["get", group, resource, "a", names[0]]).is_err(), "{resource}");
     }
@@ -170,6 +175,7 @@ fn a_claim_grants_access_to_its_volume_and_the_volumes_secrets() {
     authorizer
         .graph
         .put_volume("pv", VolumeReferences::from_volume(&volume).unwrap());
+
     let allowed = |user: &str, resource: &str, namespace: &str, name: &str| {
         authorize(&authorizer, &node(user), ["get", "", resource, namespace, name]).is_ok()
     };
@@ -178,6 +184,7 @@ fn a_claim_grants_access_to_its_volume_and_the_volumes_secrets() {
     assert!(allowed("n1", "secrets", "a", "own"));
     assert!(!allowed("n1", "secrets", "storage", "controller"));
     assert!(!allowed("n1", "secrets", "a", "stage"));
+
     authorizer.graph.remove_volume("pv");
     assert!(!allowed("n1", "persistentvolumes", "", "pv") && !allowed("n1", "secrets", "storage", "stage"));
     assert_eq!(VolumeReferences::from_volume(&json!({"spec": {}})), None);
@@ -189,6 +196,7 @@ fn node_requests_are_authorized_per_resource() {
     put(&authorizer, &pod());
     authorizer.graph.put_direct(Referenced::Attachment, "", "va", "n1");
     authorizer.graph.put_direct(Referenced::Slice, "", "slice", "n1");
+
     let leases = "coordination.k8s.io";
     let needs_selector = "can only list/watch pods with spec.nodeName field selector";
     let table: &[([&str; 5], Result<(), &str>)] = &[
@@ -260,9 +268,11 @@ fn node_requests_are_authorized_per_resource() {
         (["get", "", "services", "a", "s"], Ok(())),
         (["get", "rbac.authorization.k8s.io", "roles", "a", "r"], Err("")),
     ];
+
     for (request, expected) in table {
         assert_eq!(authorize(&authorizer, &node("n1"), *request), expected.map_err(str::to_owned), "{request:?}");
     }
+
     for (group, resource) in [("", "pods"), ("resource.k8s.io", "resourceslices")] {
         for (text, allowed) in [("spec.nodeName=n1", true), ("spec.nodeName=n2", false), ("spec.nodeName!=n1", false)] {
             let request = ["list", group, resource, "", ""];
@@ -273,6 +283,7 @@ fn node_requests_are_authorized_per_resource() {
             );
         }
     }
+
     let nobody = User {
         name: "system:node:".into(),
         groups: vec![NODES.into()],
@@ -280,6 +291,7 @@ fn node_requests_are_authorized_per_resource() {
     };
     let error = authorize(&authorizer, &nobody, ["get", "", "services", "a", "s"]);
     assert_eq!(error, Err("unknown node for user \"system:node:\"".into()));
+
     let bob = User {
         name: "bob".into(),
         groups: vec![NODES.into()],
@@ -302,6 +314,7 @@ fn gates_decide_what_nodes_may_read() {
         .map(|request| authorize(&authorizer, &node("n1"), request).is_ok())
     };
     assert_eq!(allowed(Features::default()), [false, false, true]);
+
     let none = Features::default().with(Gate::KubeletServiceAccountTokenForCredentialProviders, false);
     assert_eq!(allowed(none), [false, false, false]);
     assert_eq!(allowed(none.with(Gate::ClusterTrustBundle, true)), [true, false, false]);

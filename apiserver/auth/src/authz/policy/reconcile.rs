@@ -32,15 +32,18 @@ pub fn reconcile(existing: Option<&Value>, desired: &Value) -> Action {
     if protected.is_some_and(|text| matches!(text, "false" | "False" | "FALSE" | "f" | "F" | "0")) {
         return Action::Nothing;
     }
+
     let binding = RoleBinding::of(desired);
     let role = ClusterRole::of(desired);
     if binding.role_ref().is_object() && RoleBinding::of(existing).role_ref() != binding.role_ref() {
         return Action::Recreate;
     }
+
     let mut updated = existing.clone();
     for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
         add_entries(&mut updated[ClusterRole::METADATA], field, &role.metadata()[field]);
     }
+
     if binding.role_ref().is_object() {
         add_items(&mut updated, RoleBinding::SUBJECTS, binding.subjects().as_slice());
     } else if let Some(rule) = role.aggregation_rule().present() {
@@ -52,6 +55,7 @@ pub fn reconcile(existing: Option<&Value>, desired: &Value) -> Action {
         let missing = uncovered(&rules(existing), &rules(desired));
         add_items(&mut updated, ClusterRole::RULES, &missing.iter().map(PolicyRule::to_json).collect::<Vec<_>>());
     }
+
     if updated == *existing {
         Action::Nothing
     } else {
@@ -74,6 +78,7 @@ pub fn inherit(predecessor: &Value, desired: &Value) -> Value {
     if ClusterRole::of(predecessor).aggregation_rule().present().is_some() {
         return desired.clone();
     }
+
     let mut object = desired.clone();
     let grants = if RoleBinding::of(desired).role_ref().is_object() {
         RoleBinding::SUBJECTS
@@ -84,6 +89,7 @@ pub fn inherit(predecessor: &Value, desired: &Value) -> Value {
     for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
         object[ClusterRole::METADATA][field] = predecessor[ClusterRole::METADATA][field].clone();
     }
+
     match reconcile(Some(&object), desired) {
         Action::Update(completed) => completed,
         _ => object,
@@ -125,10 +131,12 @@ mod tests {
         // A broader rule is sufficient.
         let wider = role(json!([{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}]));
         assert_eq!(reconcile(Some(&wider), &desired), Action::Nothing);
+
         // Custom labels and rules are kept, and changed labels are not reverted.
         let mut customized = role(json!([{"verbs": ["get"], "apiGroups": [""], "resources": ["pods", "secrets"]}]));
         customized["metadata"]["labels"] = json!({"a": "changed", "own": "x"});
         customized["metadata"]["annotations"] = json!({});
+
         let Action::Update(updated) = reconcile(Some(&customized), &desired) else {
             panic!("expected an update")
         };
@@ -142,6 +150,7 @@ mod tests {
             ])
         );
         assert_eq!(reconcile(Some(&updated), &desired), Action::Nothing);
+
         customized["metadata"]["annotations"] = json!({AUTOUPDATE: "false"});
         assert_eq!(reconcile(Some(&customized), &desired), Action::Nothing);
     }
@@ -157,6 +166,7 @@ mod tests {
         };
         assert_eq!(updated["subjects"], json!([subject("x"), subject("b"), subject("a")]));
         assert_eq!(reconcile(Some(&binding("other", json!([]))), &desired), Action::Recreate);
+
         let mut none = desired.clone();
         none.as_object_mut().unwrap().remove("subjects");
         assert_eq!(reconcile(Some(&desired), &none), Action::Nothing);
@@ -172,6 +182,7 @@ mod tests {
             panic!("expected an update that adds the aggregation rule")
         };
         assert_eq!(updated["aggregationRule"]["clusterRoleSelectors"], json!([selector]));
+
         existing["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {"own": "1"}}, selector]});
         assert_eq!(reconcile(Some(&existing), &desired), Action::Nothing);
     }

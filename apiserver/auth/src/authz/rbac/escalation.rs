@@ -28,9 +28,11 @@ fn uncovered_within(held: &[Arc<PolicyRule>], requested: &[Arc<PolicyRule>], bud
             .take_while(|_| !budget.is_spent())
             .any(|rule| rule.covers(part, budget))
     };
+
     let mut missing = Vec::new();
     let mut parts_left = PARTS_MAX;
     let mut bytes_left = PARTS_BYTES_MAX;
+
     // Fast path: a rule that is covered as a whole need not be split. This handles most roles.
     for rule in requested.iter().filter(|rule| rule.parts_count() > 0 && !covered(rule)) {
         let parts = rule.parts_count();
@@ -39,6 +41,7 @@ fn uncovered_within(held: &[Arc<PolicyRule>], requested: &[Arc<PolicyRule>], bud
             missing.push(PolicyRule::clone(rule));
             continue;
         }
+
         parts_left -= parts;
         bytes_left -= bytes;
         missing.extend(rule.parts().filter(|part| !covered(part)));
@@ -79,6 +82,7 @@ pub fn confirm_no_escalation(
             "checking that user {name} holds these permissions exceeds the limit of {COMPARISONS_MAX} comparisons"
         ));
     }
+
     let formatted: BTreeSet<String> = compact(missing).iter().map(PolicyRule::compact_string).collect();
     let formatted: Vec<String> = formatted.into_iter().collect();
     let mut text = format!(
@@ -102,6 +106,7 @@ fn compact(parts: Vec<PolicyRule>) -> Vec<PolicyRule> {
             rules.push(part);
             continue;
         }
+
         let key = (part.groups.clone(), part.resources.clone(), part.names.clone());
         let index = *indexes.entry(key).or_insert(rules.len());
         match rules.get_mut(index) {
@@ -150,12 +155,14 @@ mod tests {
             groups: vec!["dev".into(), "x".into()],
             ..User::default()
         };
+
         let held = rules(&[json!({"verbs": ["get", "list"], "apiGroups": [""], "resources": ["pods"]})]);
         let requested = rules(&[
             json!({"verbs": ["get", "patch"], "apiGroups": [""], "resources": ["secrets"], "resourceNames": ["y"]}),
             json!({"verbs": ["get", "delete"], "apiGroups": [""], "resources": ["pods", "secrets"]}),
             json!({"verbs": ["get"], "nonResourceURLs": ["/metrics"]}),
         ]);
+
         let text = confirm_no_escalation(&user, &held, &[], &requested).unwrap_err();
         assert_eq!(
             text,
@@ -165,6 +172,7 @@ mod tests {
              {APIGroups:[\"\"], Resources:[\"secrets\"], Verbs:[\"get\" \"delete\"]}\n\
              {NonResourceURLs:[\"/metrics\"], Verbs:[\"get\"]}"
         );
+
         let errors = ["a".to_owned(), "b".to_owned(), "a".to_owned()];
         assert!(
             confirm_no_escalation(&user, &held, &errors, &requested)
@@ -172,14 +180,17 @@ mod tests {
                 .ends_with("; resolution errors: [[a, b]]")
         );
         assert_eq!(confirm_no_escalation(&user, &held, &[], &rules(&[])), Ok(()));
+
         let large = json!({"verbs": numbered(1000), "apiGroups": numbered(1000), "resources": numbered(1000)});
         assert_eq!(uncovered(&held, &rules(std::slice::from_ref(&large))).len(), 1);
         assert_eq!(uncovered(&full_authority(), &rules(&[large])).len(), 0);
+
         // A rule without resources has no parts and grants nothing.
         assert_eq!(
             confirm_no_escalation(&user, &held, &[], &rules(&[json!({"verbs": ["get"], "apiGroups": ["x"]})])),
             Ok(())
         );
+
         let all = full_authority();
         assert_eq!(confirm_no_escalation(&user, &all, &[], &requested), Ok(()));
         assert_eq!(confirm_no_escalation(&user, &all, &[], &full_authority()), Ok(()));

@@ -133,6 +133,7 @@ impl Scope {
                 return false;
             }
         }
+
         for (i, group) in user.groups.iter().enumerate() {
             let Some(bindings) = self.groups.get(&**group) else { continue };
             for (name, (binding, subject)) in bindings {
@@ -197,6 +198,7 @@ impl Index {
         if bindings.is_empty() {
             self.bindings.remove(namespace);
         }
+
         if let Some(scope) = self.scopes.get_mut(namespace) {
             scope.remove(&binding);
             if scope.is_empty() {
@@ -220,6 +222,7 @@ impl Index {
     pub fn role(&self, cluster: bool, namespace: &str, name: &str) -> Result<&[Arc<PolicyRule>], RoleMissing> {
         let roles = self.roles.get(if cluster { "" } else { namespace });
         let kind = if cluster { "clusterrole" } else { "role" };
+
         // A Role always has a namespace, so a ClusterRoleBinding cannot reference one.
         let role = roles
             .filter(|_| cluster || !namespace.is_empty())

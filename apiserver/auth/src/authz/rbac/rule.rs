@@ -93,6 +93,7 @@ impl PolicyRule {
         if !allows(&self.verbs, a.verb) {
             return false;
         }
+
         if a.is_resource {
             allows(&self.groups, a.group)
                 && self.resources.iter().any(|r| resource_allows(r, a.resource, a.subresource))
@@ -129,6 +130,7 @@ impl PolicyRule {
                 held == resource.as_str() || subresource.is_some() && held.strip_prefix("*/") == subresource
             })
         };
+
         all(&self.verbs, &part.verbs)
             && all(&self.groups, &part.groups)
             && (has(&self.resources, ANY) || part.resources.iter().all(covers_resource))
@@ -171,6 +173,7 @@ impl PolicyRule {
                 })
             })
         });
+
         let urls = self.urls.iter().flat_map(move |url| {
             self.verbs
                 .iter()
@@ -188,6 +191,7 @@ fn resource_allows(rule: &str, resource: &str, subresource: &str) -> bool {
     if subresource.is_empty() {
         return rule == resource;
     }
+
     match rule.strip_suffix(subresource).and_then(|head| head.strip_suffix('/')) {
         Some(head) => head == ANY || head == resource,
         None => false,
@@ -219,6 +223,7 @@ mod tests {
         let user = User::anonymous();
         // Columns: rule, [verb, group, resource, subresource, name], allowed.
         type Case = (Value, [&'static str; 5], bool);
+
         let pods = || json!({"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]});
         let table: Vec<Case> = vec![
             (pods(), ["get", "", "pods", "", "x"], true),
@@ -282,6 +287,7 @@ mod tests {
             (json!({"verbs": ["get"], "nonResourceURLs": ["*"]}), ["get", "", "pods", "", ""], false),
             (json!({}), ["get", "", "pods", "", ""], false),
         ];
+
         for (value, [verb, group, resource, subresource, name], allowed) in table {
             let attributes = Attributes {
                 subresource,
@@ -310,6 +316,7 @@ mod tests {
             assert_eq!(get.allows(&Attributes::for_path(&user, "get", path)), allowed, "{url} {path}");
             assert!(!get.allows(&Attributes::for_path(&user, "post", path)));
         }
+
         let all = rule(json!({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}));
         assert!(!all.allows(&Attributes::for_path(&user, "get", "/metrics")));
     }
@@ -325,6 +332,7 @@ mod tests {
         );
         assert_eq!((one.parts().count(), one.parts_count()), (8, 8));
         assert!(one.parts().all(|part| one.covers(&part, &Budget::new(100))));
+
         let urls = rule(json!({"verbs": ["get"], "nonResourceURLs": ["/a", "/b/*"]}));
         let formatted: Vec<String> = urls.parts().map(|p| p.compact_string()).collect();
         assert_eq!(

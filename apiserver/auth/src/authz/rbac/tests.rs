@@ -59,6 +59,7 @@ fn subjects_of_every_kind_are_found() {
         {"kind": "Robot", "name": "x"},
     ]);
     rbac.put(Kind::RoleBinding, "a", "rb", &binding("Role", "r", subjects));
+
     for (name, groups, expected) in [
         ("alice", &[][..], "RBAC: allowed by RoleBinding \"rb/a\" of Role \"r\" to User \"alice\""),
         ("bob", &["x", "team"], "RBAC: allowed by RoleBinding \"rb/a\" of Role \"r\" to Group \"team\""),
@@ -82,9 +83,11 @@ fn subjects_of_every_kind_are_found() {
     ] {
         assert_eq!(reason(decide(&rbac, &user(name, groups), "a", "pods")), expected);
     }
+
     for (name, groups) in [("bob", &[][..]), ("team", &[]), ("x", &["alice"]), ("system:serviceaccount:a:sa", &[])] {
         assert!(!allowed(&rbac, &user(name, groups), "a", "pods"), "{name}");
     }
+
     // The binding applies neither in other namespaces nor cluster-wide.
     let alice = user("alice", &[]);
     assert!(!allowed(&rbac, &alice, "b", "pods"));
@@ -104,12 +107,15 @@ fn a_cluster_role_bound_in_a_namespace_applies_only_there() {
         ])),
     );
     rbac.put(Kind::RoleBinding, "a", "b", &binding("ClusterRole", "c", json!([{"kind": "User", "name": "u"}])));
+
     let u = user("u", &[]);
     assert!(allowed(&rbac, &u, "a", "pods"));
     assert!(!allowed(&rbac, &u, "", "nodes"));
     assert!(!allowed(&rbac, &u, "b", "pods"));
+
     let url = Attributes::for_path(&u, "get", "/metrics");
     assert!(matches!(rbac.authorize(&url), MaybeDecision::Ready(Decision::NoOpinion(_))));
+
     rbac.put(Kind::ClusterRoleBinding, "", "b", &binding("ClusterRole", "c", json!([{"kind": "User", "name": "u"}])));
     assert!(allowed(&rbac, &u, "", "nodes"));
     assert!(matches!(rbac.authorize(&url), MaybeDecision::Ready(Decision::Allow(_))));
@@ -126,16 +132,19 @@ fn missing_roles_are_reported_but_do_not_block() {
     rbac.put(Kind::ClusterRoleBinding, "", "b", &binding("ClusterRole", "none", everyone()));
     rbac.put(Kind::RoleBinding, "a", "b", &binding("Role", "lost", everyone()));
     rbac.put(Kind::RoleBinding, "a", "c", &binding("Role", "lost", everyone()));
+
     let u = user("u", &[AUTHENTICATED]);
     assert_eq!(
         reason(decide(&rbac, &u, "a", "pods")),
         "RBAC: [clusterrole.rbac.authorization.k8s.io \"none\" not found, role.rbac.authorization.k8s.io \"lost\" not found]"
     );
     assert_eq!(reason(decide(&rbac, &u, "", "pods")), "RBAC: clusterrole.rbac.authorization.k8s.io \"none\" not found");
+
     rbac.put(Kind::Role, "a", "lost", &role(get_rules(&["pods"])));
     assert!(allowed(&rbac, &u, "a", "pods"));
     assert!(!allowed(&rbac, &u, "a", "secrets"));
     assert_eq!(rbac.rules_for(&u, "a").1.len(), 1);
+
     // A reference to a Role does not resolve to a ClusterRole of the same name.
     rbac.put(Kind::ClusterRole, "", "only-cluster", &role(get_rules(&["secrets"])));
     rbac.put(Kind::RoleBinding, "a", "d", &binding("Role", "only-cluster", everyone()));
@@ -154,20 +163,24 @@ fn the_index_tracks_changes() {
     rbac.put(Kind::Role, "a", "r", &role(get_rules(&["pods"])));
     rbac.put(Kind::RoleBinding, "a", "b", &binding("Role", "r", to("u")));
     assert!(allowed(&rbac, &u, "a", "pods") && !allowed(&rbac, &v, "a", "pods"));
+
     // Change the subjects.
     rbac.put(Kind::RoleBinding, "a", "b", &binding("Role", "r", json!([{"kind": "User", "name": "v"}])));
     assert!(!allowed(&rbac, &u, "a", "pods") && allowed(&rbac, &v, "a", "pods"));
     // Change the rules.
     rbac.put(Kind::Role, "a", "r", &role(get_rules(&["secrets"])));
     assert!(!allowed(&rbac, &v, "a", "pods") && allowed(&rbac, &v, "a", "secrets"));
+
     // Deleting either the role or the binding revokes access.
     rbac.remove(Kind::Role, "a", "r");
     assert!(!allowed(&rbac, &v, "a", "secrets"));
+
     rbac.put(Kind::Role, "a", "r", &role(get_rules(&["secrets"])));
     assert!(allowed(&rbac, &v, "a", "secrets"));
     rbac.remove(Kind::RoleBinding, "a", "b");
     rbac.remove(Kind::RoleBinding, "a", "b");
     assert!(!allowed(&rbac, &v, "a", "secrets"));
+
     rbac.put(Kind::RoleBinding, "a", "b", &binding("Role", "r", to("v")));
     rbac.put(Kind::ClusterRole, "", "c", &role(get_rules(&["nodes"])));
     rbac.put(Kind::ClusterRoleBinding, "", "c", &binding("ClusterRole", "c", to("v")));
@@ -186,9 +199,11 @@ fn the_index_agrees_with_a_linear_scan() {
         random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         (random >> 33) % below
     };
+
     let rbac = Rbac::default();
     let mut roles: BTreeMap<(String, String), Value> = BTreeMap::new();
     let mut bindings: BTreeMap<(String, String), Value> = BTreeMap::new();
+
     for _ in 0..2000 {
         let namespace = ["", "a", "b"][next(3) as usize];
         let name = format!("n{}", next(4));
@@ -199,6 +214,7 @@ fn the_index_agrees_with_a_linear_scan() {
             (false, true) => Kind::ClusterRoleBinding,
             (false, false) => Kind::RoleBinding,
         };
+
         let key = (namespace.to_owned(), name.clone());
         if next(3) == 0 {
             rbac.remove(kind, namespace, &name);
@@ -223,6 +239,7 @@ fn the_index_agrees_with_a_linear_scan() {
             rbac.put(kind, namespace, &name, &object);
             bindings.insert(key, object);
         }
+
         let requester =
             user(["s0", "s1", "system:serviceaccount:a:sa"][next(3) as usize], &[["s0", "s2"][next(2) as usize]]);
         for (namespace, resource) in [("", "pods"), ("a", "secrets"), ("b", "nodes")] {
@@ -236,6 +253,7 @@ fn the_index_agrees_with_a_linear_scan() {
                         "Group" => requester.groups.iter().any(|g| s["name"] == g.as_str()),
                         _ => requester.name == "system:serviceaccount:a:sa",
                     });
+
                 let role_namespace = if b["roleRef"]["kind"] == "ClusterRole" {
                     ""
                 } else {

@@ -43,6 +43,7 @@ impl MockWebhook {
                         Ok::<_, hyper::Error>(response.unwrap_or_default())
                     }
                 });
+
                 let connection =
                     hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service);
                 tokio::spawn(connection);
@@ -85,6 +86,7 @@ async fn the_review_has_all_attributes_and_decisions_are_cached() {
     let hook = MockWebhook::start().await;
     let webhook = hook.webhook(Settings { version: "v1", ..Settings::default() }, &[]);
     hook.respond_with(json!({"allowed": true, "reason": "fine"}));
+
     let user = user();
     let pods = Attributes {
         namespace: "a",
@@ -93,6 +95,7 @@ async fn the_review_has_all_attributes_and_decisions_are_cached() {
         labels: Selector::Raw("app in (x,y)"),
         ..Attributes::for_resource(&user, "list", "", "pods")
     };
+
     for _ in 0..3 {
         let Decision::Allow(reason) = authorize(&webhook, &pods).await else {
             panic!("expected Allow")
@@ -100,6 +103,7 @@ async fn the_review_has_all_attributes_and_decisions_are_cached() {
         assert_eq!(reason.to_string(), "fine");
     }
     assert_eq!(hook.request_count(), 1);
+
     let review = hook.requests.lock()[0].clone();
     assert_eq!(
         (&review["apiVersion"], &review["kind"]),
@@ -116,11 +120,13 @@ async fn the_review_has_all_attributes_and_decisions_are_cached() {
             },
         })
     );
+
     // A different request is not served from the cache.
     hook.respond_with(json!({"allowed": false, "denied": true, "reason": "no"}));
     let path = Attributes::for_path(&user, "get", "/metrics");
     assert!(matches!(authorize(&webhook, &path).await, Decision::Deny(r) if r.reason == "no" && r.error.is_none()));
     assert_eq!(hook.requests.lock()[1]["spec"]["nonResourceAttributes"], json!({"path": "/metrics", "verb": "get"}));
+
     let long = "x".repeat(CONTROLLED_BYTES_MAX);
     for _ in 0..2 {
         authorize(&webhook, &Attributes::for_path(&user, "get", &long)).await;
@@ -134,6 +140,7 @@ async fn v1beta1_renames_groups_and_a_zero_ttl_disables_caching() {
     let settings = Settings { authorized_ttl: Duration::ZERO, ..Settings::default() };
     let webhook = hook.webhook(settings, &[]);
     hook.respond_with(json!({"allowed": true}));
+
     let user = user();
     for _ in 0..2 {
         assert!(
@@ -156,11 +163,13 @@ async fn failures_follow_the_policy() {
     assert!(matches!(authorize(&lenient, &attributes).await, Decision::NoOpinion(r) if r.error.is_some()));
     let strict = hook.webhook(Settings { failure_policy: FailurePolicy::Deny, ..Settings::default() }, &[]);
     assert!(matches!(authorize(&strict, &attributes).await, Decision::Deny(r) if r.error.is_some()));
+
     hook.respond_with(json!({"denied": "true"}));
     assert!(matches!(authorize(&strict, &attributes).await, Decision::Deny(r) if r.error.is_some()));
     // A failure is not cached, and a response that both allows and denies is an error.
     hook.respond_with(json!({"allowed": true}));
     assert!(authorize(&strict, &attributes).await.is_allowed());
+
     hook.respond_with(json!({"allowed": true, "denied": true}));
     let other = Attributes { name: "x", ..attributes };
     assert!(matches!(authorize(&lenient, &other).await, Decision::Deny(r) if r.error.is_some()));
@@ -175,6 +184,7 @@ async fn match_conditions_select_requests() {
         namespace,
         ..Attributes::for_resource(&user, "get", "", "pods")
     };
+
     let conditions = [
         "has(request.resourceAttributes)",
         "request.resourceAttributes.namespace == 'a'",
@@ -184,15 +194,18 @@ async fn match_conditions_select_requests() {
     let webhook = hook.webhook(Settings::default(), &conditions);
     assert!(authorize(&webhook, &in_namespace("a")).await.is_allowed());
     assert!(matches!(authorize(&webhook, &in_namespace("b")).await, Decision::NoOpinion(r) if r == Denial::default()));
+
     let path = Attributes::for_path(&user, "get", "/x");
     assert!(matches!(authorize(&webhook, &path).await, Decision::NoOpinion(r) if r == Denial::default()));
     assert_eq!(hook.request_count(), 1);
+
     // A condition that cannot be evaluated is a failure, unless another one is false.
     let failing = hook.webhook(
         Settings { failure_policy: FailurePolicy::Deny, ..Settings::default() },
         &["request.nonResourceAttributes.path == 'a'"],
     );
     assert!(matches!(authorize(&failing, &in_namespace("a")).await, Decision::Deny(r) if r.error.is_some()));
+
     let both = hook.webhook(
         Settings { failure_policy: FailurePolicy::Deny, ..Settings::default() },
         &["request.nonResourceAttributes.path == 'a'", "request.user == 'bob'"],
@@ -206,6 +219,7 @@ async fn a_minimal_server_is_understood() {
     server
         .responses
         .set_text("/review", 201, "status: {allowed: true, denied: null, reason: fine}".to_owned());
+
     let roots = kuorum_certificates::Roots::from_pem(server.ca_pem.as_bytes()).unwrap();
     let client = Client::new(&format!("{}/review/", server.url), Some(roots.into())).unwrap();
     let webhook =
@@ -227,6 +241,7 @@ async fn calls_and_match_conditions_are_counted() {
         *mock.status.lock() = status.clone();
         let _ = webhook.decide(&Attributes::for_path(&User::new(name, &[]), "get", "/")).await;
     }
+
     drop(Evaluation::start("mock"));
     let text = recorder.handle().render();
     for series in [

@@ -69,10 +69,12 @@ impl BackgroundLoads {
                 Cause::Evicted => self.evicted.pop().filter(Resource::is_uncached),
             };
             let Some(resource) = resource else { continue };
+
             let range = v1::RangeRequest {
                 position: position.clone(),
                 ..reader.keyspace.range(&resource.spec().prefix)
             };
+
             let reader = Reader { idle_timeout: IDLE_TIMEOUT, ..reader.clone() };
             let task = tokio::spawn(load(reader, range, resource.clone(), store.context.progress.revision()));
             let task = AbortOnDropHandle::new(task);
@@ -118,6 +120,7 @@ impl BackgroundLoads {
         if self.running.is_empty() {
             return std::future::pending().await;
         }
+
         let (outcome, index, _) = select_all(self.running.iter_mut().map(|load| &mut load.task)).await;
         let Load { resource, backlog, .. } = self.running.swap_remove(index);
         match outcome.unwrap_or(Outcome::Failed) {
@@ -156,12 +159,14 @@ async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since
     if resource.is_loaded() {
         return Outcome::Listed(values, revision);
     }
+
     let objects = values.len();
     let install = || resource.install(values, revision);
     match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread if objects > INDEXED_ON_WORKER_MAX => tokio::task::block_in_place(install),
         _ => install(),
     }
+
     tracing::debug!(prefix, objects, revision, "loaded a resource");
     Outcome::Installed
 }
@@ -188,6 +193,7 @@ async fn list(reader: &Reader, range: v1::RangeRequest, resource: &Resource, sin
     if is_disabled || (resource.is_uncached() && !fits_again(reader, resource).await?) {
         return Err(LoadError::TooLarge);
     }
+
     let mut listing = Listing::default();
     let fits = |store: &StoreInner, bytes| store.has_room_to_load(resource, bytes);
     reader

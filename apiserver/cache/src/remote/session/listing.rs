@@ -96,6 +96,7 @@ impl Reader {
                 .map(|resource| (resource.spec().prefix.clone(), resource.clone()))
                 .collect(),
         );
+
         let chunks = stream::iter(ranges).flat_map_unordered(CONCURRENT_RANGES, |range| self.chunks(range));
         let mut parts = decode_concurrently(chunks.boxed(), |chunk| self.clone().decode(chunk, by_prefix.clone()));
         while let Some(part) = parts.try_next().await? {
@@ -175,10 +176,12 @@ impl Reader {
             restored_at: find(&self.keyspace.restored_key).map_or(0, |kv| kv.mod_revision),
             ..Listing::default()
         };
+
         self.keyspace.map_kvs(&mut chunk.kvs);
         if let Some(store) = self.store.upgrade() {
             store.context.prepare_kvs(&chunk.kvs, KEY_TIMEOUT).await;
         }
+
         for kvs in chunk.kvs.chunk_by(|a, b| resource_prefix(&a.key) == resource_prefix(&b.key)) {
             let Some(resource) = resource_prefix(&kvs[0].key).and_then(|prefix| resources.get(prefix)) else {
                 continue;
@@ -212,6 +215,7 @@ fn decode_concurrently<'a, F: Future<Output = Listing> + Send + 'static>(
             .acquire_many_owned(weight.min(limit) as u32)
             .map(|permit| Ok((chunk, permit)))
     });
+
     let tasks = admitted.map_ok(move |(chunk, permit)| {
         let task = tokio::spawn(decode(chunk).inspect(move |_| drop(permit)));
         task.map_err(|error| Status::internal(error.to_string()))
@@ -231,6 +235,7 @@ impl Listing {
         self.bytes += part.bytes;
         self.is_incomplete |= part.is_incomplete;
         self.restored_at = self.restored_at.max(part.restored_at);
+
         for (prefix, values) in part.values {
             self.values.entry(prefix).or_default().extend(values);
         }

@@ -24,6 +24,7 @@ impl Session {
         if !self.writer.is_suspended() {
             return Ok(());
         }
+
         let request = v1::RangeRequest {
             start: self.keyspace.incomplete_key.clone(),
             ..v1::RangeRequest::default()
@@ -59,12 +60,14 @@ impl Session {
         if listing.is_incomplete {
             return Err(self.suspend());
         }
+
         let Listing { revision, history, restored_at, .. } = listing;
         // A member of the previous release does not check positions.
         if revision < self.revision() {
             let message = format!("the member is at revision {revision}, behind this front-end's {}", self.revision());
             return Err(SessionEnd::OtherHistory(message));
         }
+
         let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
         // Continue tokens from before a restore expire before the objects are replaced.
         store.context.progress.compact(history.first_revision.max(restored_at));
@@ -73,6 +76,7 @@ impl Session {
         for resource in resources {
             resource.replace(listing.take(&resource), revision);
         }
+
         store
             .resources()
             .iter()
@@ -83,6 +87,7 @@ impl Session {
             self.writer.fail_pending();
             self.fences.fail_waiting();
         }
+
         self.position.reset(history, revision, listing.newest.as_ref());
         self.loaded = true;
         self.writer.resume();
@@ -104,6 +109,7 @@ impl Session {
         loop {
             let mut resources = self.store.upgrade().ok_or(SessionEnd::Dropped)?.resources();
             let total = resources.len();
+
             // The others are loaded in the background, if at all.
             resources.retain(|resource| resource.is_cached() || self.is_needed_at_once(resource));
             match self.list(&reader, &resources, resources.len() == total, position.clone()).await {
@@ -139,6 +145,7 @@ impl Session {
         let first = v1::RangeRequest { linearizable: true, position, ..first };
         let mut listing = Listing::default();
         reader.read(vec![first], resources, &mut listing, fits).await?;
+
         // A store at revision 0 is empty, and a request for that revision would get the current one.
         if !is_everything && listing.revision > 0 {
             let ranges = self.ranges(resources, listing.revision, Some(start_of(listing.history)));

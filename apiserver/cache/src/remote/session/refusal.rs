@@ -24,6 +24,7 @@ impl Session {
         let (SessionEnd::Status(status), Some(own)) = (&end, self.position.history()) else {
             return Err(end);
         };
+
         if is_rolled_back(status) {
             self.leave_service()?;
             return Err(SessionEnd::OtherHistory(format!(
@@ -32,6 +33,7 @@ impl Session {
                 status.message()
             )));
         }
+
         match refusing_history(status) {
             Some(other) => self.follow_successor(url, own, other).await,
             None => Err(end),
@@ -65,6 +67,7 @@ impl Session {
                  right members, or restart this front-end to accept that history"
             )));
         }
+
         let channel = self.members.channel(url).await?;
         let mut client = read_client(channel, &self.contact);
         if self.lineage.is_predecessor(&other) {
@@ -73,6 +76,7 @@ impl Session {
             let position = Position { revision: self.revision(), ..start_of(other) };
             return self.load(&mut client, Some(position)).await;
         }
+
         tracing::warn!(%url, "the store has replaced {own} with {other}; reloading the caches and ending all watches");
         self.load(&mut client, Some(start_of(other))).await?;
         self.lineage.record_predecessor(own);

@@ -52,6 +52,7 @@ impl Route {
         {
             self.rotation.pause(members).await;
         }
+
         match self.entrance(members) {
             Some(url) => self.rotation.choose(members, url),
             None => self.rotation.next(members).await,
@@ -82,9 +83,11 @@ impl Route {
         if members.entrance().as_deref() != Some(url) {
             return;
         }
+
         if has_worked {
             self.detour = DETOUR_MIN;
         }
+
         self.failure.take_if(|failure| failure.url != url);
         let now = Instant::now();
         let leader = members.leader().borrow().clone();

@@ -39,6 +39,7 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
     let mut route = Route::new();
     // The last member that failed during this outage, and why.
     let mut broken: Option<(String, String)> = None;
+
     loop {
         wait_for_work(&writer, &members).await;
         let url = route.next(&members).await;
@@ -48,6 +49,7 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
             url: &url,
             has_worked: false,
         };
+
         let end = tokio::select! {
             biased;
             end = attempt.run() => end,
@@ -55,11 +57,13 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
             () = detour_ends(&writer, &members, &url, route.detour) => StreamEnd::Returned,
         };
         broken.take_if(|_| attempt.has_worked);
+
         let is_referred = match &end {
             StreamEnd::NotLeader { leader, .. } => !leader.client_urls.is_empty(),
             end => matches!(end, StreamEnd::Superseded),
         };
         route.record_end(&members, &url, attempt.has_worked, is_referred);
+
         match end {
             StreamEnd::Moved => writer.close("the session has moved to another member", true),
             StreamEnd::Returned => {
@@ -77,6 +81,7 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
                 if broken.is_none() {
                     tracing::warn!(%url, reason = %reason, "store write stream lost; reconnecting and resending pending transactions");
                 }
+
                 writer.close(&reason, true);
                 members.clear_leader_hint(&url);
                 members.discard(&url);
@@ -153,6 +158,7 @@ impl Attempt<'_> {
         if response.metadata().contains_key(FORWARD_KEY) {
             return self.receive(response.into_inner(), false).await;
         }
+
         members
             .unless_superseded(url, self.receive(response.into_inner(), true))
             .await
@@ -170,6 +176,7 @@ impl Attempt<'_> {
         if self.members.entrance().as_deref() == Some(self.url) {
             request.metadata_mut().insert(FORWARD_KEY, MetadataValue::from(1));
         }
+
         let mut client = StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         client
             .write(request)
@@ -188,6 +195,7 @@ impl Attempt<'_> {
                     continue;
                 }
             };
+
             let v1::WriteResponse { results, not_leader, history, reason } = match message {
                 Ok(Some(response)) => response,
                 Ok(None) => return StreamEnd::Broken("the leader closed the stream".to_owned()),
@@ -201,6 +209,7 @@ impl Attempt<'_> {
                     self.members.confirm_leader_url(self.url);
                 }
             }
+
             if let Some(leader) = not_leader {
                 // A member of another cluster names that cluster's leader.
                 let is_foreign = self.writer.position.conflicts_with(history);

@@ -44,6 +44,7 @@ fn work_that_costs_nothing_in_cel_go_is_charged() {
     ] {
         assert_eq!(evaluate(&source, &object, &Schema::dynamic(), 20_000), Err(Error::OverBudget), "{source}");
     }
+
     let error = evaluate(&format!("{{}}[{shared}]"), &object, &Schema::dynamic(), 20_000)
         .unwrap_err()
         .to_string();
@@ -59,6 +60,7 @@ fn large_sets_and_maps_take_linear_work() {
     let keys = || 0..10_000;
     let object = json!({"set": keys().collect::<Vec<_>>(), "map": keys().map(|k| json!({"k": k})).collect::<Vec<_>>()});
     let constants: Vec<String> = (0..300).map(|n| n.to_string()).collect();
+
     for source in [
         "self.set == self.set.reverse() && self.set + self.set == self.set".to_owned(),
         "self.map == self.map.reverse() && self.map + self.map == self.map".to_owned(),
@@ -131,6 +133,7 @@ fn the_deepest_expressions_fit_the_stack() {
         ("false ? self : ", ""),
         (wide.as_str(), ")"),
     ];
+
     let macros = [("[1].all(x, ", ")"), ("[1].map(x, true, ", ")"), ("optional.of(1).optMap(x, ", ")"), ("[0][", "]")];
     for (open, close) in forms.into_iter().chain(macros) {
         let source = |depth: usize, core: &str| format!("{}{core}{}", open.repeat(depth), close.repeat(depth));
@@ -140,6 +143,7 @@ fn the_deepest_expressions_fit_the_stack() {
         assert!(Program::parse(&source(deepest.min(80), "#")).is_err());
         assert!(Rule::check(&source(deepest, "undeclared"), &schema, false).is_err());
         assert!(open == "[0][" || Rule::check(&source(deepest, "self"), &schema, false).is_ok(), "{open}");
+
         // A variable is evaluated on top of the expression that reads it.
         let variables = [("v".to_owned(), Program::parse(&source(deepest, "true")).unwrap())];
         let reader = Program::parse(&source(deepest / 3, "variables.v")).unwrap();

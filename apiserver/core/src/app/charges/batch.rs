@@ -49,12 +49,14 @@ impl Batch {
         let Ok(changes) = write.charge.apply(&self.shared.values) else {
             return Added::Refused(write);
         };
+
         let compares: Vec<_> = write
             .compares
             .iter()
             .filter(|new| !self.compares.contains(new))
             .cloned()
             .collect();
+
         let charged = self.originals.len() + changes.iter().filter(|(i, _)| !self.originals.contains_key(i)).count();
         let bytes = self.bytes + write.ops.iter().map(Message::encoded_len).sum::<usize>();
         let entries = charged + (self.compares.len() + compares.len()).max(self.keys.len() + write.ops.len());
@@ -63,10 +65,12 @@ impl Batch {
         if self.writes.first().is_some_and(must_end) {
             return Added::NoRoom(write);
         }
+
         for (index, value) in changes {
             let before = std::mem::replace(&mut self.shared.values[index], value);
             self.originals.entry(index).or_insert(before);
         }
+
         self.bytes = bytes;
         self.compares.extend(compares);
         self.keys.extend(write.keys().cloned());
@@ -95,6 +99,7 @@ impl Batch {
         for (write, revision) in self.writes.into_iter().rev().zip(&mut revisions) {
             let _ = write.done.send(Ok(CommitOutcome::Committed(revision)));
         }
+
         let written = |(index, revision): (&usize, u64)| {
             (self.shared.versions[*index].0.clone(), (revision, self.shared.values[*index].take()))
         };

@@ -63,12 +63,14 @@ impl Queue {
                 self.commit_batch().await;
                 continue;
             }
+
             // The next queue will know only what the caches show.
             tokio::select! {
                 Some(write) = self.arrivals.recv() => self.waiting.push_back(write),
                 _ = self.store.wait_for_revision(self.committed.0, Instant::now() + CACHE_WAIT_MAX) => {}
             }
             self.expected = Some(0);
+
             let mut queues = self.queues.queues.lock();
             if self.waiting.is_empty() && self.arrivals.is_empty() {
                 queues.remove(&self.prefix);
@@ -94,6 +96,7 @@ impl Queue {
             if pause < PAUSE_MIN {
                 return;
             }
+
             let Ok(Some(write)) = timeout_at(end.min(Instant::now() + pause), self.arrivals.recv()).await else {
                 return;
             };
@@ -107,10 +110,12 @@ impl Queue {
         // Refused writes return to their requests when the outcome on which the refusal rests is known.
         let (mut batch, _refused) = self.next_batch(if has_own_revisions { usize::MAX } else { 1 });
         self.expected = None;
+
         let deadline = batch.writes.iter().map(|write| write.deadline).max();
         let Some((txn, deadline)) = batch.transaction().zip(deadline) else {
             return;
         };
+
         let started = Instant::now();
         let was_full = !self.waiting.is_empty();
         match self.store.commit(txn, deadline).await {
@@ -135,6 +140,7 @@ impl Queue {
         if self.store.revision() >= self.committed.0 {
             self.committed.1.clear();
         }
+
         let mut batch = Batch::new(shared);
         let mut refused = Vec::new();
         while batch.writes.len() < writes_max
@@ -182,6 +188,7 @@ impl Queue {
                 None => self.waiting.push_front(write),
             }
         }
+
         if let Some((key, current)) = shared_key.zip(current) {
             self.latest.insert(key, (current.revision(), current.value()));
         } else if !self.waiting.is_empty() {
@@ -209,6 +216,7 @@ impl Queue {
             }
             _ => {}
         }
+
         for write in writes {
             let _ = write.done.send(Err(error.clone()));
         }

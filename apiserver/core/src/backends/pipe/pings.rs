@@ -61,6 +61,7 @@ impl HeldPings {
         if input.len() > HELD_BYTES_MAX || !self.protocol.is_some_and(|protocol| protocol.are_pings(&input)) {
             return Some(input);
         }
+
         self.bytes = input.to_vec();
         None
     }

@@ -17,6 +17,7 @@ pub fn collapse_owners(object: &mut Value, schema: &Schema, release: Release) {
     {
         return;
     }
+
     let mut entries = take_managed_fields(object);
     let pointer = format!("/fieldsV1/f:status/f:{}", LIST.as_str());
     for entry in entries.as_mut().and_then(Value::as_array_mut).into_iter().flatten() {

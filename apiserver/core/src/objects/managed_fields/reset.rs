@@ -54,6 +54,7 @@ pub fn reset_fields(kind: &Kind, subresource: &str, features: Features) -> Reset
     if kind.is_unstructured() && subresource == "status" && resets_metadata {
         return ResetFields::Fields(&[SPEC, METADATA]);
     }
+
     let earlier = EARLIER_EXCEPTIONS.iter().filter(|_| !resets_metadata);
     let exception = earlier.chain(EXCEPTIONS).find(|(group, plural, sub, _)| {
         *group == descriptor.group && *plural == descriptor.plural && *sub == subresource

@@ -61,6 +61,7 @@ impl Pool {
                 output
             }
         });
+
         let result = match scheduled.as_mut().now_or_never() {
             Some(run) => spawn_blocking(run).await,
             // The job waits in a task of its own. The caller may be a loopback request inside a task that needs a thread
@@ -69,6 +70,7 @@ impl Pool {
                 .await
                 .flatten(),
         };
+
         match result.map_err(|error| error.try_into_panic()) {
             Ok(output) => output,
             Err(Ok(panic)) => std::panic::resume_unwind(panic),
@@ -83,6 +85,7 @@ impl Pool {
         let (sender, receiver) = oneshot::channel();
         let mut state = self.0.lock();
         let start = state.now_nanos.max(finish);
+
         if state.free == 0 {
             state.arrivals += 1;
             let position = (start, state.arrivals);
@@ -137,6 +140,7 @@ mod tests {
         drop(running);
         let running = light.try_recv().unwrap();
         assert!(heavy.try_recv().is_err());
+
         drop(running);
         drop(heavy.try_recv().unwrap());
         assert_eq!(pool.0.lock().free, 1);

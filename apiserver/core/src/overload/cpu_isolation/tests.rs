@@ -42,6 +42,7 @@ async fn only_a_user_with_long_polls_leaves_the_worker_and_only_for_a_while() {
     executor.accounts[executor.account_for("heavy").0].record_poll(Duration::from_secs(1));
     assert!(!runs_on_worker(&executor, "heavy").await);
     assert!(runs_on_worker(&executor, &user_with_other_account(&executor, "heavy")).await);
+
     while executor.accounts[executor.account_for("heavy").0].is_heavy() {
         runs_on_worker(&executor, "heavy").await;
     }
@@ -70,6 +71,7 @@ async fn large_inputs_stay_on_the_worker_only_within_the_tolerance() {
             thread::current().id() == worker
         })
     });
+
     let on_worker = futures_util::future::join_all(requests)
         .await
         .into_iter()
@@ -107,11 +109,13 @@ async fn a_loop_moves_to_the_pool_and_stops_when_its_client_leaves() {
         while thread::current().id() == worker {
             checkpoint().await;
         }
+
         moved.send(()).unwrap();
         loop {
             checkpoint().await;
         }
     }));
+
     has_moved.await.unwrap();
     client.abort();
     assert!(dropped.await.is_err());
@@ -133,10 +137,12 @@ async fn one_user_cannot_take_all_threads_even_by_cancelling() {
     let executor = executor();
     let (started, mut starts) = tokio::sync::mpsc::unbounded_channel();
     let mut releases = Vec::new();
+
     for number in 0..8 {
         let started = started.clone();
         let (release, released) = mpsc::channel::<()>();
         releases.push(release);
+
         let client = tokio::spawn(request(executor.clone(), "flood", async move {
             offload().await;
             started.send(()).unwrap();
@@ -147,9 +153,11 @@ async fn one_user_cannot_take_all_threads_even_by_cancelling() {
             client.abort();
         }
     }
+
     let other = tokio::spawn(request(executor.clone(), user_with_other_account(&executor, "flood"), offload()));
     other.await.unwrap();
     assert!(starts.is_empty());
+
     drop(releases);
     for _ in 2..8 {
         starts.recv().await;

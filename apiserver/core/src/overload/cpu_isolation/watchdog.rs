@@ -72,6 +72,7 @@ mod tests {
         let _watchdog = Watchdog::start(runtime.handle().clone(), move |delay| _ = report.send(delay)).unwrap();
         runtime.spawn(async move { released.recv() });
         assert!(delays.iter().take(1000).any(|delay| delay > 3 * INTERVAL));
+
         drop(release);
         assert!(delays.iter().take(1000).any(|delay| delay.is_zero()));
     }
@@ -85,11 +86,13 @@ mod tests {
         let runtime = runtime.unwrap();
         let _watchdog = Watchdog::start(runtime.handle().clone(), drop).unwrap();
         let (fired, wait) = mpsc::channel();
+
         // The first timer wakes only the worker that drives the timers, and that worker then blocks.
         let stuck = runtime.spawn(async move {
             tokio::time::sleep(INTERVAL).await;
             wait.recv_timeout(Duration::from_secs(60))
         });
+
         runtime.spawn(async move {
             tokio::time::sleep(4 * INTERVAL).await;
             fired.send(())

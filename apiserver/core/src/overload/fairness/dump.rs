@@ -42,6 +42,7 @@ impl Describe for RequestDetail {
             ("", version) => version.to_owned(),
             (group, version) => format!("{group}/{version}"),
         };
+
         RequestDetails {
             user: self.user.name.clone(),
             verb: info.verb.to_string(),

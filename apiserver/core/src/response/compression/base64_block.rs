@@ -42,6 +42,7 @@ fn encode(input: &[u8], buffer: &mut [u8]) -> Option<usize> {
     let bytes_max = buffer.len() - FRAMING_BYTES_MAX;
     let mut out = BitWriter::new(buffer);
     write_header(codes, &[Code::new(0, 1)], &mut out);
+
     let (groups, _) = input.as_chunks().0.as_chunks();
     for &[a, b, c, d] in groups {
         // Most groups have only short codes, which need no shifts by a varying distance.
@@ -53,6 +54,7 @@ fn encode(input: &[u8], buffer: &mut [u8]) -> Option<usize> {
             return None;
         }
     }
+
     input[size_of_val(groups)..]
         .iter()
         .for_each(|byte| out.write(codes[usize::from(*byte)]));
@@ -65,6 +67,7 @@ pub fn is_random_base64(input: &[u8]) -> bool {
     let Some(sample) = input[input.len() / 2..].first_chunk::<SAMPLE_BYTES>() else {
         return false;
     };
+
     let share =
         |is_counted: fn(&u8) -> bool| 100 * sample.iter().filter(|byte| is_counted(byte)).count() / SAMPLE_BYTES;
     let searched = &input[input.len().saturating_sub(SEARCHED_BYTES)..];

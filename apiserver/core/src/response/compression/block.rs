@@ -87,6 +87,7 @@ impl Block {
         if self.memory_bytes() == 0 {
             return;
         }
+
         let (literal_counts, distance_counts) = self.count_symbols();
         let literal_codes = huffman::codes(literal_counts);
         let distance_codes = huffman::codes(distance_counts);
@@ -95,6 +96,7 @@ impl Block {
             .sum();
         let start = output.len();
         output.resize(start + literal_bits as usize / 8 + MATCH_BYTES_MAX * self.matches.len() + FRAMING_BYTES_MAX, 0);
+
         let len = self.encode(&literal_codes, &distance_codes, BitWriter::new(&mut output[start..]));
         output.truncate(start + len);
         self.literals.clear();
@@ -109,6 +111,7 @@ impl Block {
             literals[usize::from(length.index)] += 1;
             distances[usize::from(distance.index)] += 1;
         }
+
         literals[END_OF_BLOCK] = 1;
         (literals, distances)
     }
@@ -121,6 +124,7 @@ impl Block {
             out.write(length.code(literal_codes).then(distance.code(distance_codes)));
             written = position as usize;
         }
+
         write_literals(&self.literals[written..], literal_codes, &mut out);
         write_end(literal_codes, out)
     }
@@ -131,6 +135,7 @@ pub fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut B
     // Dynamic codes, and the size of each alphabet: literals, distances, and the lengths of their codes.
     let sizes = Code::new(literal_codes.len() as u32 - 257, 5).then(Code::new(distance_codes.len() as u32 - 1, 5));
     out.write(Code::new(0b100, 3).then(sizes).then(Code::new(15, 4)));
+
     // The three repetitions are not used, and the 16 lengths have four bits each.
     (0..19).for_each(|position| out.write(Code::new(if position < 3 { 0 } else { 4 }, 3)));
     for code in literal_codes.iter().chain(distance_codes) {

@@ -37,6 +37,7 @@ impl Encoder {
                 return self.matcher.reset();
             }
         }
+
         self.matcher.parse(input, &mut self.block);
         if self.block.memory_bytes() >= BLOCK_BYTES {
             self.block.flush(&mut self.output);
@@ -69,6 +70,7 @@ mod tests {
             encoder.write(part);
             expected.extend_from_slice(part);
         }
+
         let compressed = encoder.finish();
         flate2::read::GzDecoder::new(&*compressed).read_to_end(&mut restored).unwrap();
         assert!(restored == expected);
@@ -112,6 +114,7 @@ mod tests {
         for len in 0..600 {
             round_trip([&*vec![b'a'; len]]);
         }
+
         let random = &mut StdRng::seed_from_u64(3);
         for period in [32_767, 32_768, 32_769, 65_536] {
             let part = [noise(random, 1000), vec![0; period - 1000]].concat();
@@ -138,6 +141,7 @@ mod tests {
             (base64_block::is_random_base64(input) && base64_block::append(input, &mut block)).then_some(block)
         };
         assert!(encode(text.as_bytes()).unwrap().len() < noise.len() + noise.len() / 40);
+
         let hex: String = noise.iter().map(|byte| format!("{byte:02x}")).collect();
         let half_binary = [&noise[..15_000], &text.as_bytes()[..17_000]].concat();
         for other in [text[..2000].repeat(16).as_bytes(), hex.as_bytes(), &noise, &half_binary] {

@@ -38,6 +38,7 @@ impl Matcher {
         self.make_room(input.len());
         let mut parsed = self.window.len();
         self.window.extend_from_slice(input);
+
         while let Some((found, distance)) = self.find_match(parsed) {
             let window = &self.window;
             let preceding = (parsed.max(distance)..found)
@@ -71,6 +72,7 @@ impl Matcher {
         let window = &*self.window;
         let mut at = start;
         let mut misses = 0;
+
         loop {
             let wanted = prefix(window, at)?;
             let position = self.offset.wrapping_add(at as u16);
@@ -80,6 +82,7 @@ impl Matcher {
                     return Some((at, distance));
                 }
             }
+
             misses += 1;
             at += 1 + misses / MISSES_PER_STEP;
         }

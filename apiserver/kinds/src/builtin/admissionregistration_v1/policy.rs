@@ -149,6 +149,7 @@ fn format_go_selector(selector: &LabelSelector) -> String {
         .iter()
         .map(|(key, value)| format!("{key}: {value},"))
         .collect();
+
     let mut expressions = String::new();
     for expression in selector.match_expressions() {
         let values: Vec<&str> = expression.values().iter().collect();
@@ -160,6 +161,7 @@ fn format_go_selector(selector: &LabelSelector) -> String {
             values.join(" ")
         );
     }
+
     format!(
         "&LabelSelector{{MatchLabels:map[string]string{{{labels}}},\
          MatchExpressions:[]LabelSelectorRequirement{{{expressions}}},}}"

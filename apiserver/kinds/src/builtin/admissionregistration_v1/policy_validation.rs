@@ -36,10 +36,12 @@ pub fn validate_policy(policy: &Policy, old: Option<&Policy>) -> Errors {
     let spec = policy.spec();
     let path = Path::SPEC;
     optional_one_of(spec, PolicySpec::FAILURE_POLICY, &FAILURE_POLICIES, &path, &mut errors);
+
     let has_params = spec.param_kind().is_object();
     if has_params {
         validate_param_kind(spec.param_kind(), &path.child(PolicySpec::PARAM_KIND), &mut errors);
     }
+
     if spec.match_constraints().is_object() {
         let constraints = spec.match_constraints();
         let path = path.child(PolicySpec::MATCH_CONSTRAINTS);
@@ -53,6 +55,7 @@ pub fn validate_policy(policy: &Policy, old: Option<&Policy>) -> Errors {
     } else {
         errors.push(FieldError::required(path.child(PolicySpec::MATCH_CONSTRAINTS), ""));
     }
+
     // Stored conditions may have been written by a release with other CEL libraries.
     let is_stored = |key: Name| old.is_some_and(|old| equal_field(spec, old.spec(), key));
     if !is_stored(PolicySpec::MATCH_CONDITIONS) || !is_stored(PolicySpec::PARAM_KIND) {
@@ -74,6 +77,7 @@ pub fn validate_policy(policy: &Policy, old: Option<&Policy>) -> Errors {
         variables: declared,
         ..Scope::default()
     };
+
     if mutating {
         validate_mutations(
             MutatingSpec::of(spec).mutations(),
@@ -99,6 +103,7 @@ pub fn validate_status(policy: &Policy, context: &Context) -> Errors {
         required(warning, ExpressionWarning::WARNING, &path, &mut errors);
         validate_field_ref(warning.field_ref().trim(), path.child(ExpressionWarning::FIELD_REF), &mut errors);
     }
+
     crate::conditions::validate(
         status.conditions(),
         &path.child(ValidatingAdmissionPolicyStatus::CONDITIONS),
@@ -122,6 +127,7 @@ fn validate_param_kind(kind: &ParamKind, path: &Path, errors: &mut Errors) {
     let api_version = kind.api_version();
     let field_path = path.child(ParamKind::API_VERSION);
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+
     if api_version.is_empty() {
         errors.push(FieldError::required(field_path, ""));
     } else if version.contains('/') {
@@ -131,18 +137,21 @@ fn validate_param_kind(kind: &ParamKind, path: &Path, errors: &mut Errors) {
         if !group.is_empty() {
             invalid_joined(field_path, group, names::validate_dns1123_subdomain(group), errors);
         }
+
         if version.is_empty() {
             errors.push(FieldError::invalid(field_path, &api_version.into(), "version must be specified"));
         } else {
             invalid_joined(field_path, version, names::validate_dns1035_label(version), errors);
         }
     }
+
     let name = kind.kind();
     let field_path = path.child(ParamKind::KIND);
     if name.is_empty() {
         errors.push(FieldError::required(field_path, ""));
         return;
     }
+
     let messages = names::validate_dns1035_label(&name.to_lowercase());
     if !messages.is_empty() {
         let detail = format!("may have mixed case, but should otherwise match: {}", messages.join(","));
@@ -162,6 +171,7 @@ fn validate_match_resources(resources: &MatchResources, path: &Path, errors: &mu
             errors.push(FieldError::required(path.child(key), ""));
         }
     }
+
     for (key, rules) in
         [("resourceRules", resources.resource_rules()), ("excludeResourceRules", resources.exclude_resource_rules())]
     {
@@ -201,6 +211,7 @@ fn validate_variables(list: Items<&Variable>, names: &[&str], path: &Path, error
             let detail = "must be a valid CEL identifier";
             errors.push(FieldError::invalid(path.child(Variable::NAME), &name.into(), detail));
         }
+
         let scope = Scope {
             names,
             typed: variables::typed(true),
@@ -239,6 +250,7 @@ fn is_cel_identifier(name: &str) -> bool {
         "var",
         "void",
     ];
+
     let mut chars = name.chars();
     chars.next().is_some_and(|c| c.is_ascii_alphabetic() || c == '_')
         && chars.all(|c| c.is_ascii_alphanumeric() || c == '_')
@@ -266,16 +278,19 @@ fn validate_validations_and_annotations(policy: &Policy, scope: &Scope, path: &P
         errors.push(FieldError::required(path.child(PolicySpec::AUDIT_ANNOTATIONS), detail));
         return;
     }
+
     let list = path.child(PolicySpec::VALIDATIONS);
     for (i, validation) in validations.iter().enumerate() {
         self::validate_validation(validation, scope, &list.index(i), errors);
     }
+
     let list = path.child(PolicySpec::AUDIT_ANNOTATIONS);
     if annotations.len() > ANNOTATIONS_MAX {
         let rendered = internal::render_list("AuditAnnotation", spec.audit_annotations().raw());
         let detail = format!("must not have more than {ANNOTATIONS_MAX} auditAnnotations");
         errors.push(FieldError::invalid_rendered(list, &rendered, &detail));
     }
+
     let mut seen = HashSet::new();
     for (i, annotation) in annotations.iter().enumerate() {
         let path = list.index(i);
@@ -287,6 +302,7 @@ fn validate_validations_and_annotations(policy: &Policy, scope: &Scope, path: &P
             path.child(AuditAnnotation::VALUE_EXPRESSION),
             errors,
         );
+
         if !seen.insert(key) {
             errors.push(FieldError::duplicate(path.child(AuditAnnotation::KEY), &key.into()));
         }
@@ -331,6 +347,7 @@ fn validate_validation(validation: &Validation, scope: &Scope, path: &Path, erro
             errors,
         );
     }
+
     let message = validation.message();
     let msg = match message.trim() {
         "" if !message.is_empty() => Some("must be non-empty if specified"),
@@ -352,6 +369,7 @@ fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors
     if list.is_empty() {
         errors.push(FieldError::required(path, "mutations must contain at least one item"));
     }
+
     for (i, mutation) in list.iter().enumerate() {
         let path = path.index(i);
         let patch_type = mutation.patch_type();
@@ -359,6 +377,7 @@ fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors
             required_one_of(mutation, Mutation::PATCH_TYPE, &PATCH_TYPES.map(|(name, _)| name), &path, errors);
             continue;
         };
+
         let patch = JSONPatch::of(&mutation[field]);
         let field_path = path.child(field);
         if patch.is_object() {
@@ -367,6 +386,7 @@ fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors
             } else {
                 Type::Object
             };
+
             match patch.expression().trim() {
                 "" => errors.push(FieldError::required(field_path.child(JSONPatch::EXPRESSION), "")),
                 source => {
@@ -382,6 +402,7 @@ fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors
         } else {
             errors.push(FieldError::required(field_path, &format!("must be specified when patchType is {patch_type}")));
         }
+
         for (_, other) in PATCH_TYPES.iter().filter(|(name, _)| *name != patch_type) {
             if mutation[other].is_object() {
                 let rendered = format!("{{{other}}}");
@@ -398,6 +419,7 @@ pub fn validate_binding(binding: &Binding, _: &Context) -> Errors {
     let spec = binding.spec();
     let path = Path::SPEC;
     let name = spec.policy_name();
+
     if name.is_empty() {
         errors.push(FieldError::required(path.child(ValidatingAdmissionPolicyBindingSpec::POLICY_NAME), ""));
     } else {
@@ -408,9 +430,11 @@ pub fn validate_binding(binding: &Binding, _: &Context) -> Errors {
             &mut errors,
         );
     }
+
     if spec.param_ref().is_object() {
         validate_param_ref(spec.param_ref(), &path.child(ValidatingAdmissionPolicyBindingSpec::PARAM_REF), &mut errors);
     }
+
     let resources = spec.match_resources();
     let field_path = path.child(ValidatingAdmissionPolicyBindingSpec::MATCH_RESOURCES);
     let validating = binding.kind() == "ValidatingAdmissionPolicyBinding";
@@ -420,6 +444,7 @@ pub fn validate_binding(binding: &Binding, _: &Context) -> Errors {
             rules::validate_mutating_operations(resources, &field_path, &mut errors);
         }
     }
+
     if validating {
         validate_validation_actions(
             spec.validation_actions(),
@@ -441,6 +466,7 @@ fn validate_param_ref(reference: &ParamRef, path: &Path, errors: &mut Errors) {
             errors.push(exclusive("name"));
         }
     }
+
     crate::label_selector::validate(reference.selector(), &path.child(ParamRef::SELECTOR), errors);
     match (name.is_empty(), selector) {
         (false, true) => errors.push(exclusive("selector")),
@@ -456,6 +482,7 @@ fn validate_validation_actions(actions: Items<&str>, path: &Path, errors: &mut E
     if actions.is_empty() {
         errors.push(FieldError::required(path, "at least one validation action is required"));
     }
+
     let mut seen = HashSet::new();
     for (i, action) in actions.iter().enumerate() {
         if !ACTIONS.contains(&action) {
@@ -465,6 +492,7 @@ fn validate_validation_actions(actions: Items<&str>, path: &Path, errors: &mut E
             errors.push(FieldError::duplicate(path.index(i), &action.into()));
         }
     }
+
     if actions.contains("Deny") && actions.contains("Warn") {
         let detail = "must not contain both Deny and Warn (repeating the same validation failure information in the \
                       API response and headers serves no purpose)";

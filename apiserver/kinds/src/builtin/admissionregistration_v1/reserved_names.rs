@@ -46,6 +46,7 @@ mod tests {
         for (name, reserved) in [("a.example.com", false), ("a.static.k8s.io", true)] {
             let object = json!({"metadata": {"name": name}});
             assert_eq!(warnings(&object).len(), usize::from(reserved), "{name}");
+
             for enabled in [false, true] {
                 let features =
                     Features::defaults(Release::LATEST).with(Gate::ManifestBasedAdmissionControlConfig, enabled);

@@ -24,12 +24,14 @@ pub fn validate_rule_with_operations(rule: &RuleWithOperations, path: &Path, err
     if operations.is_empty() {
         errors.push(FieldError::required(field_path, ""));
     }
+
     validate_wildcard_is_alone(operations, "operations", &field_path, errors);
     for (i, operation) in operations.iter().enumerate() {
         if !OPERATIONS.contains(&operation) {
             errors.push(FieldError::not_supported(field_path.index(i), &operation.into(), &OPERATIONS));
         }
     }
+
     for (key, list, noun) in
         [("apiGroups", rule.api_groups(), "API groups"), ("apiVersions", rule.api_versions(), "API versions")]
     {
@@ -39,6 +41,7 @@ pub fn validate_rule_with_operations(rule: &RuleWithOperations, path: &Path, err
         }
         validate_wildcard_is_alone(list, noun, &field_path, errors);
     }
+
     let versions = path.child(RuleWithOperations::API_VERSIONS);
     for (i, _) in rule.api_versions().iter().enumerate().filter(|(_, version)| version.is_empty()) {
         errors.push(FieldError::required(versions.index(i), ""));
@@ -70,6 +73,7 @@ fn validate_resources(list: Items<&str>, path: &Path, errors: &mut Errors) {
     if list.is_empty() {
         errors.push(FieldError::required(path, ""));
     }
+
     let (mut wildcard_subresources, mut wildcard_resources): (HashSet<&str>, HashSet<&str>) = Default::default();
     let mut has_plain_resource = false;
     for (i, name) in list.iter().enumerate() {
@@ -81,6 +85,7 @@ fn validate_resources(list: Items<&str>, path: &Path, errors: &mut Errors) {
             has_plain_resource = name != "*";
             continue;
         };
+
         for (covered, wildcard) in [
             (wildcard_subresources.contains(resource), format!("{resource}/*")),
             (wildcard_resources.contains(subresource), format!("*/{subresource}")),
@@ -90,6 +95,7 @@ fn validate_resources(list: Items<&str>, path: &Path, errors: &mut Errors) {
                 errors.push(FieldError::invalid(path.index(i), &name.into(), &detail));
             }
         }
+
         if subresource == "*" {
             wildcard_subresources.insert(resource);
         }
@@ -97,6 +103,7 @@ fn validate_resources(list: Items<&str>, path: &Path, errors: &mut Errors) {
             wildcard_resources.insert(subresource);
         }
     }
+
     if list.len() > 1 && list.contains("*/*") {
         let detail = "if '*/*' is present, must not specify other resources";
         errors.push(FieldError::invalid(path, list.raw(), detail));
@@ -120,11 +127,13 @@ pub fn validate_match_conditions(list: Items<&MatchCondition>, has_params: bool,
     if list.len() > CONDITIONS_MAX {
         errors.push(FieldError::too_many(path, list.len(), CONDITIONS_MAX));
     }
+
     let scope = Scope {
         names: variables::untyped(has_params),
         typed: variables::typed(true),
         ..Scope::default()
     };
+
     let mut seen = HashSet::new();
     for (i, condition) in list.iter().enumerate() {
         let path = path.index(i);
@@ -134,6 +143,7 @@ pub fn validate_match_conditions(list: Items<&MatchCondition>, has_params: bool,
                 validate_expression(source, &scope, &[Type::Bool], path.child(MatchCondition::EXPRESSION), errors);
             }
         }
+
         let name = condition.name();
         if name.is_empty() {
             errors.push(FieldError::required(path.child(MatchCondition::NAME), ""));

@@ -52,6 +52,7 @@ fn request_type() -> Type {
             ("extra", map_of(string_list())),
         ],
     );
+
     object_type(
         "kubernetes.AdmissionRequest",
         [
@@ -83,6 +84,7 @@ fn namespace_type() -> Type {
             ("reason", Type::String),
         ],
     );
+
     let metadata = object_type(
         "kubernetes.NamespaceMetadata",
         [
@@ -100,6 +102,7 @@ fn namespace_type() -> Type {
             ("finalizers", string_list()),
         ],
     );
+
     object_type(
         "kubernetes.Namespace",
         [

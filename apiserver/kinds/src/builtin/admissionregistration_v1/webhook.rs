@@ -47,6 +47,7 @@ fn review_warnings(configuration: &Configuration) -> Vec<String> {
     let reviews = authentication_v1::KINDS.iter().chain(authorization_v1::KINDS);
     let reviews = reviews.filter(|kind| kind.backend == Backend::Review);
     let mut warnings = Vec::new();
+
     for (i, webhook) in configuration.webhooks().iter().enumerate() {
         for (j, rule) in webhook.rules().iter().enumerate() {
             let groups = rule.api_groups();
@@ -99,6 +100,7 @@ fn default_webhook(webhook: &mut MutatingWebhook) {
     webhook.namespace_selector_mut().set_default(json!({}));
     webhook.object_selector_mut().set_default(json!({}));
     webhook.timeout_seconds_mut().set_default(10);
+
     if let Some(service) = webhook
         .client_config_mut()
         .existing()
@@ -130,11 +132,13 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
     let mut errors = Errors::new();
     let list = Path::root(Configuration::WEBHOOKS);
     let webhooks = config.webhooks();
+
     // Stored conditions may have been written by a release with other CEL libraries.
     let keeps_conditions = webhooks
         .iter()
         .map(MutatingWebhook::match_conditions)
         .eq(old.iter().map(MutatingWebhook::match_conditions));
+
     let mut seen = HashSet::new();
     for (i, webhook) in webhooks.iter().enumerate() {
         let path = list.index(i);
@@ -143,12 +147,14 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
             let list = path.child(MutatingWebhook::MATCH_CONDITIONS);
             rules::validate_match_conditions(webhook.match_conditions(), false, &list, &mut errors);
         }
+
         let versions = webhook.admission_review_versions();
         webhook_client::validate_review_versions(
             versions,
             &path.child(MutatingWebhook::ADMISSION_REVIEW_VERSIONS),
             &mut errors,
         );
+
         let name = webhook.name();
         if had_unique_names && !name.is_empty() && !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child(MutatingWebhook::NAME), &name.into()));
@@ -172,10 +178,12 @@ fn validate_webhook(
         let messages = kuorum_schema::names::validate_fully_qualified_name(name);
         crate::validators::invalid_each(path.child(MutatingWebhook::NAME), name, messages, errors);
     }
+
     let rules_path = path.child(MutatingWebhook::RULES);
     for (i, rule) in webhook.rules().iter().enumerate() {
         rules::validate_rule_with_operations(rule, &rules_path.index(i), errors);
     }
+
     optional_one_of(webhook, MutatingWebhook::FAILURE_POLICY, &["Fail", "Ignore"], path, errors);
     optional_one_of(webhook, MutatingWebhook::MATCH_POLICY, &["Equivalent", "Exact"], path, errors);
     if webhook.side_effects().is_none() {
@@ -184,6 +192,7 @@ fn validate_webhook(
     } else {
         optional_one_of(webhook, MutatingWebhook::SIDE_EFFECTS, side_effects, path, errors);
     }
+
     if let Some(seconds) = webhook.timeout_seconds().filter(|seconds| !(1..=30).contains(seconds)) {
         let detail = "the timeout value must be between 1 and 30 seconds";
         errors.push(FieldError::invalid(path.child(MutatingWebhook::TIMEOUT_SECONDS), &seconds.into(), detail));
@@ -191,6 +200,7 @@ fn validate_webhook(
     for key in [MutatingWebhook::NAMESPACE_SELECTOR, MutatingWebhook::OBJECT_SELECTOR] {
         label_selector::validate_with(LabelSelector::of(&webhook[key]), any_value, &path.child(key), errors);
     }
+
     optional_one_of(webhook, MutatingWebhook::REINVOCATION_POLICY, &["IfNeeded", "Never"], path, errors);
     webhook_client::validate(webhook.client_config(), &path.child(MutatingWebhook::CLIENT_CONFIG), errors);
 }

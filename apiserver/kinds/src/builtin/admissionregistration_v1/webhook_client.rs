@@ -34,12 +34,14 @@ fn validate_url(url: &str, path: Path, errors: &mut Errors) {
     if url.scheme != "https" {
         add_error(&url.scheme, &format!("'https' is the only allowed URL scheme{FORMAT_HINT}"));
     }
+
     if url.host.is_empty() {
         add_error("", &format!("host must be specified{FORMAT_HINT}"));
     }
     if let Some(user) = &url.user {
         add_error(user, "user information is not permitted in the URL");
     }
+
     if !url.fragment.is_empty() {
         add_error(&url.fragment, "fragments are not permitted in the URL");
     }
@@ -56,6 +58,7 @@ fn validate_service(service: &ServiceReference, path: &Path, errors: &mut Errors
             errors.push(FieldError::required(path.child(reported_field), ""));
         }
     }
+
     let port = service.port().unwrap_or(443);
     let messages = names::validate_port_number(port);
     if !messages.is_empty() {
@@ -69,6 +72,7 @@ fn validate_url_path(url: &str, path: Path, errors: &mut Errors) {
     if matches!(url, "" | "/") {
         return;
     }
+
     let mut add_error = |detail: &str| errors.push(FieldError::invalid(path, &url.into(), detail));
     if url == "//" {
         return add_error("segment[0] may not be empty");
@@ -76,6 +80,7 @@ fn validate_url_path(url: &str, path: Path, errors: &mut Errors) {
     if !url.starts_with('/') {
         add_error("must start with a '/'");
     }
+
     // kube-apiserver drops the first byte even if it is not a slash.
     let rest = String::from_utf8_lossy(&url.as_bytes()[1..]);
     let segments = rest.strip_suffix('/').unwrap_or(&rest);
@@ -99,6 +104,7 @@ pub fn validate_review_versions(versions: Items<&str>, path: &Path, errors: &mut
         errors.push(FieldError::required(path, &detail));
         return;
     }
+
     let mut seen = HashSet::new();
     for (i, version) in versions.iter().enumerate() {
         if !seen.insert(version) {
@@ -107,6 +113,7 @@ pub fn validate_review_versions(versions: Items<&str>, path: &Path, errors: &mut
             invalid_each(path.index(i), version, names::validate_dns1035_label(version), errors);
         }
     }
+
     if !versions.iter().any(|version| REVIEW_VERSIONS.contains(&version)) {
         let detail = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
         errors.push(FieldError::invalid(path, versions.raw(), &detail));

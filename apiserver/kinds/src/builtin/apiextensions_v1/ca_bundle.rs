@@ -10,6 +10,7 @@ pub fn no_certificate(bundle: &str) -> Option<&'static str> {
     if certificates().any(|block| is_signed(&block.bytes)) {
         return None;
     }
+
     Some(match (blocks.is_empty(), certificates().next()) {
         (true, _) => "unable to parse bytes as PEM block",
         (false, Some(_)) => "failed to parse certificate: x509: malformed certificate",

@@ -35,6 +35,7 @@ pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
         let source = rule.rule().trim();
         let message = rule.message();
         let invalid = |key: Name, detail: &str| FieldError::invalid(path.child(key), &rule[key], detail);
+
         if source.is_empty() {
             errors.push(FieldError::required(path.child(ValidationRule::RULE), "rule is not specified"));
         } else if !message.is_empty() && message.trim().is_empty() {
@@ -45,16 +46,19 @@ pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
             let detail = "message must be specified if rule contains line breaks";
             errors.push(FieldError::required(path.child(ValidationRule::MESSAGE), detail));
         }
+
         let expression = rule.message_expression();
         if !expression.is_empty() && expression.trim().is_empty() {
             let detail = "messageExpression must be non-empty if specified";
             errors.push(FieldError::required(path.child(ValidationRule::MESSAGE_EXPRESSION), detail));
         }
+
         if let Some(reason) = rule.reason()
             && !REASONS.contains(&reason)
         {
             errors.push(FieldError::not_supported(path.child(ValidationRule::REASON), &reason.into(), &REASONS));
         }
+
         let field = rule.field_path();
         if !field.is_empty() && field.trim().is_empty() {
             errors.push(invalid(ValidationRule::FIELD_PATH, "must be non-empty if specified"));
@@ -62,6 +66,7 @@ pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
         if field.contains(['\n', '\r']) {
             errors.push(invalid(ValidationRule::FIELD_PATH, "must not contain line breaks"));
         }
+
         if field_path::resolve(schema, field, Notation::DotsOrBrackets).is_err() && *is_convertible {
             errors.push(invalid(ValidationRule::FIELD_PATH, "must be a valid path"));
         }
@@ -79,6 +84,7 @@ pub fn validate(schema: &Props, features: Features, path: &Path, schema_errors: 
     } else {
         Schema::from_openapi
     };
+
     let mut checker = RuleChecker {
         derive_types,
         error_paths,
@@ -86,6 +92,7 @@ pub fn validate(schema: &Props, features: Features, path: &Path, schema_errors: 
         total: 0,
         expensive: Vec::new(),
     };
+
     checker.check_schema(
         schema,
         path,
@@ -96,10 +103,12 @@ pub fn validate(schema: &Props, features: Features, path: &Path, schema_errors: 
             types: Types::Underived,
         },
     );
+
     let RuleChecker { total, mut expensive, .. } = checker;
     if total <= SCHEMA_COST_MAX {
         return;
     }
+
     expensive.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
     for (_, path) in expensive.into_iter().take(REPORTED_MAX) {
         let detail = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
@@ -183,6 +192,7 @@ impl RuleChecker<'_> {
         if rules.is_empty() || self.has_errors_under(path) {
             return;
         }
+
         let list = path.child(RULES);
         match types {
             Types::Derived(types) => rules
@@ -209,6 +219,7 @@ impl RuleChecker<'_> {
             correlation: context.correlation.within(path, is_correlatable),
             types,
         };
+
         let element = || match types {
             Types::Derived(types) => types.inner().cloned().map_or(Types::Missing(NO_TYPE), Types::Derived),
             inherited => inherited.clone(),
@@ -216,6 +227,7 @@ impl RuleChecker<'_> {
         if let Some(additional) = subschema(schema.additional_properties()) {
             self.check_schema(additional, &path.child(Props::ADDITIONAL_PROPERTIES), &child(element(), true));
         }
+
         let properties = path.child(Props::PROPERTIES);
         let has_known_map_type = matches!(schema.x_kubernetes_map_type(), None | Some("granular" | "atomic"));
         for (name, property) in schema.properties().iter() {
@@ -228,6 +240,7 @@ impl RuleChecker<'_> {
             };
             self.check_schema(property, &properties.key(name), &child(types, has_known_map_type));
         }
+
         if let Some(item) = subschema(schema.items()) {
             let context = child(element(), schema.x_kubernetes_list_type() == Some("map"));
             self.check_schema(item, &path.child(Props::ITEMS), &context);
@@ -253,6 +266,7 @@ impl RuleChecker<'_> {
             |key: &str, detail: &str| FieldError::invalid_rendered(path.child(key), &format_rule(rule), detail);
         let source = rule.rule();
         let mut uses_old = false;
+
         match Rule::check(source, types, optional) {
             Err(compile_error) => self.errors.push(invalid("rule", &compile_error)),
             Ok(Rule { returns: Type::Bool, cost, uses_old_self: uses }) => {
@@ -262,6 +276,7 @@ impl RuleChecker<'_> {
             }
             Ok(_) => self.errors.push(invalid("rule", NOT_A_CONDITION)),
         }
+
         match (uses_old, &context.correlation) {
             (true, Correlation::Uncorrelatable(list)) => {
                 let detail =
@@ -294,6 +309,7 @@ impl RuleChecker<'_> {
         if source.is_empty() {
             return;
         }
+
         match Rule::check(source, types, optional) {
             Err(compile_error) => {
                 let compile_error = compile_error.trim_start_matches("program ");
@@ -311,6 +327,7 @@ impl RuleChecker<'_> {
             self.errors
                 .push(FieldError::forbidden(path, &cost_error_message(subject, cost, RULE_COST_MAX)));
         }
+
         self.total = self.total.saturating_add(cost);
         if cost >= REPORTED_COST_MIN {
             self.expensive.push((cost, path.to_string()));

@@ -79,6 +79,7 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     } else if !features.has(Change::CRD_NUMERIC_FORMATS) {
         descriptor.hooks.warnings = untyped!(EARLIER_HOOKS).warnings;
     }
+
     if features.has(Change::CRD_COLUMNS) {
         descriptor.hooks.table = untyped!(LATER_HOOKS).table;
     }
@@ -95,11 +96,13 @@ fn cells(crd: &Crd) -> Vec<Value> {
         .map(|version| format!("{}{}", version.name(), if version.storage() { "(storage)" } else { "" }))
         .collect();
     versions.sort_unstable();
+
     let established = crd
         .status()
         .conditions()
         .iter()
         .any(|c| c.r#type() == "Established" && c.status() == "True");
+
     vec![
         crd.metadata().name().into(),
         spec.scope().into(),
@@ -117,6 +120,7 @@ fn default(crd: &mut Crd) {
     if crd.status().stored_versions().is_empty() {
         add_stored_version(crd);
     }
+
     let spec = crd.spec_mut().or_insert();
     let names = spec.names_mut().or_insert();
     let kind = names.kind().to_owned();
@@ -124,6 +128,7 @@ fn default(crd: &mut Crd) {
         names.singular_mut().set_default(kind.to_lowercase());
         names.list_kind_mut().set_default(format!("{kind}List"));
     }
+
     // Only an absent `conversion` is defaulted. An empty one keeps its missing strategy.
     spec.conversion_mut()
         .set_default(object!(CustomResourceConversion { STRATEGY: "None" }));
@@ -132,6 +137,7 @@ fn default(crd: &mut Crd) {
     if !conversion.webhook().is_set() {
         conversion.webhook_mut().remove();
     }
+
     let client = conversion
         .webhook_mut()
         .existing()
@@ -201,6 +207,7 @@ fn add_stored_version(crd: &mut Crd) {
     let Some(storage) = crd.spec().versions().iter().find(|version| version.storage()) else {
         return;
     };
+
     let name = Value::from(storage.name());
     let mut stored = crd.status().stored_versions().as_slice().to_vec();
     if !stored.contains(&name) {
@@ -237,6 +244,7 @@ mod tests {
             default(Crd::of_mut(&mut old));
             let errors = validate::update(Crd::of(&old), Crd::of(&old), &Context::default());
             assert!(errors.is_empty(), "{errors:?}");
+
             let mut pruning = old.clone();
             pruning["spec"]["preserveUnknownFields"] = false.into();
             assert!(!validate::update(Crd::of(&pruning), Crd::of(&old), &Context::default()).is_empty(), "{schema}");
@@ -272,6 +280,7 @@ mod tests {
         let version = json!({"name": "v1", "storage": true, "schema": {"openAPIV3Schema": schema}});
         let mut preserving = defaulted(json!([version]));
         preserving["spec"]["preserveUnknownFields"] = true.into();
+
         let selectable = json!({"name": "v2", "selectableFields": [{"jsonPath": ".a"}]});
         for (crd, expected) in [
             (defaulted(json!([version, version])), "spec.versions spec.versions status.storedVersions"),

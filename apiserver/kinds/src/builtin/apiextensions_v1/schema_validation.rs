@@ -64,6 +64,7 @@ pub fn validate(schema: &Props, with_status: bool, features: Features, path: &Pa
     if schema.nullable() {
         errors.push(FieldError::forbidden(path.child(Props::NULLABLE), "nullable cannot be true at the root"));
     }
+
     let conversion_error = structural::conversion_error(schema);
     let mut schema_errors = if conversion_error.is_none() {
         structural::validate(schema, path)
@@ -73,6 +74,7 @@ pub fn validate(schema: &Props, with_status: bool, features: Features, path: &Pa
     if conversion_error.is_none() && schema_errors.is_empty() {
         defaults::validate(schema, features, path, &mut schema_errors);
     }
+
     let is_structural = conversion_error.is_none() && schema_errors.is_empty();
     errors.append(&mut schema_errors);
     validate_openapi_schema(schema, SchemaPosition::ROOT, path, &mut schema_errors);
@@ -80,6 +82,7 @@ pub fn validate(schema: &Props, with_status: bool, features: Features, path: &Pa
     if is_structural {
         cel_validation::validate(schema, features, path, &schema_errors, &mut cel_errors);
     }
+
     errors.append(&mut schema_errors);
     errors.append(&mut cel_errors);
     if let (Some(cause), true) = (conversion_error, errors.len() == error_count) {
@@ -129,6 +132,7 @@ pub fn validate_root_with_status(schema: &Props, path: &Path, errors: &mut Error
         errors.push(FieldError::invalid(path.child(Props::TYPE), &kind.into(), detail));
         return;
     }
+
     let allowed = |key: &Key| AT_ROOT_WITH_STATUS.iter().any(|(keyword, _)| key == keyword);
     let is_sent_empty = [
         Props::PATTERN_PROPERTIES,
@@ -142,6 +146,7 @@ pub fn validate_root_with_status(schema: &Props, path: &Path, errors: &mut Error
     ]
     .into_iter()
     .any(|key| !schema.as_sent(key).is_null());
+
     if is_sent_empty || schema.as_object().into_iter().flatten().any(|(key, _)| !allowed(key)) {
         let names = AT_ROOT_WITH_STATUS.map(|(_, name)| name).join(" ");
         let detail =
@@ -167,6 +172,7 @@ fn validate_openapi_schema(schema: &Props, position: SchemaPosition, path: &Path
             errors,
         );
     }
+
     let properties = path.child(Props::PROPERTIES);
     for (name, inner) in schema.properties().iter() {
         validate_openapi_schema(inner, position.property(schema, name), &properties.key(name), errors);
@@ -174,6 +180,7 @@ fn validate_openapi_schema(schema: &Props, position: SchemaPosition, path: &Path
     if schema.not().is_object() {
         validate_openapi_schema(schema.not(), child, &path.child(Props::NOT), errors);
     }
+
     for key in [Props::ALL_OF, Props::ONE_OF, Props::ANY_OF, Props::DEFINITIONS, Props::ITEMS, Props::DEPENDENCIES] {
         let list = path.child(key);
         match &schema[key] {
@@ -193,6 +200,7 @@ fn validate_openapi_schema(schema: &Props, position: SchemaPosition, path: &Path
             _ => {}
         }
     }
+
     if schema.x_kubernetes_preserve_unknown_fields() == Some(false) {
         errors.push(FieldError::invalid(path.child(PRESERVE), &false.into(), "must be true or undefined"));
     }
@@ -200,6 +208,7 @@ fn validate_openapi_schema(schema: &Props, position: SchemaPosition, path: &Path
         require_type(schema, "object", "must be object if x-kubernetes-map-type is specified", path, errors);
         one_of(schema, MAP_TYPE, &["atomic", "granular"], path, errors);
     }
+
     validate_list_type(schema, path, errors);
     cel_validation::validate_rule_fields(schema, path, errors);
 }
@@ -221,11 +230,13 @@ fn validate_keywords(schema: &Props, position: SchemaPosition, path: &Path, erro
         let detail = format!("must not be set {}", position.no_default_reason);
         errors.push(FieldError::forbidden(path.child(Props::DEFAULT), &detail));
     }
+
     for key in UNSUPPORTED {
         if is_specified(schema, key) || (key == Props::DEPENDENCIES && !schema.as_sent(key).is_null()) {
             errors.push(FieldError::forbidden(path.child(key), &format!("{key} is not supported")));
         }
     }
+
     if kind == "null" {
         let detail = "type cannot be set to null, use nullable as an alternative";
         errors.push(FieldError::forbidden(path.child(Props::TYPE), detail));
@@ -233,6 +244,7 @@ fn validate_keywords(schema: &Props, position: SchemaPosition, path: &Path, erro
     if has_tuple_items(schema) {
         errors.push(FieldError::forbidden(path.child(Props::ITEMS), "items must be a schema object and not an array"));
     }
+
     if position.in_meta && schema.x_kubernetes_embedded_resource() {
         errors.push(FieldError::forbidden(path.child(EMBEDDED), "must not be used inside of resource meta"));
     }
@@ -240,6 +252,7 @@ fn validate_keywords(schema: &Props, position: SchemaPosition, path: &Path, erro
         let detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
         errors.push(FieldError::forbidden(path.child(Props::UNIQUE_ITEMS), detail));
     }
+
     let additional = schema.additional_properties();
     if !schema.properties().is_empty() && (additional.is_object() || *additional == Value::Bool(false)) {
         let detail = "additionalProperties and properties are mutual exclusive";
@@ -260,6 +273,7 @@ fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
         }
         one_of(schema, LIST_TYPE, &["atomic", "set", "map"], path, errors);
     }
+
     if !keys.is_empty() && list_type != "map" {
         let field_path = path.child(LIST_TYPE);
         let detail = "must be map if x-kubernetes-list-map-keys is non-empty";
@@ -268,6 +282,7 @@ fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
             list_type => FieldError::invalid(field_path, &list_type.into(), detail),
         });
     }
+
     if list_type == "map" {
         validate_map_list_items(item, keys, path, errors);
     }
@@ -305,6 +320,7 @@ fn validate_map_list_items(item: &Props, keys: Items<&str>, path: &Path, errors:
         errors.push(FieldError::required(items_path, "must have a schema if x-kubernetes-list-type is map"));
         return;
     }
+
     if item.is_array() {
         let detail = "must only have a single schema if x-kubernetes-list-type is map";
         return errors.push(FieldError::invalid_rendered(
@@ -313,18 +329,21 @@ fn validate_map_list_items(item: &Props, keys: Items<&str>, path: &Path, errors:
             detail,
         ));
     }
+
     let kind = item.r#type();
     if kind != "object" {
         let detail = "must be object if parent array's x-kubernetes-list-type is map";
         errors.push(FieldError::invalid(items_path.child(Props::TYPE), &kind.into(), detail));
         return;
     }
+
     let properties_path = items_path.child(Props::PROPERTIES);
     let mut seen = HashSet::new();
     for key in keys {
         if errors.is_full() {
             return;
         }
+
         match item.properties().get(key) {
             None => {
                 errors.push(FieldError::invalid(field_path, keys.raw(), "entries must all be names of item properties"))
@@ -336,6 +355,7 @@ fn validate_map_list_items(item: &Props, keys: Items<&str>, path: &Path, errors:
             }
             Some(_) => {}
         }
+
         if !seen.insert(key) {
             errors.push(FieldError::invalid(field_path, keys.raw(), "must not contain duplicate entries"));
         }
@@ -353,6 +373,7 @@ fn validate_map_list_keys(item: &Props, keys: Items<&str>, path: &Path, errors: 
                           property";
             errors.push(FieldError::required(field_path.child(Props::DEFAULT), detail));
         }
+
         if property.nullable() {
             let detail = "this property is in x-kubernetes-list-map-keys, so it cannot be nullable";
             errors.push(FieldError::forbidden(field_path.child(Props::NULLABLE), detail));
@@ -376,6 +397,7 @@ mod tests {
         let with_property = |a: Value| json!({"type": "object", "properties": {"a": a}});
         let list = |kind: &str, item: Value| with_property(json!({"type": "array", LIST_TYPE: kind, "items": item}));
         let rule = json!([{"rule": "self != 'x'"}]);
+
         for (schema, expected) in [
             (with_property(json!({"type": "string", "default": "y", RULES: rule})), &[] as &[&str]),
             (

@@ -49,6 +49,7 @@ fn validate_metadata(crd: &Crd, context: &Context) -> Errors {
     for (field, name) in names.into_iter().filter(|(_, name)| !name.is_empty() && *name != expected) {
         errors.push(FieldError::invalid(field, &name.into(), "must be spec.names.plural+\".\"+spec.group"));
     }
+
     errors.sort_by_key(|error| names.iter().position(|(field, _)| *field == error.field).unwrap_or(names.len()));
     errors
 }
@@ -60,6 +61,7 @@ pub fn update(new: &Crd, old: &Crd, context: &Context) -> Errors {
         validate_status(new, &mut errors);
         return errors;
     }
+
     validate_spec(new, Some(old), context, &mut errors);
     let new_spec = new.spec();
     let old_spec = old.spec();
@@ -71,6 +73,7 @@ pub fn update(new: &Crd, old: &Crd, context: &Context) -> Errors {
         immutable("scope", new_spec.scope(), old_spec.scope());
         immutable("names.kind", new_spec.names().kind(), old_spec.names().kind());
     }
+
     immutable("group", new_spec.group(), old_spec.group());
     immutable("names.plural", new_spec.names().plural(), old_spec.names().plural());
     validate_status(new, &mut errors);
@@ -96,11 +99,13 @@ fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut E
         let detail = "must be false in order to use defaults in the schema";
         errors.push(FieldError::invalid(path.child(CrdSpec::PRESERVE_UNKNOWN_FIELDS), &true.into(), detail));
     }
+
     versions.validate_each(errors);
     let names_path = path.child(CrdSpec::NAMES);
     for key in NAMES.into_iter().filter(|key| !spec.names()[key].is_set()) {
         errors.push(FieldError::required(names_path.child(key), ""));
     }
+
     validate_names(spec.names(), &names_path, errors);
     versions.validate_shared(errors);
     let strategy = spec.conversion().strategy();
@@ -132,6 +137,7 @@ fn validate_group(group: &str, path: Path, errors: &mut Errors) {
         errors.push(FieldError::required(path, ""));
         return;
     }
+
     let messages = names::validate_dns1123_subdomain(group);
     if !messages.is_empty() {
         errors.push(FieldError::invalid(path, &group.into(), &messages.join(",")));
@@ -145,11 +151,13 @@ fn validate_conversion(conversion: &CustomResourceConversion, old: Option<&Crd>,
     if !conversion.is_object() {
         return;
     }
+
     required_one_of(conversion, CustomResourceConversion::STRATEGY, &["None", "Webhook"], path, errors);
     let client = conversion.webhook().client_config();
     let versions = conversion.webhook().conversion_review_versions();
     let client_path = path.child("webhookClientConfig");
     let versions_path = path.child(WebhookConversion::CONVERSION_REVIEW_VERSIONS);
+
     if conversion.strategy() != "Webhook" {
         let detail = "should not be set when strategy is not set to Webhook";
         if client.is_object() {
@@ -160,6 +168,7 @@ fn validate_conversion(conversion: &CustomResourceConversion, old: Option<&Crd>,
         }
         return;
     }
+
     if client.is_object() {
         webhook_client::validate(admissionregistration_v1::WebhookClientConfig::of(client), &client_path, errors);
         if let Some(old) = old.filter(|old| is_established(old)) {
@@ -168,6 +177,7 @@ fn validate_conversion(conversion: &CustomResourceConversion, old: Option<&Crd>,
     } else {
         errors.push(FieldError::required(client_path, "required when strategy is set to Webhook"));
     }
+
     if versions.is_empty() {
         errors.push(FieldError::required(versions_path, ""));
     } else {
@@ -204,6 +214,7 @@ fn validate_names(given: &Names, path: &Path, errors: &mut Errors) {
         if name.is_empty() {
             continue;
         }
+
         let mixed = key == Names::KIND || key == Names::LIST_KIND;
         let messages = names::validate_dns1035_label(&if mixed { name.to_lowercase() } else { name.to_owned() });
         if !messages.is_empty() {
@@ -216,6 +227,7 @@ fn validate_names(given: &Names, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::invalid(path.child(key), &name.into(), &detail));
         }
     }
+
     validate_dns_labels(given.short_names(), &path.child(Names::SHORT_NAMES), errors);
     let kind = given.kind();
     if !kind.is_empty() && kind == given.list_kind() {
@@ -246,6 +258,7 @@ fn validate_stored_versions(crd: &Crd, errors: &mut Errors) {
         errors.push(FieldError::invalid_rendered(path, "null", "must have at least one stored version"));
         return;
     }
+
     // Each version accounts for its entry once, so a second one of the same name finds none.
     let mut unclaimed: HashMap<&str, usize> = stored.iter().zip(0..).collect();
     let unlisted = crd
@@ -257,6 +270,7 @@ fn validate_stored_versions(crd: &Crd, errors: &mut Errors) {
         let detail = format!("must have the storage version {}", version.name());
         FieldError::invalid(path, stored.raw(), &detail)
     }));
+
     for (i, name) in stored.iter().enumerate().filter(|(i, name)| unclaimed.get(name) == Some(i)) {
         let detail = format!(
             "missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions \
@@ -275,6 +289,7 @@ fn validate_api_approval(crd: &Crd, old: Option<&Crd>, errors: &mut Errors) {
     if !protected || old.is_some_and(|old| approval::approval_state(old) == state) {
         return;
     }
+
     match state {
         Approval::Approved | Approval::Bypassed => {}
         Approval::Missing => errors.push(FieldError::required(approval::field_path(), &approval::message(crd))),

@@ -52,6 +52,7 @@ impl<'a> Versions<'a> {
             .flat_map(CrdSpec::versions)
             .map(|version| (version.name(), version))
             .collect();
+
         Versions {
             spec,
             shared: PARTS.into_iter().filter(is_shared).collect(),
@@ -85,6 +86,7 @@ impl<'a> Versions<'a> {
             validate_deprecation_warning(version, &path, errors);
             self.validate_parts(version, Level::Version, &path, errors);
         }
+
         if list.iter().map(Version::name).collect::<HashSet<_>>().len() < list.len() {
             errors.push(FieldError::invalid_rendered(path, &self.render(), "must contain unique version names"));
         }
@@ -110,12 +112,14 @@ impl<'a> Versions<'a> {
         if has_schema {
             self.validate_schema(version, level, path, errors);
         }
+
         if is_here(Version::SUBRESOURCES) {
             validate_scale(version.subresources().scale(), &path.child(Version::SUBRESOURCES), errors);
         }
         if is_here(Version::ADDITIONAL_PRINTER_COLUMNS) {
             validate_columns(version, path, errors);
         }
+
         if is_here(Version::SELECTABLE_FIELDS) && !version.selectable_fields().is_empty() {
             let detail = match level {
                 _ if has_schema => return validate_selectable_fields(version, path, errors),
@@ -144,6 +148,7 @@ impl<'a> Versions<'a> {
         for version in list.as_array_mut().into_iter().flatten() {
             self.shared.iter().for_each(|part| version.set_member(*part, Value::Null));
         }
+
         if list.is_set() {
             internal::render_list("CustomResourceDefinitionVersion", &list)
         } else {
@@ -165,6 +170,7 @@ fn validate_deprecation_warning(version: &Version, path: &Path, errors: &mut Err
     if !version.deprecated() {
         return add_error("can only be set for deprecated versions");
     }
+
     let unprintable = warning
         .char_indices()
         .find(|(_, c)| c.is_control() || (c.is_whitespace() && *c != ' '));
@@ -187,6 +193,7 @@ fn validate_scale(scale: &Scale, path: &Path, errors: &mut Errors) {
     if !scale.is_object() {
         return;
     }
+
     let path = path.child("scale");
     for (key, roots, is_required, detail) in [
         (Scale::SPEC_REPLICAS_PATH, &[".spec."] as &[&str], true, "should be a json path under .spec"),
@@ -224,6 +231,7 @@ fn validate_columns(version: &Version, path: &Path, errors: &mut Errors) {
         if column.name().is_empty() {
             errors.push(FieldError::required(path.child(CustomResourceColumnDefinition::NAME), ""));
         }
+
         let detail = format!("must be one of {}", COLUMN_TYPES.join(","));
         match column.r#type() {
             "" => errors.push(FieldError::required(path.child(CustomResourceColumnDefinition::TYPE), &detail)),
@@ -236,6 +244,7 @@ fn validate_columns(version: &Version, path: &Path, errors: &mut Errors) {
             }
             _ => {}
         }
+
         let format = column.format();
         if !format.is_empty() && !COLUMN_FORMATS.contains(&format) {
             let detail = format!("must be one of {}", COLUMN_FORMATS.join(","));
@@ -245,6 +254,7 @@ fn validate_columns(version: &Version, path: &Path, errors: &mut Errors) {
                 &detail,
             ));
         }
+
         let field_path = path.child("JSONPath");
         match column.json_path() {
             "" => errors.push(FieldError::required(field_path, "")),
@@ -270,6 +280,7 @@ fn validate_selectable_fields(version: &Version, path: &Path, errors: &mut Error
     if let Some(cause) = structural::conversion_error(schema) {
         errors.push(FieldError::invalid(path.child("schema.openAPIV3Schema"), &"".into(), &cause));
     }
+
     let mut seen = HashSet::new();
     for (i, field) in version.selectable_fields().iter().enumerate() {
         let json_path = field.json_path();
@@ -279,6 +290,7 @@ fn validate_selectable_fields(version: &Version, path: &Path, errors: &mut Error
             errors.push(FieldError::required(field_path, ""));
             continue;
         }
+
         let field_schema = match field_path::resolve(schema, json_path, Notation::Dots) {
             Ok((field_schema, _)) => field_schema,
             Err(cause) => {
@@ -290,18 +302,22 @@ fn validate_selectable_fields(version: &Version, path: &Path, errors: &mut Error
                 continue;
             }
         };
+
         if json_path == ".metadata" || json_path.starts_with(".metadata.") {
             errors.push(FieldError::invalid(field_path, &json_path.into(), "must not point to fields in metadata"));
         }
+
         if !matches!(field_schema.r#type(), "string" | "boolean" | "integer") {
             let detail = "must point to a field of type string, boolean or integer. Enum string fields and strings with \
                           formats are allowed.";
             errors.push(FieldError::invalid(field_path, &json_path.into(), detail));
         }
+
         if !seen.insert(json_path) {
             errors.push(FieldError::duplicate(field_path, &json_path.into()));
         }
     }
+
     if seen.len() > SELECTABLE_MAX {
         errors.push(FieldError::too_many(list, seen.len(), SELECTABLE_MAX));
     }

@@ -128,6 +128,7 @@ fn validate(service: &APIService) -> Errors {
     let path = Path::SPEC;
     let group = spec.group();
     let version = spec.version();
+
     if group.is_empty() {
         if version != "v1" {
             let detail = "only v1 may have an empty group and it better be legacy kube";
@@ -141,12 +142,14 @@ fn validate(service: &APIService) -> Errors {
             &mut errors,
         );
     }
+
     invalid_each(
         path.child(APIServiceSpec::VERSION),
         version,
         kuorum_schema::names::validate_dns1035_label(version),
         &mut errors,
     );
+
     for (key, priority, max) in [
         ("groupPriorityMinimum", spec.group_priority_minimum(), GROUP_PRIORITY_MAX),
         ("versionPriority", spec.version_priority(), VERSION_PRIORITY_MAX),
@@ -156,6 +159,7 @@ fn validate(service: &APIService) -> Errors {
             errors.push(FieldError::invalid(path.child(key), &priority.into(), &detail));
         }
     }
+
     validate_backend(spec, &path, &mut errors);
     errors
 }
@@ -174,6 +178,7 @@ fn validate_backend(spec: &APIServiceSpec, path: &Path, errors: &mut Errors) {
     let service = spec.service();
     let insecure = spec.insecure_skip_tls_verify();
     let insecure_path = path.child(APIServiceSpec::INSECURE_SKIP_TLS_VERIFY);
+
     if !service.is_object() {
         if !spec.ca_bundle().is_empty() {
             let bytes = crate::builtin::core_v1::data::decoded_len(spec.ca_bundle());
@@ -181,15 +186,18 @@ fn validate_backend(spec: &APIServiceSpec, path: &Path, errors: &mut Errors) {
             let detail = "local APIServices may not have a caBundle";
             errors.push(FieldError::invalid(path.child(APIServiceSpec::CA_BUNDLE), &rendered, detail));
         }
+
         if insecure {
             let detail = "local APIServices may not have insecureSkipTLSVerify";
             errors.push(FieldError::invalid(insecure_path, &true.into(), detail));
         }
         return;
     }
+
     let path = path.child(APIServiceSpec::SERVICE);
     required(service, ServiceReference::NAMESPACE, &path, errors);
     required(service, ServiceReference::NAME, &path, errors);
+
     let port = service.port().unwrap_or(0);
     let messages = kuorum_schema::names::validate_port_number(port);
     if !messages.is_empty() {
@@ -231,6 +239,7 @@ mod tests {
                 .as_object_mut()
                 .unwrap()
                 .extend(change.as_object().unwrap().clone());
+
             let errors = [validate_name, validate]
                 .into_iter()
                 .flat_map(|check| check(APIService::of(&service)));

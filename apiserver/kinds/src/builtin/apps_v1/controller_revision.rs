@@ -44,6 +44,7 @@ fn format_controller(object: &ControllerRevision) -> String {
     else {
         return "<none>".to_owned();
     };
+
     let kind = owner.kind().to_lowercase();
     match owner.api_version().split_once('/') {
         Some((group, _)) if !group.is_empty() => format!("{kind}.{}/{}", group.to_lowercase(), owner.name()),

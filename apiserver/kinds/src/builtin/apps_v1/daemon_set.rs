@@ -84,6 +84,7 @@ fn default_spec(daemon_set: &mut DaemonSet) {
     if strategy.r#type() == "RollingUpdate" {
         strategy.rolling_update_mut().or_insert().max_unavailable_mut().set_default(1);
     }
+
     if let Some(rolling) = strategy.rolling_update_mut().existing() {
         // These fields are not pointers in upstream's internal type, so unset values round-trip as zero.
         rolling.max_unavailable_mut().set_default(0);
@@ -137,11 +138,13 @@ fn validate_update(new: &DaemonSet, old: &DaemonSet, context: &Context) -> Error
             DaemonSetStatus::NUMBER_UNAVAILABLE,
             DaemonSetStatus::COLLISION_COUNT,
         ];
+
         let status = new.status();
         workload::validate_status_counters(status, &counters, &[], &mut errors);
         workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
+
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
     let any_selector_value = label_selector::has_invalid_value(old.spec().selector());
     validate_spec(new, any_selector_value, &context.pod_options(Some(old.spec().template())), &mut errors);
@@ -156,6 +159,7 @@ fn validate_spec(set: &DaemonSet, any_selector_value: bool, options: &Options, e
     if label_selector::is_valid(spec.selector()) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
     }
+
     workload::validate_template(spec.template(), "DaemonSet", options, errors);
     non_negative(spec, DaemonSetSpec::MIN_READY_SECONDS, &Path::SPEC, errors);
     validate_update_strategy(spec.update_strategy(), errors);
@@ -178,6 +182,7 @@ fn validate_update_strategy(strategy: &DaemonSetUpdateStrategy, errors: &mut Err
             validate_int_or_percent(surge, surge_path, errors);
             validate_max_100_percent(unavailable, unavailable_path, errors);
             validate_max_100_percent(surge, surge_path, errors);
+
             match (int_or_percent_value(unavailable), int_or_percent_value(surge)) {
                 (0, 0) => errors.push(FieldError::required(unavailable_path, "cannot be 0 when maxSurge is 0")),
                 (0, _) | (_, 0) => {}

@@ -79,6 +79,7 @@ fn default_spec(deployment: &mut Deployment) {
         rolling.max_unavailable_mut().set_default("25%");
         rolling.max_surge_mut().set_default("25%");
     }
+
     spec.revision_history_limit_mut().set_default(10);
     spec.progress_deadline_seconds_mut().set_default(600);
     defaults::default_template(spec.template_mut().or_insert());
@@ -141,6 +142,7 @@ fn validate_update(new: &Deployment, old: &Deployment, context: &Context) -> Err
             DeploymentStatus::TERMINATING_REPLICAS,
             DeploymentStatus::COLLISION_COUNT,
         ];
+
         let capped = [
             DeploymentStatus::UPDATED_REPLICAS,
             DeploymentStatus::READY_REPLICAS,
@@ -152,6 +154,7 @@ fn validate_update(new: &Deployment, old: &Deployment, context: &Context) -> Err
         workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
+
     validate_spec(new, &context.pod_options(Some(old.spec().template())), &mut errors);
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
     errors
@@ -166,6 +169,7 @@ fn validate_spec(deployment: &Deployment, options: &Options, errors: &mut Errors
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
         workload::validate_template(spec.template(), "ReplicaSet", options, errors);
     }
+
     validate_strategy(spec.strategy(), errors);
     non_negative(spec, DeploymentSpec::MIN_READY_SECONDS, &Path::SPEC, errors);
     non_negative(spec, DeploymentSpec::REVISION_HISTORY_LIMIT, &Path::SPEC, errors);
@@ -176,6 +180,7 @@ fn validate_spec(deployment: &Deployment, options: &Options, errors: &mut Errors
             "must be greater than or equal to 0",
         ));
     }
+
     non_negative(spec, DeploymentSpec::PROGRESS_DEADLINE_SECONDS, &Path::SPEC, errors);
     if let Some(deadline) = spec.progress_deadline_seconds()
         && deadline <= spec.min_ready_seconds()
@@ -206,6 +211,7 @@ fn validate_strategy(strategy: &DeploymentStrategy, errors: &mut Errors) {
             let surge = rolling.max_surge();
             validate_int_or_percent(unavailable, path.child(RollingUpdateDeployment::MAX_UNAVAILABLE), errors);
             validate_int_or_percent(surge, path.child(RollingUpdateDeployment::MAX_SURGE), errors);
+
             if int_or_percent_value(unavailable) == 0 && int_or_percent_value(surge) == 0 {
                 let detail = "may not be 0 when `maxSurge` is 0";
                 errors.push(FieldError::invalid_named(

@@ -100,6 +100,7 @@ pub fn validate_status(status: &ReplicaSetStatus) -> Errors {
         ReplicaSetStatus::OBSERVED_GENERATION,
         ReplicaSetStatus::TERMINATING_REPLICAS,
     ];
+
     let capped = [
         ReplicaSetStatus::FULLY_LABELED_REPLICAS,
         ReplicaSetStatus::READY_REPLICAS,

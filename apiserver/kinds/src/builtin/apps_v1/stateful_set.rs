@@ -54,11 +54,13 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if !features.enabled(Gate::MaxUnavailableStatefulSet) {
         return;
     }
+
     descriptor.hooks.default_spec = Some(|set| {
         let set = StatefulSet::of_mut(set);
         default_spec(set);
         default_max_unavailable(set.spec_mut().or_insert());
     });
+
     // A set that was stored while the gate was off lacks the default, and gaining it is not a change.
     descriptor.hooks.desired_state_changed = Some(|new, old| {
         let new = StatefulSet::of(new).spec();
@@ -91,17 +93,20 @@ fn default_spec(stateful_set: &mut StatefulSet) {
         strategy.type_mut().set("RollingUpdate");
         strategy.rolling_update_mut().or_insert();
     }
+
     if strategy.r#type() == "RollingUpdate"
         && let Some(rolling) = strategy.rolling_update_mut().existing()
     {
         rolling.partition_mut().set_default(0);
     }
+
     let retention = spec.persistent_volume_claim_retention_policy_mut().or_insert();
     retention.when_deleted_mut().set_default("Retain");
     retention.when_scaled_mut().set_default("Retain");
     spec.replicas_mut().set_default(1);
     spec.revision_history_limit_mut().set_default(10);
     defaults::default_template(spec.template_mut().or_insert());
+
     for claim in spec.volume_claim_templates_mut().items() {
         persistent_volume_claim::default(claim);
         claim.api_version_mut().set("v1");
@@ -120,6 +125,7 @@ fn warnings(set: &StatefulSet, old: Option<&StatefulSet>) -> Vec<String> {
         let path = if old.is_some() { path.child("Spec") } else { path };
         claim_spec::warnings(claim.spec(), &path, &mut warnings);
     }
+
     if set.spec().revision_history_limit().is_some_and(|limit| limit < 0) {
         warnings.push(
             "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended"
@@ -152,6 +158,7 @@ fn validate_update(new: &StatefulSet, old: &StatefulSet, context: &Context) -> E
         workload::validate_collision_count(status.collision_count(), old.status().collision_count(), &mut errors);
         return errors;
     }
+
     validate_spec(new, Some(old), context, &mut errors);
     validate_immutable_fields(new.spec(), old.spec(), context.features, &mut errors);
     errors
@@ -169,6 +176,7 @@ fn validate_status(status: &StatefulSetStatus) -> Errors {
         StatefulSetStatus::OBSERVED_GENERATION,
         StatefulSetStatus::COLLISION_COUNT,
     ];
+
     let capped = [
         StatefulSetStatus::READY_REPLICAS,
         StatefulSetStatus::CURRENT_REPLICAS,
@@ -212,15 +220,18 @@ fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, context: &Context
             ));
         }
     }
+
     let may_recreate = context.features.enabled(Gate::StatefulSetRecreateStrategy)
         || old.is_some_and(|old| old.spec().update_strategy().r#type() == "Recreate");
     validate_update_strategy(spec.update_strategy(), may_recreate, errors);
     validate_retention_policy(spec.persistent_volume_claim_retention_policy(), errors);
+
     let list = Path::SPEC.child(StatefulSetSpec::VOLUME_CLAIM_TEMPLATES);
     for (i, claim) in spec.volume_claim_templates().iter().enumerate().filter(|_| is_new) {
         let path = list.index(i);
         claim_spec::validate(claim.spec(), &path.child(PersistentVolumeClaim::SPEC), errors);
     }
+
     non_negative(spec, StatefulSetSpec::REPLICAS, &Path::SPEC, errors);
     non_negative(spec, StatefulSetSpec::MIN_READY_SECONDS, &Path::SPEC, errors);
     non_negative(spec.ordinals(), StatefulSetOrdinals::START, &Path::SPEC.child(StatefulSetSpec::ORDINALS), errors);
@@ -229,6 +240,7 @@ fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, context: &Context
         let messages = kuorum_schema::names::validate_dns1123_label(service);
         crate::validators::invalid_each(Path::SPEC.child(StatefulSetSpec::SERVICE_NAME), service, messages, errors);
     }
+
     workload::validate_selector(spec.selector(), "statefulset", errors);
     if !workload::report_invalid_selector(spec.selector(), "", errors) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);
@@ -246,6 +258,7 @@ fn validate_template(spec: &StatefulSetSpec, old: Option<&StatefulSetSpec>, cont
         validate::validate_template(PodTemplateSpec::of(&effective_pod_template(spec)), &options, &path, &mut errors);
         errors
     };
+
     // Early releases validated only the template's metadata, and what they stored must stay updatable.
     let mut found = errors_of(spec);
     if !found.is_empty() && old.is_none_or(|old| errors_of(old).is_empty()) {
@@ -261,6 +274,7 @@ fn effective_pod_template(set: &StatefulSetSpec) -> Value {
     let spec = PodTemplateSpec::of_mut(&mut template).spec_mut().or_insert();
     spec.hostname_mut().remove();
     spec.subdomain_mut().remove();
+
     if !set.volume_claim_templates().is_empty() {
         let names = set.volume_claim_templates().iter().map(|claim| claim.metadata().name());
         let mut claimed = HashSet::new();
@@ -273,6 +287,7 @@ fn effective_pod_template(set: &StatefulSetSpec) -> Value {
                 })
             })
             .collect();
+
         volumes.extend(
             spec.volumes()
                 .iter()
@@ -373,6 +388,7 @@ mod tests {
             default_spec(StatefulSet::of_mut(&mut set));
             set
         };
+
         let fields = |errors: Errors| errors.into_iter().map(|error| error.field).collect::<Vec<_>>();
         let good = set("a", "ReadWriteOnce");
         let bad = set("A", "No");

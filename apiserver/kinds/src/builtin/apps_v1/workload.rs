@@ -88,6 +88,7 @@ pub fn validate_status_counters(status: &Value, counters: &[Name], capped: &[Nam
     for &counter in counters {
         non_negative(status, counter, &path, errors);
     }
+
     let count = |key: Name| status[key].as_i64().unwrap_or(0);
     for &counter in capped {
         if count(counter) > count(ReplicaSetStatus::REPLICAS) {

@@ -24,6 +24,7 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
     if !resource.is_null() && !non_resource.is_null() {
         errors.push(non_resource_error("cannot be specified in combination with resourceAttributes"));
     }
+
     if resource.is_null() && non_resource.is_null() {
         let detail = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
         errors.push(FieldError::invalid("spec.resourceAttributes", &Value::Null, detail));
@@ -32,6 +33,7 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
         let detail = "at least one of user or group must be specified";
         errors.push(FieldError::invalid("spec.user", &"".into(), detail));
     }
+
     let path = Path::new("spec.resourceAttributes");
     let field_selector = LabelSelectorAttributes::of(resource.field_selector());
     validate_selector(field_selector, false, &path.child(ResourceAttributes::FIELD_SELECTOR), &mut errors);
@@ -40,6 +42,7 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
     let local = kind == "LocalSubjectAccessReview";
     let meta = review.metadata();
     let allowed = |key: &Key| *key == ObjectMeta::MANAGED_FIELDS || (local && *key == ObjectMeta::NAMESPACE);
+
     if meta
         .as_object()
         .into_iter()
@@ -53,6 +56,7 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
         };
         errors.push(FieldError::invalid_rendered(Path::root(SubjectAccessReview::METADATA), &metadata(), detail));
     }
+
     if local && !resource.is_null() && resource.namespace() != meta.namespace() {
         let field = "spec.resourceAttributes.namespace";
         errors.push(FieldError::invalid(field, &resource.namespace().into(), "must match metadata.namespace"));
@@ -68,6 +72,7 @@ fn validate_selector(selector: &LabelSelectorAttributes, is_label_selector: bool
     if selector.is_null() {
         return;
     }
+
     let list = path.child(LabelSelectorAttributes::REQUIREMENTS);
     match (!selector.raw_selector().is_empty(), !selector.requirements().is_empty()) {
         (true, true) => {
@@ -84,11 +89,13 @@ fn validate_selector(selector: &LabelSelectorAttributes, is_label_selector: bool
         }
         _ => {}
     }
+
     for (i, requirement) in selector.requirements().iter().enumerate() {
         let path = list.index(i);
         if !is_label_selector && requirement.key().is_empty() {
             errors.push(FieldError::required(path.child(LabelSelectorRequirement::KEY), "must be specified"));
         }
+
         // Unknown operators are allowed, because ignoring a requirement only broadens the access being checked.
         label_selector::validate_value_count(requirement, &path, errors);
         if is_label_selector {
@@ -141,6 +148,7 @@ mod tests {
             let errors = validate(kind, &json!({"metadata": metadata, "spec": spec}), || "{}".to_owned());
             errors.into_iter().map(|error| error.field).collect()
         };
+
         let subject = "SubjectAccessReview";
         let local = "LocalSubjectAccessReview";
         let pods = json!({"user": "u", "resourceAttributes": {"namespace": "n"}});

@@ -58,6 +58,7 @@ fn source_to_v1(field: Name, source: &Value, part: Name) -> Value {
             body.insert(name, value.clone());
         }
     };
+
     // For example, `averageValue` becomes `targetAverageValue` or `currentAverageValue`.
     let named = |name: &str| format!("{part}{name}");
     let object = ObjectMetricSource::of(source);
@@ -68,6 +69,7 @@ fn source_to_v1(field: Name, source: &Value, part: Name) -> Value {
     put("target", object.described_object());
     put(&named("AverageUtilization"), &metric_value[MetricTarget::AVERAGE_UTILIZATION]);
     put(&named("Value"), &metric_value[MetricTarget::VALUE]);
+
     let average = if field == MetricSpec::OBJECT {
         "averageValue".to_owned()
     } else {
@@ -94,12 +96,14 @@ fn source_to_v2(field: Name, source: &Value, part: Name) -> Value {
         prefixed("AverageValue")
     };
     let plain = prefixed("Value");
+
     // The target of a v1 object metric always has a value, even if only the average applies.
     let is_average = part == name::TARGET && field == MetricSpec::OBJECT && !average.is_null();
     let plain = if is_average && plain == "0" { Value::Null } else { plain };
     let utilization = prefixed("AverageUtilization");
     let mut body = json!({});
     body[part] = json!({});
+
     let values = MetricTarget::of_mut(&mut body[part]);
     if part == name::TARGET {
         values.type_mut().set(match field {
@@ -109,9 +113,11 @@ fn source_to_v2(field: Name, source: &Value, part: Name) -> Value {
             _ => "AverageValue",
         });
     }
+
     values.average_utilization_mut().set(utilization);
     values.average_value_mut().set(average);
     values.value_mut().set(plain);
+
     if matches!(field, MetricSpec::RESOURCE | MetricSpec::CONTAINER_RESOURCE) {
         let resource = ContainerResourceMetricSource::of_mut(&mut body);
         resource.name_mut().copy_from(source);
@@ -136,6 +142,7 @@ pub fn behavior_to_text(behavior: &HorizontalPodAutoscalerBehavior) -> String {
         if !rules.is_object() {
             return "null".to_owned();
         }
+
         let policies: Vec<String> = rules
             .policies()
             .iter()
@@ -146,6 +153,7 @@ pub fn behavior_to_text(behavior: &HorizontalPodAutoscalerBehavior) -> String {
                 format!(r#"{{"Type":{kind},"Value":{value},"PeriodSeconds":{period}}}"#)
             })
             .collect();
+
         format!(
             "{{\"StabilizationWindowSeconds\":{},\"SelectPolicy\":{},\"Policies\":{},\"Tolerance\":{}}}",
             rules[HPAScalingRules::STABILIZATION_WINDOW_SECONDS],

@@ -211,6 +211,7 @@ fn write(value: &Value, go_type: &GoType, out: &mut Vec<u8>) {
                 if out.len() > start {
                     out.push(b',');
                 }
+
                 codec::print(&(*name).into(), out);
                 out.push(b':');
                 if value.is_null() {
@@ -260,6 +261,7 @@ mod tests {
         ] {
             assert_eq!(decode(text, &METRIC_SPECS).as_ref(), Some(&metric), "{text}");
         }
+
         for wrong in [
             "",
             "null",
@@ -270,6 +272,7 @@ mod tests {
         ] {
             assert_eq!(decode(wrong, &METRIC_SPECS), None, "{wrong}");
         }
+
         assert_eq!(
             decode(r#"{"ScaleDown":{"policies":[{"type":"Pods"}]},"scaleup":null}"#, &BEHAVIOR),
             Some(json!({"scaleDown": {"policies": [{"type": "Pods", "value": 0, "periodSeconds": 0}]}}))
@@ -284,6 +287,7 @@ mod tests {
             encode(&metric, &METRIC_SPECS),
             r#"[{"type":"Pods","pods":{"metricName":"m","targetAverageValue":"0","selector":{"matchLabels":{"b":"c"},"matchExpressions":[{"key":"a","operator":"Exists"}]}}}]"#
         );
+
         let condition = json!([{"type": "AbleToScale", "status": "True", "reason": "", "message": "a < b"}]);
         assert_eq!(
             encode(&condition, &CONDITIONS),

@@ -127,6 +127,7 @@ fn from_v2(hpa: &mut Value) {
     let hpa = Hpa::of_mut(hpa);
     hpa.api_version_mut().set("autoscaling/v1");
     let mut annotation_values: Vec<(&str, String)> = Vec::new();
+
     if let Some(spec) = hpa.spec_mut().existing() {
         if let Some(Value::Array(metrics)) = spec.metrics_mut().remove() {
             // Only CPU utilization has a v1 field. An absolute CPU value is annotated like any other metric.
@@ -137,16 +138,19 @@ fn from_v2(hpa: &mut Value) {
                     .target_cpu_utilization_percentage_mut()
                     .set(utilization(metric));
             }
+
             let others = metrics.iter().filter(|metric| !has_field(metric));
             let others: Vec<Value> = others.map(|metric| annotations::metric_to_v1(metric, name::TARGET)).collect();
             if !others.is_empty() {
                 annotation_values.push((annotations::METRICS, go_json::encode(&others.into(), &go_json::METRIC_SPECS)));
             }
         }
+
         if let Some(behavior) = spec.behavior_mut().remove() {
             annotation_values.push((annotations::BEHAVIOR, annotations::behavior_to_text(Behavior::of(&behavior))));
         }
     }
+
     if let Some(status) = hpa.status_mut().existing() {
         if let Some(Value::Array(metrics)) = status.current_metrics_mut().remove() {
             let cpu = metrics.iter().filter(|metric| is_cpu(metric));
@@ -155,6 +159,7 @@ fn from_v2(hpa: &mut Value) {
             if let Some(percent) = percent.next_back() {
                 V1Status::of_mut(status).current_cpu_utilization_percentage_mut().set(percent);
             }
+
             // CPU is included, because the v1 field holds the utilization but not the raw value.
             if !metrics.is_empty() {
                 let all: Value = metrics
@@ -165,6 +170,7 @@ fn from_v2(hpa: &mut Value) {
                     .push((annotations::CURRENT_METRICS, go_json::encode(&all, &go_json::METRIC_STATUSES)));
             }
         }
+
         if let Some(Value::Array(conditions)) = status.conditions_mut().remove()
             && !conditions.is_empty()
         {
@@ -172,6 +178,7 @@ fn from_v2(hpa: &mut Value) {
                 .push((annotations::CONDITIONS, go_json::encode(&Value::Array(conditions), &go_json::CONDITIONS)));
         }
     }
+
     for (key, text) in annotation_values {
         hpa.metadata_mut().or_insert().annotations_mut().insert(key, text);
     }
@@ -184,11 +191,13 @@ pub fn convert_to_v2(hpa: &mut Value) {
     let annotation_values = hpa.metadata().annotations().raw().clone();
     let decode_annotation =
         |key: &str, go_type: &GoType| go_json::decode(annotation_values.get(key)?.as_str()?, go_type);
+
     if let Some(spec) = hpa.spec_mut().existing() {
         let mut metrics = Vec::new();
         if let Some(Value::Array(others)) = decode_annotation(annotations::METRICS, &go_json::METRIC_SPECS) {
             metrics.extend(others.iter().map(|m| annotations::metric_to_v2(m, name::TARGET)));
         }
+
         if let Some(percent) = V1Spec::of_mut(spec)
             .target_cpu_utilization_percentage_mut()
             .remove()
@@ -196,16 +205,19 @@ pub fn convert_to_v2(hpa: &mut Value) {
         {
             metrics.push(annotations::cpu_metric(name::TARGET, &percent));
         }
+
         if metrics.is_empty() {
             // The v1 default is applied here, where all metrics are known.
             metrics.push(annotations::cpu_metric(name::TARGET, &v2::CPU_PERCENT.into()));
         }
+
         spec.metrics_mut().set(metrics);
         let behavior = decode_annotation(annotations::BEHAVIOR, &go_json::BEHAVIOR);
         if let Some(behavior) = behavior.filter(|behavior| behavior != &json!({})) {
             spec.behavior_mut().set(behavior);
         }
     }
+
     // A status without counters may consist of its annotations alone.
     if [annotations::CURRENT_METRICS, annotations::CONDITIONS]
         .iter()
@@ -213,11 +225,13 @@ pub fn convert_to_v2(hpa: &mut Value) {
     {
         hpa.status_mut().or_insert();
     }
+
     if let Some(status) = hpa.status_mut().existing() {
         let percent = V1Status::of_mut(status)
             .current_cpu_utilization_percentage_mut()
             .remove()
             .filter(|p| !p.is_null());
+
         // The annotation is complete, so it takes precedence over the field.
         let metrics: Vec<Value> = match decode_annotation(annotations::CURRENT_METRICS, &go_json::METRIC_STATUSES) {
             Some(Value::Array(all)) => all.iter().map(|m| annotations::metric_to_v2(m, name::CURRENT)).collect(),
@@ -229,6 +243,7 @@ pub fn convert_to_v2(hpa: &mut Value) {
         if !metrics.is_empty() {
             status.current_metrics_mut().set(metrics);
         }
+
         if let Some(conditions) = decode_annotation(annotations::CONDITIONS, &go_json::CONDITIONS) {
             status.conditions_mut().set(conditions);
         }
@@ -252,6 +267,7 @@ mod tests {
         let behavior = json!({"scaleUp": {"selectPolicy": "Min", "policies": [{"type": "Pods", "value": 2, "periodSeconds": 30}]}});
         let mut old = json!({"metadata": {}, "spec": {"minReplicas": 1, "maxReplicas": 2, "behavior": behavior}, "status": status});
         from_v2(&mut old);
+
         for (subresource, kept, value) in
             [("status", "/spec/behavior", &behavior), ("", "/status/conditions", &status["conditions"])]
         {
@@ -268,6 +284,7 @@ mod tests {
         let mut hpa = json!({"metadata": {}, "spec": {"maxReplicas": 2, "metrics": [cpu_metric]}});
         from_v2(&mut hpa);
         assert_eq!(hpa["spec"], json!({"maxReplicas": 2}));
+
         hpa["spec"]["targetCPUUtilizationPercentage"] = 33.into();
         default(&mut hpa);
         assert_eq!(hpa["spec"]["targetCPUUtilizationPercentage"], 33);
@@ -295,6 +312,7 @@ mod tests {
             hpa["metadata"]["annotations"][annotations::CURRENT_METRICS],
             r#"[{"type":"Resource","resource":{"name":"cpu","currentAverageUtilization":55,"currentAverageValue":"0"}}]"#
         );
+
         let current_after = |undefaulted: &Value| {
             let mut stored = as_stored(&hpa);
             restore_stored(&mut stored, &json!({}), Some(Written { part: Hpa::STATUS, undefaulted }));
@@ -302,6 +320,7 @@ mod tests {
         };
         assert_eq!(current_after(&json!({})), json!({"averageUtilization": 55}));
         assert_eq!(current_after(&hpa), json!({"averageUtilization": 55, "averageValue": "0"}));
+
         let once = hpa.clone();
         default(&mut hpa);
         assert_eq!(hpa, once);
@@ -330,6 +349,7 @@ mod tests {
             let errors = validate::validate_autoscaler(Hpa::of(&as_stored(&hpa(behavior))), None, Features::default());
             assert_eq!(errors.first().map(|error| &*error.field), field, "{behavior}");
         }
+
         let mut empty = hpa("{}");
         to_v2(&mut empty);
         assert_eq!(empty["spec"]["behavior"], Value::Null);
@@ -345,6 +365,7 @@ mod tests {
                                      "selectPolicy": "Max", "stabilizationWindowSeconds": 0},
                          "scaleDown": {"policies": [{"type": "Percent", "value": 100, "periodSeconds": 15}],
                                        "selectPolicy": "Max"}}}});
+
         let mut hpa = stored.clone();
         from_v2(&mut hpa);
         assert_eq!(hpa["spec"]["targetCPUUtilizationPercentage"], 50);
@@ -356,6 +377,7 @@ mod tests {
             hpa["metadata"]["annotations"][annotations::BEHAVIOR],
             r#"{"ScaleUp":{"StabilizationWindowSeconds":0,"SelectPolicy":"Max","Policies":[{"Type":"Pods","Value":2,"PeriodSeconds":30}],"Tolerance":null},"ScaleDown":{"StabilizationWindowSeconds":null,"SelectPolicy":"Max","Policies":[{"Type":"Percent","Value":100,"PeriodSeconds":15}],"Tolerance":null}}"#
         );
+
         to_v2(&mut hpa);
         assert_eq!(hpa, stored);
     }

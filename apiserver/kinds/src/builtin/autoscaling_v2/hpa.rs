@@ -54,6 +54,7 @@ fn cells(hpa: &Hpa, now: i64) -> Vec<Value> {
         .spec()
         .min_replicas()
         .map_or_else(|| "<unset>".to_owned(), |n| n.to_string());
+
     vec![
         table::name(hpa),
         reference.into(),
@@ -83,6 +84,7 @@ fn format_metrics(hpa: &Hpa) -> String {
     if specs.is_empty() {
         return "<none>".to_owned();
     }
+
     let rendered: Vec<String> = specs
         .iter()
         .enumerate()
@@ -109,6 +111,7 @@ fn format_metric(spec: &MetricSpec, status: &MetricStatus) -> String {
         }
         _ => return "<unknown type>".to_owned(),
     };
+
     let format_value = |value: &Value| {
         if value.is_null() {
             "<nil>".to_owned()
@@ -116,6 +119,7 @@ fn format_metric(spec: &MetricSpec, status: &MetricStatus) -> String {
             table::quantity(value)
         }
     };
+
     let average = target.average_value().is_some() || spec.r#type() == "Pods";
     let is_marked = average && matches!(spec.r#type(), "External" | "Object");
     let key = if average {
@@ -129,6 +133,7 @@ fn format_metric(spec: &MetricSpec, status: &MetricStatus) -> String {
     } else {
         format_value(&current[key])
     };
+
     let values = format!("{measured}/{}", format_value(&target[key]));
     match name {
         Some(name) if average => format!("{name}: {values}"),
@@ -165,6 +170,7 @@ pub fn default(hpa: &mut Hpa) {
     drop_round_trip_annotations(hpa);
     let spec = hpa.spec_mut().or_insert();
     spec.min_replicas_mut().set_default(1);
+
     if spec.metrics().is_empty() {
         spec.metrics_mut().set(json!([object!(MetricSpec {
             TYPE: "Resource",
@@ -174,6 +180,7 @@ pub fn default(hpa: &mut Hpa) {
             },
         })]));
     }
+
     if let Some(behavior) = spec.behavior_mut().existing() {
         let percent = object!(HPAScalingPolicy { TYPE: "Percent", VALUE: 100, PERIOD_SECONDS: 15 });
         let up = behavior.scale_up_mut().or_insert();

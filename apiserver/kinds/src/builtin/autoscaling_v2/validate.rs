@@ -40,12 +40,14 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> 
     let may_be_zero =
         features.enabled(Gate::HPAScaleToZero) || old.is_some_and(|old| old.spec().min_replicas() == Some(0));
     let lowest = i64::from(!may_be_zero);
+
     if let Some(n) = min_replicas
         && n < lowest
     {
         let detail = format!("must be greater than or equal to {lowest}");
         errors.push(FieldError::invalid(path.child(HorizontalPodAutoscalerSpec::MIN_REPLICAS), &n.into(), &detail));
     }
+
     if max_replicas == 0 {
         errors.push(FieldError::required(
             path.child(HorizontalPodAutoscalerSpec::MAX_REPLICAS),
@@ -59,6 +61,7 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> 
             detail,
         ));
     }
+
     if min_replicas.is_some_and(|n| max_replicas < n) {
         let detail = "must be greater than or equal to `minReplicas`";
         errors.push(FieldError::invalid(
@@ -67,6 +70,7 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> 
             detail,
         ));
     }
+
     let target = spec.scale_target_ref();
     let target_unchanged = |old: &Hpa| {
         let before = old.spec().scale_target_ref();
@@ -79,6 +83,7 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> 
         () => ApiGroupRule::Required,
     };
     validate_reference(target, &path.child(HorizontalPodAutoscalerSpec::SCALE_TARGET_REF), group, &mut errors);
+
     let mut old_metrics = old.into_iter().flat_map(|old| old.spec().metrics());
     let was_malformed = old_metrics.any(|metric| is_malformed(metric.object().described_object().api_version()));
     let group = if was_malformed { ApiGroupRule::Any } else { ApiGroupRule::Optional };
@@ -100,6 +105,7 @@ pub fn validate_status(hpa: &Hpa) -> Errors {
             &mut errors,
         );
     }
+
     for key in [HorizontalPodAutoscalerStatus::CURRENT_REPLICAS, HorizontalPodAutoscalerStatus::DESIRED_REPLICAS] {
         non_negative(hpa.status(), key, &path, &mut errors);
     }
@@ -124,12 +130,14 @@ fn validate_reference(reference: &CrossVersionObjectReference, path: &Path, grou
             invalid_each(path.child(key), value, validate_path_segment_name(value), errors);
         }
     }
+
     let version = reference.api_version();
     let field_path = path.child(CrossVersionObjectReference::API_VERSION);
     let has_group = version.split_once('/').is_some_and(|(group, _)| !group.is_empty());
     if matches!(group, ApiGroupRule::Any) {
         return;
     }
+
     if is_malformed(version) {
         let detail = format!("unexpected GroupVersion string: {version}");
         errors.push(FieldError::invalid(field_path, &version.into(), &detail));
@@ -148,6 +156,7 @@ fn validate_metrics(spec: &HorizontalPodAutoscalerSpec, group: ApiGroupRule, pat
     for (i, metric) in list.iter().enumerate() {
         validate_metric_spec(metric, group, &path.index(i), errors);
     }
+
     let scales_to_zero = spec.min_replicas() == Some(0);
     if scales_to_zero && !list.iter().any(|m| matches!(m.r#type(), "Object" | "External")) {
         let detail = "must specify at least one Object or External metric to support scaling to zero replicas";
@@ -165,6 +174,7 @@ fn validate_metric_spec(metric: &MetricSpec, group: ApiGroupRule, path: &Path, e
     if !METRIC_TYPES.contains(&kind) {
         errors.push(unknown());
     }
+
     let present: Vec<Name> = METRIC_SOURCES
         .iter()
         .map(|(_, field)| *field)
@@ -173,6 +183,7 @@ fn validate_metric_spec(metric: &MetricSpec, group: ApiGroupRule, path: &Path, e
     if let Some(first) = present.first() {
         validate_source(&metric[first], *first, group, &path.child(first), errors);
     }
+
     let expected = METRIC_SOURCES.iter().find(|(name, _)| *name == kind).map(|(_, field)| *field);
     match expected {
         Some(field) if !present.contains(&field) => {
@@ -183,6 +194,7 @@ fn validate_metric_spec(metric: &MetricSpec, group: ApiGroupRule, path: &Path, e
         // Upstream reports this twice: once for the type and once for the source.
         None => errors.push(unknown()),
     }
+
     if present.len() > 1 {
         for other in present.into_iter().filter(|field| Some(*field) != expected) {
             errors.push(FieldError::forbidden(path.child(other), "must populate the given metric source only"));
@@ -198,6 +210,7 @@ fn validate_source(source: &Value, field: Name, group: ApiGroupRule, path: &Path
     let resource = ContainerResourceMetricSource::of(source);
     let target = object.target();
     let target_path = path.child(ObjectMetricSource::TARGET);
+
     match field {
         MetricSpec::RESOURCE | MetricSpec::CONTAINER_RESOURCE => {
             let name = resource.name();
@@ -208,10 +221,12 @@ fn validate_source(source: &Value, field: Name, group: ApiGroupRule, path: &Path
                     "must specify a resource name",
                 ));
             }
+
             if field == MetricSpec::CONTAINER_RESOURCE {
                 if !name.is_empty() {
                     validate_resource_name(name, true, &path.child(ContainerResourceMetricSource::NAME), errors);
                 }
+
                 if container.is_empty() {
                     errors.push(FieldError::required(
                         path.child(ContainerResourceMetricSource::CONTAINER),
@@ -226,6 +241,7 @@ fn validate_source(source: &Value, field: Name, group: ApiGroupRule, path: &Path
                     );
                 }
             }
+
             validate_metric_target(target, &target_path, errors);
             let average = target.average_value().is_some();
             let percent = target.average_utilization().is_some();
@@ -254,6 +270,7 @@ fn validate_source(source: &Value, field: Name, group: ApiGroupRule, path: &Path
             );
             validate_metric_identifier(object.metric(), &path.child(ObjectMetricSource::METRIC), errors);
             validate_metric_target(target, &target_path, errors);
+
             if target.value().is_none() && target.average_value().is_none() {
                 let detail = "must set either a target value or averageValue";
                 errors.push(FieldError::required(target_path.child(MetricTarget::AVERAGE_VALUE), detail));
@@ -284,6 +301,7 @@ fn validate_metric_target(target: &MetricTarget, path: &Path, errors: &mut Error
         let detail = "must be either Utilization, Value, or AverageValue";
         errors.push(FieldError::invalid_named(path.child(MetricTarget::TYPE), &kind.into(), detail));
     }
+
     for key in [MetricTarget::VALUE, MetricTarget::AVERAGE_VALUE] {
         if let Some(value) = quantity(&target[key])
             && value.sign() <= 0
@@ -291,6 +309,7 @@ fn validate_metric_target(target: &MetricTarget, path: &Path, errors: &mut Error
             errors.push(FieldError::invalid(path.child(key), &value.to_string().into(), "must be positive"));
         }
     }
+
     if let Some(percent) = target.average_utilization()
         && percent < 1
     {
@@ -329,12 +348,14 @@ fn validate_scaling_rules(rules: &HPAScalingRules, path: &Path, errors: &mut Err
             errors.push(FieldError::invalid(field_path, &seconds.into(), &detail));
         }
     }
+
     optional_one_of(rules, HPAScalingRules::SELECT_POLICY, &["Disabled", "Max", "Min"], path, errors);
     let list = path.child(HPAScalingRules::POLICIES);
     let policies = rules.policies();
     if policies.is_empty() {
         errors.push(FieldError::required(list, "must specify at least one Policy"));
     }
+
     for (i, policy) in policies.iter().enumerate() {
         let path = list.index(i);
         one_of(policy, HPAScalingPolicy::TYPE, &["Percent", "Pods"], &path, errors);
@@ -347,6 +368,7 @@ fn validate_scaling_rules(rules: &HPAScalingRules, path: &Path, errors: &mut Err
             }
         }
     }
+
     if let Some(tolerance) = quantity(&rules[HPAScalingRules::TOLERANCE])
         && tolerance.sign() < 0
     {

@@ -50,6 +50,7 @@ const TABLE: TablePrinter<CronJob> = TablePrinter::new(
             .status()
             .last_schedule_time()
             .map_or("<none>".into(), |time| table::since(time, now).into());
+
         vec![
             table::name(cron),
             cron.spec().schedule().into(),
@@ -88,17 +89,20 @@ fn validate_cron(cron: &CronJob, old: Option<&CronJob>, context: &Context) -> Er
     if old.is_none_or(|old| old.spec().time_zone() != spec.time_zone()) {
         validate_time_zone(spec, &path, &mut errors);
     }
+
     required_one_of(spec, CronJobSpec::CONCURRENCY_POLICY, &["Allow", "Forbid", "Replace"], &path, &mut errors);
     let old_template = old.map(|old| old.spec().job_template().spec().template());
     let options = context.pod_options(old_template);
     validate_job_template(spec.job_template(), &options, &path.child(CronJobSpec::JOB_TEMPLATE), &mut errors);
     non_negative(spec, CronJobSpec::SUCCESSFUL_JOBS_HISTORY_LIMIT, &path, &mut errors);
     non_negative(spec, CronJobSpec::FAILED_JOBS_HISTORY_LIMIT, &path, &mut errors);
+
     let name = cron.metadata().name();
     if old.is_none() && name.len() > NAME_BYTES_MAX {
         let detail = format!("must be no more than {NAME_BYTES_MAX} characters");
         errors.push(FieldError::invalid("metadata.name", &name.into(), &detail));
     }
+
     let job = spec.job_template().spec();
     let old_job = old.map(|old| old.spec().job_template().spec());
     job_scheduling::validate_tags(job, old_job, &path.child("jobTemplate.spec"), context.features, &mut errors);
@@ -113,12 +117,14 @@ fn validate_schedule(spec: &CronJobSpec, allow_tz: bool, path: &Path, errors: &m
     if schedule.is_empty() {
         return errors.push(FieldError::required(field_path, ""));
     }
+
     if let Err(cause) = schedule::validate(schedule) {
         errors.push(FieldError::invalid(field_path, &schedule.into(), &cause));
     }
     if !schedule.contains("TZ") {
         return;
     }
+
     if !allow_tz {
         let detail = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
         errors.push(FieldError::invalid(field_path, &schedule.into(), detail));
@@ -134,6 +140,7 @@ fn warnings(cron: &CronJob, old: Option<&CronJob>) -> Vec<String> {
     if !old.is_some_and(unchanged) {
         warnings.extend(job::spec_warnings(cron.spec().job_template().spec(), "spec.jobTemplate.spec"));
     }
+
     if old.is_some() && cron.spec().schedule().contains("TZ") {
         warnings.push(
             "cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details"
@@ -156,6 +163,7 @@ fn validate_job_template(template: &JobTemplateSpec, options: &Options, path: &P
             "`selector` will be auto-generated",
         ));
     }
+
     if spec.manual_selector() == Some(true) {
         let supported = ["nil", "false"];
         errors.push(FieldError::not_supported(path.child(JobSpec::MANUAL_SELECTOR), &true.into(), &supported));
@@ -170,6 +178,7 @@ fn validate_time_zone(spec: &CronJobSpec, path: &Path, errors: &mut Errors) {
     if name.is_empty() {
         return invalid("timeZone must be nil or non-empty string");
     }
+
     if name.eq_ignore_ascii_case("local") {
         invalid("timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones");
     }

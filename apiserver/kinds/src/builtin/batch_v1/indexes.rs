@@ -9,6 +9,7 @@ pub fn count(text: &str, completions: i64) -> Result<i64, String> {
     if text.is_empty() {
         return Ok(0);
     }
+
     for part in text.split(',') {
         let (first, last) = parse_interval(part, completions)?;
         if let Some(previous) = previous.filter(|previous| *previous >= first) {
@@ -31,6 +32,7 @@ pub fn find_overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
     let other = intervals(other);
     let mut i = 0;
     let mut j = 0;
+
     while let (Some(a), Some(b)) = (one.get(i), other.get(j)) {
         if a.0 <= b.1 && b.0 <= a.1 {
             return Some(a.0.max(b.0));
@@ -52,6 +54,7 @@ fn parse_interval(text: &str, completions: i64) -> Result<(i64, i64), String> {
             Ok(number)
         }
     };
+
     match text.split_once('-') {
         None => index(text).map(|only| (only, only)),
         Some((_, rest)) if rest.contains('-') => Err(format!(

@@ -71,6 +71,7 @@ fn format_status(job: &Job) -> &'static str {
             .find(|c| c.r#type() == kind)
             .is_some_and(|c| c.status() == "True")
     };
+
     match () {
         () if has("Complete") => "Complete",
         () if has("Failed") => "Failed",
@@ -116,11 +117,13 @@ fn default_spec(job: &mut Job) {
         spec.completions_mut().set_default(1);
         spec.parallelism_mut().set(1);
     }
+
     let per_index = spec.backoff_limit_per_index().is_some();
     spec.backoff_limit_mut().set_default(if per_index { i32::MAX } else { 6 });
     spec.completion_mode_mut().set_default("NonIndexed");
     spec.suspend_mut().set_default(false);
     spec.manual_selector_mut().set_default(false);
+
     let failure_policy = spec.pod_failure_policy().is_object();
     spec.pod_replacement_policy_mut()
         .set_default(if failure_policy { "Failed" } else { "TerminatingOrFailed" });
@@ -142,6 +145,7 @@ fn prepare_create(job: &mut Job, context: &Context) {
     if job.spec().manual_selector() == Some(true) {
         return;
     }
+
     let uid = job.metadata().uid().to_owned();
     let name = job.metadata().name().to_owned();
     let add = |meta: &mut ObjectMeta| {
@@ -155,6 +159,7 @@ fn prepare_create(job: &mut Job, context: &Context) {
             }
         }
     };
+
     // A Job without its own labels inherits those of its template, including the generated ones.
     // If the template has none either, upstream adds them after validation, so a bad name is not reported for them.
     let is_validated = job
@@ -166,6 +171,7 @@ fn prepare_create(job: &mut Job, context: &Context) {
     if !context.had_labels && (is_validated || names::validate_label_value(&name).is_empty()) {
         add(job.metadata_mut().or_insert());
     }
+
     let spec = job.spec_mut().or_insert();
     add(spec.template_mut().or_insert().metadata_mut().or_insert());
     if !spec.selector().match_labels().contains_key(UID_LABELS[1]) {
@@ -223,6 +229,7 @@ fn validate_update(new: &Job, old: &Job, context: &Context) -> Errors {
     if context.subresource == "status" {
         return job_status::validate(new, old);
     }
+
     let mut errors = Errors::new();
     validate_spec_and_selector(new, Some(old), context, &mut errors);
     job_update::validate(new, old, context.features, &mut errors);
@@ -269,6 +276,7 @@ mod tests {
             if let Some(labels) = labels {
                 job["metadata"]["labels"] = labels.clone();
             }
+
             crate::hooks::untyped!(HOOKS).apply_defaults(&mut job);
             prepare_create(Job::of_mut(&mut job), &Context { had_labels: labels.is_some(), ..Context::default() });
             assert_eq!(job["metadata"]["labels"].as_object().map(|labels| labels.len()), Some(expected), "{job}");

@@ -21,6 +21,7 @@ pub fn validate(spec: &JobSpec, path: &Path, errors: &mut Errors) {
             &detail,
         ));
     }
+
     let is_basic = policy.is_null() || policy["basic"].is_object();
     if is_basic && scheduling.disruption_mode()["all"].is_object() {
         let detail = "the disruptionMode `all` is not supported with the Basic scheduling policy";

@@ -23,6 +23,7 @@ pub fn validate(new: &Job, old: &Job) -> Errors {
     {
         non_negative(status, counter, &Path::STATUS, &mut errors);
     }
+
     validate_uncounted_pods(status, &mut errors);
     let change = StatusUpdate { new, old };
     change.validate_completion(&mut errors);
@@ -88,12 +89,14 @@ impl StatusUpdate<'_> {
         if complete && is("Failed") && (self.condition_changed("Complete") || self.condition_changed("Failed")) {
             errors.push(conditions("cannot set Complete=True and Failed=true conditions"));
         }
+
         if complete
             && is("FailureTarget")
             && (self.condition_changed("Complete") || self.condition_changed("FailureTarget"))
         {
             errors.push(conditions("cannot set Complete=True and FailureTarget=true conditions"));
         }
+
         let start = self.new.status().start_time();
         let end = self.new.status().completion_time();
         if self.condition_changed("Complete") || self.changed(JobStatus::COMPLETION_TIME) {
@@ -106,6 +109,7 @@ impl StatusUpdate<'_> {
                 errors.push(FieldError::required("status.completionTime", detail));
             }
         }
+
         // Stored timestamps are normalized, so string order equals chronological order.
         if let (Some(started), Some(ended)) = (start, end)
             && ended < started
@@ -114,12 +118,14 @@ impl StatusUpdate<'_> {
             let detail = "must be equal to or after `startTime`";
             errors.push(FieldError::invalid("status.completionTime", &end.into(), detail));
         }
+
         if is("Failed")
             && !is("FailureTarget")
             && (self.condition_changed("Failed") || self.changed(JobStatus::FAILED_INDEXES))
         {
             errors.push(conditions("cannot set Failed=True condition without the FailureTarget=true condition"));
         }
+
         if complete
             && !is("SuccessCriteriaMet")
             && (self.condition_changed("Complete") || self.condition_changed("SuccessCriteriaMet"))
@@ -134,11 +140,13 @@ impl StatusUpdate<'_> {
         if !is_finished(self.new) {
             return;
         }
+
         let finished_now = !is_finished(self.old);
         let active = self.new.status().active();
         if active > 0 && (finished_now || self.changed(JobStatus::ACTIVE)) {
             errors.push(FieldError::invalid("status.active", &active.into(), "active>0 is invalid for finished job"));
         }
+
         let may_skip_start = self.new.spec().suspend() == Some(true) && self.new.spec().completions() == Some(0);
         if self.new.status().start_time().is_none()
             && (finished_now || self.changed(JobStatus::START_TIME))
@@ -146,6 +154,7 @@ impl StatusUpdate<'_> {
         {
             errors.push(FieldError::required("status.startTime", "startTime is required for finished job"));
         }
+
         let uncounted = self.new.status().uncounted_terminated_pods();
         let any = !uncounted.succeeded().is_empty() || !uncounted.failed().is_empty();
         if any && (finished_now || self.changed(JobStatus::UNCOUNTED_TERMINATED_PODS)) {
@@ -175,9 +184,11 @@ impl StatusUpdate<'_> {
             }
         };
         parse(JobStatus::COMPLETED_INDEXES, completed);
+
         if per_index && let Some(failed) = failed {
             parse(JobStatus::FAILED_INDEXES, failed);
         }
+
         if !completed.is_empty()
             && self.new.spec().completion_mode() != Some("Indexed")
             && self.changed(JobStatus::COMPLETED_INDEXES)
@@ -185,11 +196,13 @@ impl StatusUpdate<'_> {
             let detail = "cannot set non-empty completedIndexes when non-indexed completion mode";
             errors.push(FieldError::invalid("status.completedIndexes", &completed.into(), detail));
         }
+
         let Some(failed) = failed else { return };
         if !per_index && self.changed(JobStatus::FAILED_INDEXES) {
             let detail = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
             errors.push(FieldError::invalid("status.failedIndexes", &failed.into(), detail));
         }
+
         if let Some(completions) = completions
             && (self.changed(JobStatus::FAILED_INDEXES) || self.changed(JobStatus::COMPLETED_INDEXES))
             && let Some(index) = indexes::find_overlap(completed, failed, completions)
@@ -208,6 +221,7 @@ impl StatusUpdate<'_> {
             let detail = "terminating>0 is invalid for finished job";
             errors.push(FieldError::invalid("status.terminating", &terminating.into(), detail));
         }
+
         let ready = self.new.status().ready();
         if ready > Some(self.new.status().active())
             && (self.changed(JobStatus::READY) || self.changed(JobStatus::ACTIVE))
@@ -220,6 +234,7 @@ impl StatusUpdate<'_> {
         let is = |condition: &str| is_condition_true(self.new, condition);
         let success = is("SuccessCriteriaMet");
         let policy = self.new.spec().success_policy().is_object();
+
         for (wrong, detail) in [
             (success && is("Failed"), "cannot set SuccessCriteriaMet=True and Failed=true conditions"),
             (success && is("FailureTarget"), "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions"),
@@ -244,6 +259,7 @@ impl StatusUpdate<'_> {
                 errors.push(FieldError::invalid_without_value("status.conditions", &detail));
             }
         }
+
         // An elastic indexed Job (completions equal to parallelism) can be scaled down.
         let scalable =
             new.spec().completion_mode() == Some("Indexed") && new.spec().completions() == new.spec().parallelism();
@@ -256,10 +272,12 @@ impl StatusUpdate<'_> {
                 errors.push(FieldError::invalid(Path::STATUS.child(counter), &after.into(), &detail));
             }
         }
+
         let end = self.new.status().completion_time();
         if end.is_some() && old.status().completion_time().is_some() && self.changed(JobStatus::COMPLETION_TIME) {
             errors.push(FieldError::invalid("status.completionTime", &end.into(), "field is immutable"));
         }
+
         let resumes = is_condition_true(old, "Suspended") && has_condition(new, "Suspended", "False");
         if old.status().start_time().is_some()
             && self.changed(JobStatus::START_TIME)
@@ -269,6 +287,7 @@ impl StatusUpdate<'_> {
             let detail = "field is immutable for unsuspended job once set";
             errors.push(FieldError::invalid("status.startTime", &new.status().start_time().into(), detail));
         }
+
         let met = |job: &Job| is_condition_true(job, "SuccessCriteriaMet");
         if met(old) && !met(new) {
             let detail = "cannot disable the SuccessCriteriaMet=True condition";
@@ -299,6 +318,7 @@ mod tests {
         let start = "2024-01-01T00:00:00Z";
         let end = "2024-01-01T01:00:00Z";
         let complete = conditions(&["SuccessCriteriaMet", "Complete"]);
+
         for (before, after, msg) in [
             (json!({}), json!({"startTime": start, "completionTime": end, "conditions": complete}), ""),
             (json!({}), json!({"startTime": start, "conditions": complete}), "completionTime is required"),

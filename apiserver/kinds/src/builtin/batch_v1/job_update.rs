@@ -17,6 +17,7 @@ pub fn validate(new: &Job, old: &Job, features: Features, errors: &mut Errors) {
     let spec = new.spec();
     let before = old.spec();
     let completions = spec.completions();
+
     if spec.completion_mode() != Some("Indexed") {
         validate_immutable(
             &completions.into(),
@@ -28,6 +29,7 @@ pub fn validate(new: &Job, old: &Job, features: Features, errors: &mut Errors) {
         let detail = "can only be modified in tandem with spec.parallelism";
         errors.push(FieldError::invalid("spec.completions", &completions.into(), detail));
     }
+
     validate_field_unchanged(spec, before, JobSpec::SELECTOR, errors);
     validate_template_update(spec.template(), old, features, errors);
     for key in [
@@ -46,6 +48,7 @@ fn validate_field_unchanged(spec: &JobSpec, before: &JobSpec, key: Name, errors:
     if equal_field(spec, before, key) {
         return;
     }
+
     let rendered = match key {
         JobSpec::SELECTOR if value.is_object() => crate::label_selector::render(spec.selector()),
         JobSpec::POD_FAILURE_POLICY => crate::internal::render("PodFailurePolicy", value),
@@ -67,6 +70,7 @@ fn validate_template_update(template: &PodTemplateSpec, old: &Job, features: Fea
     } else {
         suspended && never_started
     };
+
     let [mut rest, mut old_rest] = [template.to_value(), before.to_value()];
     let rest = PodTemplateSpec::of_mut(&mut rest);
     let old_rest = PodTemplateSpec::of_mut(&mut old_rest);
@@ -74,6 +78,7 @@ fn validate_template_update(template: &PodTemplateSpec, old: &Job, features: Fea
         clear_scheduling_directives(rest);
         clear_scheduling_directives(old_rest);
     }
+
     if may_resize {
         restore_resources(rest.spec_mut().or_insert(), before.spec());
         if !equal(rest.spec(), old_rest.spec()) {
@@ -90,6 +95,7 @@ fn clear_scheduling_directives(template: &mut PodTemplateSpec) {
     let meta = template.metadata_mut().or_insert();
     meta.labels_mut().remove();
     meta.annotations_mut().remove();
+
     let spec = template.spec_mut().or_insert();
     spec.node_selector_mut().remove();
     spec.tolerations_mut().remove();
@@ -125,6 +131,7 @@ mod tests {
         let larger = json!({"containers": [{"name": "c", "image": "i", "resources": {"limits": {"cpu": "1"}}}]});
         let other = json!({"containers": [{"name": "c", "image": "j"}]});
         let empty_affinity = json!({"containers": [{"name": "c", "image": "i"}], "affinity": {}});
+
         for (suspended, changed, field) in [
             (true, &with_selector, None),
             (true, &larger, None),
@@ -163,6 +170,7 @@ mod tests {
         let larger = json!({"containers": [{"name": "c", "resources": {"limits": {"cpu": "1"}}}]});
         let started =
             json!({"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]});
+
         for (off, status, changed, field) in [
             (resources, &started, &with_selector, None),
             (resources, &started, &larger, Some("spec.template")),

@@ -30,6 +30,7 @@ pub fn validate_pod_failure_policy(spec: &JobSpec, path: &Path, errors: &mut Err
         LazyCell::new(|| containers_by_name(spec.template().spec(), &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS]));
     let rules = spec.pod_failure_policy().rules();
     validate_max_items(RULES_MAX, rules.len(), &path, errors);
+
     for (i, rule) in rules.iter().enumerate() {
         let path = path.index(i);
         let codes = rule.on_exit_codes();
@@ -39,9 +40,11 @@ pub fn validate_pod_failure_policy(spec: &JobSpec, path: &Path, errors: &mut Err
             let detail = "requires the backoffLimitPerIndex to be set";
             errors.push(FieldError::invalid(path.child(PodFailurePolicyRule::ACTION), &"FailIndex".into(), detail));
         }
+
         if codes.is_object() {
             validate_exit_codes(codes, &containers, &path.child(PodFailurePolicyRule::ON_EXIT_CODES), errors);
         }
+
         let list = path.child(PodFailurePolicyRule::ON_POD_CONDITIONS);
         validate_max_items(CONDITIONS_MAX, conditions.len(), &list, errors);
         for (j, condition) in conditions.iter().enumerate() {
@@ -53,6 +56,7 @@ pub fn validate_pod_failure_policy(spec: &JobSpec, path: &Path, errors: &mut Err
                 names::validate_qualified_name(kind),
                 errors,
             );
+
             validate_enum(
                 condition,
                 PodFailurePolicyOnPodConditionsPattern::STATUS,
@@ -61,6 +65,7 @@ pub fn validate_pod_failure_policy(spec: &JobSpec, path: &Path, errors: &mut Err
                 errors,
             );
         }
+
         if codes.is_object() && !conditions.is_empty() {
             let detail = "specifying both OnExitCodes and OnPodConditions is not supported";
             errors.push(FieldError::invalid_without_value(path, detail));
@@ -89,12 +94,14 @@ fn validate_exit_codes(
             detail,
         ));
     }
+
     let values = codes.values();
     let path = path.child(PodFailurePolicyOnExitCodesRequirement::VALUES);
     if values.is_empty() {
         let sent = codes.as_sent(PodFailurePolicyOnExitCodesRequirement::VALUES);
         errors.push(FieldError::invalid(path, sent, "at least one value is required"));
     }
+
     validate_max_items(EXIT_CODES_MAX, values.len(), &path, errors);
     let mut seen: HashSet<i64> = HashSet::new();
     for (i, value) in values.iter().enumerate() {
@@ -105,6 +112,7 @@ fn validate_exit_codes(
             errors.push(FieldError::duplicate(path.index(i), &value.into()));
         }
     }
+
     if !values.iter().is_sorted() {
         errors.push(FieldError::invalid(path, values.raw(), "must be ordered"));
     }
@@ -116,18 +124,21 @@ pub fn validate_success_policy(spec: &JobSpec, path: &Path, errors: &mut Errors)
     if !policy.is_object() {
         return;
     }
+
     let path = path.child(JobSpec::SUCCESS_POLICY);
     if spec.completion_mode() != Some("Indexed") {
         let rendered = crate::internal::render("SuccessPolicy", policy);
         errors.push(FieldError::invalid_rendered(path, &rendered, "requires indexed completion mode"));
         return;
     }
+
     let path = path.child(SuccessPolicy::RULES);
     let rules = policy.rules();
     if rules.is_empty() {
         let detail = "at least one rules must be specified when the successPolicy is specified";
         errors.push(FieldError::required(path, detail));
     }
+
     validate_max_items(RULES_MAX, rules.len(), &path, errors);
     for (i, rule) in rules.iter().enumerate() {
         validate_success_rule(rule, spec.completions().unwrap_or(0), &path.index(i), errors);
@@ -142,18 +153,21 @@ fn validate_success_rule(rule: &SuccessPolicyRule, completions: i64, path: &Path
         let detail = "at least one of succeededCount or succeededIndexes must be specified";
         errors.push(FieldError::required(*path, detail));
     }
+
     let mut total = None;
     if let Some(text) = succeeded {
         let field_path = path.child(SuccessPolicyRule::SUCCEEDED_INDEXES);
         if text.len() > SUCCEEDED_INDEXES_BYTES_MAX {
             errors.push(FieldError::too_long(field_path, SUCCEEDED_INDEXES_BYTES_MAX));
         }
+
         total = Some(indexes::count(text, completions).unwrap_or_else(|cause| {
             let detail = format!("error parsing succeededIndexes: {cause}");
             errors.push(FieldError::invalid(field_path, &text.into(), &detail));
             0
         }));
     }
+
     let Some(requested) = count else { return };
     non_negative(rule, SuccessPolicyRule::SUCCEEDED_COUNT, path, errors);
     let mut check_max = |max: i64, subject: &str| {
@@ -167,6 +181,7 @@ fn validate_success_rule(rule: &SuccessPolicyRule, completions: i64, path: &Path
         }
     };
     check_max(completions, "specified completions");
+
     if let Some(total) = total {
         check_max(total, "indexes in the specified succeededIndexes field");
     }

@@ -37,6 +37,7 @@ pub fn validate(schedule: &str) -> Result<(), String> {
             Err(cause) => Err(format!("failed to parse duration {schedule}: {cause}")),
         };
     }
+
     if schedule.starts_with('@') {
         return if DESCRIPTORS.contains(&schedule) {
             Ok(())
@@ -44,10 +45,12 @@ pub fn validate(schedule: &str) -> Result<(), String> {
             Err(format!("unrecognized descriptor: {schedule}"))
         };
     }
+
     let parts: Vec<&str> = schedule.split_whitespace().collect();
     if parts.len() != FIELDS.len() {
         return Err(format!("expected exactly 5 fields, found {}: [{}]", parts.len(), parts.join(" ")));
     }
+
     for (part, field) in parts.iter().zip(&FIELDS) {
         for range in part.split(',').filter(|range| !range.is_empty()) {
             validate_range(range, field)?;
@@ -88,6 +91,7 @@ fn validate_range(text: &str, field: &CronField) -> Result<(), String> {
             return Err(format!("too many hyphens: {text}"));
         }
     };
+
     let step = match parts[..] {
         [_] => 1,
         [_, step] => {
@@ -99,6 +103,7 @@ fn validate_range(text: &str, field: &CronField) -> Result<(), String> {
         }
         _ => return Err(format!("too many slashes: {text}")),
     };
+
     match () {
         () if start < field.min => Err(format!("beginning of range ({start}) below minimum ({}): {text}", field.min)),
         () if end > field.max => Err(format!("end of range ({end}) above maximum ({}): {text}", field.max)),
@@ -132,6 +137,7 @@ mod tests {
         {
             assert_eq!(validate(good), Ok(()), "{good}");
         }
+
         for (bad, cause) in [
             ("61 * * * *", "end of range (61) above maximum (59): 61"),
             ("5-1 * * * *", "beginning of range (5) beyond end of range (1): 5-1"),

@@ -33,16 +33,19 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
     ] {
         non_negative(spec, key, path, errors);
     }
+
     if spec.max_failed_indexes().is_some() && spec.backoff_limit_per_index().is_none() {
         let detail = "when maxFailedIndexes is specified";
         errors.push(FieldError::required(path.child(JobSpec::BACKOFF_LIMIT_PER_INDEX), detail));
     }
+
     if let Some(owner) = spec.managed_by() {
         validate_domain_prefixed_path(path.child(JobSpec::MANAGED_BY), owner, errors);
         if owner.len() > MANAGED_BY_BYTES_MAX {
             errors.push(FieldError::too_long(path.child(JobSpec::MANAGED_BY), MANAGED_BY_BYTES_MAX));
         }
     }
+
     optional_one_of(spec, JobSpec::COMPLETION_MODE, &["NonIndexed", "Indexed"], path, errors);
     match spec.completion_mode().unwrap_or("NonIndexed") {
         "Indexed" => validate_indexed(spec, path, errors),
@@ -56,6 +59,7 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
         }
         _ => {}
     }
+
     policies::validate_pod_failure_policy(spec, path, errors);
     policies::validate_success_policy(spec, path, errors);
     let replacements: &[&str] = if spec.pod_failure_policy().is_object() {
@@ -65,6 +69,7 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
     };
     optional_one_of(spec, JobSpec::POD_REPLACEMENT_POLICY, replacements, path, errors);
     job_scheduling::validate(spec, path, errors);
+
     let template_path = path.child(JobSpec::TEMPLATE);
     validate::validate_template(spec.template(), options, &template_path, errors);
     validate_restart_policy(spec, &template_path, errors);
@@ -76,6 +81,7 @@ fn validate_indexed(spec: &JobSpec, path: &Path, errors: &mut Errors) {
     if completions.is_none() {
         errors.push(FieldError::required(path.child(JobSpec::COMPLETIONS), "when completion mode is Indexed"));
     }
+
     validate_max(spec, JobSpec::PARALLELISM, INDEXED_MAX, " when completion mode is Indexed", path, errors);
     if let (Some(failed), Some(completions)) = (failed, completions)
         && failed > completions
@@ -83,12 +89,14 @@ fn validate_indexed(spec: &JobSpec, path: &Path, errors: &mut Errors) {
         let detail = "must be less than or equal to completions";
         errors.push(FieldError::invalid(path.child(JobSpec::MAX_FAILED_INDEXES), &failed.into(), detail));
     }
+
     validate_max(spec, JobSpec::MAX_FAILED_INDEXES, INDEXED_MAX, "", path, errors);
     if completions.is_some_and(|n| n > HIGH_COMPLETIONS) && spec.backoff_limit_per_index().is_some() {
         if failed.is_none() {
             let detail = format!("must be specified when completions is above {HIGH_COMPLETIONS}");
             errors.push(FieldError::required(path.child(JobSpec::MAX_FAILED_INDEXES), &detail));
         }
+
         let when = format!(" when completions are above {HIGH_COMPLETIONS} and used with backoff limit per index");
         for key in [JobSpec::PARALLELISM, JobSpec::MAX_FAILED_INDEXES] {
             validate_max(spec, key, HIGH_COMPLETIONS_LIMIT, &when, path, errors);
@@ -125,6 +133,7 @@ pub fn validate_selector(job: &Job, old: Option<&Job>, errors: &mut Errors) {
     } else {
         errors.push(FieldError::required("spec.selector", ""));
     }
+
     if label_selector::is_valid(selector) {
         workload::validate_template_labels(selector, job.spec().template(), errors);
     }
@@ -137,6 +146,7 @@ pub fn validate_generated_selector(job: &Job, prefixed: bool, errors: &mut Error
     if !selector.is_object() || job.spec().manual_selector() == Some(true) {
         return;
     }
+
     let uid = job.metadata().uid();
     let name = job.metadata().name();
     let expected = [
@@ -148,6 +158,7 @@ pub fn validate_generated_selector(job: &Job, prefixed: bool, errors: &mut Error
     let expected = if prefixed { &expected[..] } else { &expected[..2] };
     let labels = job.spec().template().metadata().labels().raw();
     let path = Path::new("spec.template.metadata.labels");
+
     for &(key, value) in expected {
         let detail = || format!("must be '{value}'");
         match labels.get(key) {
@@ -158,6 +169,7 @@ pub fn validate_generated_selector(job: &Job, prefixed: bool, errors: &mut Error
             Some(_) => {}
         }
     }
+
     let expected: Value = expected.iter().copied().collect();
     if label_selector::is_valid(selector) && !label_selector::matches(selector, &expected) {
         let rendered = label_selector::render(selector);
@@ -171,6 +183,7 @@ pub fn validate_name_with_index(job: &Job, errors: &mut Errors) {
     if job.spec().completion_mode() != Some("Indexed") || completions <= 0 {
         return;
     }
+
     let name = job.metadata().name();
     let longest = format!("{name}-{}", completions - 1);
     if !names::validate_dns1123_label(&longest).is_empty() {

@@ -78,6 +78,7 @@ fn format_condition(csr: &Csr) -> String {
     if has("Failed") {
         state.push_str(",Failed");
     }
+
     if !csr.status().certificate().is_empty() {
         state.push_str(",Issued");
     }
@@ -128,6 +129,7 @@ fn preserve_decisions(new: &mut Csr, old: &Csr) {
             continue;
         }
         let Some(status) = new.status_mut().existing() else { return };
+
         let decided = status.conditions_mut().items().filter(|c| c.r#type() == decision);
         for (condition, kept) in decided.zip(before) {
             **condition = kept;

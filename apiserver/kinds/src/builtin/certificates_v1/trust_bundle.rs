@@ -48,6 +48,7 @@ fn validate_name(bundle: &ClusterTrustBundle, _: Option<&ClusterTrustBundle>, _:
     } else {
         signer.replace('/', ":") + ":"
     };
+
     let mut errors = Errors::new();
     for (field, name, is_prefix) in
         [("metadata.generateName", meta.generate_name(), true), ("metadata.name", meta.name(), false)]
@@ -73,6 +74,7 @@ fn validate_spec(bundle: &ClusterTrustBundle, old: Option<&ClusterTrustBundle>) 
     if !signer.is_empty() {
         signers::validate_signer_name(signer, Path::new("spec.signerName"), &mut errors);
     }
+
     // Stored certificates are not parsed again, because a stricter parser would block every update.
     let is_stored = old.is_some_and(|old| old.spec().trust_bundle() == text);
     if text.len() > BUNDLE_BYTES_MAX && !is_stored {
@@ -82,6 +84,7 @@ fn validate_spec(bundle: &ClusterTrustBundle, old: Option<&ClusterTrustBundle>) 
             errors.push(FieldError::invalid(BUNDLE, &"<value omitted>".into(), &detail));
         }
     }
+
     if old.is_some_and(|old| old.spec().signer_name() != signer) {
         errors.push(FieldError::invalid("spec.signerName", &signer.into(), "field is immutable"));
     }
@@ -94,15 +97,18 @@ fn anchor_errors(text: &str) -> Vec<String> {
     if blocks.is_empty() {
         return vec!["at least one trust anchor must be provided".to_owned()];
     }
+
     let entry_error = |(i, block): (usize, &Block)| Some(format!("entry {i} {}", anchor_error(block)?));
     let errors: Vec<String> = blocks.iter().enumerate().filter_map(entry_error).collect();
     if !errors.is_empty() {
         return errors;
     }
+
     let mut positions: HashMap<&[u8], Vec<String>> = HashMap::new();
     for (i, block) in blocks.iter().enumerate() {
         positions.entry(&block.bytes).or_default().push(i.to_string());
     }
+
     let in_order = blocks.iter().filter_map(|block| positions.remove(block.bytes.as_slice()));
     in_order
         .filter(|all| all.len() > 1)
@@ -114,6 +120,7 @@ fn anchor_error(block: &Block) -> Option<String> {
     if block.label != "CERTIFICATE" {
         return Some(format!("has bad block type: {}", block.label));
     }
+
     let error = match kuorum_certificates::summarize(&block.bytes) {
         _ if block.headers => "has PEM block headers",
         Err(_) => "does not parse as X.509",

@@ -59,6 +59,7 @@ pub fn create(csr: &Csr, _: &Context) -> Errors {
             &detail,
         ));
     }
+
     validate_usages(spec.usages(), &path.child(CertificateSigningRequestSpec::USAGES), &mut errors);
     let signer = spec.signer_name();
     if signer == LEGACY_SIGNER {
@@ -71,6 +72,7 @@ pub fn create(csr: &Csr, _: &Context) -> Errors {
     } else {
         signers::validate_signer_name(signer, path.child(CertificateSigningRequestSpec::SIGNER_NAME), &mut errors);
     }
+
     if let Some(seconds) = spec.expiration_seconds().filter(|seconds| *seconds < SECONDS_MIN) {
         let detail = "may not specify a duration less than 600 seconds (10 minutes)";
         errors.push(FieldError::invalid(
@@ -103,6 +105,7 @@ fn validate_request(encoded: &str) -> Result<(), String> {
         .next()
         .filter(|block| block.label == "CERTIFICATE REQUEST");
     let block = block.ok_or("PEM block type must be CERTIFICATE REQUEST")?;
+
     // PEM parsers differ in which malformed blocks they skip, so a signer could otherwise use a different request than
     // admission checked.
     if text.matches("-----BEGIN CERTIFICATE REQUEST").count() > 1 {
@@ -116,6 +119,7 @@ fn validate_certificate(encoded: &str) -> Result<(), String> {
     if encoded.is_empty() {
         return Ok(());
     }
+
     let blocks = pem::blocks(&pem::decoded(encoded));
     for block in &blocks {
         if block.label != "CERTIFICATE" {
@@ -129,6 +133,7 @@ fn validate_certificate(encoded: &str) -> Result<(), String> {
         }
         kuorum_certificates::check_syntax(&block.bytes).map_err(|_| "x509: malformed certificate")?;
     }
+
     if blocks.is_empty() {
         Err("must contain at least one CERTIFICATE PEM block".to_owned())
     } else {
@@ -140,11 +145,13 @@ fn validate_usages(usages: Items<&str>, path: &Path, errors: &mut Errors) {
     if usages.is_empty() {
         errors.push(FieldError::required(path, ""));
     }
+
     for (i, usage) in usages.iter().enumerate() {
         if !USAGES.contains(&usage) {
             errors.push(FieldError::not_supported(path.index(i), &usage.into(), &USAGES));
         }
     }
+
     let mut seen = HashSet::new();
     for (i, usage) in usages.iter().enumerate().filter(|(_, usage)| !seen.insert(*usage)) {
         errors.push(FieldError::duplicate(path.index(i), &usage.into()));
@@ -158,6 +165,7 @@ fn validate_conditions(csr: &Csr, old: &Csr, errors: &mut Errors) {
     let has_both = |types: &HashSet<&str>| types.contains("Approved") && types.contains("Denied");
     let list = Path::new("status.conditions");
     let mut seen: HashSet<&str> = HashSet::new();
+
     for (i, condition) in csr.status().conditions().iter().enumerate() {
         let path = list.index(i);
         let kind = condition.r#type();
@@ -165,11 +173,13 @@ fn validate_conditions(csr: &Csr, old: &Csr, errors: &mut Errors) {
         if kind.is_empty() && !stored.contains("") {
             errors.push(FieldError::required(path.child(CertificateSigningRequestCondition::TYPE), ""));
         }
+
         let allowed: &[&str] = if DECISIONS.contains(&kind) {
             &["True"]
         } else {
             &["False", "True", "Unknown"]
         };
+
         if status.is_empty() {
             errors.push(FieldError::required(path.child(CertificateSigningRequestCondition::STATUS), ""));
         } else if !allowed.contains(&status) {
@@ -179,6 +189,7 @@ fn validate_conditions(csr: &Csr, old: &Csr, errors: &mut Errors) {
                 allowed,
             ));
         }
+
         let is_repeated = !seen.insert(kind);
         if matches!(kind, "Approved" | "Denied") && has_both(&seen) && !has_both(&stored) {
             let detail = "Approved and Denied conditions are mutually exclusive";
@@ -202,6 +213,7 @@ pub fn update(new: &Csr, old: &Csr, context: &Context) -> Errors {
             .filter(|condition| condition.r#type() == kind)
             .count()
     };
+
     let mut forbid = |verb: &str, kind: &str| {
         let detail = format!("updates may not {verb} a condition of type {kind:?}");
         errors.push(FieldError::forbidden("status.conditions", &detail));
@@ -211,11 +223,13 @@ pub fn update(new: &Csr, old: &Csr, context: &Context) -> Errors {
             forbid("remove", kind);
         }
     }
+
     for kind in ["Approved", "Denied"] {
         if context.subresource != "approval" && count(new, kind) > count(old, kind) {
             forbid("add", kind);
         }
     }
+
     if new.status().certificate() != old.status().certificate() {
         let detail = match context.subresource {
             "status" if !old.status().certificate().is_empty() => "updates may not modify existing certificate content",
@@ -244,6 +258,7 @@ mod tests {
                 .collect();
             json!({"status": {"conditions": conditions}})
         };
+
         let cases: [(&str, Conditions, Conditions, &[&str]); 7] = [
             ("approval", &[], &[("Approved", "a")], &[]),
             ("approval", &[("Approved", "a")], &[("Approved", "b")], &[]),
@@ -253,6 +268,7 @@ mod tests {
             ("status", &[("Failed", "a")], &[("Failed", "b")], &[]),
             ("status", &[("Failed", "a")], &[("Denied", "b")], &["remove Failed", "add Denied"]),
         ];
+
         for (subresource, before, after, rejected) in cases {
             let context = Context { subresource, ..Context::default() };
             let actual: Vec<String> = update(Csr::of(&with(after)), Csr::of(&with(before)), &context)
@@ -260,6 +276,7 @@ mod tests {
                 .filter(|error| error.field == "status.conditions")
                 .map(|error| error.message.clone())
                 .collect();
+
             let expected: Vec<String> = rejected
                 .iter()
                 .filter_map(|rejection| rejection.split_once(' '))

@@ -36,12 +36,14 @@ fn validate(lease: &Lease) -> Errors {
     {
         errors.push(FieldError::invalid("spec.leaseDurationSeconds", &seconds.into(), "must be greater than 0"));
     }
+
     if let Some(count) = spec.lease_transitions()
         && count < 0
     {
         let detail = "must be greater than or equal to 0";
         errors.push(FieldError::invalid("spec.leaseTransitions", &count.into(), detail));
     }
+
     validate_coordination(spec, &mut errors);
     errors
 }

@@ -19,6 +19,7 @@ pub fn validate(binding: &Binding, features: Features) -> Errors {
             &["Node", "<empty>"],
         ));
     }
+
     if target.name().is_empty() {
         errors.push(FieldError::required("target.name", ""));
     } else if features.has(Change::BINDING_NODE_NAME) {

@@ -37,6 +37,7 @@ fn validate(map: &ConfigMap, _: &Context) -> Errors {
         }
         bytes += value.len();
     }
+
     for (key, value) in map.binary_data().iter() {
         data::validate_key(key, "binaryData", &mut errors);
         bytes += data::decoded_len(value);
@@ -57,6 +58,7 @@ fn validate_update(new: &ConfigMap, old: &ConfigMap, _: &Context) -> Errors {
                 "field is immutable when `immutable` is set",
             ));
         }
+
         // Upstream tells an empty map from the nil one that it has stored, but defaults `data` to an empty one.
         let is_binary_changed = new.as_sent(ConfigMap::BINARY_DATA) != old.binary_data().raw();
         for (key, is_changed) in [("data", new.data() != old.data()), ("binaryData", is_binary_changed)] {

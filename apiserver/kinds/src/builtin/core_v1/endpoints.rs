@@ -50,6 +50,7 @@ fn format_endpoints(endpoints: &Endpoints) -> String {
         if subset.ports().is_empty() {
             all.extend(ips().map(str::to_owned));
         }
+
         for port in subset.ports() {
             let number = port.port();
             all.extend(ips().map(|ip| {
@@ -61,6 +62,7 @@ fn format_endpoints(endpoints: &Endpoints) -> String {
             }));
         }
     }
+
     if endpoints.subsets().is_empty() {
         return "<none>".to_owned();
     }
@@ -85,6 +87,7 @@ fn warnings(endpoints: &Endpoints, _: Option<&Endpoints>) -> Vec<String> {
     if endpoints.metadata().labels().get(MANAGED_BY.0) == Some(MANAGED_BY.1) {
         return warnings;
     }
+
     for (i, subset) in endpoints.subsets().iter().enumerate() {
         for (key, addresses) in address_lists(subset) {
             for (j, entry) in addresses.iter().enumerate() {
@@ -105,12 +108,14 @@ fn validate(endpoints: &Endpoints, features: Features) -> Errors {
         if subset.addresses().is_empty() && subset.not_ready_addresses().is_empty() {
             errors.push(FieldError::required(path, "must specify `addresses` or `notReadyAddresses`"));
         }
+
         for (key, addresses) in address_lists(subset) {
             let list = path.child(key);
             for (j, entry) in addresses.iter().enumerate() {
                 validate_address(entry, &list.index(j), features, &mut errors);
             }
         }
+
         let list = path.child(EndpointSubset::PORTS);
         let ports = subset.ports();
         for (j, entry) in ports.iter().enumerate() {
@@ -133,6 +138,7 @@ fn validate_address(entry: &EndpointAddress, path: &Path, features: Features, er
             errors,
         );
     }
+
     if let Some(node) = entry.node_name() {
         invalid_each(
             path.child(EndpointAddress::NODE_NAME),
@@ -152,6 +158,7 @@ fn validate_endpoint_port(entry: &EndpointPort, require_name: bool, path: &Path,
     } else if require_name {
         errors.push(FieldError::required(path.child(EndpointPort::NAME), ""));
     }
+
     validate_port(&entry.port().into(), path.child(EndpointPort::PORT), errors);
     required_one_of(entry, EndpointPort::PROTOCOL, &["SCTP", "TCP", "UDP"], path, errors);
     if let Some(protocol) = entry.app_protocol() {

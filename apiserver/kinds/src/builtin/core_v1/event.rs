@@ -57,6 +57,7 @@ fn cells(event: &Event, now: i64) -> Vec<Value> {
     } else {
         first.clone()
     };
+
     let mut count = event.count();
     if event.series().is_object() {
         last = table::since(event.series().last_observed_time(), now);
@@ -64,11 +65,13 @@ fn cells(event: &Event, now: i64) -> Vec<Value> {
     } else if count == 0 {
         count = 1;
     }
+
     let kind = event.involved_object().kind().to_lowercase();
     let target = match event.involved_object().name() {
         "" => kind,
         name => format!("{kind}/{name}"),
     };
+
     vec![
         last.into(),
         event.r#type().into(),
@@ -161,10 +164,12 @@ pub fn validate(event: &Event, reporter: &'static str) -> Errors {
         (false, true) => true,
         (false, false) => namespace == object_namespace,
     };
+
     if !valid {
         let detail = "does not match event.namespace";
         errors.push(FieldError::invalid("involvedObject.namespace", &object_namespace.into(), detail));
     }
+
     if new_style {
         validate_reporting_fields(event, reporter, &mut errors);
     }
@@ -176,6 +181,7 @@ fn validate_reporting_fields(event: &Event, reporter: &'static str, errors: &mut
     if controller.is_empty() {
         errors.push(FieldError::required(reporter, ""));
     }
+
     let messages = kuorum_schema::names::validate_qualified_name(controller);
     crate::validators::invalid_each(crate::path::Path::new(reporter), controller, messages, errors);
     for (key, value) in
@@ -187,6 +193,7 @@ fn validate_reporting_fields(event: &Event, reporter: &'static str, errors: &mut
             errors.push(too_many_characters(key, NAME_BYTES_MAX));
         }
     }
+
     if event.message().len() > NOTE_BYTES_MAX {
         errors.push(too_many_characters("message", NOTE_BYTES_MAX));
     }
@@ -207,6 +214,7 @@ pub fn validate_events_v1_create(event: &Event) -> Errors {
         let detail = format!("has invalid value: {}", event.r#type());
         errors.push(FieldError::invalid(Path::root(Event::TYPE), &"".into(), &detail));
     }
+
     for key in [Event::FIRST_TIMESTAMP, Event::LAST_TIMESTAMP, Event::COUNT, Event::SOURCE] {
         if !equal_field(event, Event::of(&Value::Null), key) {
             errors.push(FieldError::invalid(key.as_str(), &"".into(), "needs to be unset"));
@@ -220,6 +228,7 @@ fn validate_series(event: &Event, errors: &mut Errors) {
     if !event.series().is_object() {
         return;
     }
+
     if event.series().count() < 2 {
         errors.push(FieldError::invalid("series.count", &"".into(), "should be at least 2"));
     }
@@ -253,16 +262,19 @@ pub fn validate_events_v1_update(new: &Event, old: &Event) -> Errors {
     if !equal_field(new, old, Event::SERIES) {
         validate_series(new, &mut errors);
     }
+
     for key in IMMUTABLE_FIELDS {
         if equal_field(new, old, key) {
             continue;
         }
+
         let after = &new[key];
         let reported_field = if key == Event::REPORTING_COMPONENT {
             "reportingController"
         } else {
             key.as_str()
         };
+
         let rendered = match key {
             // These two are no pointers, so Go prints their zero values.
             Event::INVOLVED_OBJECT => internal::render_struct("ObjectReference", after),
@@ -296,6 +308,7 @@ mod tests {
         let mut old = event();
         old["source"]["host"] = "h".into();
         old["count"] = 1.into();
+
         let fields: Vec<String> = validate_events_v1_create(Event::of(&old))
             .into_iter()
             .map(|error| error.field)

@@ -44,6 +44,7 @@ fn first_certificate(text: &str) -> Result<Block, String> {
     if !matching.is_empty() {
         return Ok(matching.swap_remove(0));
     }
+
     Err(match labels(&skipped).as_slice() {
         [] => "tls: failed to find any PEM data in certificate input".to_owned(),
         [only] if only.ends_with("PRIVATE KEY") => "tls: failed to find certificate PEM data in certificate input, but did find a private key; PEM inputs may have been switched".to_owned(),
@@ -60,6 +61,7 @@ fn first_key(text: &str) -> Result<Block, String> {
     if !matching.is_empty() {
         return Ok(matching.swap_remove(0));
     }
+
     Err(match labels(&skipped).as_slice() {
         [] => "tls: failed to find any PEM data in key input".to_owned(),
         ["CERTIFICATE"] => "tls: found a certificate rather than a key in the PEM for the private key".to_owned(),
@@ -93,12 +95,14 @@ fn public_key(certificate: &[u8]) -> Option<Option<Key<'_>>> {
     for tag in [INTEGER, SEQUENCE, SEQUENCE, SEQUENCE, SEQUENCE] {
         rest = element(rest, tag)?.1;
     }
+
     let (info, _) = element(rest, SEQUENCE)?;
     let (identifier, rest) = element(info, SEQUENCE)?;
     let key = bits(rest)?;
     let Some(algorithm) = algorithm(identifier) else {
         return Some(None);
     };
+
     let public = match algorithm {
         // The modulus, without the exponent.
         Algorithm::Rsa => element(element(key, SEQUENCE)?.0, INTEGER)?.0,
@@ -114,6 +118,7 @@ fn private_key(der: &[u8]) -> Option<Key<'_>> {
     let Some((identifier, rest)) = element(rest, SEQUENCE) else {
         return bare_key(rest);
     };
+
     let (wrapped, _) = element(rest, OCTET_STRING)?;
     match algorithm(identifier)? {
         Algorithm::Ed25519 => Some(Key { algorithm: Algorithm::Ed25519, public: None }),

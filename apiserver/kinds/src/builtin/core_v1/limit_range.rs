@@ -39,6 +39,7 @@ fn default(range: &mut LimitRange) {
         for list in LISTS {
             round_up(limit.get_mut(list));
         }
+
         if limit.r#type() == "Container" {
             // The default limit falls back to the maximum. The default request falls back to the default limit, then to
             // the minimum.
@@ -74,6 +75,7 @@ fn validate(range: &LimitRange) -> Errors {
     let mut errors = Errors::new();
     let list = Path::new("spec.limits");
     let mut seen: HashSet<&str> = HashSet::new();
+
     for (i, limit) in range.spec().limits().iter().enumerate() {
         let path = list.index(i);
         let kind = limit.r#type();
@@ -84,10 +86,12 @@ fn validate(range: &LimitRange) -> Errors {
                 .iter()
                 .map(|detail| FieldError::invalid_named(path.child(LimitRangeItem::TYPE), &kind.into(), detail)),
         );
+
         if named && !kind.contains('/') && !TYPES.contains(&kind) {
             let detail = "must be a standard limit type or fully qualified";
             errors.push(FieldError::invalid(path.child(LimitRangeItem::TYPE), &kind.into(), detail));
         }
+
         if !seen.insert(kind) {
             errors.push(FieldError::duplicate(path.child(LimitRangeItem::TYPE), &kind.into()));
         }
@@ -100,6 +104,7 @@ fn validate_item(limit: &LimitRangeItem, kind: &str, path: &Path, errors: &mut E
     let is_forbidden =
         |list| kind == "Pod" && matches!(list, LimitRangeItem::DEFAULT | LimitRangeItem::DEFAULT_REQUEST);
     let names_in = |list: Name| Entries::<&str>::of(&limit[list]).keys();
+
     for list in LISTS {
         let field_path = path.child(list);
         if list == LimitRangeItem::MAX_LIMIT_REQUEST_RATIO
@@ -110,16 +115,19 @@ fn validate_item(limit: &LimitRangeItem, kind: &str, path: &Path, errors: &mut E
             let detail = "either minimum or maximum storage value is required, but neither was provided";
             errors.push(FieldError::required(path.child("limits"), detail));
         }
+
         if is_forbidden(list) {
             if limit[list].is_set() {
                 errors.push(FieldError::forbidden(field_path, "may not be specified when `type` is 'Pod'"));
             }
             continue;
         }
+
         for name in names_in(list) {
             validate_resource_name(name, matches!(kind, "Container" | "Pod"), &field_path.key(name), errors);
         }
     }
+
     // Forbidden lists are not compared.
     let lists: Vec<Name> = LISTS.into_iter().filter(|list| !is_forbidden(*list)).collect();
     let mut names: Vec<&str> = lists.iter().copied().flat_map(names_in).collect();
@@ -145,12 +153,14 @@ fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Pa
                 errors.push(FieldError::invalid(field_path.key(name), &rendered.to_string().into(), &detail));
             }
         };
+
     order("min", min, max, ("min", "max"), false);
     order("defaultRequest", min, request, ("min", "default request"), true);
     order("defaultRequest", request, max, ("default request", "max"), false);
     order("defaultRequest", request, default, ("default request", "default limit"), false);
     order("default", min, default, ("min", "default"), false);
     order("default", default, max, ("default", "max"), true);
+
     if let Some(ratio) = ratio {
         let rendered = ratio.to_string();
         let field_path = path.child(LimitRangeItem::MAX_LIMIT_REQUEST_RATIO);
@@ -164,6 +174,7 @@ fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Pa
         if ratio.milli_value() < 1000 {
             add_error("less than 1");
         }
+
         if let (Some(min), Some(max)) = (min, max) {
             // Thousandths are more exact, unless they overflow.
             let in_millis = [ratio, min, max].iter().all(|quantity| quantity.value() < i64::MAX / 1000);
@@ -174,6 +185,7 @@ fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Pa
             }
         }
     }
+
     if let (Some(default), Some(request)) = (default, request)
         && default != request
         && !is_overcommitable(name)

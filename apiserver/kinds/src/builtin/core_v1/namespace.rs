@@ -58,6 +58,7 @@ fn prepare_create(namespace: &mut Namespace, _: &Context) {
     if kuorum_schema::names::validate_label_value(namespace.metadata().name()).is_empty() {
         set_name_label(namespace);
     }
+
     namespace.status_mut().set(object!(NamespaceStatus { PHASE: "Active" }));
     if !namespace.spec().finalizers().contains(FINALIZER) {
         namespace.spec_mut().or_insert().finalizers_mut().push(FINALIZER);
@@ -88,6 +89,7 @@ fn validate_update(new: &Namespace, _: &Namespace, context: &Context) -> Errors 
             errors.push(FieldError::invalid_named("status.Phase", &phase.into(), detail));
         }
     }
+
     if context.subresource == "finalize" {
         for (i, finalizer) in new.spec().finalizers().iter().enumerate() {
             let list = Path::new("spec.finalizers");

@@ -87,6 +87,7 @@ fn cells(node: &Node, architecture: &str, now: i64) -> Vec<Value> {
     if !architecture.is_empty() {
         kernel = format!("{kernel} ({architecture})");
     }
+
     vec![
         table::name(node),
         format_status(node).into(),
@@ -128,6 +129,7 @@ fn format_roles(node: &Node) -> String {
         })
         .filter(|role| !role.is_empty())
         .collect();
+
     roles.sort_unstable();
     roles.dedup();
     if roles.is_empty() { "<none>".to_owned() } else { roles.join(",") }
@@ -191,6 +193,7 @@ fn warnings(node: &Node, _: Option<&Node>) -> Vec<String> {
     if !node.spec().external_id().is_empty() {
         warnings.push("spec.externalID: this field is deprecated, and is unused by Kubernetes".to_owned());
     }
+
     for (i, cidr) in node.spec().pod_cidrs().iter().enumerate() {
         warnings.extend(
             names::cidr_warnings(cidr)
@@ -227,6 +230,7 @@ fn validate(node: &Node, features: Features) -> Errors {
             "must be greater than zero",
         ));
     }
+
     validate_declared_features(node, &mut errors);
     validate_pod_cidrs(node, features, &mut errors);
     errors
@@ -237,9 +241,11 @@ fn validate_declared_features(node: &Node, errors: &mut Errors) {
     const NAME_BYTES_MAX: usize = 253;
     const FORMAT: &str = "must start with an UpperCamelCase segment, with subsequent segments separated by '/' (e.g., \
                           MyFeature or MyFeature/mySubFeature), and contain only alphanumeric characters and slashes";
+
     let list = Path::new("status.declaredFeatures");
     let features = node.status().declared_features();
     let word = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric());
+
     for (i, name) in features.iter().enumerate() {
         let problem = if name.len() > NAME_BYTES_MAX {
             Some(format!("must be no more than {NAME_BYTES_MAX} characters"))
@@ -249,6 +255,7 @@ fn validate_declared_features(node: &Node, errors: &mut Errors) {
         };
         let detail = problem.map(|problem| format!("invalid feature name {}: {problem}", quote(name)));
         errors.extend(detail.map(|detail| FieldError::invalid(list.index(i), &name.into(), &detail)));
+
         let Some(next) = features.get(i + 1) else { continue };
         if name == next {
             errors.push(FieldError::duplicate(list.index(i + 1), &next.into()));
@@ -264,6 +271,7 @@ fn validate_update(new: &Node, old: &Node, context: &Context) -> Errors {
     node_annotations::validate(new, validate_taints, &mut errors);
     validate_resources(new, &mut errors);
     validate_declared_features(new, &mut errors);
+
     let list = Path::new("status.addresses");
     let mut seen: HashSet<&Value> = HashSet::new();
     for (i, address) in new
@@ -275,12 +283,14 @@ fn validate_update(new: &Node, old: &Node, context: &Context) -> Errors {
     {
         errors.push(FieldError::duplicate_rendered(list.index(i), &internal::render("NodeAddress", address)));
     }
+
     validate_set_once_fields(new, old, &mut errors);
     config::validate(new, &mut errors);
     validate_spec_taints(new, &mut errors);
     if new.spec().external_id() != old.spec().external_id() {
         errors.push(FieldError::forbidden("spec.externalID", "may not be updated"));
     }
+
     validate_preemption_policy(new, Some(old), context.features, &mut errors);
     errors
 }
@@ -290,6 +300,7 @@ fn validate_set_once_fields(new: &Node, old: &Node, errors: &mut Errors) {
     let before = old.spec().pod_cidrs();
     let cidr_changed =
         || FieldError::forbidden("spec.podCIDRs", "node updates may not change podCIDR except from \"\" to valid");
+
     if !before.is_empty() && after.len() != before.len() {
         errors.push(cidr_changed());
     } else {
@@ -301,6 +312,7 @@ fn validate_set_once_fields(new: &Node, old: &Node, errors: &mut Errors) {
                 .map(|_| cidr_changed()),
         );
     }
+
     let provider = old.spec().provider_id();
     if !provider.is_empty() && provider != new.spec().provider_id() {
         let detail = "node updates may not change providerID except from \"\" to valid";
@@ -335,6 +347,7 @@ fn validate_taints(taints: Items<&Taint>, list: &Path, errors: &mut Errors) {
         if !messages.is_empty() {
             errors.push(FieldError::invalid(path.child(Taint::VALUE), &value.into(), &messages.join(";")));
         }
+
         required_one_of(taint, Taint::EFFECT, &["NoSchedule", "PreferNoSchedule", "NoExecute"], &path, errors);
         if !seen.insert((taint.key(), taint.effect())) {
             let rendered = internal::render("Taint", taint);
@@ -353,6 +366,7 @@ fn validate_pod_cidrs(node: &Node, features: Features, errors: &mut Errors) {
     if cidrs.len() < 2 {
         return;
     }
+
     let malformed = cidrs
         .iter()
         .enumerate()
@@ -363,6 +377,7 @@ fn validate_pod_cidrs(node: &Node, features: Features, errors: &mut Errors) {
         );
         errors.push(FieldError::internal(list, &detail));
     }
+
     let is_v6 = |i| cidrs.get(i).and_then(names::ip::is_ipv6_cidr);
     if malformed.is_some() || cidrs.len() > 2 || is_v6(0) == is_v6(1) {
         let detail = "may specify no more than one CIDR for each IP family";

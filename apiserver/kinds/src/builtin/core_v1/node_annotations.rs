@@ -26,6 +26,7 @@ pub fn validate(node: &Node, taints: fn(Items<&Taint>, &Path, &mut Errors), erro
             }
         }
     }
+
     match annotation(AVOID_PODS) {
         "" => {}
         avoid_pods => validate_avoid_pods(avoid_pods, &path, errors),
@@ -38,6 +39,7 @@ fn validate_avoid_pods(avoid_pods: &str, path: &Path, errors: &mut Errors) {
         errors.push(FieldError::invalid(path.child("AvoidPods"), &AVOID_PODS.into(), &cause));
         return;
     }
+
     let avoid_pods: Value = serde_json::from_str(avoid_pods).unwrap_or_default();
     let list = path.child(AVOID_PODS);
     // `AvoidPods` is no API type, so it has no accessors.

@@ -57,11 +57,13 @@ fn cells(volume: &PersistentVolume, now: i64) -> Vec<Value> {
     } else {
         String::new()
     };
+
     let phase = if volume.metadata().deletion_timestamp().is_some() {
         "Terminating"
     } else {
         volume.status().phase()
     };
+
     vec![
         table::name(volume),
         table::quantity(&volume.spec().capacity().raw()["storage"]).into(),
@@ -107,6 +109,7 @@ fn prepare_update(new: &mut PersistentVolume, old: &PersistentVolume, context: &
     let Some(status) = new.status_mut().existing().filter(|_| context.subresource == "status") else {
         return;
     };
+
     let given = status.last_phase_transition_time();
     if same_phase && given.is_none() {
         status.last_phase_transition_time_mut().copy_from(before);
@@ -124,6 +127,7 @@ fn warnings(new: &PersistentVolume, _: Option<&PersistentVolume>) -> Vec<String>
             "metadata.annotations[{key}]: deprecated since v1.31; use \"mountOptions\" attribute instead"
         ));
     }
+
     if new.spec().persistent_volume_reclaim_policy() == "Recycle" {
         warnings.push("spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.".to_owned());
     }
@@ -131,6 +135,7 @@ fn warnings(new: &PersistentVolume, _: Option<&PersistentVolume>) -> Vec<String>
     for (i, term) in new.spec().node_affinity().required().node_selector_terms().iter().enumerate() {
         node_labels::term_warnings(term, false, &terms.index(i), &mut warnings);
     }
+
     for (source, path_name, text) in [
         (Spec::CEPHFS, "cephfs", "deprecated in v1.28, non-functional in v1.31+"),
         (Spec::PHOTON_PERSISTENT_DISK, "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),

@@ -57,6 +57,7 @@ fn cells(claim: &PersistentVolumeClaim, now: i64) -> Vec<Value> {
     } else {
         claim.status().phase()
     };
+
     let capacity = &claim.status().capacity().raw()["storage"];
     vec![
         table::name(claim),
@@ -83,6 +84,7 @@ pub fn default(claim: &mut PersistentVolumeClaim) {
         resources::round_up(requirements.limits_mut().raw());
         resources::round_up(requirements.requests_mut().raw());
     }
+
     if let Some(status) = claim.status_mut().existing() {
         resources::round_up(status.capacity_mut().raw());
         resources::round_up(status.allocated_resources_mut().raw());
@@ -130,6 +132,7 @@ fn drop_unsupported_source(spec: &mut PersistentVolumeClaimSpec, old_spec: &Pers
         return;
     }
     let Some(source) = spec.data_source_mut().existing() else { return };
+
     let is_supported = matches!(
         (source.api_group().unwrap_or_default(), source.kind()),
         ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")

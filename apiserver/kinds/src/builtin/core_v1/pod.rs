@@ -125,6 +125,7 @@ fn default_except_pod_level(pod: &mut Pod) {
     if spec.termination_grace_period_seconds().is_some_and(|seconds| seconds < 0) {
         spec.termination_grace_period_seconds_mut().set(1);
     }
+
     spec.enable_service_links_mut().set_default(true);
     resources::default_requests_from_limits(spec);
     defaults::default_host_ports(spec);
@@ -133,6 +134,7 @@ fn default_except_pod_level(pod: &mut Pod) {
 fn default_status(pod: &mut Pod) {
     let Some(status) = pod.status_mut().existing() else { return };
     mirror_pod_ip(status);
+
     // The pod reports its resources in the same two fields as a container.
     round_resources(ContainerStatus::of_mut(status));
     for list in
@@ -154,6 +156,7 @@ fn round_resources(status: &mut ContainerStatus) {
     if status.is_stored() {
         return;
     }
+
     resources::round_up(status.allocated_resources_mut().raw());
     if let Some(requirements) = status
         .resources_mut()

@@ -103,6 +103,7 @@ fn validate_non_convertible(new: &ReplicationController, old: &ReplicationContro
         else {
             continue;
         };
+
         if !field.contains("selector") {
             errors.push(FieldError::not_found_with_detail(field, &value.into(), "unknown non-convertible field"));
         } else if new.spec().selector() != old.spec().selector() && !errors.is_full() {
@@ -122,11 +123,13 @@ fn validate_spec(controller: &ReplicationController, options: &Options, errors: 
     if spec.selector().is_empty() {
         errors.push(FieldError::required("spec.selector", ""));
     }
+
     non_negative(spec, ReplicationControllerSpec::REPLICAS, &Path::SPEC, errors);
     if !spec.template().is_object() {
         errors.push(FieldError::required("spec.template", ""));
         return;
     }
+
     let labels = spec.template().metadata().labels();
     let matched = spec.selector().iter().all(|(key, value)| labels.get(key) == Some(value));
     if !matched {

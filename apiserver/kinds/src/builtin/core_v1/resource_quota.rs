@@ -84,6 +84,7 @@ fn warnings(quota: &ResourceQuota) -> Vec<String> {
         let limit = hard(limits).filter(|limit| request > *limit)?;
         Some(format!("ResourceQuota {name} ({request}) should be less than {limits} ({limit})"))
     };
+
     let pairs: [(&[&str], &str); 3] = [
         (&["requests.cpu", "cpu"], "limits.cpu"),
         (&["requests.memory", "memory"], "limits.memory"),
@@ -147,6 +148,7 @@ fn validate_update(new: &ResourceQuota, old: &ResourceQuota, context: &Context) 
         validate_resource_list(new.status().used().raw(), &Path::new("status.used"), &mut errors);
         return errors;
     }
+
     let mut errors = validate(new);
     let [after, before] = [new, old].map(|quota| quota.spec().scopes().iter().collect::<HashSet<_>>());
     if after != before {
@@ -204,10 +206,12 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
                 "unsupported scope",
             ));
         }
+
         errors.extend((0..invalid_count(scope)).map(|_| {
             let rendered = internal::render("ScopeSelector", spec.scope_selector());
             FieldError::invalid_rendered(field_path, &rendered, "unsupported scope applied to resource")
         }));
+
         if ["Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "CrossNamespacePodAffinity"]
             .contains(&scope)
             && operator != "Exists"
@@ -219,6 +223,7 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
                 detail,
             ));
         }
+
         match operator {
             "In" | "NotIn" if values.is_empty() => {
                 let detail = "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector";
@@ -243,6 +248,7 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
             }
         }
     }
+
     let scopes: Vec<&str> = spec
         .scope_selector()
         .match_expressions()

@@ -72,6 +72,7 @@ fn validate(secret: &Secret, _: &Context) -> Errors {
     if bytes > data::BYTES_MAX {
         errors.push(FieldError::too_long(Path::root(Secret::DATA), data::BYTES_MAX));
     }
+
     validate_type(secret, &mut errors);
     errors
 }
@@ -83,16 +84,19 @@ fn validate_type(secret: &Secret, errors: &mut Errors) {
             errors.push(FieldError::required(format!("data[{key}]"), ""));
         }
     };
+
     let json_in = |key: &str, errors: &mut Errors| {
         let Some(encoded) = secret.data().get(key) else {
             errors.push(FieldError::required(format!("data[{key}]"), ""));
             return;
         };
+
         let decoded = STANDARD.decode(encoded).unwrap_or_default();
         if let Err(cause) = codec::check_object(&decoded, "map[string]interface {}") {
             errors.push(FieldError::invalid(format!("data[{key}]"), &"<secret contents redacted>".into(), &cause));
         }
     };
+
     match secret.r#type() {
         "kubernetes.io/service-account-token" => {
             let name = "kubernetes.io/service-account.name";
@@ -126,6 +130,7 @@ fn validate_update(new: &Secret, old: &Secret, _: &Context) -> Errors {
     if new.r#type() != old.r#type() {
         errors.push(FieldError::invalid_named(Path::root(Secret::TYPE), &new[Secret::TYPE], "field is immutable"));
     }
+
     if old.immutable() == Some(true) {
         if new.immutable() != Some(true) {
             errors.push(FieldError::forbidden(
@@ -133,6 +138,7 @@ fn validate_update(new: &Secret, old: &Secret, _: &Context) -> Errors {
                 "field is immutable when `immutable` is set",
             ));
         }
+
         // Upstream tells an empty map from the nil one that it has stored.
         if new.as_sent(Secret::DATA) != old.data().raw() {
             errors.push(FieldError::forbidden(Path::root(Secret::DATA), "field is immutable when `immutable` is set"));

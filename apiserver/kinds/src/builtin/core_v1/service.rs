@@ -105,6 +105,7 @@ fn default_spec(service: &mut Service) {
         }
         _ => {}
     }
+
     spec.type_mut().set_default("ClusterIP");
     for port in spec.ports_mut().items() {
         port.protocol_mut().set_default("TCP");
@@ -114,11 +115,13 @@ fn default_spec(service: &mut Service) {
             port.target_port_mut().set(number);
         }
     }
+
     let kind = spec.r#type().to_owned();
     if matches!(kind.as_str(), "NodePort" | "LoadBalancer") || (kind == "ClusterIP" && !spec.external_ips().is_empty())
     {
         spec.external_traffic_policy_mut().set_default("Cluster");
     }
+
     if matches!(kind.as_str(), "ClusterIP" | "NodePort" | "LoadBalancer") {
         spec.internal_traffic_policy_mut().set_default("Cluster");
     }
@@ -131,6 +134,7 @@ fn prepare_update(new: &mut Service, old: &Service, context: &Context) {
     if context.subresource == "status" {
         return;
     }
+
     // Conditions are kept, because they are not specific to load balancers.
     if new.spec().r#type() != "LoadBalancer"
         && new.status().load_balancer().is_set()
@@ -138,6 +142,7 @@ fn prepare_update(new: &mut Service, old: &Service, context: &Context) {
     {
         status.load_balancer_mut().remove();
     }
+
     drop_type_dependent_fields(new, old);
     drop_unused_traffic_policy(new);
 }
@@ -162,6 +167,7 @@ pub fn with_unused_traffic_policy(live: &Value, applied: &Value) -> Option<Value
     if needs_cluster_ip(Service::of(live)) || !Service::of(live).metadata().managed_fields().iter().any(is_owner) {
         return None;
     }
+
     let mut live = live.clone();
     Service::of_mut(&mut live)
         .spec_mut()
@@ -179,18 +185,21 @@ fn drop_type_dependent_fields(new: &mut Service, old: &Service) {
         if same(&ServiceSpec::CLUSTER_IP) && same(&ServiceSpec::CLUSTER_IPS) {
             drop.extend([ServiceSpec::CLUSTER_IP, ServiceSpec::CLUSTER_IPS]);
         }
+
         drop.extend(
             [ServiceSpec::IP_FAMILIES, ServiceSpec::IP_FAMILY_POLICY, ServiceSpec::INTERNAL_TRAFFIC_POLICY]
                 .into_iter()
                 .filter(same),
         );
     }
+
     if needs_health_check_port(old) && !needs_health_check_port(new) && same(&ServiceSpec::HEALTH_CHECK_NODE_PORT) {
         drop.push(ServiceSpec::HEALTH_CHECK_NODE_PORT);
     }
     if is_externally_accessible(old) && !is_externally_accessible(new) && same(&ServiceSpec::EXTERNAL_TRAFFIC_POLICY) {
         drop.push(ServiceSpec::EXTERNAL_TRAFFIC_POLICY);
     }
+
     if old.spec().r#type() == "LoadBalancer" && new.spec().r#type() != "LoadBalancer" {
         drop.extend(
             [ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS, ServiceSpec::LOAD_BALANCER_CLASS]
@@ -198,6 +207,7 @@ fn drop_type_dependent_fields(new: &mut Service, old: &Service) {
                 .filter(same),
         );
     }
+
     let node_ports = |s: &Service| -> HashSet<i64> {
         s.spec()
             .ports()
@@ -206,13 +216,16 @@ fn drop_type_dependent_fields(new: &mut Service, old: &Service) {
             .filter(|port| *port != 0)
             .collect()
     };
+
     // Ports may be added, removed or changed, as long as no node port is new.
     let drop_node_ports =
         has_external_traffic(old) && !has_external_traffic(new) && node_ports(new).is_subset(&node_ports(old));
     let Some(spec) = new.spec_mut().existing() else { return };
+
     for field in drop {
         spec.set_member(field, Value::Null);
     }
+
     if drop_node_ports {
         for port in spec.ports_mut().items() {
             port.node_port_mut().remove();
@@ -233,11 +246,13 @@ fn warnings(service: &Service, _: Option<&Service>) -> Vec<String> {
             .filter_map(|(i, ip)| Some(format!("spec.{field}[{i}]: {}", names::ip_warning(ip)?)))
             .collect()
     };
+
     if service.metadata().annotations().contains_key(validate::TOPOLOGY_HINTS) {
         let old = validate::TOPOLOGY_HINTS;
         let new = validate::TOPOLOGY_MODE;
         warn(&format!("annotation {old} is deprecated, please use {new} instead"));
     }
+
     ip_warnings("clusterIPs", spec.cluster_ips()).iter().for_each(|text| warn(text));
     if headless {
         if !spec.load_balancer_ip().is_empty() {
@@ -250,6 +265,7 @@ fn warnings(service: &Service, _: Option<&Service>) -> Vec<String> {
             warn("spec.SessionAffinity is ignored for headless services");
         }
     }
+
     ip_warnings("externalIPs", spec.external_ips())
         .iter()
         .for_each(|text| warn(text));
@@ -259,11 +275,13 @@ fn warnings(service: &Service, _: Option<&Service>) -> Vec<String> {
     if let Some(warning) = names::ip_warning(spec.load_balancer_ip()) {
         warn(&format!("spec.loadBalancerIP: {warning}"));
     }
+
     for (i, range) in spec.load_balancer_source_ranges().iter().enumerate() {
         for warning in names::cidr_warnings(range) {
             warn(&format!("spec.loadBalancerSourceRanges[{i}]: {warning}"));
         }
     }
+
     if external_name && !spec.external_ips().is_empty() {
         warn("spec.externalIPs is ignored when spec.type is \"ExternalName\"");
     }

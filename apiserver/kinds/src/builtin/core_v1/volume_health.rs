@@ -16,6 +16,7 @@ pub fn validate_pod(pod: &Pod, errors: &mut Errors) {
     if reports.is_empty() {
         return;
     }
+
     let volumes: HashSet<&str> = pod.spec().volumes().iter().map(Volume::name).collect();
     let list = Path::STATUS.child(PodStatus::VOLUME_HEALTH);
     for (i, report) in reports.iter().enumerate() {

@@ -50,6 +50,7 @@ const TABLE: TablePrinter<EndpointSlice> = TablePrinter::new(
                 None => port.name().unwrap_or("*").to_owned(),
             })
             .collect();
+
         let ports = table::abbreviated(ports.iter().map(String::as_str), TABLE_ITEMS_MAX);
         let addresses = slice.endpoints().iter().flat_map(Endpoint::addresses);
         vec![
@@ -107,10 +108,12 @@ fn warnings(new: &EndpointSlice, old: Option<&EndpointSlice>) -> Vec<String> {
     if old.is_none() && new.address_type() == "FQDN" {
         warnings.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
     }
+
     let manager = new.metadata().labels().get(MANAGED_BY).unwrap_or("");
     if CONTROLLERS.contains(&manager) {
         return warnings;
     }
+
     for (i, endpoint) in new.endpoints().iter().enumerate() {
         for (j, address) in endpoint.addresses().iter().enumerate() {
             let warning = names::ip_warning(address);
@@ -139,6 +142,7 @@ fn validate(slice: &EndpointSlice, old: Option<&EndpointSlice>, features: Featur
             &["FQDN", "IPv4", "IPv6"],
         ));
     }
+
     validate_ports(slice, &mut errors);
     if !old.is_some_and(|old| equal_field(slice, old, EndpointSlice::ENDPOINTS)) {
         validate_endpoints(slice, kind, features, &mut errors);
@@ -154,6 +158,7 @@ fn validate_endpoints(slice: &EndpointSlice, kind: &str, features: Features, err
         errors.push(FieldError::too_many(list, endpoints.len(), ENDPOINTS_MAX));
         return;
     }
+
     for (i, endpoint) in endpoints.iter().enumerate() {
         let path = list.index(i);
         let field_path = path.child(Endpoint::ADDRESSES);
@@ -163,6 +168,7 @@ fn validate_endpoints(slice: &EndpointSlice, kind: &str, features: Features, err
         } else if addresses.len() > ADDRESSES_MAX {
             errors.push(FieldError::too_many(field_path, addresses.len(), ADDRESSES_MAX));
         }
+
         for (j, address) in addresses.iter().enumerate() {
             validate_address(address, kind, &field_path, j, features, errors);
         }
@@ -188,6 +194,7 @@ fn validate_address(address: &str, kind: &str, list: &Path, index: usize, featur
             if !messages.is_empty() {
                 return invalid_each(list.index(index), address, messages, errors);
             }
+
             // An IPv4-mapped address counts as IPv4.
             if names::ip::parse_ip_sloppy(address).is_some_and(|ip| ip.to_canonical().is_ipv6()) != (kind == "IPv6") {
                 let detail = format!("must be an {kind} address");
@@ -214,12 +221,14 @@ fn validate_hints(hints: &EndpointHints, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::too_many(list, entries.len(), HINTS_MAX));
             return;
         }
+
         for (i, hint) in entries.iter().enumerate() {
             let path = list.index(i);
             let name = hint.name();
             if entries.iter().take(i).any(|earlier| earlier.name() == name) {
                 errors.push(FieldError::duplicate(path.child(ForZone::NAME), &name.into()));
             }
+
             let messages = if key == "forNodes" {
                 names::validate_dns1123_subdomain(name)
             } else {
@@ -238,6 +247,7 @@ fn validate_ports(slice: &EndpointSlice, errors: &mut Errors) {
         errors.push(FieldError::too_many(list, ports.len(), PORTS_MAX));
         return;
     }
+
     let mut seen = HashSet::new();
     for (i, port) in ports.iter().enumerate() {
         let path = list.index(i);
@@ -248,6 +258,7 @@ fn validate_ports(slice: &EndpointSlice, errors: &mut Errors) {
         if !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child(EndpointPort::NAME), &name.into()));
         }
+
         one_of(port, EndpointPort::PROTOCOL, &["SCTP", "TCP", "UDP"], &path, errors);
         if let Some(protocol) = port.app_protocol() {
             invalid_each(

@@ -70,6 +70,7 @@ mod tests {
         assert_eq!(event["note"], "m");
         assert_eq!(event["deprecatedCount"], 2);
         assert!(event.get("message").is_none());
+
         to_core(&mut event);
         assert_eq!(event, core);
     }

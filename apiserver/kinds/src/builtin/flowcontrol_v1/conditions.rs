@@ -13,6 +13,7 @@ pub fn validate(object: &FlowSchema) -> Errors {
     let list = Path::new("status.conditions");
     let conditions = object.status().conditions();
     let mut seen = HashSet::new();
+
     for (i, condition) in conditions.iter().enumerate() {
         let kind = condition.r#type();
         let path = list.index(i);

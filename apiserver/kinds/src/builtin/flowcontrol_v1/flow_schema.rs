@@ -84,6 +84,7 @@ fn validate(schema: &FlowSchema) -> Errors {
     if precedence <= 0 {
         errors.push(FieldError::invalid(field_path, &precedence.into(), "must be a positive value"));
     }
+
     if precedence > PRECEDENCE_MAX {
         let detail = format!("must not be greater than {PRECEDENCE_MAX}");
         errors.push(FieldError::invalid(field_path, &precedence.into(), &detail));
@@ -92,12 +93,14 @@ fn validate(schema: &FlowSchema) -> Errors {
         let detail = "only the schema named 'exempt' may have matchingPrecedence 1";
         errors.push(FieldError::invalid(field_path, &precedence.into(), detail));
     }
+
     let method = spec.distinguisher_method();
     if method.is_object() && !matches!(method.r#type(), "ByNamespace" | "ByUser") {
         let rendered = crate::internal::render("FlowDistinguisherMethod", method);
         let supported = ["ByNamespace", "ByUser"];
         errors.push(FieldError::not_supported_rendered(path.child("distinguisherMethod.type"), &rendered, &supported));
     }
+
     let level = spec.priority_level_configuration().name();
     let field_path = path.child("priorityLevelConfiguration.name");
     if level.is_empty() {
@@ -105,6 +108,7 @@ fn validate(schema: &FlowSchema) -> Errors {
     } else {
         invalid_each(field_path, level, names::validate_dns1123_subdomain(level), &mut errors);
     }
+
     let list = path.child(FlowSchemaSpec::RULES);
     for (i, rule) in spec.rules().iter().enumerate() {
         validate_policy_rule(rule, &list.index(i), &mut errors);
@@ -123,16 +127,19 @@ fn validate_policy_rule(rule: &PolicyRulesWithSubjects, path: &Path, errors: &mu
     for (i, subject) in subjects.iter().enumerate() {
         validate_subject(subject, &list.index(i), errors);
     }
+
     let resources = rule.resource_rules();
     let others = rule.non_resource_rules();
     if resources.is_empty() && others.is_empty() {
         let detail = "at least one of resourceRules and nonResourceRules has to be non-empty";
         errors.push(FieldError::required(path, detail));
     }
+
     let list = path.child(PolicyRulesWithSubjects::RESOURCE_RULES);
     for (i, resource_rule) in resources.iter().enumerate() {
         validate_resource_rule(resource_rule, &list.index(i), errors);
     }
+
     let list = path.child(PolicyRulesWithSubjects::NON_RESOURCE_RULES);
     for (i, non_resource_rule) in others.iter().enumerate() {
         validate_non_resource_rule(non_resource_rule, &list.index(i), errors);
@@ -150,6 +157,7 @@ fn validate_subject(subject: &Subject, path: &Path, errors: &mut Errors) {
         one_of(subject, Subject::KIND, &["Group", "ServiceAccount", "User"], path, errors);
         return;
     };
+
     let body = &subject[key];
     let field_path = path.child(key);
     if body.is_object() {
@@ -160,6 +168,7 @@ fn validate_subject(subject: &Subject, path: &Path, errors: &mut Errors) {
     } else {
         errors.push(FieldError::required(field_path, &format!("{key} is required when subject kind is '{kind}'")));
     }
+
     for (other, key) in SUBJECTS {
         if other != kind && subject[key].is_object() {
             let detail = format!("{key} is forbidden when subject kind is not '{other}'");
@@ -175,6 +184,7 @@ fn validate_service_account(account: &ServiceAccountSubject, path: &Path, errors
     if !name.is_empty() && name != "*" {
         invalid_each(path.child(ServiceAccountSubject::NAME), name, names::validate_dns1123_subdomain(name), errors);
     }
+
     if namespace.is_empty() {
         errors.push(FieldError::required(
             path.child(ServiceAccountSubject::NAMESPACE),
@@ -220,6 +230,7 @@ fn validate_resource_rule(rule: &ResourcePolicyRule, path: &Path, errors: &mut E
         }
         check_wildcard(list, &format!("{noun}s"), path.child(key), errors);
     }
+
     let namespaces = rule.namespaces();
     let list = path.child(ResourcePolicyRule::NAMESPACES);
     if namespaces.is_empty() && !rule.cluster_scope() {
@@ -278,6 +289,7 @@ mod tests {
             .map(|kind| kind.descriptor.plural)
             .collect();
         assert_eq!(ranked, ["flowschemas"]);
+
         let schemas = registry.resource("flowcontrol.apiserver.k8s.io", "v1", "flowschemas").unwrap();
         let rank =
             |precedence: i64| schemas.row_sort_key().unwrap()(&json!({"spec": {"matchingPrecedence": precedence}}));
@@ -293,9 +305,11 @@ mod tests {
             rule[key] = value;
             json!({"subjects": [user], "resourceRules": [rule]})
         };
+
         let by = |subject: Value| json!({"subjects": [subject], "resourceRules": [resources]});
         let url =
             |url: &str| json!({"subjects": [user], "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": [url]}]});
+
         for (rule, msg) in [
             (with("verbs", json!(["get"])), ""),
             (with("resources", json!(["*", "pods"])), "must not specify other resources"),

@@ -29,11 +29,13 @@ static SCHEMAS: LazyLock<[(&str, Value); 2]> = LazyLock::new(|| {
             NON_RESOURCE_RULES: [NonResourcePolicyRule { VERBS: ["*"], NON_RESOURCE_URLS: ["*"] }],
         })])
     };
+
     let exempt = object!(FlowSchemaSpec {
         PRIORITY_LEVEL_CONFIGURATION: PriorityLevelConfigurationReference { NAME: "exempt" },
         MATCHING_PRECEDENCE: 1,
         RULES: everything(json!([group("system:masters")])),
     });
+
     let catch_all = object!(FlowSchemaSpec {
         PRIORITY_LEVEL_CONFIGURATION: PriorityLevelConfigurationReference { NAME: "catch-all" },
         MATCHING_PRECEDENCE: 10_000,
@@ -66,6 +68,7 @@ pub fn validate_flow_schema(schema: &FlowSchema, errors: &mut Errors) {
     let Some(fixed) = mandatory_spec(&*SCHEMAS, schema.metadata().name()) else {
         return;
     };
+
     let spec = schema.spec();
     if !equal(spec, FlowSchemaSpec::of(fixed)) {
         let detail = format!("spec of '{}' must equal the fixed value", schema.metadata().name());
@@ -83,6 +86,7 @@ pub fn validate_priority_level(level: &PriorityLevelConfiguration, errors: &mut 
     let Some(fixed) = mandatory_spec(&*LEVELS, level.metadata().name()) else {
         return;
     };
+
     let spec = level.spec();
     let name = level.metadata().name();
     let mut compared = spec.to_value();
@@ -91,6 +95,7 @@ pub fn validate_priority_level(level: &PriorityLevelConfiguration, errors: &mut 
         except = " except the 'spec.exempt' field";
         PriorityLevelConfigurationSpec::of_mut(&mut compared).exempt_mut().remove();
     }
+
     if !equal(PriorityLevelConfigurationSpec::of(&compared), PriorityLevelConfigurationSpec::of(fixed)) {
         let detail = format!("spec of '{name}'{except} must equal the fixed value");
         errors.push(FieldError::invalid_rendered(
@@ -120,6 +125,7 @@ mod tests {
             assert_eq!(first_error(flow_schema, name, spec), None, "{name}");
             assert_eq!(first_error(flow_schema, "other", &json!({})), None);
         }
+
         let mut changed = SCHEMAS[0].1.clone();
         changed["matchingPrecedence"] = 3.into();
         let expected = concat!(
@@ -133,6 +139,7 @@ mod tests {
 
         let lending = json!({"type": "Exempt", "exempt": {"nominalConcurrencyShares": 4, "lendablePercent": 9}});
         assert_eq!(first_error(priority_level, "exempt", &lending), None);
+
         let limited = json!({"type": "Limited", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}});
         let expected = concat!(
             r#"Invalid value: {"Type":"Limited","Limited":null,"Exempt":{"NominalConcurrencyShares":0,"LendablePercent":0}}: "#,

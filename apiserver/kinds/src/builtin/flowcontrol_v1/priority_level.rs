@@ -70,6 +70,7 @@ fn default(level: &mut PriorityLevelConfiguration) {
         exempt.nominal_concurrency_shares_mut().set_default(0);
         exempt.lendable_percent_mut().set_default(0);
     }
+
     if let Some(limited) = spec.limited_mut().existing() {
         limited.nominal_concurrency_shares_mut().set_default(30);
         limited.lendable_percent_mut().set_default(0);
@@ -98,6 +99,7 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
         let detail = format!("annotation '{BETA_ANNOTATION}' is forbidden");
         errors.push(FieldError::forbidden("metadata.annotations", &detail));
     }
+
     let spec = level.spec();
     let path = Path::SPEC;
     let kind = spec.r#type();
@@ -105,6 +107,7 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
         let detail = "must be 'Exempt' if and only if `name` is 'exempt'";
         errors.push(FieldError::invalid(path.child(PriorityLevelConfigurationSpec::TYPE), &kind.into(), detail));
     }
+
     let limited = spec.limited();
     match kind {
         "Exempt" => {
@@ -112,6 +115,7 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
                 let detail = "must be nil if the type is not Limited";
                 errors.push(FieldError::forbidden(path.child(PriorityLevelConfigurationSpec::LIMITED), detail));
             }
+
             let exempt = spec.exempt();
             let path = path.child(PriorityLevelConfigurationSpec::EXEMPT);
             validate_nominal_shares(exempt.nominal_concurrency_shares(), &path, &mut errors);
@@ -124,6 +128,7 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
                     "must be nil if the type is Limited",
                 ));
             }
+
             if limited.is_object() {
                 validate_limited(limited, &path.child(PriorityLevelConfigurationSpec::LIMITED), &mut errors);
             } else {
@@ -133,6 +138,7 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
         }
         _ => one_of(spec, PriorityLevelConfigurationSpec::TYPE, &["Exempt", "Limited"], &path, &mut errors),
     }
+
     mandatory::validate_priority_level(level, &mut errors);
     errors
 }
@@ -146,6 +152,7 @@ fn validate_limited(limited: &LimitedPriorityLevelConfiguration, path: &Path, er
         errors,
     );
     validate_lendable_percent(limited.lendable_percent(), path, errors);
+
     if let Some(percent) = limited.borrowing_limit_percent()
         && percent < 0
     {
@@ -208,6 +215,7 @@ fn validate_limit_response(response: &LimitResponse, path: &Path, errors: &mut E
                 ));
                 return;
             }
+
             let queues = queuing.queues();
             let hand = queuing.hand_size();
             for (key, value) in [("queueLengthLimit", queuing.queue_length_limit()), ("queues", queues)] {
@@ -215,6 +223,7 @@ fn validate_limit_response(response: &LimitResponse, path: &Path, errors: &mut E
                     errors.push(FieldError::invalid(field_path.child(key), &value.into(), "must be positive"));
                 }
             }
+
             if queues > QUEUES_MAX {
                 let detail = format!("must not be greater than {QUEUES_MAX}");
                 errors.push(FieldError::invalid(
@@ -223,6 +232,7 @@ fn validate_limit_response(response: &LimitResponse, path: &Path, errors: &mut E
                     &detail,
                 ));
             }
+
             let bits = ((queues as f64).log2() * hand as f64).ceil();
             if hand <= 0 {
                 errors.push(FieldError::invalid(

@@ -21,16 +21,19 @@ pub fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
     if context.subresource != "status" {
         return errors;
     }
+
     let status = &new[STATUS];
     let old = &old[STATUS];
     let path = Path::new("status.conditions");
     conditions::validate(conditions_of(status), &path, context.features, &mut errors);
+
     let mut is_over = outcome(status).is_some();
     for reverted in conditions_of(old).iter().filter(|before| is_reverted(before, status)) {
         let detail = format!("{} condition status cannot be reverted", reverted.r#type());
         errors.push(FieldError::invalid_rendered(path, &render_conditions(status), &detail));
         is_over = true;
     }
+
     let now = table::unix_seconds(context.now).unwrap_or_default();
     responders::validate(status, old, is_over, now, &mut errors);
     reports::validate(status, old, now, &mut errors);

@@ -77,12 +77,14 @@ fn eviction_cells(eviction: &Value, now: i64) -> Vec<Value> {
         all.iter()
             .filter(|responder| state(responder) == ACTIVE || FINAL_STATES.contains(&state(responder)))
     };
+
     let current = started()
         .rfind(|responder| state(responder) == ACTIVE)
         .or_else(|| started().next_back());
     let turn = format!("{} ({}/{})", current.map_or(UNSET, name), started().count(), all.len());
     let reported = current.and_then(|responder| Some((state(responder), Report::find(status, name(responder))?)));
     let (state, report) = reported.unwrap_or((UNSET, Report::default()));
+
     let mut cells = common_cells(eviction);
     cells.extend([
         turn.into(),

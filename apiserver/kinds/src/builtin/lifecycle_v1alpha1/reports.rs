@@ -62,10 +62,12 @@ pub fn validate(status: &Value, old: &Value, now: i64, errors: &mut Errors) {
     if !responders::is_well_formed(reports) {
         return;
     }
+
     for (i, item) in reports.iter().enumerate() {
         let is_active = targets
             .iter()
             .any(|target| name(target) == name(item) && responders::state(target) == ACTIVE);
+
         let new = Report::of(item);
         let old = Report::find(old, name(item));
         let path = path.index(i);
@@ -77,6 +79,7 @@ pub fn validate(status: &Value, old: &Value, now: i64, errors: &mut Errors) {
             ));
             continue;
         }
+
         let update = Update { item, new, old: old.unwrap_or_default(), now, path };
         errors.extend(update.start(is_active));
         errors.extend(

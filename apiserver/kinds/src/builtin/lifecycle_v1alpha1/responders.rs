@@ -62,9 +62,11 @@ pub fn validate(status: &Value, old: &Value, is_over: bool, now: i64, errors: &m
     if !is_well_formed(after) {
         return;
     }
+
     let after = in_turn(after);
     let before = in_turn(before);
     let step = Step { before: states(&before), after: states(&after), is_over };
+
     for (turn, (index, responder)) in after.into_iter().enumerate() {
         let path = path.index(index);
         let Some(report) = Report::find(status, name(responder)) else {
@@ -72,6 +74,7 @@ pub fn validate(status: &Value, old: &Value, is_over: bool, now: i64, errors: &m
             errors.push(FieldError::invalid_rendered(path, &internal::render("TargetResponder", responder), &detail));
             continue;
         };
+
         validate_priority(responder, path.child(PRIORITY), errors);
         let (allowed, reason) = step.allowed_states(turn);
         if allowed.contains(&state(responder)) {
@@ -122,6 +125,7 @@ impl Step<'_> {
             Some(active) => (turn < active, has_ended && turn == active + 1),
             None => (self.is_over || had_last_turn, self.before.is_empty() && turn == 0),
         };
+
         match self.before.get(turn..=turn) {
             Some(state) if is_past => (state, "final state is immutable"),
             _ if active == Some(turn) && has_ended => (&FINAL_STATES, "this responder must reach a final state"),
@@ -152,6 +156,7 @@ fn validate_against_report(state: &str, report: &Report, is_over: bool, now: i64
     if report.completion.is_some() {
         return;
     }
+
     let last_sign = report.start.map(|start| report.heartbeat.unwrap_or(start));
     let is_alive = last_sign.is_some_and(|time| now < time + HEARTBEAT_DEADLINE_SECONDS - CLOCK_SKEW_SECONDS);
     if state != ACTIVE && is_alive && !is_over {
@@ -159,6 +164,7 @@ fn validate_against_report(state: &str, report: &Report, is_over: bool, now: i64
                       status.responders.heartbeatTime or status.responders.completionTime";
         errors.push(FieldError::forbidden(path, detail));
     }
+
     if state == COMPLETED {
         let detail = "cannot become Completed because the responder didn't report status.responders.completionTime";
         errors.push(FieldError::invalid_named(path, &state.into(), detail));

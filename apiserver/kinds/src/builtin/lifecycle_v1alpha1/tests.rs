@@ -75,6 +75,7 @@ fn responders_take_turns() {
     let silent = started(LONG_AGO);
     let mut reserved = running(started(NOW));
     reserved["status"]["targetResponders"][0]["priority"] = 999.into();
+
     for (old, new, expected) in [
         (json!({}), running(started(NOW)), ""),
         (json!({}), reserved, "priorities 0-999 are reserved"),
@@ -123,6 +124,7 @@ fn a_row_shows_the_current_responder() {
     let report = json!({"startTime": RECENTLY, "expectedCompletionTime": "2026-01-01T12:00:30Z", "message": " m "});
     let mut active = running(report);
     active["status"]["requesters"] = json!([{"name": "b"}, {"name": "a"}, {"name": "c", "intent": "Withdrawn"}]);
+
     for (object, expected) in [
         (
             json!({"metadata": {"name": "e"}}),

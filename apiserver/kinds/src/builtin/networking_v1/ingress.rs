@@ -70,6 +70,7 @@ fn format_hosts(rules: Items<&IngressRule>) -> String {
         .filter(|(_, host)| !host.is_empty());
     let named: Vec<(usize, &str)> = named.take(TABLE_HOSTS_MAX).collect();
     let rendered = table::join(named.iter().map(|(_, host)| *host));
+
     match named.last() {
         None => "*".to_owned(),
         Some((last, _)) if named.len() == TABLE_HOSTS_MAX && last + 1 < rules.len() => {
@@ -155,9 +156,11 @@ fn validate(ingress: &Ingress, old: &Ingress, features: Features, errors: &mut E
         let detail = "either `defaultBackend` or `rules` must be specified";
         errors.push(FieldError::invalid(path, ingress.as_sent(Ingress::SPEC).as_sent(IngressSpec::RULES), detail));
     }
+
     if default.is_object() {
         validate_backend(default, service_name, &path.child(IngressSpec::DEFAULT_BACKEND), errors);
     }
+
     let rules = path.child(IngressSpec::RULES);
     for (i, rule) in spec.rules().iter().enumerate() {
         let path = rules.index(i);
@@ -169,10 +172,12 @@ fn validate(ingress: &Ingress, old: &Ingress, features: Features, errors: &mut E
             }
             validate_host(host, path.child(IngressRule::HOST), errors);
         }
+
         if !(skips_wildcard_rules && host.contains('*')) {
             validate_http_paths(rule, service_name, &path, errors);
         }
     }
+
     validate_tls(spec.tls(), old.spec().tls(), &path.child(IngressSpec::TLS), errors);
     if let Some(class) = spec.ingress_class_name() {
         let messages = names::validate_dns1123_subdomain(class);
@@ -208,6 +213,7 @@ fn validate_tls(entries: Items<&IngressTLS>, old: Items<&IngressTLS>, list: &Pat
         name => names::validate_dns1123_subdomain(name),
     };
     let checks_secrets = old.iter().all(|tls| messages(tls).is_empty());
+
     for (i, tls) in entries.iter().enumerate() {
         let path = list.index(i);
         for (j, host) in tls.hosts().iter().enumerate() {
@@ -236,11 +242,13 @@ fn validate_http_path(http_path: &HTTPIngressPath, service_name: NameFormat, pat
         errors.push(FieldError::required(path.child(HTTPIngressPath::PATH_TYPE), "pathType must be specified"));
         return;
     }
+
     match http_path.path_type().unwrap_or_default() {
         "Exact" | "Prefix" => {
             if !value.starts_with('/') {
                 errors.push(FieldError::invalid(field_path, &value.into(), "must be an absolute path"));
             }
+
             if !value.is_empty() {
                 for part in ["//", "/./", "/../", "%2f", "%2F"] {
                     if value.contains(part) {
@@ -251,6 +259,7 @@ fn validate_http_path(http_path: &HTTPIngressPath, service_name: NameFormat, pat
                         ));
                     }
                 }
+
                 for end in ["/..", "/."] {
                     if value.ends_with(end) {
                         errors.push(FieldError::invalid(
@@ -302,6 +311,7 @@ pub fn validate_typed_reference(reference: &TypedLocalObjectReference, path: &Pa
             errors,
         );
     }
+
     for (key, value) in [("kind", reference.kind()), ("name", reference.name())] {
         if value.is_empty() {
             errors.push(FieldError::required(path.child(key), ""));
@@ -324,6 +334,7 @@ fn validate_service_backend(
     } else {
         invalid_each(field_path.child(ServiceBackendPort::NAME), name, service_name(name), errors);
     }
+
     let port_name = service.port().name();
     let number = service.port().number();
     match (port_name.is_empty(), number) {

@@ -85,6 +85,7 @@ fn validate(class: &IngressClass) -> Errors {
     if controller.len() > CONTROLLER_BYTES_MAX {
         errors.push(FieldError::too_long(field_path, CONTROLLER_BYTES_MAX));
     }
+
     validate_domain_prefixed_path(field_path, controller, &mut errors);
     validate_parameters(class.spec().parameters(), &path.child(IngressClassSpec::PARAMETERS), &mut errors);
     errors
@@ -95,6 +96,7 @@ fn validate_parameters(reference: &IngressClassParametersReference, path: &Path,
     if !reference.is_object() {
         return;
     }
+
     super::ingress::validate_typed_reference(TypedLocalObjectReference::of(reference), path, errors);
     plain_one_of(reference, IngressClassParametersReference::SCOPE, &["Cluster", "Namespace"], path, errors);
     match (reference.scope(), reference.namespace()) {

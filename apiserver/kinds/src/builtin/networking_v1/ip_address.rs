@@ -31,6 +31,7 @@ fn format_parent(address: &IPAddress) -> String {
     if !reference.is_object() {
         return "<none>".to_owned();
     }
+
     let resource = match reference.group() {
         "" => reference.resource().to_lowercase(),
         group => format!("{}.{group}", reference.resource()).to_lowercase(),
@@ -50,6 +51,7 @@ fn validate(address: &IPAddress) -> Errors {
         errors.push(FieldError::required(path, ""));
         return errors;
     }
+
     let group = reference.group();
     if !group.is_empty() {
         invalid_each(
@@ -59,6 +61,7 @@ fn validate(address: &IPAddress) -> Errors {
             &mut errors,
         );
     }
+
     for (key, part) in
         [("resource", reference.resource()), ("name", reference.name()), ("namespace", reference.namespace())]
     {

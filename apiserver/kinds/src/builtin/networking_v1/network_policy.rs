@@ -48,6 +48,7 @@ fn default(policy: &mut NetworkPolicy) {
     // A spec with only empty lists counts as absent, but those lists bump the generation.
     let sent = policy.as_sent(NetworkPolicy::SPEC).clone();
     policy.spec_mut().set_default(sent);
+
     let spec = policy.spec_mut().or_insert();
     let default_port = |port: &mut NetworkPolicyPort| port.protocol_mut().set_default("TCP");
     spec.ingress_mut()
@@ -58,6 +59,7 @@ fn default(policy: &mut NetworkPolicy) {
         .items()
         .flat_map(|rule| rule.ports_mut().items())
         .for_each(default_port);
+
     if spec.policy_types().is_empty() {
         let types = if !spec.egress().is_empty() {
             json!(["Ingress", "Egress"])
@@ -109,6 +111,7 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
             validate_legacy_cidr(path, cidr, features, errors);
         }
     };
+
     let any_value = label_selector::has_invalid_value(old.spec().pod_selector());
     label_selector::validate_with(
         spec.pod_selector(),
@@ -116,6 +119,7 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
         &path.child(NetworkPolicySpec::POD_SELECTOR),
         &mut errors,
     );
+
     for (direction, peers) in DIRECTIONS {
         let list = path.child(direction);
         for (i, rule) in Items::<&NetworkPolicyIngressRule>::of(&spec[direction]).iter().enumerate() {
@@ -124,12 +128,14 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
             for (j, entry) in rule.ports().iter().enumerate() {
                 validate_policy_port(entry, &ports.index(j), &mut errors);
             }
+
             let list = path.child(peers);
             for (j, entry) in Items::<&NetworkPolicyPeer>::of(&rule[peers]).iter().enumerate() {
                 validate_peer(entry, any_value, &validate_cidr, &list.index(j), &mut errors);
             }
         }
     }
+
     let types = spec.policy_types();
     if types.len() > 2 {
         let detail = "may not specify more than two policyTypes";
@@ -140,6 +146,7 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
         ));
         return errors;
     }
+
     for (i, kind) in types.iter().enumerate() {
         if kind != "Ingress" && kind != "Egress" {
             let list = path.child(NetworkPolicySpec::POLICY_TYPES);
@@ -155,6 +162,7 @@ fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Err
     let first = entry.port();
     let last = &entry[NetworkPolicyPort::END_PORT];
     let field_path = path.child(NetworkPolicyPort::END_PORT);
+
     match first {
         Value::Null if !last.is_null() => {
             errors.push(FieldError::invalid(field_path, last, "may not be specified when `port` is not specified"));
@@ -171,6 +179,7 @@ fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Err
             if last.is_null() {
                 return;
             }
+
             if last.as_i64() < first.as_i64() {
                 errors.push(FieldError::invalid(field_path, first, "must be greater than or equal to `port`"));
             }
@@ -191,10 +200,12 @@ fn validate_peer(peer: &NetworkPolicyPeer, any_value: bool, validate_cidr: CidrR
             label_selector::validate_with(selector, any_value, &path.child(key), errors);
         }
     }
+
     let block = peer.ip_block();
     if block.is_object() {
         validate_ip_block(block, validate_cidr, &path.child(NetworkPolicyPeer::IP_BLOCK), errors);
     }
+
     if count == 0 && !block.is_object() {
         errors.push(FieldError::required(path, "must specify a peer"));
     } else if block.is_object() && count > 0 {
@@ -209,6 +220,7 @@ fn validate_ip_block(block: &IPBlock, validate_cidr: CidrRule, path: &Path, erro
         errors.push(FieldError::required(path.child(IPBlock::CIDR), ""));
         return;
     }
+
     validate_cidr(path.child(IPBlock::CIDR), cidr, errors);
     let Some((network, length)) = parse_cidr_sloppy(cidr) else { return };
     let list = path.child(IPBlock::EXCEPT);

@@ -55,9 +55,11 @@ fn validate(cidr: &ServiceCIDR) -> Errors {
         errors.push(FieldError::invalid_rendered(path, &rendered, "may only hold up to 2 values"));
         return errors;
     }
+
     for (i, text) in list.iter().enumerate() {
         invalid_each(path.index(i), text, names::validate_cidr_canonical(text), &mut errors);
     }
+
     // An invalid CIDR has no family.
     let is_v6 = |i| list.get(i).and_then(names::ip::is_ipv6_cidr);
     if is_v6(0).is_some() && is_v6(0) == is_v6(1) {
@@ -73,6 +75,7 @@ fn validate_update(new: &ServiceCIDR, old: &ServiceCIDR, context: &Context) -> E
     if context.subresource == "status" {
         return errors;
     }
+
     let after = new.spec().cidrs();
     let before = old.spec().cidrs();
     let path = Path::new("spec.cidrs");
@@ -85,11 +88,13 @@ fn validate_update(new: &ServiceCIDR, old: &ServiceCIDR, context: &Context) -> E
         ));
         return errors;
     }
+
     for (i, (new, old)) in after.iter().zip(before).enumerate() {
         if new != old {
             errors.push(FieldError::invalid(path.index(i), &new.into(), "field is immutable"));
         }
     }
+
     if grows {
         errors.append(&mut validate(new));
     }

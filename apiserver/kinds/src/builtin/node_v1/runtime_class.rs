@@ -48,6 +48,7 @@ fn validate(class: &RuntimeClass) -> Errors {
         let messages = kuorum_schema::names::validate_dns1123_label(handler);
         crate::validators::invalid_each(Path::root(RuntimeClass::HANDLER), handler, messages, &mut errors);
     }
+
     let overhead = class.overhead().pod_fixed().raw();
     crate::pod_template::validate::validate_overhead(overhead, &Path::root(RuntimeClass::OVERHEAD), &mut errors);
     let scheduling = Path::root(RuntimeClass::SCHEDULING);
@@ -56,6 +57,7 @@ fn validate(class: &RuntimeClass) -> Errors {
     let tolerations = class.scheduling().tolerations();
     let list = scheduling.child(Scheduling::TOLERATIONS);
     crate::pod_template::validate::validate_tolerations(tolerations, false, &list, &mut errors);
+
     let mut seen = HashSet::new();
     for (i, toleration) in tolerations.iter().enumerate() {
         if !seen.insert([toleration.key(), toleration.operator(), toleration.value(), toleration.effect()]) {

@@ -78,6 +78,7 @@ fn validate(budget: &PodDisruptionBudget, any_selector_value: bool) -> Errors {
     let spec = budget.spec();
     let path = Path::SPEC;
     let both = [("minAvailable", spec.min_available()), ("maxUnavailable", spec.max_unavailable())];
+
     if both.iter().all(|(_, bound)| !bound.is_null()) {
         let rendered = format!(
             "{{\"MinAvailable\":{},\"Selector\":{},\"MaxUnavailable\":{},\"UnhealthyPodEvictionPolicy\":{}}}",
@@ -89,10 +90,12 @@ fn validate(budget: &PodDisruptionBudget, any_selector_value: bool) -> Errors {
         let detail = "minAvailable and maxUnavailable cannot be both set";
         errors.push(FieldError::invalid_rendered(path, &rendered, detail));
     }
+
     for (key, bound) in both {
         validate_int_or_percent(bound, path.child(key), &mut errors);
         validate_max_100_percent(bound, path.child(key), &mut errors);
     }
+
     if spec.selector().is_object() {
         label_selector::validate_with(
             spec.selector(),
@@ -101,6 +104,7 @@ fn validate(budget: &PodDisruptionBudget, any_selector_value: bool) -> Errors {
             &mut errors,
         );
     }
+
     let policies = ["AlwaysAllow", "IfHealthyBudget"];
     optional_one_of(spec, PodDisruptionBudgetSpec::UNHEALTHY_POD_EVICTION_POLICY, &policies, &path, &mut errors);
     errors
@@ -116,6 +120,7 @@ fn validate_status(budget: &PodDisruptionBudget, context: &Context) -> Errors {
         context.features,
         &mut errors,
     );
+
     for key in [
         PodDisruptionBudgetStatus::DISRUPTIONS_ALLOWED,
         PodDisruptionBudgetStatus::CURRENT_HEALTHY,

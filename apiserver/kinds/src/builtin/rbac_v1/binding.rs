@@ -71,6 +71,7 @@ fn cells(binding: &RoleBinding, now: i64) -> Vec<Value> {
             .collect();
         names.join(", ")
     };
+
     vec![
         table::name(binding),
         format!("{}/{}", binding.role_ref().kind(), binding.role_ref().name()).into(),

@@ -20,6 +20,7 @@ pub fn validate_rules(role: &ClusterRole, namespaced: bool, errors: &mut Errors)
         if rule.verbs().is_empty() {
             errors.push(FieldError::required(path.child(PolicyRule::VERBS), "verbs must contain at least one value"));
         }
+
         if !rule.non_resource_urls().is_empty() {
             let field_path = path.child(PolicyRule::NON_RESOURCE_URLS);
             let urls = rule.non_resource_urls().raw();
@@ -30,12 +31,14 @@ pub fn validate_rules(role: &ClusterRole, namespaced: bool, errors: &mut Errors)
                     "namespaced rules cannot apply to non-resource URLs",
                 ));
             }
+
             if !rule.api_groups().is_empty() || !rule.resources().is_empty() || !rule.resource_names().is_empty() {
                 let detail = "rules cannot apply to both regular resources and non-resource URLs";
                 errors.push(FieldError::invalid(field_path, urls, detail));
             }
             continue;
         }
+
         if rule.api_groups().is_empty() {
             let detail = "resource rules must supply at least one api group";
             errors.push(FieldError::required(path.child(PolicyRule::API_GROUPS), detail));
@@ -53,12 +56,14 @@ pub fn validate_aggregation_rule(role: &ClusterRole, errors: &mut Errors) {
     if !rule.is_object() {
         return;
     }
+
     let path = Path::new("aggregationRule.clusterRoleSelectors");
     let selectors = rule.cluster_role_selectors();
     if selectors.is_empty() {
         let detail = "at least one clusterRoleSelector required if aggregationRule is non-nil";
         errors.push(FieldError::required(path, detail));
     }
+
     for (i, selector) in selectors.iter().enumerate() {
         let field_path = path.index(i);
         label_selector::validate(selector, &field_path, errors);
@@ -74,12 +79,14 @@ pub fn validate_binding(binding: &RoleBinding, kinds: &[&str], errors: &mut Erro
     let path = Path::root(RoleBinding::ROLE_REF);
     plain_one_of(reference, RoleRef::API_GROUP, &[GROUP], &path, errors);
     plain_one_of(reference, RoleRef::KIND, kinds, &path, errors);
+
     let name = reference.name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child(RoleRef::NAME), ""));
     } else {
         invalid_each(path.child(RoleRef::NAME), name, kuorum_schema::names::validate_path_segment_name(name), errors);
     }
+
     let list = Path::root(RoleBinding::SUBJECTS);
     for (i, subject) in binding.subjects().iter().enumerate() {
         self::validate_subject(subject, kinds.len() == 2, &list.index(i), errors);
@@ -92,6 +99,7 @@ fn validate_subject(subject: &Subject, namespaced: bool, path: &Path, errors: &m
     if name.is_empty() {
         errors.push(FieldError::required(path.child(Subject::NAME), ""));
     }
+
     match subject.kind() {
         "ServiceAccount" => {
             if !name.is_empty() {
@@ -102,6 +110,7 @@ fn validate_subject(subject: &Subject, namespaced: bool, path: &Path, errors: &m
                     errors,
                 );
             }
+
             plain_one_of(subject, Subject::API_GROUP, &[""], path, errors);
             if !namespaced && subject.namespace().is_empty() {
                 errors.push(FieldError::required(path.child(Subject::NAMESPACE), ""));

@@ -47,10 +47,12 @@ pub fn validate(attribute: &DeviceAttribute, features: Features, path: &Path, er
     for field in SCALARS {
         validate_value(field, &attribute[field], path.child(field), errors);
     }
+
     for (list, field) in LISTS.into_iter().zip(SCALARS) {
         let Some(items) = sent(attribute, list, features).as_array() else {
             continue;
         };
+
         let path = path.child(list);
         if items.is_empty() {
             errors.push(FieldError::invalid(path, &json!([]), "must not be empty if specified"));
@@ -59,6 +61,7 @@ pub fn validate(attribute: &DeviceAttribute, features: Features, path: &Path, er
             validate_value(field, item, path.index(i), errors);
         }
     }
+
     let detail = "exactly one value must be specified";
     match SCALARS
         .iter()
@@ -88,6 +91,7 @@ fn is_semantic_version(text: &str) -> bool {
     let number = |part: &str| {
         !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()) && (part == "0" || !part.starts_with('0'))
     };
+
     let word = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
     let (text, build) = text.split_once('+').map_or((text, None), |(text, build)| (text, Some(build)));
     let (text, release) = text
@@ -112,6 +116,7 @@ pub fn validate_partition_type(spec: &ResourceSliceSpec, features: Features, pat
             .enumerate()
             .filter(|(_, device)| !device.consumes_counters().is_empty())
     };
+
     if partitions().next().is_none() {
         let detail = "may only be set on a slice which declares devices that consume counters";
         return errors.push(FieldError::invalid(
@@ -120,12 +125,14 @@ pub fn validate_partition_type(spec: &ResourceSliceSpec, features: Features, pat
             detail,
         ));
     }
+
     // The field's tag reports a malformed name, once.
     let mut malformed = Errors::new();
     validate_fully_qualified_name(name, features, path, &mut malformed);
     if !malformed.is_empty() {
         return;
     }
+
     let in_own_domain = name.strip_prefix(spec.driver()).and_then(|rest| rest.strip_prefix('/'));
     for (i, device) in partitions() {
         let field = || {
@@ -136,6 +143,7 @@ pub fn validate_partition_type(spec: &ResourceSliceSpec, features: Features, pat
                     .key(name),
             )
         };
+
         match device
             .attributes()
             .get(name)

@@ -25,6 +25,7 @@ pub fn validate(capacity: &DeviceCapacity, shared: bool, features: Features, pat
         errors.push(FieldError::forbidden(path, "allowMultipleAllocations must be true"));
         return;
     }
+
     let capacity_value = quantity(&capacity[DeviceCapacity::VALUE]).unwrap_or_else(|| Quantity::from_i64(0, DECIMAL));
     let default = quantity(&policy[CapacityRequestPolicy::DEFAULT]);
     let values = policy.valid_values();
@@ -39,6 +40,7 @@ pub fn validate(capacity: &DeviceCapacity, shared: bool, features: Features, pat
         (false, false) => "validValues",
         (true, true) => "validRange",
     };
+
     match default {
         None => errors.push(FieldError::required(
             path.child(CapacityRequestPolicy::DEFAULT),
@@ -77,6 +79,7 @@ fn validate_valid_values(
             errors.push(invalid(path.index(i + 1), &pair[1], "values must be sorted in ascending order"));
         }
     }
+
     if candidates.len() > VALUES_MAX {
         errors.push(FieldError::too_many(path, candidates.len(), VALUES_MAX));
     } else {
@@ -88,6 +91,7 @@ fn validate_valid_values(
             let detail = format!("option is larger than capacity value: {capacity_value}");
             errors.push(invalid(path.index(i), candidate, &detail));
         }
+
         let fractions = features.enabled(Gate::DRAFractionalCapacityRange);
         let key = |candidate: &Quantity| {
             if fractions && is_fractional(candidate) {
@@ -101,6 +105,7 @@ fn validate_valid_values(
             errors.push(FieldError::duplicate(path.index(i), &key.as_str().into()));
         }
     }
+
     if candidates.len() > VALUES_MAX || !candidates.contains(default) {
         errors.push(invalid(*path, default, "default value is not valid according to the requestPolicy"));
     }
@@ -120,6 +125,7 @@ fn validate_range(
         errors.push(FieldError::required(path.child(Range::MIN), "required when validRange is defined"));
         return;
     };
+
     let default_path = |bound: Name| {
         path.child(if features.has(Change::STRICT_DEVICE_VALIDATION) {
             CapacityRequestPolicy::DEFAULT
@@ -127,6 +133,7 @@ fn validate_range(
             bound
         })
     };
+
     let over = |bound_name: &str| format!("{bound_name} is larger than capacity value: {capacity_value}");
     if min > *capacity_value {
         errors.push(invalid(path.child(Range::MIN), &min, &over("min")));
@@ -135,12 +142,14 @@ fn validate_range(
         let detail = format!("default is less than min: {min}");
         errors.push(invalid(default_path(Range::MIN), default, &detail));
     }
+
     let max = bound(Range::MAX);
     if let Some(max) = &max {
         if min > *max {
             let detail = format!("min is larger than max: {max}");
             errors.push(invalid(path.child(Range::MAX), &min, &detail));
         }
+
         if max > capacity_value {
             errors.push(invalid(path.child(Range::MAX), max, &over("max")));
         }
@@ -149,6 +158,7 @@ fn validate_range(
             errors.push(invalid(default_path(Range::MAX), default, &detail));
         }
     }
+
     let step = bound(Range::STEP);
     let named = [("default", Some(*default)), ("min", Some(min)), ("max", max), ("step", step)];
     let Some(scale) = step_scale(&named, features, path, errors) else {
@@ -178,6 +188,7 @@ fn step_scale(
     let values = || named.iter().filter_map(|(name, value)| Some((*name, (*value)?)));
     let in_millis =
         features.enabled(Gate::DRAFractionalCapacityRange) && values().any(|(_, value)| is_fractional(&value));
+
     let checks_whole = features.has(Change::BOUNDED_CAPACITY_RANGES)
         && values().any(|(name, value)| name == "step" && value.sign() > 0);
     let problem = |value: Quantity| {
@@ -191,6 +202,7 @@ fn step_scale(
                 .then_some("must not be larger than 9223372036854775807")
         }
     };
+
     let before = errors.len();
     errors.extend(values().filter_map(|(name, value)| Some(invalid(path.child(name), &value, problem(value)?))));
     (errors.len() == before).then_some(if in_millis { -3 } else { 0 })
@@ -211,6 +223,7 @@ fn validate_step(
         let detail = format!("one step {next} is larger than capacity value: {capacity_value}");
         errors.push(invalid(*path, step, &detail));
     }
+
     let units = |value: &Quantity| i128::from(value.scaled_value(scale));
     for candidate in candidates.iter().flatten() {
         // Units are rounded away from zero, so the step has at least one.

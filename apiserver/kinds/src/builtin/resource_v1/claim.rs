@@ -112,6 +112,7 @@ fn format_state(claim: &ResourceClaim) -> String {
     if deleted {
         states.push("deleted");
     }
+
     if claim.status().allocation().is_object() {
         states.push("allocated");
         if !claim.status().reserved_for().is_empty() {
@@ -137,6 +138,7 @@ fn default_status(claim: &mut ResourceClaim) {
     let Some(devices) = allocation.and_then(|allocation| allocation.devices_mut().existing()) else {
         return;
     };
+
     for toleration in devices
         .results_mut()
         .items()
@@ -220,6 +222,7 @@ mod tests {
             validate_claim_update(ResourceClaim::of(&old), ResourceClaim::of(&old), &Context::default()),
             Errors::new()
         );
+
         let actual =
             validate_claim_update(ResourceClaim::of(&claim(Value::Null)), ResourceClaim::of(&old), &Context::default());
         assert_eq!(
@@ -228,6 +231,7 @@ mod tests {
                 r#"spec: Invalid value: {"Devices":{"Requests":null,"Constraints":null,"Config":null}}: field is immutable"#
             ]
         );
+
         let other = claim(json!([{"name": "r", "exactly": {"deviceClassName": "d",
             "selectors": [{"cel": {"expression": "true"}}]}}]));
         let actual = validate_claim_update(ResourceClaim::of(&other), ResourceClaim::of(&old), &Context::default());
@@ -246,10 +250,12 @@ mod tests {
             let results: Vec<Value> = admin.iter().map(|admin| json!({"adminAccess": admin})).collect();
             json!({"spec": requests, "status": {"allocation": {"devices": {"results": results}}}})
         };
+
         let in_request = Some("spec.devices.requests[1].adminAccess");
         let in_result = Some("status.allocation.devices.results[0].adminAccess");
         let claims = untyped!(CLAIM);
         let templates = untyped!(TEMPLATE);
+
         for (hooks, new, old, subresource, rejected) in [
             (claims, json!({"spec": requests}), None, "", in_request),
             (templates, json!({"spec": {"spec": requests}}), None, "", in_request),
@@ -280,6 +286,7 @@ mod tests {
                 [given, reported].map(|names| names.iter().map(|name| id(name)).collect::<Vec<_>>());
             json!({"status": {"allocation": {"devices": {"results": given}}, "devices": reported}})
         };
+
         for (new, remaining) in [
             (claim(&["a", "b"], &["a", "b"]), json!([id("a"), id("b")])),
             (claim(&["a"], &["a", "b"]), json!([id("a")])),

@@ -51,6 +51,7 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
             required(consumer, key, path, errors);
         }
     });
+
     let allocation = status.allocation();
     validate_device_statuses(
         status.devices(),
@@ -59,6 +60,7 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
         &path.child(ResourceClaimStatus::DEVICES),
         &mut errors,
     );
+
     if !reserved.is_empty() && !allocation.is_object() {
         errors.push(FieldError::forbidden(field_path, "may not be specified when `allocated` is not set"));
     } else if new.metadata().deletion_timestamp().is_some()
@@ -69,6 +71,7 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
         let detail = "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
         errors.push(FieldError::forbidden(field_path, detail));
     }
+
     let before = old.status().allocation();
     let field_path = path.child(ResourceClaimStatus::ALLOCATION);
     if before.is_object() && allocation.is_object() {
@@ -100,6 +103,7 @@ pub fn validate_admin_access(new: &ResourceClaim, old: &ResourceClaim, context: 
             .iter()
             .position(|result| result.admin_access().unwrap_or(false))
     };
+
     let first = allocated(new).filter(|_| context.subresource == "status" && allocated(old).is_none());
     let list = Path::new("status.allocation.devices.results");
     first
@@ -124,6 +128,7 @@ pub fn drop_deallocated_devices(new: &mut ResourceClaim, old: &ResourceClaim) {
     let before = allocated(old);
     let now = allocated(new);
     let Some(status) = new.status_mut().existing() else { return };
+
     status.devices_mut().retain(|device| {
         let id = device_id(device).map(str::to_owned);
         !before.contains(&id) || now.contains(&id)
@@ -152,15 +157,18 @@ fn validate_allocation(
             &path.child(DeviceRequestAllocationResult::REQUEST),
             errors,
         );
+
         let device = AllocatedDeviceStatus::of(result);
         validate_device_name(device, path, errors);
         validate_binding_conditions(Device::of(result), path, errors);
         if features.has(Change::STRICT_DEVICE_VALIDATION) {
             validate_tolerations(result.tolerations(), features, path, errors);
         }
+
         validate_share_id(device, path, errors);
         node_operations::validate_skipped(result.skip_node_operations(), path, errors);
     });
+
     let configurations = devices.config();
     let list = field_path.child(DeviceAllocationResult::CONFIG);
     validate_list(configurations, CONFIGURATIONS_MAX, &list, errors, |config, path, errors| {
@@ -168,6 +176,7 @@ fn validate_allocation(
         validate_request_refs(config.requests(), request_exists, path, errors);
         validate_configuration(config.opaque(), path, errors);
     });
+
     let selector = allocation.node_selector();
     if selector.is_object() {
         crate::pod_template::validate::validate_node_selector(
@@ -176,6 +185,7 @@ fn validate_allocation(
             errors,
         );
     }
+
     let list = field_path.child(DeviceAllocationResult::RESULTS);
     for (i, result) in results.iter().enumerate() {
         let field = DeviceRequestAllocationResult::SKIP_NODE_OPERATIONS;
@@ -209,6 +219,7 @@ fn validate_device_statuses(
     let results = allocation.devices().results().iter();
     let allocated: HashSet<[&str; 4]> = results.map(|result| device_id(AllocatedDeviceStatus::of(result))).collect();
     let render = |device: &AllocatedDeviceStatus| crate::internal::render("SharedDeviceID", device);
+
     for (i, device) in devices.iter().enumerate() {
         let path = path.index(i);
         validate_device_name(device, &path, errors);
@@ -220,17 +231,20 @@ fn validate_device_statuses(
                 "must be an allocated device in the claim",
             ));
         }
+
         let conditions = device.conditions();
         let field_path = path.child(AllocatedDeviceStatus::CONDITIONS);
         if conditions.len() > CONDITIONS_MAX {
             errors.push(FieldError::too_many(field_path, conditions.len(), CONDITIONS_MAX));
         }
+
         crate::conditions::validate(conditions, &field_path, context.features, errors);
         if !device.data().is_null() {
             validate_raw_extension(device.data(), &path.child(AllocatedDeviceStatus::DATA), errors);
         }
         validate_network_data(device.network_data(), &path.child(AllocatedDeviceStatus::NETWORK_DATA), errors);
     }
+
     let mut seen: HashSet<[&str; 4]> = HashSet::new();
     for (i, device) in devices.iter().enumerate() {
         if !seen.insert(device_id(device)) {
@@ -249,6 +263,7 @@ fn validate_network_data(data: &NetworkDeviceData, path: &Path, errors: &mut Err
             errors.push(FieldError::too_long(path.child(key), max));
         }
     }
+
     validate_set(
         data.ips(),
         ADDRESSES_MAX,
@@ -268,6 +283,7 @@ pub fn validate_binding_conditions(device: &Device, path: &Path, errors: &mut Er
     for (key, list) in LISTS.into_iter().zip([binding, failures]) {
         validate_list(list, BINDING_CONDITIONS_MAX, &path.child(key), errors, validate_label_name);
     }
+
     let conditions: HashSet<&str> = binding.iter().collect();
     for (key, list) in LISTS.into_iter().zip([binding, failures]) {
         let field_path = path.child(key);
@@ -282,6 +298,7 @@ pub fn validate_binding_conditions(device: &Device, path: &Path, errors: &mut Er
             }
         }
     }
+
     for (missing, other) in [(0, 1), (1, 0)] {
         let lists = [binding, failures];
         if lists[missing].is_empty() && !lists[other].is_empty() {

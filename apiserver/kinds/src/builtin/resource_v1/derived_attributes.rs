@@ -63,6 +63,7 @@ impl<'a> Derivations<'a> {
         if errors.is_full() {
             return;
         }
+
         if !name.is_empty()
             && !self
                 .claim
@@ -73,6 +74,7 @@ impl<'a> Derivations<'a> {
             let detail = "must be referenced by at least one matchAttribute or distinctAttribute constraint targeting this request";
             errors.push(FieldError::invalid_named(path.child(DeviceDerivedAttribute::NAME), &name.into(), detail));
         }
+
         if !source.is_empty() {
             let check = |source: &str| device_selector::check_derived_attribute(source, self.features);
             let cost = validate_expression(source, check, path.child(DeviceDerivedAttribute::EXPRESSION), errors);
@@ -101,6 +103,7 @@ pub fn validate_tags(requests: Items<&DeviceRequest>, features: Features, path: 
             features,
             errors,
         );
+
         let list = path.child(DeviceRequest::FIRST_AVAILABLE);
         for (j, alternative) in request.first_available().iter().enumerate() {
             declarative::validate_field(alternative, None, field, &list.index(j), features, errors);

@@ -89,11 +89,13 @@ fn validate_device(
         let detail = format!("the total number of attributes and capacities must not exceed {PROPERTIES_MAX}");
         errors.push(FieldError::invalid(path, &count.into(), &detail));
     }
+
     let count = attributes::count_values(device);
     if count > ATTRIBUTE_VALUES_MAX && features.has(Change::DEVICE_MAP_VALIDATION) {
         let detail = format!("the total number of attribute values must not exceed {ATTRIBUTE_VALUES_MAX}");
         errors.push(FieldError::invalid(path, &count.into(), &detail));
     }
+
     validate_properties(
         device.attributes(),
         features,
@@ -103,6 +105,7 @@ fn validate_device(
             attributes::validate(value, features, path, errors);
         },
     );
+
     if is_changed(Device::CAPACITY) || is_changed(Device::ALLOW_MULTIPLE_ALLOCATIONS) {
         let shared = device.allow_multiple_allocations() == Some(true);
         let map = path.child(Device::CAPACITY);
@@ -110,11 +113,13 @@ fn validate_device(
             capacity::validate(value, shared, features, path, errors);
         });
     }
+
     if is_changed(Device::TAINTS) {
         validate_list(device.taints(), TAINTS_MAX, &path.child(Device::TAINTS), errors, |taint, path, errors| {
             validate_taint(taint, None, effects(features), path, errors);
         });
     }
+
     let by_set: fn(&Value) -> Option<&str> = |item| item[DeviceCounterConsumption::COUNTER_SET].as_str();
     let consumed = device.consumes_counters();
     let list = path.child(Device::CONSUMES_COUNTERS);
@@ -125,9 +130,11 @@ fn validate_device(
         }
         validate_counters(item.counters(), features, path, errors);
     });
+
     if !features.has(Change::SEPARATE_COUNTER_SLICES) {
         local_counters::validate_device(device, spec, path, errors);
     }
+
     validate_node_selection(device, spec.per_device_node_selection() == Some(true), path, errors);
     validate_binding_conditions(device, path, errors);
     node_allocatable::validate(device, path, errors);
@@ -193,6 +200,7 @@ fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path,
         }
         return;
     }
+
     let mut set_fields = Vec::new();
     match node {
         Some("") => errors.push(FieldError::invalid(path.child(Device::NODE_NAME), &"".into(), "must not be empty")),
@@ -202,10 +210,12 @@ fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path,
         }
         None => {}
     }
+
     if selector.is_object() {
         set_fields.push("`nodeSelector`");
         crate::pod_template::validate::validate_node_selector(selector, &path.child(Device::NODE_SELECTOR), errors);
     }
+
     match all {
         Some(true) => set_fields.push("`allNodes`"),
         Some(false) => {
@@ -214,6 +224,7 @@ fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path,
         }
         None => {}
     }
+
     let detail = "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
     match set_fields.len() {
         0 => errors.push(FieldError::required(path, detail)),

@@ -20,6 +20,7 @@ pub fn validate_device(device: &Device, spec: &ResourceSliceSpec, path: &Path, e
             errors.push(FieldError::invalid(path.child(Consumption::COUNTER_SET), &name.into(), detail));
             continue;
         };
+
         for unknown in consumed
             .counters()
             .keys()

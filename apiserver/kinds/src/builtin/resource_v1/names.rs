@@ -27,11 +27,13 @@ pub fn validate_qualified_name(name: &str, features: Features, path: &Path, erro
         }
         return;
     }
+
     if domain.is_empty() {
         errors.push(FieldError::invalid(path, &"".into(), "the domain must not be empty"));
     } else {
         validate_driver_name(domain, path, errors);
     }
+
     if rest.is_empty() {
         errors.push(FieldError::invalid(path, &"".into(), "the name must not be empty"));
     } else {
@@ -63,6 +65,7 @@ pub fn validate_driver_name(name: &str, path: &Path, errors: &mut Errors) {
         errors.push(FieldError::required(path, ""));
         return;
     }
+
     if name.len() > DRIVER_BYTES_MAX {
         errors.push(FieldError::too_long(path, DRIVER_BYTES_MAX));
     }
@@ -80,6 +83,7 @@ pub fn validate_pool_name(name: &str, path: &Path, errors: &mut Errors) {
     if name.len() > POOL_BYTES_MAX {
         errors.push(FieldError::too_long(path, POOL_BYTES_MAX));
     }
+
     for part in name.split('/') {
         for msg in names::validate_dns1123_subdomain(part) {
             errors.push(FieldError::invalid(path, &part.into(), &msg));

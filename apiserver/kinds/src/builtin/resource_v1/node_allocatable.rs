@@ -18,6 +18,7 @@ pub fn validate(device: &Device, path: &Path, errors: &mut Errors) {
     for (name, mapping) in device.node_allocatable_resource_mappings().iter() {
         validate_first_mapping(name, mapping, device, &map.key(name), errors);
     }
+
     let map = path.child(Device::NODE_ALLOCATABLE_RESOURCES);
     for (name, resource) in device.node_allocatable_resources().iter() {
         validate_resource(name, resource, device, &map.key(name), errors);
@@ -33,6 +34,7 @@ fn validate_first_mapping(name: &str, mapping: &FirstMapping, device: &Device, p
         let detail = "at least one of allocationMultiplier or capacityKey must be set";
         errors.push(FieldError::invalid(path, &"".into(), detail));
     }
+
     positive(mapping, FirstMapping::ALLOCATION_MULTIPLIER, path, errors);
     if let Some(key) = mapping.capacity_key() {
         validate_capacity_key(key, device, path.child(FirstMapping::CAPACITY_KEY), errors);
@@ -50,11 +52,13 @@ fn validate_resource(
     if !matches!(name, "cpu" | "memory") && !name.starts_with("hugepages-") {
         errors.push(FieldError::invalid_named(path, &name.into(), NOT_ALLOCATABLE));
     }
+
     let mapping = resource.mapping().present();
     let overhead = resource.overhead().present();
     if mapping.is_none() && overhead.is_none() {
         errors.push(FieldError::required(path, "at least one of mapping or overhead must be set"));
     }
+
     if let Some(mapping) = mapping {
         validate_mapping(mapping, device, &path.child(NodeAllocatableResource::MAPPING), errors);
     }
@@ -74,6 +78,7 @@ fn validate_mapping(mapping: &Mapping, device: &Device, path: &Path, errors: &mu
         }
         positive(mapping, Mapping::CAPACITY_MULTIPLIER, path, errors);
     }
+
     positive(mapping, Mapping::DEVICE_MULTIPLIER, path, errors);
     if has_multiplier && mapping.capacity_key().is_none() {
         let detail = "capacityKey is required when capacityMultiplier is set";
@@ -85,6 +90,7 @@ fn validate_overhead(overhead: &Overhead, path: &Path, errors: &mut Errors) {
     if overhead.per_pod().is_none() && overhead.per_container().is_none() {
         errors.push(FieldError::invalid(path, &"".into(), "at least one of perPod or perContainer must be set"));
     }
+
     for field in [Overhead::PER_POD, Overhead::PER_CONTAINER] {
         if let Some(amount) = quantity(&overhead[field]).filter(|amount| amount.sign() < 0) {
             errors.push(FieldError::invalid(path.child(field), &amount.canonical().into(), "must be non-negative"));

@@ -89,6 +89,7 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
     let spec = slice.spec();
     let path = Path::SPEC;
     names::validate_driver_name(spec.driver(), &path.child(ResourceSliceSpec::DRIVER), &mut errors);
+
     let pool = spec.pool();
     let field_path = path.child(ResourceSliceSpec::POOL);
     names::validate_pool_name(pool.name(), &field_path.child(ResourcePool::NAME), &mut errors);
@@ -100,10 +101,12 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
             "must be greater than zero",
         ));
     }
+
     if pool.generation() < 0 {
         let detail = "must be greater than or equal to zero";
         errors.push(FieldError::invalid(field_path.child(ResourcePool::GENERATION), &pool.generation().into(), detail));
     }
+
     if let Some(old) = old.map(ResourceSlice::spec) {
         for (field, after, before) in [
             ("pool.name", Some(pool.name()), Some(old.pool().name())),
@@ -113,6 +116,7 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
             validate_immutable(&after.into(), &before.into(), path.child(field), &mut errors);
         }
     }
+
     validate_node_selection(spec, &path, &mut errors);
     let is_sent = |key: Name| !spec.as_sent(key).is_null();
     if is_sent(ResourceSliceSpec::DEVICES)
@@ -122,6 +126,7 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
         let detail = "only one of `sharedCounters` or `devices` is allowed";
         errors.push(FieldError::invalid(path, &"".into(), detail));
     }
+
     devices::validate(
         spec,
         old.map(ResourceSlice::spec),
@@ -132,6 +137,7 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
     if !features.has(Change::SEPARATE_COUNTER_SLICES) {
         local_counters::validate_totals(spec, &path, &mut errors);
     }
+
     devices::validate_shared_counters(
         spec.shared_counters(),
         features,
@@ -167,10 +173,12 @@ fn validate_node_selection(spec: &ResourceSliceSpec, path: &Path, errors: &mut E
             invalid_each(path.child(ResourceSliceSpec::NODE_NAME), node, validate_dns1123_subdomain(node), errors);
         }
     }
+
     if spec.node_selector().is_object() {
         set_fields.push("`nodeSelector`");
         validate_single_term_selector(spec.node_selector(), &path.child(ResourceSliceSpec::NODE_SELECTOR), errors);
     }
+
     for (key, value, rendered) in [
         ("allNodes", spec.all_nodes(), "`allNodes`"),
         ("perDeviceNodeSelection", spec.per_device_node_selection(), "`perDeviceNodeSelection`"),
@@ -184,6 +192,7 @@ fn validate_node_selection(spec: &ResourceSliceSpec, path: &Path, errors: &mut E
             None => {}
         }
     }
+
     match set_fields[..] {
         [] => errors.push(FieldError::required(path, ONE_OF)),
         [_] => {}
@@ -227,10 +236,12 @@ mod tests {
             "name": "a", "allNodes": true, "allowMultipleAllocations": true, "attributes": {"ports": {"ints": [1, 2]}},
             "capacity": {"c": {"value": "2", "requestPolicy": policy}}, "taints": [{"key": "k", "effect": "Future"}],
         });
+
         let slice = |devices: Value| {
             let pool = json!({"name": "p", "resourceSliceCount": 1});
             json!({"spec": {"driver": "d.io", "pool": pool, "perDeviceNodeSelection": true, "devices": devices}})
         };
+
         let old = slice(json!([stored]));
         let features = Features::defaults(Release::LATEST);
         let rejected = |new: &Value| -> Vec<String> {
@@ -242,6 +253,7 @@ mod tests {
         };
         let mut new = slice(json!([{"name": "b", "allNodes": true}, stored]));
         assert_eq!(rejected(&new), [""; 0]);
+
         new["spec"]["devices"][1]["name"] = "renamed".into();
         assert_eq!(rejected(&new), ["[1].capacity[c].requestPolicy.validRange.min", "[1].taints[0].effect"]);
 
@@ -258,6 +270,7 @@ mod tests {
             device.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
             json!({"nodeName": "n", "devices": [device]})
         };
+
         for (more, messages) in [
             (json!({"nodeName": "n"}), &[][..]),
             (json!({}), &["spec: Required value: exactly one of"][..]),

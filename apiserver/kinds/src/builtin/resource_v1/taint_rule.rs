@@ -90,6 +90,7 @@ fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>, features
     if let Some(driver) = selector.driver() {
         validate_driver_name(driver, &path.child(DeviceTaintSelector::DRIVER), &mut errors);
     }
+
     if let Some(pool) = selector.pool() {
         validate_pool_name(pool, &path.child(DeviceTaintSelector::POOL), &mut errors);
     }
@@ -99,6 +100,7 @@ fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>, features
     if old.is_none_or(|old| old.spec().device_selector()[SELECTORS] != selector[SELECTORS]) {
         validate_selectors(Items::of(&selector[SELECTORS]), features, &path, &mut errors);
     }
+
     // Unknown effects are tolerated since the release that first added one.
     let old = old
         .filter(|_| features.has(Change::TAINT_EFFECT_NONE))

@@ -67,6 +67,7 @@ fn list_attributes_are_validated_item_by_item() {
         let spec = slice(json!({"attributes": {"a": attribute}}));
         assert_errors(&create(SLICE, &spec, features(36, Gate::DRAListTypeAttributes, true)), expected, &spec);
     }
+
     let spec = slice(json!({"attributes": {"a": {"ints": [1]}}}));
     let actual = create(SLICE, &spec, features(36, Gate::DRAListTypeAttributes, false));
     assert_errors(&actual, &["exactly one value must be specified"], &spec);
@@ -110,6 +111,7 @@ fn skipped_node_operations_are_validated_in_slices_and_allocations() {
             json!({"request": "r", "driver": "d.io", "pool": "p", "device": "d", "skipNodeOperations": skipped});
         let mut new = old.clone();
         new["status"] = json!({"allocation": {"devices": {"results": [result]}}});
+
         let features = features(37, Gate::DRAOptionalNodeOperations, true);
         let errors = CLAIM.hooks.validate_update.unwrap()(
             &new,
@@ -154,6 +156,7 @@ fn a_derived_attribute_compiles_and_is_used_by_a_constraint() {
     let derived = |name: &str, expression: &str| json!({"name": name, "expression": expression});
     let numa = derived("d.io/numa", "1");
     let costly = "lists.range(600000).size()";
+
     for (attributes, targets, expected) in [
         (json!([numa]), Value::Null, &[][..]),
         (json!([numa]), json!(["r"]), &[]),

@@ -63,6 +63,7 @@ pub fn validate_set<'a, T: FromValue<'a>>(
     if list.len() > max {
         return;
     }
+
     for (i, item) in list.iter().enumerate() {
         let key = name(item).unwrap_or_default();
         if list[..i].iter().any(|earlier| name(earlier).unwrap_or_default() == key) {
@@ -91,6 +92,7 @@ pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &
             validate_request(request, &mut derived, features, path, errors);
         },
     );
+
     validate_list(
         devices.constraints(),
         LIST_MAX,
@@ -100,6 +102,7 @@ pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &
             validate_request_refs(item.requests(), &request_exists, path, errors);
             let attributes =
                 [("matchAttribute", item.match_attribute()), ("distinctAttribute", item.distinct_attribute())];
+
             match attributes.into_iter().find_map(|(key, attribute)| Some((key, attribute?))) {
                 Some((key, attribute)) => validate_fully_qualified_name(attribute, features, &path.child(key), errors),
                 None if !features.enabled(Gate::DRAConsumableCapacity) => {
@@ -113,6 +116,7 @@ pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &
             }
         },
     );
+
     validate_list(devices.config(), LIST_MAX, &path.child(DeviceClaim::CONFIG), errors, |item, path, errors| {
         validate_request_refs(item.requests(), &request_exists, path, errors);
         validate_configuration(item.opaque(), path, errors);
@@ -150,6 +154,7 @@ pub fn validate_request_ref(name: &str, request_exists: &dyn Fn(&str) -> bool, p
             invalid_each(*path, part, names::validate_dns1123_label(part), errors);
         }
     }
+
     if !is_well_formed || !request_exists(name) {
         errors.push(FieldError::invalid(path, &name.into(), REFERENCE));
     }
@@ -168,6 +173,7 @@ fn validate_request(
     let alternatives = request.first_available();
     let exactly = request.exactly();
     invalid_each(path.child(DeviceRequest::NAME), name, names::validate_dns1123_label(name), errors);
+
     let is_ambiguous = exactly.is_object() && !alternatives.is_empty();
     if !is_ambiguous || !features.has(Change::SHORT_CIRCUIT_VALIDATION) {
         let list = path.child(DeviceRequest::FIRST_AVAILABLE);
@@ -176,6 +182,7 @@ fn validate_request(
             invalid_each(path.child(DeviceSubRequest::NAME), inner, names::validate_dns1123_label(inner), errors);
             validate_exact_request(ExactDeviceRequest::of(item), (name, Some(inner)), derived, features, path, errors);
         });
+
         if exactly.is_object() {
             validate_exact_request(
                 exactly,
@@ -187,6 +194,7 @@ fn validate_request(
             );
         }
     }
+
     if is_ambiguous {
         errors.push(FieldError::invalid(path, &Value::Null, &format!("{ONE_OF}, but multiple fields are set")));
     } else if !exactly.is_object() && alternatives.is_empty() {
@@ -213,6 +221,7 @@ fn validate_exact_request(
             errors,
         );
     }
+
     validate_selectors(request.selectors(), features, path, errors);
     derived.validate(request, name, path, errors);
     let count = request.count();
@@ -224,6 +233,7 @@ fn validate_exact_request(
     if let Some(detail) = problem {
         errors.push(FieldError::invalid(path.child(ExactDeviceRequest::COUNT), &count.into(), detail));
     }
+
     one_of(request, ExactDeviceRequest::ALLOCATION_MODE, &["All", "ExactCount"], path, errors);
     validate_tolerations(request.tolerations(), features, path, errors);
 }
@@ -251,12 +261,14 @@ pub fn validate_tolerations(
     } else {
         usize::MAX
     };
+
     validate_list(tolerations, max, &path.child("tolerations"), errors, |item, path, errors| {
         let key = item.key();
         let value = item.value();
         if !key.is_empty() {
             metadata::validate_label_name(key, &path.child(DeviceToleration::KEY), errors);
         }
+
         match item.operator() {
             "Exists" if !value.is_empty() => {
                 let detail = "must be empty for operator `Exists`";
@@ -269,6 +281,7 @@ pub fn validate_tolerations(
             "" => errors.push(FieldError::required(path.child(DeviceToleration::OPERATOR), "")),
             _ => one_of(item, DeviceToleration::OPERATOR, &["Equal", "Exists"], path, errors),
         }
+
         if !item.effect().is_empty() {
             one_of(item, DeviceToleration::EFFECT, effects(features), path, errors);
         }
@@ -284,6 +297,7 @@ pub fn validate_selectors(selectors: Items<&DeviceSelector>, features: Features,
             errors.push(FieldError::required(path, ""));
             return;
         }
+
         let check = |source: &str| device_selector::check(source, features);
         validate_expression(cel.expression(), check, path.child(CELDeviceSelector::EXPRESSION), errors);
     });
@@ -346,6 +360,7 @@ pub fn validate_class(class: &DeviceClass, old: Option<&DeviceClass>, features: 
     if !old.is_some_and(|old| equal_field(old.spec(), spec, name::SELECTORS)) {
         validate_selectors(spec.selectors(), features, &path, &mut errors);
     }
+
     validate_list(
         spec.config(),
         LIST_MAX,
@@ -353,6 +368,7 @@ pub fn validate_class(class: &DeviceClass, old: Option<&DeviceClass>, features: 
         &mut errors,
         |config, path, errors| validate_configuration(config.opaque(), path, errors),
     );
+
     if let Some(name) = spec.extended_resource_name()
         && !is_extended_resource(name)
     {

@@ -75,11 +75,13 @@ fn cells(request: &Value, now: i64) -> Vec<Value> {
         }
         other => (other.map_or("Pending", Condition::r#type).to_owned(), "<none>".to_owned()),
     };
+
     let totals = if status.is_null() || state == "Failed" {
         ["-"; 5].map(str::to_owned)
     } else {
         totals(pools)
     };
+
     let mut cells = vec![table::name(request), request[SPEC][DRIVER].as_str().unwrap_or_default().into()];
     cells.extend(totals.map(Value::from));
     cells.extend([count.into(), state.into(), completed.into()]);

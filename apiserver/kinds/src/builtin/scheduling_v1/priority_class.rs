@@ -70,6 +70,7 @@ fn validate_create(class: &PriorityClass, _: &Context) -> Errors {
         let detail = format!("maximum allowed value of a user defined priority is {VALUE_MAX}");
         errors.push(FieldError::forbidden(Path::root(PriorityClass::VALUE), &detail));
     }
+
     validate_preemption_policy(class, &mut errors);
     errors
 }
@@ -93,6 +94,7 @@ fn validate_update(new: &PriorityClass, old: &PriorityClass, _: &Context) -> Err
     if new.value() != old.value() {
         errors.push(FieldError::forbidden(Path::root(PriorityClass::VALUE), "may not be changed in an update."));
     }
+
     if new.preemption_policy().unwrap_or_default() != old.preemption_policy().unwrap_or_default() {
         let rendered = &new.preemption_policy().into();
         errors.push(FieldError::invalid_named(

@@ -83,6 +83,7 @@ fn validate_status(group: &Value, context: &Context) -> Errors {
         context.features,
         &mut errors,
     );
+
     let names = |list| {
         Items::<&Value>::of(list)
             .iter()
@@ -90,6 +91,7 @@ fn validate_status(group: &Value, context: &Context) -> Errors {
     };
     let claims: HashSet<&str> = names(&group[SPEC][RESOURCE_CLAIMS]).collect();
     let path = Path::STATUS.child(RESOURCE_CLAIM_STATUSES);
+
     for (index, claim) in names(&status[RESOURCE_CLAIM_STATUSES])
         .enumerate()
         .filter(|(_, claim)| !claims.contains(claim))

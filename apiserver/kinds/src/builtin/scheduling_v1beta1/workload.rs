@@ -47,6 +47,7 @@ fn validate(spec: &Value) -> Errors {
         let detail = format!("maximum template hierarchy depth is {DEPTH_MAX}");
         errors.push(FieldError::invalid(path.index(index), &composite[COMPOSITES], &detail));
     }
+
     let mut priorities = HashSet::new();
     collect_priorities(spec, &mut priorities);
     if priorities.len() > 1 {
@@ -56,6 +57,7 @@ fn validate(spec: &Value) -> Errors {
         };
         errors.push(FieldError::invalid(Path::SPEC, &Value::Null, detail));
     }
+
     validate_not_empty(spec, &Path::SPEC, &mut errors);
     errors
 }
@@ -70,6 +72,7 @@ fn validate_names<'a>(parent: &'a Value, path: &Path, seen: &mut HashSet<&'a str
         }
         seen.extend(names());
     }
+
     for (index, composite) in children(parent, COMPOSITES).iter().enumerate() {
         validate_names(composite, &path.child(COMPOSITES).index(index), seen, errors);
     }
@@ -123,6 +126,7 @@ mod tests {
             let root = (1..levels).fold(json!({"name": "c0", "podGroupTemplates": [leaf]}), above);
             json!({"compositePodGroupTemplates": [root]})
         };
+
         for (spec, expected) in [
             (tree(3, json!({"name": "a"})), ""),
             (tree(4, json!({"name": "a"})), "depth is 4"),

@@ -48,6 +48,7 @@ const TABLE: TablePrinter<CSIDriver> = TablePrinter::new(
         } else {
             audiences.into()
         };
+
         vec![
             table::name(driver),
             spec.attach_required().unwrap_or(true).into(),
@@ -126,6 +127,7 @@ fn validate(driver: &CSIDriver) -> Errors {
     let policies = ["File", "None", "ReadWriteOnceWithFSType"];
     crate::validators::optional_one_of(spec, CSIDriverSpec::FS_GROUP_POLICY, &policies, &path, &mut errors);
     validate_token_requests(spec.token_requests(), &path.child(CSIDriverSpec::TOKEN_REQUESTS), &mut errors);
+
     for mode in spec.volume_lifecycle_modes() {
         if mode != "Persistent" && mode != "Ephemeral" {
             let supported = ["Persistent", "Ephemeral"];
@@ -136,6 +138,7 @@ fn validate(driver: &CSIDriver) -> Errors {
             ));
         }
     }
+
     if let Some(seconds) = spec.node_allocatable_update_period_seconds()
         && seconds < UPDATE_SECONDS_MIN
     {
@@ -146,6 +149,7 @@ fn validate(driver: &CSIDriver) -> Errors {
             &detail,
         ));
     }
+
     if let Some(in_secrets) = spec.service_account_token_in_secrets()
         && spec.token_requests().is_empty()
     {
@@ -170,6 +174,7 @@ fn validate_token_requests(requests: Items<&TokenRequest>, list: &Path, errors: 
             continue;
         }
         let Some(seconds) = request.expiration_seconds() else { continue };
+
         let detail = match seconds {
             ..TOKEN_SECONDS_MIN => "may not specify a duration less than 10 minutes",
             TOKEN_SECONDS_MIN..=TOKEN_SECONDS_MAX => continue,
@@ -222,6 +227,7 @@ mod tests {
                 ..ResourceDescriptor::NAMESPACED
             };
             adapt(&mut descriptor, Features::default().with(Gate::VolumeLimitScaling, enabled));
+
             let mut driver = old.clone();
             descriptor.hooks.default.unwrap()(&mut driver);
             assert_eq!(driver["spec"]["preventPodSchedulingIfMissing"], expected);

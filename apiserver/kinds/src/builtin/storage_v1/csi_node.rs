@@ -50,6 +50,7 @@ fn validate(node: &CSINode, _: &Context) -> Errors {
     let list = Path::new("spec.drivers");
     let drivers = node.spec().drivers();
     let mut seen = HashSet::new();
+
     for (i, driver) in drivers.iter().enumerate() {
         let path = list.index(i);
         let name = driver.name();
@@ -61,9 +62,11 @@ fn validate(node: &CSINode, _: &Context) -> Errors {
             &path.child(CSINodeDriver::ALLOCATABLE),
             &mut errors,
         );
+
         if !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child(CSINodeDriver::NAME), &name.into()));
         }
+
         let mut keys = HashSet::new();
         for key in driver.topology_keys() {
             if key.is_empty() {
@@ -98,10 +101,12 @@ fn validate_update(new: &CSINode, old: &CSINode, context: &Context) -> Errors {
         }
         driver
     };
+
     let mut drivers: HashMap<&str, Vec<_>> = HashMap::new();
     for driver in new.spec().drivers() {
         drivers.entry(driver.name()).or_default().push(immutable_part(driver));
     }
+
     for driver in old.spec().drivers() {
         let before = immutable_part(driver);
         for after in drivers.remove(driver.name()).unwrap_or_default() {

@@ -36,6 +36,7 @@ fn validate_health(health: &StorageHealth, path: &Path, errors: &mut Errors) {
     if conditions.len() > CONDITIONS_MAX {
         return errors.push(FieldError::too_many(list, conditions.len(), CONDITIONS_MAX));
     }
+
     for (i, condition) in conditions.iter().enumerate() {
         validate_condition(condition, &list.index(i), errors);
     }
@@ -53,6 +54,7 @@ fn validate_condition(condition: &StorageHealthCondition, path: &Path, errors: &
             errors.push(FieldError::too_long(path.child(key), max));
         }
     }
+
     optional_one_of(condition, StorageHealthCondition::ACCESS_MODE, &ACCESS_MODES, path, errors);
     optional_one_of(condition, StorageHealthCondition::VOLUME_MODE, &["Filesystem", "Block"], path, errors);
 }

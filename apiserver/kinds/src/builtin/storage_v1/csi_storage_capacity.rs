@@ -33,6 +33,7 @@ fn warnings(capacity: &CSIStorageCapacity, _: Option<&CSIStorageCapacity>) -> Ve
         &Path::root(CSIStorageCapacity::NODE_TOPOLOGY),
         &mut warnings,
     );
+
     for label in topology.match_labels().keys() {
         if let Some(message) = node_labels::deprecation_message(label) {
             warnings.push(format!("nodeTopology.matchLabels.{label}: {message}"));
@@ -48,6 +49,7 @@ fn validate(capacity: &CSIStorageCapacity, any_value: bool) -> Errors {
     if topology.is_object() {
         label_selector::validate_with(topology, any_value, &Path::root(CSIStorageCapacity::NODE_TOPOLOGY), &mut errors);
     }
+
     let class = capacity.storage_class_name();
     invalid_each(
         Path::root(CSIStorageCapacity::STORAGE_CLASS_NAME),
@@ -55,6 +57,7 @@ fn validate(capacity: &CSIStorageCapacity, any_value: bool) -> Errors {
         names::validate_dns1123_subdomain(class),
         &mut errors,
     );
+
     if let Some(size) = quantity(&capacity[CSIStorageCapacity::CAPACITY]).filter(|size| size.sign() < 0) {
         let rendered = size.to_string().into();
         errors.push(FieldError::invalid(
@@ -78,6 +81,7 @@ fn validate_update(new: &CSIStorageCapacity, old: &CSIStorageCapacity, _: &Conte
             "field is immutable",
         ));
     }
+
     validate_immutable(
         &new.storage_class_name().into(),
         &old.storage_class_name().into(),

@@ -83,6 +83,7 @@ fn validate(class: &StorageClass) -> Errors {
     let mut errors = Errors::new();
     super::validate_provisioner(class.provisioner(), Path::root(StorageClass::PROVISIONER), &mut errors);
     super::validate_parameters(class.parameters(), &mut errors);
+
     let policy = class.reclaim_policy().unwrap_or_default();
     if !policy.is_empty() && !["Delete", "Retain"].contains(&policy) {
         errors.push(FieldError::not_supported(
@@ -91,6 +92,7 @@ fn validate(class: &StorageClass) -> Errors {
             &["Delete", "Retain"],
         ));
     }
+
     let modes = ["Immediate", "WaitForFirstConsumer"];
     let mode = class.volume_binding_mode().unwrap_or_default();
     if !modes.contains(&mode) {
@@ -106,11 +108,13 @@ fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
     let terms = class.allowed_topologies();
     // Upstream also compares each term with as many empty ones as there are terms.
     let mut counts = HashMap::from([(BTreeMap::new(), terms.len())]);
+
     for (i, term) in terms.iter().enumerate() {
         let path = list.index(i);
         let expressions_path = path.child(TopologySelectorTerm::MATCH_LABEL_EXPRESSIONS);
         let requirements = term.match_label_expressions();
         let mut keys = HashSet::new();
+
         for (j, requirement) in requirements.iter().enumerate() {
             let path = expressions_path.index(j);
             let values = requirement.values();
@@ -118,16 +122,19 @@ fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
             if values.is_empty() {
                 errors.push(FieldError::required(values_path, ""));
             }
+
             let mut seen = HashSet::new();
             for (k, value) in values.iter().enumerate().filter(|(_, value)| !seen.insert(*value)) {
                 errors.push(FieldError::duplicate(values_path.index(k), &value.into()));
             }
+
             let key = requirement.key();
             crate::metadata::validate_label_name(key, &path.child(TopologySelectorLabelRequirement::KEY), errors);
             if !keys.insert(key) {
                 errors.push(FieldError::duplicate(path.child(TopologySelectorLabelRequirement::KEY), &key.into()));
             }
         }
+
         let labels = requirements
             .iter()
             .map(|label| (label.key(), BTreeSet::from_iter(label.values())));
@@ -144,6 +151,7 @@ fn validate_update(new: &StorageClass, old: &StorageClass, features: Features) -
     } else {
         identical_field
     };
+
     let mut errors = Errors::new();
     for key in [
         StorageClass::PARAMETERS,

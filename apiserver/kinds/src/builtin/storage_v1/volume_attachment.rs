@@ -103,6 +103,7 @@ fn validate(attachment: &VolumeAttachment, features: Features) -> Errors {
     } else {
         required(spec, VolumeAttachmentSpec::ATTACHER, &Path::SPEC, &mut errors);
     }
+
     validate_source(spec.source(), &mut errors);
     let node = spec.node_name();
     invalid_each(Path::new("spec.nodeName"), node, names::validate_dns1123_subdomain(node), &mut errors);
@@ -152,6 +153,7 @@ fn validate_status(status: &VolumeAttachmentStatus, errors: &mut Errors) {
     if bytes > METADATA_BYTES_MAX {
         errors.push(FieldError::too_long("status.attachmentMetadata", METADATA_BYTES_MAX));
     }
+
     for (key, error) in [("attachError", status.attach_error()), ("detachError", status.detach_error())] {
         if error.message().len() > MESSAGE_BYTES_MAX {
             // kube-apiserver names the wrong limit.
@@ -170,6 +172,7 @@ fn validate_update(new: &VolumeAttachment, old: &VolumeAttachment, features: Fea
     if !features.has(Change::SINGLE_UPDATE_VALIDATION) {
         errors.extend(errors.clone());
     }
+
     let spec = new.spec();
     if !equal(spec, old.spec()) {
         let rendered = crate::internal::render_struct("VolumeAttachmentSpec", spec);
@@ -197,6 +200,7 @@ mod tests {
             )
             .is_empty()
         );
+
         let errors = validate_update(
             VolumeAttachment::of(&attachment("b")),
             VolumeAttachment::of(&attachment("a")),

@@ -81,6 +81,7 @@ fn validate(migration: &Migration) -> Errors {
     if resource.is_empty() {
         errors.push(FieldError::required("spec.resource.resource", "resource is required to be set"));
     }
+
     for (path, name, messages) in [
         ("spec.resource.resource", resource, names::validate_dns1035_label(resource)),
         ("spec.resource.group", group, names::validate_dns1123_subdomain(group)),
@@ -97,6 +98,7 @@ fn validate_update(new: &Migration, old: &Migration, context: &Context) -> Error
     if context.subresource == "status" {
         return validate_status_update(new, old, context);
     }
+
     let mut errors = Errors::new();
     let after = new.spec().resource();
     let before = old.spec().resource();
@@ -117,6 +119,7 @@ fn validate_status_update(new: &Migration, old: &Migration, context: &Context) -
         let detail = format!("resource version is not well formed: {version}");
         errors.push(FieldError::invalid("status.resourceVersion", &version.into(), &detail));
     }
+
     validate_progress(new, old, context, &mut errors);
     errors
 }
@@ -131,6 +134,7 @@ pub(crate) fn validate_progress(new: &Migration, old: &Migration, context: &Cont
     if !old_version.is_empty() && version != old_version {
         errors.push(FieldError::invalid("status.resourceVersion", &version.into(), "field is immutable"));
     }
+
     let holds = |migration: &Migration, state: &str| condition(migration, state).is_some();
     let is_revoked = |state: &str| holds(old, state) && !holds(new, state);
     for (is_violated, detail) in [
@@ -183,6 +187,7 @@ mod tests {
         ] {
             assert_errors(&validate(Migration::of(&migration(group, resource))), expected);
         }
+
         let errors = validate_update(
             Migration::of(&migration("", "pods")),
             Migration::of(&migration("", "secrets")),

@@ -18,6 +18,7 @@ fn templates_that_predate_a_rule_stay_updatable() {
         json!({"maxSkew": 1, "topologyKey": "z", "whenUnsatisfiable": "DoNotSchedule", "labelSelector": selector});
     let restart = json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
     let features = Features::default();
+
     for spec in [
         json!({"affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [selector]}}}}),
         json!({"affinity": {"podAntiAffinity": {REQUIRED: [{"topologyKey": "z", "namespaceSelector": selector}]}}}),

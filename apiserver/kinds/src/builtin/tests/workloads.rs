@@ -26,6 +26,7 @@ fn objects_that_predate_a_rule_stay_updatable() {
         "metric": {"name": "m"},
         "target": {"type": "Value", "value": "1"},
     }});
+
     for (valid, flaw) in [
         (workload("DaemonSet", json!({}), &json!({})), &selector),
         (job(json!({})), &selector),
@@ -59,6 +60,7 @@ fn invalid_objects_have_exactly_the_causes_of_upstream() {
     let claim = json!({"metadata": {"name": "data"}, "spec": {
         "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}},
     }});
+
     let volumes = json!({"volumes": [{"name": "v"}, {"name": "v"}]});
     for (invalid, fields) in [
         (

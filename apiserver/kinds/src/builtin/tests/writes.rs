@@ -37,6 +37,7 @@ fn run(case: &Value) -> Result<(), String> {
     if kind.descriptor.scope == Scope::Namespaced {
         document["metadata"]["namespace"] = "default".into();
     }
+
     let [old, mut new] = ["stored", "write"].map(|key| {
         merge(&mut document, &case[key]);
         let mut object = codec::decode_json(document.to_string().as_bytes(), &kind.schema).unwrap().value;
@@ -48,6 +49,7 @@ fn run(case: &Value) -> Result<(), String> {
     let errors = prepare_and_validate(&kind, &mut new, old, &context);
     check_messages(&errors.iter().map(FieldError::full_message).collect::<Vec<_>>(), &case["errors"])?;
     check_messages(&kind.warnings(&new, old, subresource, &errors), &case["warnings"])?;
+
     if case.get("result").is_none_or(|fields| has_fields(&new, fields)) {
         Ok(())
     } else {

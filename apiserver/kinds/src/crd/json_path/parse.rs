@@ -18,6 +18,7 @@ pub fn parse_steps(text: &str) -> Result<Vec<PathStep>, String> {
             if steps.last() == Some(&PathStep::Descend) {
                 return Err("invalid multiple recursive descent".to_owned());
             }
+
             steps.push(PathStep::Descend);
             rest = after;
             if after.starts_with(is_word) {
@@ -25,6 +26,7 @@ pub fn parse_steps(text: &str) -> Result<Vec<PathStep>, String> {
             }
             continue;
         }
+
         rest = match first {
             // The expression ends here, and trailing text is ignored.
             '}' => break,
@@ -126,6 +128,7 @@ fn parse_brackets<'t>(text: &'t str, steps: &mut Vec<PathStep>) -> Result<&'t st
         steps.push(PathStep::Union(inner.split(',').map(one).collect::<Result<_, _>>()?));
         return Ok(rest);
     }
+
     let name = inner
         .strip_prefix('\'')
         .and_then(|inner| inner.strip_suffix('\''))
@@ -135,6 +138,7 @@ fn parse_brackets<'t>(text: &'t str, steps: &mut Vec<PathStep>) -> Result<&'t st
         steps.extend(self::parse_steps(&format!(".{name}"))?);
         return Ok(rest);
     }
+
     steps.push(PathStep::Slice(parse_slice(if inner == "*" { ":" } else { inner })?));
     Ok(rest)
 }
@@ -147,6 +151,7 @@ fn parse_slice(text: &str) -> Result<Slice, String> {
         part => part.parse::<i64>().map(Some).map_err(|_| invalid_index()),
     };
     let parts: Vec<Option<i64>> = text.split(':').map(number).collect::<Result<_, _>>()?;
+
     match parts[..] {
         [index] => Ok(Slice {
             from: index,
@@ -166,6 +171,7 @@ fn parse_filter<'t>(text: &'t str, steps: &mut Vec<PathStep>) -> Result<&'t str,
     let rest = text[end + 1..].strip_prefix(']').ok_or("unclosed array expect ]")?;
     let text = &text[..end];
     let is_operator = |c: char| matches!(c, '!' | '<' | '>' | '=');
+
     // An operator at the very start or end makes this an existence test.
     let begin = text.find(is_operator).filter(|offset| *offset > 0);
     let compared = begin.and_then(|offset| Some((offset, offset + text[offset..].find(|c| !is_operator(c))?)));
@@ -181,6 +187,7 @@ fn parse_filter<'t>(text: &'t str, steps: &mut Vec<PathStep>) -> Result<&'t str,
                 ">=" => Some(Comparison::GreaterOrEqual),
                 _ => None,
             };
+
             let right = self::parse_steps(&text[end..])?;
             (
                 &text[..begin],

@@ -16,6 +16,7 @@ fn paths_of_printer_columns() {
         "spec": {"ports": [{"name": "a", "port": 1}, {"name": "b", "port": 2}, {"name": "c", "port": 3}], "none": []},
         "status": {"conditions": [{"type": "Ready", "status": "True"}, {"type": "Ok", "status": "False"}], "no": null},
     });
+
     for (path, expected) in [
         (".spec.ports[0].name", json!(["a"])),
         (".spec.ports[-1].name", json!(["c"])),

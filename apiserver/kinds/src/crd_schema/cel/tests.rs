@@ -42,9 +42,11 @@ fn transition_rules_compare_with_old_self() {
     assert_eq!(check(&frozen, json!("x"), None), none);
     assert_eq!(check(&frozen, json!("x"), Some(json!("x"))), none);
     assert_eq!(check(&frozen, json!("y"), Some(json!("x"))).len(), 1);
+
     let once = json!({"type": "string", "x-kubernetes-validations": [
         {"rule": "oldSelf.hasValue() || self == 'first'", "optionalOldSelf": true}]});
     assert_eq!(check(&once, json!("x"), None).len(), 1);
+
     let keyed = json!({"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"],
         "items": {"type": "object", "properties": {"k": {"type": "string"}, "v": {"type": "integer"}},
             "x-kubernetes-validations": [{"rule": "self.v >= oldSelf.v", "message": "less", "fieldPath": ".v"}]}});

@@ -71,6 +71,7 @@ impl<'a> SchemaValidator<'a> {
         if !errors.is_empty() && old.is_some() {
             errors = self.check_ratcheted(node, value, old, None).errors;
         }
+
         // Several schemas of an `allOf` can report the same error.
         let mut seen = HashSet::new();
         errors.retain(|error| seen.insert(error.full_message()));
@@ -84,6 +85,7 @@ impl<'a> SchemaValidator<'a> {
         } else {
             formats::validator(&node.format).is_some()
         };
+
         let is_too_new = !self.knows_name_formats && node.format.starts_with("k8s");
         if (is_known && !is_too_new) || self.is_default {
             &node.format
@@ -149,6 +151,7 @@ impl<'a> SchemaValidator<'a> {
             result.merge(self.check_enum(node, value, field_path));
             return result;
         }
+
         result.checks += 1;
         result.merge(self.check_combinators(node, value, field_path));
         match value {
@@ -167,12 +170,14 @@ impl<'a> SchemaValidator<'a> {
             }
             _ => {}
         }
+
         result.checks += 1;
         result.merge(self.check_enum(node, value, field_path));
         if let Value::Object(members) = value {
             result.checks += 1;
             result.merge(self.check_members(node, members, old, field_path));
         }
+
         result.checks += 1;
         result
     }
@@ -184,6 +189,7 @@ impl<'a> SchemaValidator<'a> {
         } else {
             node.types.as_slice()
         };
+
         let expected_format = self.format(node);
         let has = |name: &str| types.iter().any(|allowed_type| allowed_type == name);
         let (name, format) = match value {
@@ -200,14 +206,17 @@ impl<'a> SchemaValidator<'a> {
             Value::Number(number) if number.is_i64() => ("integer", "int64"),
             Value::Number(_) => ("number", "float64"),
         };
+
         if types.is_empty() && expected_format.is_empty() {
             return result;
         }
+
         let textual = matches!(value, Value::String(_) | Value::Array(_));
         let numeric = has("number") || has("integer");
         let fits = has(name)
             || (name == "integer" && has("number"))
             || (name == "number" && has("integer") && super::numbers::is_whole(value.as_f64().unwrap_or_default()));
+
         match (expected_format, textual) {
             // A string with a format is checked only against that format.
             (expected, true) if !expected.is_empty() && !numeric => {}
@@ -217,6 +226,7 @@ impl<'a> SchemaValidator<'a> {
             _ if !fits => result.push(self.wrong_type(field_path, &types.join(","), name)),
             _ => {}
         }
+
         result.checks += 1 + usize::from(result.errors.is_empty());
         result
     }
@@ -232,6 +242,7 @@ impl<'a> SchemaValidator<'a> {
             }
             result.merge(best_result);
         }
+
         if !node.one_of.is_empty() {
             let (valid, best_result) = self.check_alternatives(&node.one_of, value, field_path, usize::MAX);
             if valid != 1 {
@@ -242,10 +253,12 @@ impl<'a> SchemaValidator<'a> {
                 let detail = format!("{} must validate one and only one schema (oneOf). {cause}", quoted());
                 result.push(self.root_error(&detail));
             }
+
             if valid <= 1 {
                 result.merge(best_result);
             }
         }
+
         if !node.all_of.is_empty() {
             let mut valid = 0;
             for part in &node.all_of {
@@ -253,11 +266,13 @@ impl<'a> SchemaValidator<'a> {
                 valid += usize::from(part_result.errors.is_empty());
                 result.merge(part_result);
             }
+
             if valid != node.all_of.len() {
                 let none = if valid == 0 { ". None validated" } else { "" };
                 result.push(self.root_error(&format!("{} must validate all the schemas (allOf){none}", quoted())));
             }
         }
+
         if let Some(not) = &node.not
             && self.check_node(not, value, None, field_path).errors.is_empty()
         {
@@ -302,6 +317,7 @@ impl<'a> SchemaValidator<'a> {
         if let Some(min) = node.length.min.filter(|min| length() < *min) {
             return Some(self.invalid(field_path, &text.into(), &format!("should be at least {min} chars long")));
         }
+
         let Pattern { source, regex } = &**node.pattern.as_deref()?;
         let should = match regex {
             Ok(regex) if regex.is_match(text) => return None,
@@ -328,6 +344,7 @@ impl<'a> SchemaValidator<'a> {
             (Value::String(a), Value::Number(b)) => b.as_u64().is_some_and(|code| a.chars().map(u64::from).eq([code])),
             _ => allowed == value,
         };
+
         if !node.allowed.is_empty() && !node.allowed.iter().any(same) {
             let format_value =
                 |value: &Value| value.as_str().map_or_else(|| crate::field::as_json(value), str::to_owned);
@@ -357,6 +374,7 @@ impl<'a> SchemaValidator<'a> {
                 }
             }
         }
+
         let count = items.len() as u64;
         if let Some(min) = node.items_count.min.filter(|min| count < *min) {
             result.push(self.invalid(field_path, &count.into(), &format!("should have at least {min} items")));
@@ -382,12 +400,14 @@ impl<'a> SchemaValidator<'a> {
         if let Some(max) = node.properties_count.max.filter(|max| count > *max) {
             result.push(too_many(self.field(field_path), count, max));
         }
+
         let mut member = |schema: &SchemaNode, name: &str, value: &Value, path: Path| {
             if !result.errors.is_full() {
                 let before = old.filter(|_| !is_type_meta(field_path, name)).and_then(|old| old.get(name));
                 result.merge(self.check_ratcheted(schema, value, before, Some(&path)));
             }
         };
+
         let root = Path::new("");
         // Iterate over the members, which are usually fewer than the properties.
         for (name, value) in members {
@@ -397,12 +417,14 @@ impl<'a> SchemaValidator<'a> {
                 member(schema, name, value, field_path.unwrap_or(&root).child(name));
             }
         }
+
         if node.closed && node.properties.is_empty() {
             result.errors.extend(members.keys().map(|key| {
                 let detail = format!("{}.{key} in body is a forbidden property", self.name(field_path));
                 FieldError::invalid(self.field(field_path), &key.as_str().into(), &detail)
             }));
         }
+
         for name in node.required.iter().filter(|name| !members.contains_key(*name)) {
             let path = field_path.map_or_else(|| Path::new(name), |field_path| field_path.child(name));
             result.push(FieldError::required(self.field(Some(&path)), ""));

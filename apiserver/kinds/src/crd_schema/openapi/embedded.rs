@@ -39,6 +39,7 @@ fn validate_embedded_resource(members: &Map, field_path: &Path, features: Featur
     let mut keys = [name::API_VERSION, name::KIND];
     // Missing fields are reported first.
     keys.sort_by_key(|key| members.contains_key(*key));
+
     for key in keys {
         let path = field_path.child(key);
         let msg = match members.get(key) {
@@ -62,17 +63,20 @@ fn validate_embedded_resource(members: &Map, field_path: &Path, features: Featur
         };
         errors.push(FieldError::invalid(path, &members[key], &msg));
     }
+
     let Some(mut given) = members.get(name::METADATA).filter(|given| !given.is_null()).cloned() else {
         return;
     };
     if !given.is_object() {
         return errors.push(FieldError::invalid(field_path.child("metadata"), &given, "must be an object"));
     }
+
     let meta = ObjectMeta::of_mut(&mut given);
     // The name is optional, as in a template.
     if meta.get(ObjectMeta::NAME).is_none() {
         meta.name_mut().set("unnamed");
     }
+
     let namespaced = !meta.namespace().is_empty();
     let rule: metadata::NameRule = |name, prefix| {
         if prefix {

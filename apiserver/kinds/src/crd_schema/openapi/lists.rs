@@ -29,6 +29,7 @@ pub fn validate(node: &SchemaNode, value: &Value, field_path: ValuePath<'_>, err
                 }
                 ListKind::Map(keys) => validate_map_list(items, keys, path, errors),
             }
+
             if let Some(schema) = &node.items {
                 for (i, item) in items.iter().enumerate() {
                     validate(schema, item, Some(&path.index(i)), errors);
@@ -45,6 +46,7 @@ fn validate_map_list(items: &[Value], names: &[String], path: &Path, errors: &mu
         errors.push(FieldError::invalid(path.index(i), item, detail));
         return;
     }
+
     let key = |item: &Value| -> Value {
         let set = names.iter().filter_map(|name| Some((name.clone(), item.get(name)?.clone())));
         set.collect::<Map>().into()

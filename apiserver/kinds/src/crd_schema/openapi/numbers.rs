@@ -37,6 +37,7 @@ impl NumberConstraints {
             (Constraint::Minimum { exclusive: schema.exclusive_minimum() }, schema.minimum()),
             (Constraint::Maximum { exclusive: schema.exclusive_maximum() }, schema.maximum()),
         ];
+
         NumberConstraints {
             is_integer: kind == "integer",
             format: if has_format { schema.format().to_owned() } else { String::new() },
@@ -53,9 +54,11 @@ impl NumberConstraints {
             (validator.checks_ranges && !self.is_representable(number))
                 .then(|| validator.root_error(&self.range_message(subject, &validator.name(field_path))))
         };
+
         let float = Operand::Float(number.as_f64().unwrap_or_default());
         let value = number.as_i64().map_or(float, Operand::Int);
         result.errors.extend(range_error(value, "Checked"));
+
         for &(constraint, limit) in &self.constraints {
             let out_of_range = range_error(Operand::Float(limit), constraint.name());
             let (value, limit) = match (value, &out_of_range) {
@@ -122,6 +125,7 @@ impl Constraint {
             Constraint::Maximum { exclusive: true } => (value < limit, "less than"),
             Constraint::Maximum { exclusive: false } => (value <= limit, "less than or equal to"),
         };
+
         (!holds).then(|| {
             let detail = format!("{} in body should be {relation} {limit}", validator.name(path));
             FieldError::invalid_rendered(validator.field(path), &value.to_string(), &detail)

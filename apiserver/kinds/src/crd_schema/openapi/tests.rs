@@ -157,6 +157,7 @@ fn errors_in_unchanged_values_are_ratcheted() {
         "map": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"],
                 "items": {"type": "object", "properties": {"k": {"type": "string"}, "v": {"maximum": 1}}}},
         "list": {"type": "array", "items": {"maximum": 1}}}}));
+
     let old = json!({"a": 5, "b": 1, "map": [{"k": "x", "v": 5}], "list": [5]});
     let fields = |new: Value| {
         let errors = SchemaValidator::new("", Features::default()).validate(&schema, &new, Some(&old));
@@ -199,6 +200,7 @@ fn embedded_resources_need_a_type_and_valid_metadata() {
         let errors = schema.validate_embedded(&json!({"template": template}), None, Features::default());
         errors.into_iter().map(|error| error.field).collect::<Vec<String>>()
     };
+
     let none: [&str; 0] = [];
     assert_eq!(fields(json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"labels": {"a": "b"}}})), none);
     assert_eq!(
@@ -213,9 +215,11 @@ fn ratcheting_ignores_order_only_in_map_lists() {
         json!({"type": "array", "maxItems": 1, "x-kubernetes-list-type": kind, "x-kubernetes-list-map-keys": ["k"],
             "items": {"type": "object", "properties": {"k": {}, "v": {}}}})
     };
+
     let a = json!({"k": "a"});
     let b = json!({"k": "b"});
     let changed = json!({"k": "b", "v": 1});
+
     for (kind, new, valid) in [
         ("map", json!([b, a]), true),
         ("map", json!([changed, a]), false),
@@ -242,6 +246,7 @@ fn property_count_errors_do_not_hide_other_errors() {
         check(json!({"type": "object", "minProperties": 1, "required": ["x"]}), json!({})),
         ["a: Invalid value: 0: a in body should have at least 1 properties", "a.x: Required value"]
     );
+
     let schema = json!({"type": "object", "maxProperties": 1, "additionalProperties": {"maxLength": 2}});
     assert_eq!(
         check(schema, json!({"x": "long", "y": ""})),

@@ -32,6 +32,7 @@ impl CrdVersion {
             );
             self.validate_values(object, None, context, &mut errors);
         }
+
         let validators = self.validators();
         errors.append(&mut validators.openapi.validate_embedded(object, None, context.features));
         errors.append(&mut validators.openapi.validate_lists(object));
@@ -46,17 +47,20 @@ impl CrdVersion {
         let mut update_errors = Errors::new();
         metadata::validate_update(new, old, context.features, &mut update_errors);
         errors.extend(update_errors.iter().cloned());
+
         let mut type_errors = validate_type_meta(kind, new);
         if type_errors.is_empty() {
             // Upstream validates the change of metadata twice.
             errors.append(&mut update_errors);
             self.validate_values(new, Some(old), context, &mut errors);
         }
+
         errors.append(&mut type_errors);
         let validators = self.validators();
         if context.subresource != "status" {
             errors.append(&mut validators.openapi.validate_embedded(new, None, context.features));
         }
+
         // Duplicates are tolerated if the old object already had some.
         let mut lists = validators.openapi.validate_lists(new);
         if !lists.is_empty() && validators.openapi.validate_lists(old).is_empty() {
@@ -100,6 +104,7 @@ impl CrdVersion {
             let old = old.map(|old| &old[name::STATUS]);
             errors.append(&mut SchemaValidator::new("status", context.features).validate(node, status, old));
         }
+
         let Some(scale) = &self.scale else { return };
         errors.extend(replicas_error(&scale.status_replicas, new));
         if let Some(path) = &scale.selector
@@ -137,6 +142,7 @@ fn typed_field<'v>(path: &FieldPath, mut value: &'v Value, go_type: &str) -> Res
             None => return Err(mismatch(&path.names()[..=depth], value, "map[string]interface{}")),
         };
     }
+
     if gofmt::type_name(value) == go_type {
         Ok(Some(value))
     } else {
@@ -150,6 +156,7 @@ fn validate_type_meta(kind: &Kind, object: &Value) -> Errors {
     if let Some(key) = metadata::mistyped_type_meta(object) {
         return FieldError::invalid(key, &object[key], "must be a string").into();
     }
+
     let object = PartialObjectMetadata::of(object);
     [("kind", object.kind(), kind.descriptor.kind), ("apiVersion", object.api_version(), kind.api_version.as_str())]
         .into_iter()

@@ -36,6 +36,7 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
         let detail = "must set spec.nodeName if mirror pod annotation is set";
         errors.push(FieldError::invalid(path.key(MIRROR), &value.into(), detail));
     }
+
     if let Some(list) = annotations.get(TOLERATIONS).filter(|list| !list.is_empty()) {
         match parse_tolerations(list) {
             Ok(list) => scheduling::validate_tolerations(
@@ -47,6 +48,7 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
             Err(error) => errors.push(FieldError::invalid(path, &TOLERATIONS.into(), &error)),
         }
     }
+
     if let Some(value) = annotations.get(DELETION_COST)
         && !is_deletion_cost(value)
         && options.features.enabled(Gate::PodDeletionCost)
@@ -59,17 +61,20 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
     {
         errors.push(FieldError::invalid(path.key(DELETION_COST), &value.into(), "must be a 32bit integer"));
     }
+
     if let Some(profile) = annotations.get(SECCOMP_POD) {
         validate_seccomp_annotation(profile, path.child(SECCOMP_POD), errors);
     }
     for (key, profile) in annotations.iter().filter(|(key, _)| key.starts_with(SECCOMP_CONTAINER)) {
         validate_seccomp_annotation(profile, path.child(key), errors);
     }
+
     let names = LazyCell::new(|| containers_by_name(spec, &CONTAINER_LISTS));
     for (key, profile) in annotations.iter() {
         let Some(name) = key.strip_prefix(APP_ARMOR_ANNOTATION) else {
             continue;
         };
+
         if !names.contains_key(name) {
             errors.push(FieldError::invalid(path.key(key), &name.into(), "container not found"));
         }
@@ -95,6 +100,7 @@ pub fn parse_legacy_list(text: &str, item_type: &str, fields: &[Name]) -> Result
         Value::Object(_) => return Err(format!("json: cannot unmarshal object into Go value of type []{item_type}")),
         _ => check(text, &format!("[]{item_type}"))?,
     }
+
     Ok(Items::<&Value>::of(&list)
         .iter()
         .map(|item| with_canonical_keys(item, fields))
@@ -134,6 +140,7 @@ pub fn validate_against_fields(meta: &ObjectMeta, spec: &PodSpec, path: &Path, e
     if annotations.is_empty() {
         return;
     }
+
     let annotation = |prefix: &str, container: &Container| annotations.get(format!("{prefix}{}", container.name()));
     if let Some(profile) = spec.security_context().seccomp_profile().present()
         && let Some(given) = annotations.get(SECCOMP_POD)
@@ -141,6 +148,7 @@ pub fn validate_against_fields(meta: &ObjectMeta, spec: &PodSpec, path: &Path, e
         let path = path.child("securityContext.seccompProfile");
         validate_profile_match(given, profile, SECCOMP_DEFAULTS, "seccomp", &path, errors);
     }
+
     for (list, i, container) in all_containers(spec) {
         if let Some(profile) = container.security_context().seccomp_profile().present()
             && let Some(given) = annotation(SECCOMP_CONTAINER, container)
@@ -151,9 +159,11 @@ pub fn validate_against_fields(meta: &ObjectMeta, spec: &PodSpec, path: &Path, e
             validate_profile_match(given, profile, SECCOMP_DEFAULTS, "seccomp", &path, errors);
         }
     }
+
     if spec.os().name() == "windows" {
         return;
     }
+
     let pod_profile = spec.security_context().app_armor_profile().present();
     for (list, i, container) in all_containers(spec) {
         if let Some(profile) = container.security_context().app_armor_profile().present().or(pod_profile)
@@ -183,6 +193,7 @@ fn validate_profile_match(
         "Localhost" => file.is_some(),
         _ => true,
     };
+
     if !same_kind {
         let detail = format!("{feature} type in annotation and field must match");
         errors.push(FieldError::forbidden(path.child(SeccompProfile::TYPE), &detail));

@@ -45,6 +45,7 @@ pub fn validate(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
         errors.push(FieldError::required(field, ""));
         return validate_init_and_ephemeral(pod, &mut names, path, errors);
     }
+
     for (i, item) in list.iter().enumerate() {
         let field = field.index(i);
         validate_container(pod, item, &field, errors);
@@ -53,6 +54,7 @@ pub fn validate(pod: &PodSpecContext, path: &Path, errors: &mut Errors) {
         probes::validate(item, &field, errors);
         validate_restart_policy(pod, item, &field, errors);
     }
+
     check_host_port_conflicts(list.iter(), &field, errors);
     validate_init_and_ephemeral(pod, &mut names, path, errors);
 }
@@ -69,6 +71,7 @@ fn validate_init_and_ephemeral<'a>(
         !pod.options.features.has(Change::INIT_CONTAINER_RESIZE_POLICY)
             || restarts_init_container_on_resize(pod.options.old.spec())
     });
+
     for (i, item) in pod.spec.init_containers().iter().enumerate() {
         let field = list.index(i);
         validate_container(pod, item, &field, errors);
@@ -77,6 +80,7 @@ fn validate_init_and_ephemeral<'a>(
         if !item.name().is_empty() || names.contains("") {
             validate_unique_name(item, names, &field, errors);
         }
+
         // Init containers run sequentially, so each is checked alone and reported at index 0.
         check_host_port_conflicts(std::iter::once(item), &list, errors);
         if item.restart_policy() == Some("Always") {
@@ -91,6 +95,7 @@ fn validate_init_and_ephemeral<'a>(
                     errors.push(FieldError::forbidden(field.child(key), detail));
                 }
             }
+
             let policies = field.child(Container::RESIZE_POLICY);
             for (j, policy) in item.resize_policy().iter().enumerate() {
                 if policy.restart_policy() == "RestartContainer" && !*may_restart_on_resize {
@@ -105,6 +110,7 @@ fn validate_init_and_ephemeral<'a>(
             }
         }
     }
+
     names.extend(pod.spec.init_containers().iter().map(Container::name));
     let field = path.child(PodSpec::EPHEMERAL_CONTAINERS);
     let targets = LazyCell::new(|| containers_by_name(pod.spec, &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS]));
@@ -146,6 +152,7 @@ fn validate_ephemeral_container<'a>(
     if !target.is_empty() && !targets.contains_key(target) {
         errors.push(FieldError::not_found(field.child(EphemeralContainer::TARGET_CONTAINER_NAME), &target.into()));
     }
+
     for key in FORBIDDEN_IN_EPHEMERAL {
         // `resources` is not a pointer upstream, so an empty value counts as unset.
         let value = item.as_sent(key);
@@ -158,6 +165,7 @@ fn validate_ephemeral_container<'a>(
             errors.push(FieldError::forbidden(field.child(key), "cannot be set for an Ephemeral Container"));
         }
     }
+
     for (i, mount) in item.volume_mounts().iter().enumerate() {
         for (key, value) in [("subPath", mount.sub_path()), ("subPathExpr", mount.sub_path_expr())] {
             if !value.is_empty() {
@@ -209,6 +217,7 @@ pub fn validate_host_network_ports(pod: &PodSpecContext, path: &Path, errors: &m
     if !pod.spec.host_network() {
         return;
     }
+
     let field = path.child(PodSpec::CONTAINERS);
     for (i, item) in pod.spec.containers().iter().enumerate() {
         let field = field.index(i);
@@ -237,6 +246,7 @@ fn validate_ports(item: &Container, field: &Path, errors: &mut Errors) {
                 errors.push(FieldError::duplicate(field.child(ContainerPort::NAME), &name.into()));
             }
         }
+
         match port.container_port() {
             0 => errors.push(FieldError::required(field.child(ContainerPort::CONTAINER_PORT), "")),
             number => validate_port(&number.into(), field.child(ContainerPort::CONTAINER_PORT), errors),
@@ -257,6 +267,7 @@ fn check_host_port_conflicts<'a>(list: impl Iterator<Item = &'a Container>, fiel
             if number == 0 {
                 continue;
             }
+
             let key = (port.protocol(), port.host_ip(), number);
             if !seen.insert(key) {
                 let rendered = format!("{}/{}/{number}", key.0, key.1);
@@ -273,17 +284,20 @@ fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, 
     let field = field.child(Container::RESIZE_POLICY);
     let never = pod.spec.restart_policy() == "Never";
     let mut seen: HashSet<&str> = HashSet::new();
+
     for (i, policy) in item.resize_policy().iter().enumerate() {
         let resource = policy.resource_name();
         let restart = policy.restart_policy();
         if !seen.insert(resource) {
             errors.push(FieldError::duplicate_rendered(field.index(i), &as_json(&resource.into())));
         }
+
         match resource {
             "cpu" | "memory" => {}
             "" => errors.push(FieldError::required(field, "")),
             other => errors.push(FieldError::not_supported(field, &other.into(), &["cpu", "memory"])),
         }
+
         match restart {
             "NotRequired" | "RestartContainer" => {}
             "" => errors.push(FieldError::required(field, "")),
@@ -291,6 +305,7 @@ fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, 
                 errors.push(FieldError::not_supported(field, &other.into(), &["NotRequired", "RestartContainer"]));
             }
         }
+
         if never && restart != "NotRequired" {
             let detail = "must be 'NotRequired' when pod `restartPolicy` is 'Never'";
             errors.push(FieldError::invalid_named(field, &restart.into(), detail));
@@ -321,6 +336,7 @@ fn validate_restart_policy(pod: &PodSpecContext, item: &Container, field: &Path,
     if rules.is_empty() {
         return;
     }
+
     if item.restart_policy().is_none() {
         errors.push(FieldError::required(field.child(Container::RESTART_POLICY), RULES_WITHOUT_POLICY));
     }
@@ -328,11 +344,13 @@ fn validate_restart_policy(pod: &PodSpecContext, item: &Container, field: &Path,
     if rules.len() > RESTART_RULES_MAX {
         errors.push(FieldError::too_many(field, rules.len(), RESTART_RULES_MAX));
     }
+
     let actions: &[&str] = if pod.options.allows_restarting_all() {
         &["Restart", "RestartAllContainers"]
     } else {
         &["Restart"]
     };
+
     for (i, rule) in rules.iter().enumerate() {
         let field = field.index(i);
         one_of(rule, ContainerRestartRule::ACTION, actions, &field, errors);
@@ -360,6 +378,7 @@ fn validate_lifecycle(pod: &PodSpecContext, item: &Container, field: &Path, erro
         if !handler.is_object() {
             continue;
         }
+
         let field = field.child(hook);
         let chosen = probes::validate_handler(handler, LifecycleHandler::SLEEP, &field, errors);
         let seconds = handler.sleep().seconds();
@@ -369,6 +388,7 @@ fn validate_lifecycle(pod: &PodSpecContext, item: &Container, field: &Path, erro
             errors.push(FieldError::invalid(field.child(LifecycleHandler::SLEEP), &seconds.into(), &detail));
         }
     }
+
     if let Some(signal) = item.lifecycle().stop_signal() {
         stop_signal::validate(signal, pod.spec.os(), field.child(Lifecycle::STOP_SIGNAL), errors);
     }

@@ -44,6 +44,7 @@ pub fn validate(container: &Container, options: &Options, field: &Path, errors: 
             validate_value_from(variable, options, &field_path.child(EnvVar::VALUE_FROM), errors);
         }
     }
+
     let field_path = field.child(Container::ENV_FROM);
     for (i, source) in container.env_from().iter().enumerate() {
         validate_env_from(source, &field_path, i, errors);
@@ -64,6 +65,7 @@ fn validate_value_from(variable: &EnvVar, options: &Options, field: &Path, error
         if !source[kind].is_object() {
             continue;
         }
+
         count += 1;
         let field = field.child(kind);
         match kind {
@@ -81,6 +83,7 @@ fn validate_value_from(variable: &EnvVar, options: &Options, field: &Path, error
                     names::validate_dns1123_subdomain(name),
                     errors,
                 );
+
                 validate_required_name(
                     field.child(SecretKeySelector::KEY),
                     reference.key(),
@@ -90,6 +93,7 @@ fn validate_value_from(variable: &EnvVar, options: &Options, field: &Path, error
             }
         }
     }
+
     let detail = match count {
         0 if !options.allows_env_files() => {
             "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`"
@@ -135,11 +139,13 @@ pub fn validate_file_key_volumes(spec: &PodSpec, path: &Path, errors: &mut Error
             .map(|volume| (volume.name(), volume))
             .collect::<HashMap<_, _>>()
     });
+
     for (list, i, container) in all_containers(spec) {
         for (j, variable) in container.env().iter().enumerate() {
             let Some(reference) = variable.value_from().file_key_ref().present() else {
                 continue;
             };
+
             let name = reference.volume_name();
             let field_path = format!("{path}.{list}[{i}].env[{j}].valueFrom.fileKeyRef.volumeName");
             match volumes.get(name) {
@@ -165,6 +171,7 @@ pub fn validate_field_ref(reference: &ObjectFieldSelector, allowed: &[&str], fie
         errors.push(FieldError::required(field.child(ObjectFieldSelector::FIELD_PATH), ""));
         return;
     }
+
     let field_path = field.child(ObjectFieldSelector::FIELD_PATH);
     let convert = |detail: String| {
         FieldError::invalid(field_path, &path.into(), &format!("error converting fieldPath: {detail}"))
@@ -173,6 +180,7 @@ pub fn validate_field_ref(reference: &ObjectFieldSelector, allowed: &[&str], fie
         errors.push(convert(format!("unsupported pod version: {}", reference.api_version())));
         return;
     }
+
     // `spec.host` is a legacy alias, and errors report the converted name.
     let path = if path == "spec.host" { "spec.nodeName" } else { path };
     if let Some((map, key)) = path.strip_suffix("']").and_then(|p| p.split_once("['"))
@@ -188,6 +196,7 @@ pub fn validate_field_ref(reference: &ObjectFieldSelector, allowed: &[&str], fie
         }
         return;
     }
+
     let convertible = allowed.contains(&path)
         || ENV_FIELDS.contains(&path)
         || matches!(
@@ -215,10 +224,12 @@ pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bo
         "requests.ephemeral-storage",
         "requests.memory",
     ];
+
     let name = resource.split_once('.').map_or("", |(_, name)| name);
     let huge = ["limits.hugepages-", "requests.hugepages-"]
         .iter()
         .any(|prefix| resource.starts_with(prefix));
+
     if volume && reference.container_name().is_empty() {
         errors.push(FieldError::required(field.child(ResourceFieldSelector::CONTAINER_NAME), ""));
     } else if resource.is_empty() {
@@ -230,17 +241,20 @@ pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bo
             &supported,
         ));
     }
+
     if !supported.contains(&resource) && !huge {
         return;
     }
     let Some(divisor) = parse_quantity(reference.divisor()) else {
         return;
     };
+
     let rendered = divisor.to_string();
     let valid = match name {
         "cpu" => matches!(rendered.as_str(), "0" | "1" | "1m"),
         _ => rendered == "0" || UNITS.split(", ").any(|unit| unit == rendered),
     };
+
     if !valid {
         let detail = match name {
             "cpu" => "only divisor's values 1m and 1 are supported with the cpu resource".to_owned(),
@@ -262,11 +276,13 @@ fn validate_env_from(source: &EnvFromSource, list: &Path, index: usize, errors: 
         names::validate_relaxed_env_var_name,
         errors,
     );
+
     let mut count = 0;
     for kind in [EnvFromSource::CONFIG_MAP_REF, EnvFromSource::SECRET_REF] {
         let Some(reference) = SecretEnvSource::of(&source[kind]).present() else {
             continue;
         };
+
         count += 1;
         let field = field.child(kind);
         validate_required_name(
@@ -276,6 +292,7 @@ fn validate_env_from(source: &EnvFromSource, list: &Path, index: usize, errors: 
             errors,
         );
     }
+
     let detail = match count {
         0 => "must specify one of: `configMapRef` or `secretRef`",
         1 => return,

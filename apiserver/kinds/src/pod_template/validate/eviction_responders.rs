@@ -19,6 +19,7 @@ pub fn validate_eviction_responders(spec: &PodSpec, options: &Options, path: &Pa
     }
     let old = options.old.spec().present();
     declarative::validate_field(spec, old, PodSpec::EVICTION_RESPONDERS, path, options.features, errors);
+
     // The items of a list that is too long are not validated.
     if responders.len() <= RESPONDERS_MAX {
         let list = path.child(PodSpec::EVICTION_RESPONDERS);

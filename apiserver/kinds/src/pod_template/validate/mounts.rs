@@ -17,6 +17,7 @@ pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Pa
     let mut paths: HashSet<&str> = HashSet::new();
     let (device_names, device_paths) =
         names_and_paths(item.volume_devices().iter().map(|device| (device.name(), device.device_path())));
+
     for (i, mount) in item.volume_mounts().iter().enumerate() {
         let field = list.index(i);
         let name = mount.name();
@@ -26,6 +27,7 @@ pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Pa
         if !pod.volumes.contains_key(name) {
             errors.push(FieldError::not_found(field.child(VolumeMount::NAME), &name.into()));
         }
+
         let path = mount.mount_path();
         if path.is_empty() {
             errors.push(FieldError::required(field.child(VolumeMount::MOUNT_PATH), ""));
@@ -33,6 +35,7 @@ pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Pa
         if !paths.insert(path) {
             errors.push(FieldError::invalid(field.child(VolumeMount::MOUNT_PATH), &path.into(), "must be unique"));
         }
+
         if device_names.contains(name) {
             let detail = "must not already exist in volumeDevices";
             errors.push(FieldError::invalid(field.child(VolumeMount::NAME), &name.into(), detail));
@@ -41,16 +44,19 @@ pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Pa
             let detail = "must not already exist as a path in volumeDevices";
             errors.push(FieldError::invalid(field.child(VolumeMount::MOUNT_PATH), &path.into(), detail));
         }
+
         for (key, value) in [("subPath", mount.sub_path()), ("subPathExpr", mount.sub_path_expr())] {
             if value.is_empty() {
                 continue;
             }
+
             if key == "subPathExpr" && !mount.sub_path().is_empty() {
                 let detail = "subPathExpr and subPath are mutually exclusive";
                 errors.push(FieldError::invalid(field.child(key), &value.into(), detail));
             }
             super::volumes::validate_local_descending_path(value, list.child(key), errors);
         }
+
         validate_mount_options(item, mount, &list, errors);
         if !mount.bind_mount_options().is_empty() {
             validate_bind_mount_options(pod, mount, &field.child(VolumeMount::BIND_MOUNT_OPTIONS), errors);
@@ -70,6 +76,7 @@ fn validate_bind_mount_options(pod: &PodSpecContext, mount: &VolumeMount, field:
             errors.push(FieldError::duplicate(field.index(i), &option.into()));
         }
     }
+
     if pod.volumes.get(mount.name()).is_some_and(|volume| volume.image().is_object()) {
         errors.push(FieldError::invalid(field, options.raw(), "bindMountOptions may not be used with image volumes"));
     }
@@ -84,6 +91,7 @@ fn validate_mount_options(item: &Container, mount: &VolumeMount, field: &Path, e
             errors.push(FieldError::forbidden(field.child(VolumeMount::MOUNT_PROPAGATION), detail));
         }
     }
+
     if let Some(mode) = mount.recursive_read_only() {
         let field_path = field.child(VolumeMount::RECURSIVE_READ_ONLY);
         match mode {
@@ -110,10 +118,12 @@ pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &P
     if item.volume_devices().is_empty() {
         return;
     }
+
     let field = field.child(Container::VOLUME_DEVICES);
     let (mount_names, mount_paths) =
         names_and_paths(item.volume_mounts().iter().map(|mount| (mount.name(), mount.mount_path())));
     let (mut names, mut paths): (HashSet<&str>, HashSet<&str>) = Default::default();
+
     for (i, device) in item.volume_devices().iter().enumerate() {
         let field = field.index(i);
         let name = device.name();
@@ -125,6 +135,7 @@ pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &P
         } else if !names.insert(name) {
             errors.push(at_name("must be unique"));
         }
+
         match pod.volumes.get(name) {
             None => errors.push(FieldError::not_found(field.child(VolumeDevice::NAME), &name.into())),
             Some(volume) if volume.persistent_volume_claim().is_null() && volume.ephemeral().is_null() => {
@@ -133,17 +144,20 @@ pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &P
             }
             Some(_) => {}
         }
+
         if path.is_empty() {
             errors.push(FieldError::required(field.child(VolumeDevice::DEVICE_PATH), ""));
         }
         if paths.contains(path) {
             errors.push(at_path("must be unique"));
         }
+
         if path.split('/').any(|part| part == "..") {
             errors.push(at_path("can not contain backsteps ('..')"));
         } else {
             paths.insert(path);
         }
+
         if mount_names.contains(name) {
             errors.push(at_name("must not already exist in volumeMounts"));
         }

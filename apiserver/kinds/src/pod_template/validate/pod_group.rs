@@ -14,6 +14,7 @@ pub fn validate(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     if let Some(reference) = spec.workload_ref().present() {
         validate_workload_ref(reference, &path.child(PodSpec::WORKLOAD_REF), errors);
     }
+
     if let Some(group) = spec.scheduling_group().present() {
         let path = path.child(PodSpec::SCHEDULING_GROUP);
         validate_scheduling_group(group, &path, errors);

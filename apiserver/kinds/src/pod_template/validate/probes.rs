@@ -32,11 +32,13 @@ fn validate_probe(probe: &Probe, name: Name, field: &Path, errors: &mut Errors) 
     ] {
         non_negative(probe, key, field, errors);
     }
+
     let grace = probe.termination_grace_period_seconds();
     if grace.is_some_and(|n| n <= 0) {
         let detail = "must be greater than 0";
         errors.push(FieldError::invalid(field.child(Probe::TERMINATION_GRACE_PERIOD_SECONDS), &grace.into(), detail));
     }
+
     if name == Container::READINESS_PROBE {
         if grace.is_some() {
             let detail = "must not be set for readinessProbes";
@@ -61,11 +63,13 @@ pub fn validate_handler(handler: &Value, other: Name, field: &Path, errors: &mut
         if !action.is_object() {
             continue;
         }
+
         let field = field.child(kind);
         if first.is_some() {
             errors.push(FieldError::forbidden(field, "may not specify more than 1 handler type"));
             continue;
         }
+
         first = Some(kind);
         match kind {
             Probe::EXEC if ExecAction::of(action).command().is_empty() => {
@@ -79,6 +83,7 @@ pub fn validate_handler(handler: &Value, other: Name, field: &Path, errors: &mut
             _ => {}
         }
     }
+
     if first.is_none() {
         errors.push(FieldError::required(field, "must specify a handler type"));
     }
@@ -94,6 +99,7 @@ fn validate_http_get(action: &HTTPGetAction, field: &Path, errors: &mut Errors) 
         let name = header.name();
         invalid_each(field.child(HTTPGetAction::HTTP_HEADERS), name, names::validate_http_header_name(name), errors);
     }
+
     match action.protocol() {
         None => {}
         Some("HTTP2") => validate_h2c(action, field, errors),

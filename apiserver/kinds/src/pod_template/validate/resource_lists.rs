@@ -55,6 +55,7 @@ fn validate_requirements_with(
     if !resources.is_object() {
         return;
     }
+
     let limits_path = path.child(ResourceRequirements::LIMITS);
     let requests_path = path.child(ResourceRequirements::REQUESTS);
     let limits = resources.limits();
@@ -68,10 +69,12 @@ fn validate_requirements_with(
         huge_pages |= name.starts_with("hugepages-");
         cpu_or_memory |= name == "cpu" || name == "memory";
     }
+
     for (name, value) in resources.requests().iter() {
         let value = parse_quantity(value);
         name_rule(name, &requests_path.key(name), errors);
         validate_quantity(name, value, &requests_path.key(name), errors);
+
         match (limits.get(name), value) {
             (Some(limit), Some(request)) => {
                 let Some(bound) = parse_quantity(limit) else { continue };
@@ -89,10 +92,12 @@ fn validate_requirements_with(
             }
             _ => {}
         }
+
         validate_huge_page_multiple(name, value, pod, &requests_path, errors);
         huge_pages |= name.starts_with("hugepages-");
         cpu_or_memory |= name == "cpu" || name == "memory";
     }
+
     if huge_pages && !cpu_or_memory {
         errors.push(FieldError::forbidden(path, "HugePages require cpu or memory"));
     }
@@ -139,6 +144,7 @@ pub fn validate_quantity(name: &str, value: Option<Quantity>, path: &Path, error
         let detail = "must be greater than or equal to 0";
         errors.push(FieldError::invalid(path, &parsed.to_string().into(), detail));
     }
+
     let integer_only = is_extended(name) || is_integer_resource(name);
     if integer_only && is_fractional(parsed) {
         errors.push(FieldError::invalid(path, &parsed.to_string().into(), "must be an integer"));
@@ -155,6 +161,7 @@ fn validate_huge_page_multiple(
     let Some(requested) = value.filter(|value| is_partial_huge_page(name, *value)) else {
         return;
     };
+
     if !pod.is_some_and(|pod| {
         *pod.had_partial_huge_pages
             .get_or_init(|| has_partial_huge_pages(pod.options.old.spec()))
@@ -213,6 +220,7 @@ fn validate_container_claims(
             errors.push(FieldError::required(field_path, ""));
             continue;
         }
+
         let requests = seen.entry(name).or_default();
         if requests.contains("") {
             // An earlier entry already covers the whole claim.
@@ -226,6 +234,7 @@ fn validate_container_claims(
                     errors,
                 );
             }
+
             if requests.contains(request) {
                 errors.push(FieldError::duplicate(field_path, &format!("{name}/{request}").into()));
             } else if request.is_empty() {
@@ -233,6 +242,7 @@ fn validate_container_claims(
             }
             requests.insert(request);
         }
+
         if !pod_claims.contains(name) && !errors.is_full() {
             let names: Vec<&str> = pod_claims.iter().copied().collect();
             let which = if names.is_empty() {
@@ -256,6 +266,7 @@ pub fn validate_pod_claims(claims: Items<&PodResourceClaim>, is_static: bool, pa
         );
         return;
     }
+
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, claim) in claims.iter().enumerate() {
         let field_path = path.index(i);
@@ -267,6 +278,7 @@ pub fn validate_pod_claims(claims: Items<&PodResourceClaim>, is_static: bool, pa
         } else {
             invalid_each(field_path.child(PodResourceClaim::NAME), name, names::validate_dns1123_label(name), errors);
         }
+
         let sources = [
             ("resourceClaimName", claim.resource_claim_name()),
             ("resourceClaimTemplateName", claim.resource_claim_template_name()),
@@ -280,6 +292,7 @@ pub fn validate_pod_claims(claims: Items<&PodResourceClaim>, is_static: bool, pa
             let detail = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`";
             errors.push(FieldError::invalid_rendered(field_path, &rendered(), detail));
         }
+
         for (source, value) in sources {
             if let Some(value) = value {
                 invalid_each(field_path.child(source), value, names::validate_dns1123_subdomain(value), errors);
@@ -294,15 +307,18 @@ pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors
     if !resources.is_object() {
         return;
     }
+
     let path = path.child(PodSpec::RESOURCES);
     if pod.spec.os().name() == "windows" {
         errors.push(FieldError::forbidden(path, "may not be set for a windows pod"));
         return;
     }
+
     if !resources.as_sent(ResourceRequirements::CLAIMS).is_null() {
         let detail = "claims may not be set for Resources at pod-level";
         errors.push(FieldError::forbidden(path.child(ResourceRequirements::CLAIMS), detail));
     }
+
     validate_requirements_with(validate_pod_resource_name, resources, Some(pod), &path, errors);
     for list in [ResourceRequirements::REQUESTS, ResourceRequirements::LIMITS] {
         // Container limits may add up to more than the pod's, except for huge pages, which cannot be overcommitted.
@@ -317,6 +333,7 @@ pub fn validate_pod_level(pod: &PodSpecContext, path: &Path, errors: &mut Errors
             }
         }
     }
+
     for (i, container) in pod.spec.containers().iter().enumerate() {
         for (name, value) in container.resources().limits().iter() {
             let bound = resources.limits().get(name).and_then(parse_quantity);

@@ -29,10 +29,12 @@ pub fn validate_affinity(affinity: &Affinity, old: &Affinity, path: &Path, error
             let old = old.node_affinity().required_during_scheduling_ignored_during_execution();
             validate_node_selector_update(selector, old, &path.child(REQUIRED), errors);
         }
+
         for (i, term) in node.preferred_during_scheduling_ignored_during_execution().iter().enumerate() {
             let path = path.child(PREFERRED);
             let path = path.index(i);
             validate_weight(term.weight(), &path, errors);
+
             // An invalid label value is harmless in a preferred term.
             validate_node_selector_term(
                 term.preference(),
@@ -42,6 +44,7 @@ pub fn validate_affinity(affinity: &Affinity, old: &Affinity, path: &Path, error
             );
         }
     }
+
     let any_value = has_invalid_pod_selector(old);
     for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
         let rules = PodAffinity::of(&affinity[kind]);
@@ -50,6 +53,7 @@ pub fn validate_affinity(affinity: &Affinity, old: &Affinity, path: &Path, error
         for (i, term) in rules.required_during_scheduling_ignored_during_execution().iter().enumerate() {
             validate_pod_affinity_term(term, any_value, &required.index(i), errors);
         }
+
         let preferred = path.child(PREFERRED);
         for (i, weighted) in rules.preferred_during_scheduling_ignored_during_execution().iter().enumerate() {
             let path = preferred.index(i);
@@ -91,6 +95,7 @@ pub fn validate_node_selector_update(selector: &NodeSelector, old: &NodeSelector
     let any_value = old_requirements
         .flat_map(NodeSelectorRequirement::values)
         .any(|value| !names::validate_label_value(value).is_empty());
+
     let terms = selector.node_selector_terms();
     let path = path.child(NodeSelector::NODE_SELECTOR_TERMS);
     if terms.is_empty() {
@@ -140,6 +145,7 @@ fn validate_node_requirement(requirement: &NodeSelectorRequirement, any_value: b
             "not a valid selector operator",
         )),
     }
+
     metadata::validate_label_name(requirement.key(), &path.child(NodeSelectorRequirement::KEY), errors);
     if any_value {
         return;
@@ -165,6 +171,7 @@ fn validate_node_field_requirement(requirement: &NodeSelectorRequirement, path: 
             "not a valid selector operator",
         )),
     }
+
     match requirement.key() {
         "metadata.name" => {
             for (i, name) in values.iter().enumerate() {
@@ -192,9 +199,11 @@ fn validate_pod_affinity_term(term: &PodAffinityTerm, any_value: bool, path: &Pa
             label_selector::validate_with(selector, any_value, &path.child(key), errors);
         }
     }
+
     for name in term.namespaces() {
         invalid_each(path.child("namespace"), name, names::validate_dns1123_label(name), errors);
     }
+
     validate_match_label_keys(term, path, errors);
     let key = term.topology_key();
     if key.is_empty() {
@@ -211,19 +220,23 @@ fn validate_match_label_keys(term: &PodAffinityTerm, path: &Path, errors: &mut E
         if keys.is_empty() {
             continue;
         }
+
         let field_path = path.child(list);
         if !term.label_selector().is_object() {
             errors.push(FieldError::forbidden(field_path, "must not be specified when labelSelector is not set"));
             continue;
         }
+
         for (i, key) in keys.iter().enumerate() {
             metadata::validate_label_name(key, &field_path.index(i), errors);
         }
     }
+
     for i in repeated_keys(term) {
         let key = &term.match_label_keys().raw()[i];
         errors.push(FieldError::invalid(path.index(i), key, "exists in both matchLabelKeys and labelSelector"));
     }
+
     let others: HashSet<&str> = term.mismatch_label_keys().iter().collect();
     for (i, key) in term
         .match_label_keys()
@@ -263,6 +276,7 @@ pub fn validate_tolerations(list: Items<&Toleration>, comparisons: bool, path: &
         if !key.is_empty() {
             metadata::validate_label_name(key, &path.child(Toleration::KEY), errors);
         }
+
         if key.is_empty() && operator != "Exists" {
             let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
             errors.push(FieldError::invalid_named(field_path, &operator.into(), detail));
@@ -271,6 +285,7 @@ pub fn validate_tolerations(list: Items<&Toleration>, comparisons: bool, path: &
             let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
             errors.push(FieldError::invalid_named(path.child(Toleration::EFFECT), &toleration.effect().into(), detail));
         }
+
         match operator {
             "Equal" | "" => {
                 let messages = names::validate_label_value(value);
@@ -291,6 +306,7 @@ pub fn validate_tolerations(list: Items<&Toleration>, comparisons: bool, path: &
             }
             other => errors.push(FieldError::not_supported(field_path, &other.into(), &["Equal", "Exists"])),
         }
+
         if !toleration.effect().is_empty() {
             one_of(toleration, Toleration::EFFECT, &EFFECTS, &path, errors);
         }
@@ -310,6 +326,7 @@ fn validate_compared_value(value: &str, path: Path, errors: &mut Errors) {
         };
         errors.push(FieldError::invalid(path, &value.into(), detail));
     }
+
     if let Err(detail) = parse_int(value) {
         errors.push(FieldError::invalid(path, &value.into(), &detail));
     }
@@ -336,12 +353,14 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
     if constraints.is_empty() {
         return;
     }
+
     let validate_keys = spread_keys_rule(pod.options);
     let old = pod.options.old.spec().topology_spread_constraints();
     let had_valid_selectors = old
         .iter()
         .map(TopologySpreadConstraint::label_selector)
         .all(label_selector::is_valid);
+
     let pairs = constraints.iter().map(|c| (c.topology_key(), c.when_unsatisfiable()));
     let last: HashMap<(&str, &str), usize> = pairs.clone().zip(0..).collect();
     for (i, (constraint, pair)) in constraints.iter().zip(pairs).enumerate() {
@@ -354,9 +373,11 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
                 "must be greater than zero",
             ));
         }
+
         if constraint.topology_key().is_empty() {
             errors.push(FieldError::required(path.child(TopologySpreadConstraint::TOPOLOGY_KEY), "can not be empty"));
         }
+
         one_of(
             constraint,
             TopologySpreadConstraint::WHEN_UNSATISFIABLE,
@@ -364,11 +385,13 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
             &path,
             errors,
         );
+
         if last.get(&pair).is_some_and(|last| *last > i) {
             let (key, action) = pair;
             let rendered = format!("{{{key}, {action}}}");
             errors.push(FieldError::duplicate(path.child("{topologyKey, whenUnsatisfiable}"), &rendered.into()));
         }
+
         if let Some(domains) = constraint.min_domains() {
             let field_path = path.child(TopologySpreadConstraint::MIN_DOMAINS);
             let action = constraint.when_unsatisfiable();
@@ -380,9 +403,11 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
                 errors.push(FieldError::invalid(field_path, &domains.into(), &detail));
             }
         }
+
         for key in [TopologySpreadConstraint::NODE_AFFINITY_POLICY, TopologySpreadConstraint::NODE_TAINTS_POLICY] {
             optional_one_of(constraint, key, &["Honor", "Ignore"], &path, errors);
         }
+
         validate_keys(PodAffinityTerm::of(constraint), &path, errors);
         if had_valid_selectors {
             label_selector::validate(
@@ -405,6 +430,7 @@ fn spread_keys_rule(options: &Options) -> KeysRule {
     if !options.features.enabled(Gate::MatchLabelKeysInPodTopologySpread) {
         return unmerged;
     }
+
     let merges = options.features.enabled(Gate::MatchLabelKeysInPodTopologySpreadSelectorMerge);
     let (current, other) = if merges { (merged, unmerged) } else { (unmerged, merged) };
     let mut old_errors = Errors::new();
@@ -422,6 +448,7 @@ fn validate_unmerged_keys(term: &PodAffinityTerm, path: &Path, errors: &mut Erro
     if !keys.is_empty() && !selector.is_object() {
         errors.push(FieldError::forbidden(path, "must not be specified when labelSelector is not set"));
     }
+
     let expressions = selector.match_expressions().iter().map(|expression| expression.key());
     let selected: HashSet<&str> = selector.match_labels().keys().chain(expressions).collect();
     for (i, key) in keys.iter().enumerate() {

@@ -34,6 +34,7 @@ fn validate_seccomp(profile: &SeccompProfile, path: &Path, errors: &mut Errors) 
     if !profile.is_object() {
         return;
     }
+
     let path = path.child(SecurityContext::SECCOMP_PROFILE);
     if profile.r#type().is_empty() {
         errors.push(FieldError::required(
@@ -43,6 +44,7 @@ fn validate_seccomp(profile: &SeccompProfile, path: &Path, errors: &mut Errors) 
     } else {
         one_of(profile, SeccompProfile::TYPE, &PROFILES, &path, errors);
     }
+
     let local = profile.localhost_profile();
     let field_path = path.child(SeccompProfile::LOCALHOST_PROFILE);
     match profile.r#type() {
@@ -67,9 +69,11 @@ fn validate_app_armor(profile: &AppArmorProfile, path: &Path, errors: &mut Error
     if !profile.is_object() {
         return;
     }
+
     let path = path.child(SecurityContext::APP_ARMOR_PROFILE);
     let field_path = path.child(AppArmorProfile::LOCALHOST_PROFILE);
     let local = profile.localhost_profile();
+
     match profile.r#type() {
         "Localhost" => match local {
             None => errors.push(FieldError::required(field_path, "must be set when AppArmor type is Localhost")),
@@ -80,6 +84,7 @@ fn validate_app_armor(profile: &AppArmorProfile, path: &Path, errors: &mut Error
                 } else if trimmed.is_empty() {
                     errors.push(FieldError::required(field_path, "must be set when AppArmor type is Localhost"));
                 }
+
                 if name.len() > APP_ARMOR_PROFILE_BYTES_MAX {
                     errors.push(FieldError::too_long(field_path, APP_ARMOR_PROFILE_BYTES_MAX));
                 }
@@ -109,12 +114,14 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
     if !context.is_object() {
         return;
     }
+
     validate_user_ids(
         context,
         &[PodSecurityContext::FS_GROUP, PodSecurityContext::RUN_AS_USER, PodSecurityContext::RUN_AS_GROUP],
         &path,
         errors,
     );
+
     for (i, group) in context.supplemental_groups().iter().enumerate() {
         for msg in names::validate_unix_id(group) {
             errors.push(FieldError::invalid(
@@ -124,16 +131,19 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
             ));
         }
     }
+
     if pod.spec.share_process_namespace() == Some(true) && pod.spec.host_pid() {
         let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
         errors.push(FieldError::invalid(path.child(PodSpec::SHARE_PROCESS_NAMESPACE), &true.into(), detail));
     }
+
     validate_sysctls(pod, context, &path, errors);
     optional_one_of(context, PodSecurityContext::FS_GROUP_CHANGE_POLICY, &["Always", "OnRootMismatch"], &path, errors);
     validate_seccomp(context.seccomp_profile(), &path, errors);
     windows::validate_windows_options(context.windows_options(), &path, errors);
     validate_app_armor(context.app_armor_profile(), &path, errors);
     optional_one_of(context, PodSecurityContext::SUPPLEMENTAL_GROUPS_POLICY, &["Merge", "Strict"], &path, errors);
+
     if context.se_linux_change_policy().is_some() {
         let policies: &[&str] = if pod.options.allows_se_linux_mount() {
             &["MountOption", "Recursive"]
@@ -155,6 +165,7 @@ fn validate_sysctls(pod: &PodSpecContext, context: &PodSecurityContext, path: &P
             .iter()
             .any(|sysctl| host_namespace_of(sysctl.name(), old).is_some())
     });
+
     for (i, sysctl) in context.sysctls().iter().enumerate() {
         let field_path = path.index(i);
         let field_path = field_path.child(Sysctl::NAME);
@@ -167,6 +178,7 @@ fn validate_sysctls(pod: &PodSpecContext, context: &PodSecurityContext, path: &P
                     .bytes()
                     .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_')
         };
+
         if name.is_empty() {
             errors.push(FieldError::required(field_path, ""));
         } else if name.len() > 253 || !name.split(['.', '/']).all(is_valid_segment) {
@@ -175,6 +187,7 @@ fn validate_sysctls(pod: &PodSpecContext, context: &PodSecurityContext, path: &P
         } else if seen.contains(name) {
             errors.push(FieldError::duplicate(field_path, &name.into()));
         }
+
         seen.insert(name);
         if let Some(key) = host_namespace_of(name, pod.spec).filter(|_| !*had_host_sysctl) {
             errors.push(FieldError::invalid(
@@ -190,6 +203,7 @@ fn validate_sysctls(pod: &PodSpecContext, context: &PodSecurityContext, path: &P
 fn host_namespace_of(sysctl: &str, spec: &PodSpec) -> Option<Name> {
     const IPC: [&str; 10] =
         ["sem", "shm", "shmall", "shmmax", "shmmni", "shm_rmid_forced", "msg", "msgmax", "msgmnb", "msgmni"];
+
     // The first separator decides whether a name is written with dots or with slashes.
     let separator = sysctl.chars().find(|c| matches!(c, '.' | '/'))?;
     let mut parts = sysctl.split('*').next()?.split(separator);
@@ -207,10 +221,12 @@ pub fn validate_container_context(pod: &PodSpecContext, container: &Container, f
     if !context.is_object() {
         return;
     }
+
     let path = field.child(Container::SECURITY_CONTEXT);
     if pod.options.forbids_privileged && context.privileged() == Some(true) {
         errors.push(FieldError::forbidden(path.child(SecurityContext::PRIVILEGED), "disallowed by cluster policy"));
     }
+
     validate_user_ids(context, &[SecurityContext::RUN_AS_USER, SecurityContext::RUN_AS_GROUP], &path, errors);
     if let Some(kind) = context.proc_mount() {
         if !matches!(kind, "Default" | "Unmasked") {
@@ -221,6 +237,7 @@ pub fn validate_container_context(pod: &PodSpecContext, container: &Container, f
             errors.push(FieldError::invalid(path.child(SecurityContext::PROC_MOUNT), &kind.into(), detail));
         }
     }
+
     validate_seccomp(context.seccomp_profile(), &path, errors);
     validate_privilege_escalation(context, pod.options, &path, errors);
     windows::validate_windows_options(context.windows_options(), &path, errors);
@@ -235,6 +252,7 @@ fn validate_privilege_escalation(context: &SecurityContext, options: &Options, p
         let detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
         errors.push(FieldError::invalid_rendered(path, &internal::render("SecurityContext", context), detail));
     }
+
     if context.capabilities().add().contains("CAP_SYS_ADMIN") && !options.allows_sys_admin_without_escalation() {
         let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
         let rendered = internal::render("SecurityContext", context);
@@ -249,6 +267,7 @@ pub fn validate_host_users(pod: &PodSpecContext, path: &Path, errors: &mut Error
     if spec.host_users() != Some(false) {
         return;
     }
+
     let host_network = spec.host_network() && !pod.options.allows_host_network_in_user_namespace();
     for (path_name, is_shared) in
         [("hostNetwork", host_network), ("HostPID", spec.host_pid()), ("HostIPC", spec.host_ipc())]
@@ -257,12 +276,14 @@ pub fn validate_host_users(pod: &PodSpecContext, path: &Path, errors: &mut Error
             errors.push(FieldError::forbidden(path.child(path_name), "when `hostUsers` is false"));
         }
     }
+
     let old = pod.options.old.spec();
     if old.host_users() == Some(false)
         && all_containers(old).any(|(.., container)| !container.volume_devices().is_empty())
     {
         return;
     }
+
     // Block devices do not support ID mapping.
     for (list, i, _) in all_containers(spec).filter(|(.., container)| !container.volume_devices().is_empty()) {
         errors.push(FieldError::forbidden(format!("{path}.{list}[{i}].volumeDevices"), "when `hostUsers` is false"));
@@ -276,6 +297,7 @@ pub fn validate_os(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     if !os.is_object() {
         return;
     }
+
     match os.name() {
         "" => errors.push(FieldError::required(path.child("os.name"), "")),
         "linux" => validate_linux(spec, path, errors),
@@ -290,6 +312,7 @@ fn validate_linux(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     if !spec.security_context().windows_options().is_null() {
         errors.push(FieldError::forbidden(path.child("securityContext.windowsOptions"), detail));
     }
+
     for (list, i, container) in all_containers(spec) {
         if !container.security_context().windows_options().is_null() {
             errors.push(FieldError::forbidden(format!("{path}.{list}[{i}].securityContext.windowsOptions"), detail));

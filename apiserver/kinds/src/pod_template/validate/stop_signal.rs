@@ -19,6 +19,7 @@ pub fn validate(signal: &str, os: &PodOS, path: Path, errors: &mut Errors) {
     if os.is_null() {
         return errors.push(FieldError::forbidden(path, "may not be set for containers with empty `spec.os.name`"));
     }
+
     let supported: Vec<&str> = match os.name() {
         "linux" => LINUX.split(' ').collect(),
         "windows" => WINDOWS.split(' ').collect(),

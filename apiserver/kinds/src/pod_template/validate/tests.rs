@@ -24,6 +24,7 @@ fn file_paths_may_not_start_with_two_dots() {
         let items = json!([{"key": "k", "path": path}]);
         error_messages(json!({"volumes": [{"name": "v", "configMap": {"name": "m", "items": items}}]}))
     };
+
     let expected_error = |path: &str, detail: &str| {
         format!("spec.volumes[0].configMap.items[0].path: Invalid value: {path:?}: must not {detail} '..'")
     };
@@ -42,6 +43,7 @@ fn ephemeral_containers_forbid_resources_and_lifecycle() {
         container[key] = value;
         error_messages(json!({"ephemeralContainers": [container]}))
     };
+
     let forbidden = |key: &str| {
         vec![format!("spec.ephemeralContainers[0].{key}: Forbidden: cannot be set for an Ephemeral Container")]
     };
@@ -56,6 +58,7 @@ fn only_the_first_handler_is_validated() {
         let container = json!({"name": "c", "image": "i", "lifecycle": {"preStop": handler}});
         error_messages(json!({"containers": [container]}))
     };
+
     let field_path = "spec.containers[0].lifecycle.preStop.sleep";
     let too_long = "must be non-negative and less than terminationGracePeriodSeconds (30)";
     assert_eq!(errors_for(json!({"sleep": {"seconds": 31}})), [format!("{field_path}: Invalid value: 31: {too_long}")]);
@@ -104,6 +107,7 @@ fn gated_fields_are_validated() {
         spec["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
         spec
     };
+
     for (spec, expected) in [
         (json!({"schedulingGroup": {"podGroupName": "a.b"}}), ""),
         (json!({"schedulingGroup": {}}), "podGroupName: Invalid value: null: must specify one of"),

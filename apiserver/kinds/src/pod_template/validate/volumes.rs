@@ -67,6 +67,7 @@ pub fn validate<'a>(
     let mut seen = HashMap::new();
     let ephemeral = volumes.iter().filter(|volume| volume.ephemeral().is_object());
     let ephemeral: HashSet<&str> = ephemeral.map(Volume::name).collect();
+
     for (i, volume) in volumes.iter().enumerate() {
         let path = path.index(i);
         let before = errors.len();
@@ -76,9 +77,11 @@ pub fn validate<'a>(
         if seen.contains_key(name) {
             errors.push(FieldError::duplicate(path.child(Volume::NAME), &name.into()));
         }
+
         if errors.len() == before {
             seen.insert(name, volume);
         }
+
         let claim = volume.persistent_volume_claim().claim_name();
         let ephemeral_name = claim.strip_prefix(pod).and_then(|rest| rest.strip_prefix('-'));
         if !pod.is_empty() && ephemeral_name.is_some_and(|name| ephemeral.contains(name)) {
@@ -146,11 +149,13 @@ fn validate_sources(volume: &Volume, pod: &str, rules: Rules, path: &Path, error
             if key == Volume::IMAGE && rules.requires_image {
                 required(volume.image(), ImageVolumeSource::REFERENCE, &path, errors);
             }
+
             match key {
                 Volume::PROJECTED => files::validate_projected(volume.projected(), rules.any_token_path, &path, errors),
                 _ => validate_source(key, volume, &path, errors),
             }
         }
+
         match key {
             Volume::ISCSI if devices::initiator_too_long(volume.iscsi(), name) => {
                 errors.push(FieldError::invalid(path.child(Volume::NAME), &name.into(), devices::INITIATOR_TOO_LONG));
@@ -165,6 +170,7 @@ fn validate_sources(volume: &Volume, pod: &str, rules: Rules, path: &Path, error
             _ => {}
         }
     }
+
     if count == 0 {
         errors.push(FieldError::required(path, "must specify a volume type"));
     }
@@ -177,6 +183,7 @@ pub fn validate_source(kind: Name, volume: &Volume, path: &Path, errors: &mut Er
             errors.push(FieldError::required(path.child(key), ""));
         }
     }
+
     match kind {
         Volume::EMPTY_DIR => validate_empty_dir(volume.empty_dir(), path, errors),
         Volume::HOST_PATH => validate_host_path(volume.host_path(), path, errors),
@@ -272,6 +279,7 @@ fn validate_empty_dir(source: &EmptyDirVolumeSource, path: &Path, errors: &mut E
         let detail = "SizeLimit field must be a valid resource quantity";
         errors.push(FieldError::forbidden(path.child(EmptyDirVolumeSource::SIZE_LIMIT), detail));
     }
+
     // Unlike a file, the directory may have the sticky bit.
     if let Some(mode) = source.mode().filter(|mode| !(0..=0o1777).contains(mode)) {
         let detail = "must be a number between 0 and 01777 (octal), both inclusive";
@@ -313,6 +321,7 @@ fn validate_host_path(source: &HostPathVolumeSource, path: &Path, errors: &mut E
         errors.push(FieldError::required(path.child(HostPathVolumeSource::PATH), ""));
         return;
     }
+
     if source_path.split('/').any(|part| part == "..") {
         errors.push(FieldError::invalid(
             path.child(HostPathVolumeSource::PATH),
@@ -320,6 +329,7 @@ fn validate_host_path(source: &HostPathVolumeSource, path: &Path, errors: &mut E
             "must not contain '..'",
         ));
     }
+
     let supported =
         ["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
     optional_one_of(source, HostPathVolumeSource::TYPE, &supported, path, errors);
@@ -333,6 +343,7 @@ fn validate_ephemeral(source: &EphemeralVolumeSource, path: &Path, errors: &mut 
         errors.push(FieldError::required(path, ""));
         return;
     }
+
     let meta = ObjectMeta::of(template.as_sent(PersistentVolumeClaimTemplate::METADATA));
     metadata::validate_template(meta, &path.child(PersistentVolumeClaimTemplate::METADATA), errors);
     claim_spec::validate(template.spec(), &path.child(PersistentVolumeClaimTemplate::SPEC), errors);

@@ -44,6 +44,7 @@ pub fn validate_windows_options(options: &WindowsSecurityContextOptions, path: &
     if !options.is_object() {
         return;
     }
+
     let path = path.child(SecurityContext::WINDOWS_OPTIONS);
     if let Some(name) = options.gmsa_credential_spec_name() {
         invalid_each_named(
@@ -53,6 +54,7 @@ pub fn validate_windows_options(options: &WindowsSecurityContextOptions, path: &
             errors,
         );
     }
+
     let field_path = path.child(WindowsSecurityContextOptions::GMSA_CREDENTIAL_SPEC);
     match options.gmsa_credential_spec() {
         Some("") => {
@@ -64,6 +66,7 @@ pub fn validate_windows_options(options: &WindowsSecurityContextOptions, path: &
         }
         _ => {}
     }
+
     if let Some(user) = options.run_as_user_name() {
         validate_windows_user(user, path.child(WindowsSecurityContextOptions::RUN_AS_USER_NAME), errors);
     }
@@ -83,17 +86,21 @@ fn validate_windows_user(name: &str, path: Path, errors: &mut Errors) {
         Some((domain, user)) => (Some(domain), user),
         None => (None, name),
     };
+
     if domain.is_some_and(|domain| domain.len() >= WINDOWS_DOMAIN_BYTES_MAX) {
         add_error(&format!("runAsUserName's Domain length must be under {WINDOWS_DOMAIN_BYTES_MAX} characters"));
     }
+
     if domain.is_some_and(|domain| !is_net_bios_name(domain) && !is_windows_dns_name(domain)) {
         add_error("runAsUserName's Domain doesn't match the NetBios nor the DNS format");
     }
+
     if user.is_empty() {
         add_error("runAsUserName's User cannot be empty");
     } else if user.len() > WINDOWS_USER_BYTES_MAX {
         add_error(&format!("runAsUserName's User length must not be longer than {WINDOWS_USER_BYTES_MAX} characters"));
     }
+
     if !user.is_empty() && user.bytes().all(|b| b == b'.' || b == b' ') {
         add_error("runAsUserName's User cannot contain only periods or spaces");
     }
@@ -125,6 +132,7 @@ pub fn validate_windows_host_process(spec: &PodSpec, options: &Options, path: &P
     let pod_value = spec.security_context().windows_options().host_process();
     let mut all = 0;
     let mut host = 0;
+
     for (list, i, container) in all_containers(spec) {
         all += 1;
         let container_value = container.security_context().windows_options().host_process();
@@ -137,13 +145,16 @@ pub fn validate_windows_host_process(spec: &PodSpec, options: &Options, path: &P
         }
         host += usize::from(container_value.or(pod_value) == Some(true));
     }
+
     if host == 0 {
         return;
     }
+
     if host != all {
         let detail = "If pod contains any hostProcess containers then all containers must be HostProcess containers";
         errors.push(FieldError::invalid(path, &"".into(), detail));
     }
+
     if !spec.host_network() {
         let detail = "hostNetwork must be true if pod contains any hostProcess containers";
         errors.push(FieldError::invalid(path.child(PodSpec::HOST_NETWORK), &false.into(), detail));
@@ -158,6 +169,7 @@ pub fn validate_windows(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     let detail = "cannot be set for a windows pod";
     let context = spec.security_context();
     let field_path = path.child(PodSpec::SECURITY_CONTEXT);
+
     for key in NOT_FOR_WINDOWS_PODS {
         // Host namespaces are spec fields in the API, but security context fields in upstream's internal type.
         let (value, field_path) = match key {
@@ -166,6 +178,7 @@ pub fn validate_windows(spec: &PodSpec, path: &Path, errors: &mut Errors) {
             }
             _ => (context.as_sent(key), &field_path),
         };
+
         let set = match value {
             Value::Bool(false) if matches!(key, PodSpec::HOST_PID | PodSpec::HOST_IPC) => false,
             Value::Array(list) if key == PodSecurityContext::SYSCTLS => !list.is_empty(),
@@ -175,6 +188,7 @@ pub fn validate_windows(spec: &PodSpec, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::forbidden(field_path.child(key), detail));
         }
     }
+
     for (list, i, container) in all_containers(spec) {
         for key in [
             SecurityContext::APP_ARMOR_PROFILE,

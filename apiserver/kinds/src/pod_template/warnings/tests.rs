@@ -53,6 +53,7 @@ fn each_problem_has_its_warning() {
             r#"spec.dnsConfig.nameservers[0]: IPv6 address "2001:DB8::1" should be in RFC 5952 canonical format ("2001:db8::1")"#,
         ),
     ];
+
     for (spec, warning) in cases {
         assert_eq!(warnings_of(spec.clone()), [warning], "{spec}");
     }

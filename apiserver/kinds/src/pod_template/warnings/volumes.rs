@@ -66,9 +66,11 @@ impl<'a> FileTree<'a> {
         if path.is_empty() || warnings.len() >= WARNINGS_MAX {
             return;
         }
+
         let mut overlapping = Vec::new();
         let mut parent = None;
         let mut names = path.split('/').peekable();
+
         while let Some(name) = names.next() {
             let node_index = *self.children.entry((parent, name)).or_insert_with(|| {
                 self.nodes.push(TreeNode::default());
@@ -76,6 +78,7 @@ impl<'a> FileTree<'a> {
             });
             let node = &mut self.nodes[node_index];
             overlapping.extend_from_slice(&node.files_here);
+
             if names.peek().is_some() {
                 node.files_below.push(self.files.len());
             } else {
@@ -84,6 +87,7 @@ impl<'a> FileTree<'a> {
             }
             parent = Some(node_index);
         }
+
         overlapping.sort_unstable();
         let file = File { path, ..file };
         for other in overlapping {
@@ -115,11 +119,13 @@ pub fn warnings(volumes: Items<&Volume>, path: &Path, warnings: &mut Vec<String>
                 warnings.push(format!("{}: {message}", field_path.child(path_name)));
             }
         }
+
         if let Some(ephemeral) = volume.ephemeral().present() {
             let spec = field_path.child("ephemeral.volumeClaimTemplate.spec");
             claim_spec::warnings(ephemeral.volume_claim_template().spec(), &spec, warnings);
         }
     }
+
     for volume in volumes {
         warn_overlapping_paths(volume, warnings);
     }
@@ -133,6 +139,7 @@ fn warn_overlapping_paths<'a>(volume: &'a Volume, warnings: &mut Vec<String>) {
         let mut tree = FileTree::new(format!("volume {name} ({origin})"));
         paths.for_each(|path| tree.add(File { path, source: String::new() }, warnings));
     };
+
     // A single file overlaps with nothing, and most volumes list none.
     let config_map = volume.config_map();
     let secret = volume.secret();
@@ -140,6 +147,7 @@ fn warn_overlapping_paths<'a>(volume: &'a Volume, warnings: &mut Vec<String>) {
     if config_map.items().len() > 1 {
         warn(format!("ConfigMap {}", quoted(config_map.name())), &mut config_map.items().iter().map(KeyToPath::path));
     }
+
     if secret.items().len() > 1 {
         warn(format!("Secret {}", quoted(secret.secret_name())), &mut secret.items().iter().map(KeyToPath::path));
     }
@@ -149,6 +157,7 @@ fn warn_overlapping_paths<'a>(volume: &'a Volume, warnings: &mut Vec<String>) {
     if volume.projected().sources().is_empty() {
         return;
     }
+
     let mut tree = FileTree::new(format!("volume {name} (Projected)"));
     for source in volume.projected().sources() {
         if source.as_object().is_none_or(|source| source.values().all(Value::is_null)) {
@@ -164,9 +173,11 @@ fn projected_files<'a>(source: &'a VolumeProjection) -> Vec<File<'a>> {
     let listed = |paths: &mut dyn Iterator<Item = &'a str>, origin: &str| {
         paths.map(|path| File { path, source: origin.to_owned() }).collect()
     };
+
     let config_map = source.config_map();
     let secret = source.secret();
     let downward = source.downward_api();
+
     if config_map.items().raw().is_array() {
         listed(&mut config_map.items().iter().map(KeyToPath::path), &format!("ConfigMap {}", quoted(config_map.name())))
     } else if secret.items().raw().is_array() {

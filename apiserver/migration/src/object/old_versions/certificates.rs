@@ -13,6 +13,7 @@ pub fn signing_request(csr: &mut Value) {
             .iter_mut()
             .for_each(|condition| set_default_text(condition, "status", "True"));
     }
+
     let Some(spec) = child(csr, "spec") else { return };
     set_default(spec, "usages", json!(["digital signature", "key encipherment"]));
     if get(spec, "signerName").is_null() {
@@ -32,11 +33,13 @@ fn kubelet_signer(spec: &Value) -> Option<&'static str> {
     if !organizations.eq([Some("system:nodes")]) || !name.starts_with("system:node:") {
         return None;
     }
+
     let mut has_host = false;
     for extension in request.requested_extensions().into_iter().flatten() {
         let ParsedExtension::SubjectAlternativeName(names) = extension else {
             continue;
         };
+
         for name in &names.general_names {
             match name {
                 GeneralName::DNSName(_) | GeneralName::IPAddress(_) => has_host = true,
@@ -45,6 +48,7 @@ fn kubelet_signer(spec: &Value) -> Option<&'static str> {
             }
         }
     }
+
     let (usage, signer) = match has_host {
         true => ("server auth", "kubernetes.io/kubelet-serving"),
         false => ("client auth", "kubernetes.io/kube-apiserver-client-kubelet"),

@@ -24,6 +24,7 @@ pub fn definition(crd: &mut Value) {
     if let Some(name) = remove(spec, "version") {
         set_default_if_empty(spec, "versions", || json!([{"name": name, "served": true, "storage": true}]));
     }
+
     for (shared, own) in SHARED_FIELDS {
         if let Some(value) = remove(spec, shared) {
             items_mut(spec, "versions")
@@ -31,6 +32,7 @@ pub fn definition(crd: &mut Value) {
                 .for_each(|version| set(version, own, value.clone()));
         }
     }
+
     for version in items_mut(spec, "versions") {
         for column in items_mut(version, "additionalPrinterColumns") {
             rename(column, "JSONPath", "jsonPath");
@@ -43,6 +45,7 @@ fn nest_webhook(conversion: &mut Value) {
     if text(conversion, "strategy") == "Webhook" {
         set_default_if_empty(conversion, "conversionReviewVersions", || json!(["v1beta1"]));
     }
+
     for (from, to) in
         [("webhookClientConfig", "clientConfig"), ("conversionReviewVersions", "conversionReviewVersions")]
     {

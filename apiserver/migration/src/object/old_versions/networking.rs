@@ -47,6 +47,7 @@ pub fn endpoint_slice(slice: &mut Value) {
         let Some(mut topology) = remove(endpoint, "topology") else {
             continue;
         };
+
         if let Some(zone) = remove(&mut topology, ZONE_LABEL) {
             set(endpoint, "zone", zone);
         }

@@ -97,6 +97,7 @@ fn crds_repeat_shared_fields_in_each_version() {
         assert_fields(version, expected);
     }
     assert_eq!(crd["spec"]["versions"][0]["additionalPrinterColumns"], column("jsonPath"));
+
     let webhook = json!({"clientConfig": {"service": {"namespace": "n", "name": "s", "port": 443}},
         "conversionReviewVersions": ["v1beta1"]});
     assert_fields(&crd, json!({"spec.conversion.webhook": webhook, "spec.preserveUnknownFields": null}));
@@ -115,6 +116,7 @@ fn workloads_get_the_defaults_of_their_version() {
     let workload = json!({"spec": {"template": {"metadata": {"labels": labels}}}});
     let one = json!({"maxUnavailable": 1, "maxSurge": 1});
     let quarter = json!({"maxUnavailable": "25%", "maxSurge": "25%"});
+
     for (api_version, kind, expected) in [
         ("extensions/v1beta1", "Deployment", json!({"strategy.rollingUpdate": one, "revisionHistoryLimit": i32::MAX})),
         ("extensions/v1beta1", "Deployment", json!({"progressDeadlineSeconds": i32::MAX})),
@@ -147,6 +149,7 @@ fn autoscalers_get_their_fields_from_annotations() {
             r#"[{"type":""},{"type":"Resource",
                 "resource":{"name":"cpu","currentAverageUtilization":0,"currentAverageValue":"0"}}]"#,
     });
+
     let hpa = json!({"metadata": {"annotations": annotations}, "spec": {"targetCPUUtilizationPercentage": 50}});
     let cpu = |part: &str, value| json!({"type": "Resource", "resource": {"name": "cpu", part: value}});
     let expected = json!({
@@ -199,6 +202,7 @@ fn defaults_that_only_v1_has_are_not_applied() {
         &policy["spec"],
         json!({"egress": [{"ports": [{"port": 53}]}], "policyTypes": ["Ingress", "Egress"]}),
     );
+
     let parameters = json!({"kind": "Settings", "name": "s"});
     let class = convert("networking.k8s.io/v1beta1", "IngressClass", json!({"spec": {"parameters": parameters}}));
     assert_fields(&class["spec"]["parameters"], json!({"name": "s", "scope": null}));
@@ -223,6 +227,7 @@ fn admission_kinds_get_the_defaults_of_their_version() {
             "timeoutSeconds": 30, "admissionReviewVersions": ["v1beta1"], "objectSelector": {}});
         assert_fields(&configuration["webhooks"][0], expected);
     }
+
     let binding = json!({"spec": {"paramRef": {"name": "p"}}});
     let binding = convert("admissionregistration.k8s.io/v1alpha1", "ValidatingAdmissionPolicyBinding", binding);
     assert_eq!(binding["spec"]["paramRef"]["parameterNotFoundAction"], "Deny");
@@ -297,6 +302,7 @@ fn signing_requests_get_a_signer() {
         params.distinguished_name.push(DnType::CommonName, "system:node:a");
         STANDARD.encode(params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap())
     };
+
     for (request, usage, signer) in [
         (request("system:nodes", &[]), "client auth", "kubernetes.io/kube-apiserver-client-kubelet"),
         (request("system:nodes", &["a"]), "server auth", "kubernetes.io/kubelet-serving"),
@@ -318,6 +324,7 @@ fn gos_samples_decode_without_loss() {
     let Some(directory) = kuorum_test_support::tools::upstream_fixtures() else {
         return;
     };
+
     let mut count = 0;
     for version in OLD_VERSIONS {
         for (kind, _) in version.kinds {
@@ -328,6 +335,7 @@ fn gos_samples_decode_without_loss() {
             };
             let [from_protobuf, from_json] = [protobuf, json].map(|stored| decode(version.api_version, kind, &stored));
             assert_eq!(served(&from_protobuf), served(&from_json), "{name}");
+
             let schema = &REGISTRY.storage_of(successor(version.api_version, kind)).schema;
             let unconverted = kuorum_schema::codec::decode_value(&from_json.object, schema)
                 .unwrap()
@@ -336,6 +344,7 @@ fn gos_samples_decode_without_loss() {
             count += 1;
         }
     }
+
     println!("{count} samples");
     assert!(count > 0);
 }

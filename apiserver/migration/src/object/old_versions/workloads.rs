@@ -21,6 +21,7 @@ pub fn default_from_template_labels(workload: &mut Value) {
     if !is_set(workload, "spec.template.metadata.labels") {
         return;
     }
+
     let labels = get(workload, "spec.template.metadata.labels").clone();
     set_default(&mut workload["spec"], "selector", json!({"matchLabels": labels}));
     if let Some(metadata) = child(workload, "metadata") {
@@ -41,6 +42,7 @@ pub fn extensions_deployment(deployment: &mut Value) {
     // The greatest value means that there is no limit.
     set_default(spec, "revisionHistoryLimit", i32::MAX);
     set_default(spec, "progressDeadlineSeconds", i32::MAX);
+
     let Some(strategy) = child(spec, "strategy") else { return };
     if (matches!(text(strategy, "type"), "" | "RollingUpdate") || get(strategy, "rollingUpdate").is_object())
         && let Some(rolling_update) = child(strategy, "rollingUpdate")

@@ -49,6 +49,7 @@ impl Decoder<'_, '_> {
             }
             _ => return,
         };
+
         self.malformed = Some(if self.path.is_empty() {
             detail
         } else {
@@ -88,6 +89,7 @@ impl Decoder<'_, '_> {
         {
             return;
         }
+
         let in_custom_metadata = !self.lenient
             && matches!(self.path.first(), Some(PathSegment::Field(_, root)) if root.as_object().is_some_and(|root| root.custom));
         let path = self.path_to(key, in_custom_metadata);
@@ -96,6 +98,7 @@ impl Decoder<'_, '_> {
             Problem::Duplicate => format!("duplicate field \"{path}\""),
         };
         self.strict_bytes += error.len();
+
         if self.strict_errors.iter().all(|earlier| earlier.message != error) {
             let is_in_metadata = path.starts_with("metadata.");
             self.strict_errors.push(StrictError {
@@ -117,6 +120,7 @@ impl Decoder<'_, '_> {
             }
             path.push_str(&abbreviate(name));
         };
+
         for step in &self.path {
             match step {
                 PathSegment::Field(field, _) => name(&mut path, field.name()),
@@ -127,6 +131,7 @@ impl Decoder<'_, '_> {
                 PathSegment::Index(index) => drop(write!(path, "[{index}]")),
             }
         }
+
         name(&mut path, key);
         path
     }

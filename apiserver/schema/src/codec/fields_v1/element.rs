@@ -37,6 +37,7 @@ impl<'k> PathElement<'k> {
                 format!("missing colon: {text}")
             });
         };
+
         let rest = text.get(2..).unwrap_or_default();
         let json = || serde_json::from_str::<Value>(rest).map_err(|error| error.to_string());
         Ok(Some(match prefix {
@@ -127,6 +128,7 @@ pub(crate) fn item_key_from_fields<'a>(fields: impl Iterator<Item = (&'a str, &'
         text.push(b':');
         print_in_key(value, &mut text);
     }
+
     text.push(b'}');
     String::from_utf8(text).unwrap_or_default()
 }
@@ -177,6 +179,7 @@ fn compare_values(a: &Value, b: &Value) -> Ordering {
             Value::Null => 5,
         }
     }
+
     match (a, b) {
         (Value::Number(a), Value::Number(b)) => compare_numbers(a, b),
         (Value::String(a), Value::String(b)) => a.cmp(b),

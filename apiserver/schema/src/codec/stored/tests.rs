@@ -42,6 +42,7 @@ fn every_kind_reads_as_the_decoder_reads_it() {
     let mut generator = ValueGenerator::new(2);
     let mut names: Vec<_> = catalog().kind_names().collect();
     names.sort_unstable();
+
     for name in names {
         let parts: Vec<&str> = name.split('/').collect();
         let schema = catalog().kind(parts[0], parts[1], parts[2]).unwrap();
@@ -65,6 +66,7 @@ fn members_and_field_sets_are_found_with_the_index() {
     for name in ["metadata", "spec"] {
         assert_eq!(document.member(name).unwrap(), member(&json, name).unwrap());
     }
+
     let entries = codec::parse(json.as_bytes()).unwrap()["metadata"]["managedFields"].clone();
     let found: Vec<_> = document
         .field_sets()
@@ -91,6 +93,7 @@ fn a_protobuf_update_shares_the_field_sets_that_it_sends_back() {
     let message = message(&new, &schema);
     let decoded = protobuf::decode_update(&message, &schema, &old).unwrap();
     assert_eq!(decoded, protobuf::decode(&message, &schema).unwrap());
+
     let is_shared = |entry: usize| decoded["metadata"]["managedFields"][entry]["fieldsV1"].is_stored();
     assert_eq!([0, 1, 2].map(is_shared), [true, true, false]);
 }
@@ -101,6 +104,7 @@ fn a_patched_object_shares_everything_but_the_path_of_its_change() {
     let old = decode(&json, &schema).unwrap();
     let mut patched = parse(&json).unwrap();
     patched["spec"]["containers"][1]["image"] = "c".into();
+
     let new = decode_modified(&patched, &schema, &old).unwrap().value;
     for (path, shared) in [
         ("/metadata", true),
@@ -124,6 +128,7 @@ fn a_moved_part_is_decoded_as_its_new_type() {
     patched["status"] = patched["spec"]["nodeSelector"].clone();
     let decoded = decode_modified(&patched, &schema, &old).unwrap();
     assert_eq!(decoded.strict_errors, [r#"unknown field "status.a""#]);
+
     patched["spec"]["nodeSelector"] = patched["metadata"].clone();
     assert!(matches!(decode_modified(&patched, &schema, &old), Err(DecodeError::Type(_))));
 }
@@ -162,6 +167,7 @@ fn damaged_or_deep_text_does_not_panic() {
             let _ = decode(&damaged, &schema).map(|value| message(&value, &schema));
         }
     }
+
     let deep = format!(r#"{{"a":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
     assert!(parse(&deep).unwrap().to_string().len() < 100);
 }

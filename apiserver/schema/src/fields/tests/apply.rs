@@ -12,6 +12,7 @@ fn apply_shares_forces_and_releases_ownership() {
             r#"one Apply {"f:spec":{"f:replicas":{},"f:template":{"f:spec":{"f:containers":{"k:{\"name\":\"a\"}":{".":{},"f:image":{},"f:name":{}}}}}}}"#
         ]
     );
+
     // Reapplying the same configuration changes nothing, including timestamps.
     let schema = deployment();
     let result = tracker(&schema, "apps/v1", "Deployment", LATER)
@@ -27,6 +28,7 @@ fn apply_shares_forces_and_releases_ownership() {
         conflict(applied(Some(&shared), &web(json!({"replicas": 3})), "two", false)),
         r#"Apply failed with 1 conflict: conflict with "one": .spec.replicas"#
     );
+
     let forced = applied(Some(&shared), &web(json!({"replicas": 3})), "two", true).unwrap();
     assert_eq!(forced["spec"]["replicas"], 3);
     assert!(!owners(&forced)[0].contains("replicas"));
@@ -68,6 +70,7 @@ fn metadata_survives_pruning_of_its_last_applied_field() {
         merge_into(&mut config["metadata"], &metadata);
         config
     };
+
     let kept = json!({"metadata": {"uid": "u", "creationTimestamp": "2026-01-01T00:00:00Z"}});
     let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "o", "uid": "p"});
     for metadata in [
@@ -81,6 +84,7 @@ fn metadata_survives_pruning_of_its_last_applied_field() {
         merge_into(&mut want, &kept);
         assert_eq!(reapplied(&schema, &config(metadata.clone()), &config(json!({})), &kept), want, "{metadata}");
     }
+
     // Fields that others have set are kept.
     let labels = json!({"metadata": {"labels": {"other": "1"}}});
     let result = reapplied(&schema, &config(json!({"annotations": {"a": "b"}})), &config(json!({})), &labels);
@@ -94,6 +98,7 @@ fn struct_is_pruned_with_its_last_owned_field() {
     // Defaults have no owner. They are pruned with the struct and restored by defaulting.
     let defaults = json!({"spec": {"progressDeadlineSeconds": 600}});
     assert_eq!(reapplied(&schema, &web(json!({"replicas": 2})), &without_spec, &defaults), without_spec);
+
     // A struct that is still applied, even if empty, keeps its defaults.
     let result = reapplied(&schema, &web(json!({"replicas": 2})), &web(json!({})), &defaults);
     assert_eq!(result["spec"], json!({"progressDeadlineSeconds": 600}));
@@ -112,6 +117,7 @@ fn an_entry_of_a_custom_map_stays_when_it_is_emptied() {
     let thing =
         |spec: Value| json!({"apiVersion": "x.io/v1", "kind": "Thing", "metadata": {"name": "t"}, "spec": spec});
     let full = thing(json!({"map": {"a": {"x": 1}}}));
+
     for (second, want) in [
         (json!({"map": {"a": {}}}), json!({"map": {"a": {}}})),
         (json!({"map": {}}), json!({"map": {}})),
@@ -129,6 +135,7 @@ fn conflicts_name_their_owners() {
     patched["spec"]["minReadySeconds"] = 4.into();
     tracker(&schema, "apps/v1", "Deployment", NOW).update(Some(&live), &mut patched, "hand");
     live = patched;
+
     let other = web(json!({"replicas": 3, "paused": false, "minReadySeconds": 5,
         "template": {"spec": {"nodeSelector": {"a": "b"}}}}));
     assert_eq!(
@@ -136,6 +143,7 @@ fn conflicts_name_their_owners() {
         "Apply failed with 3 conflicts: conflicts with \"hand\" using apps/v1:\n- .spec.minReadySeconds\n\
          conflicts with \"one\":\n- .spec.paused\n- .spec.replicas"
     );
+
     let scaled = ManagedFieldsEntry {
         manager: "s".to_owned(),
         operation: Operation::Update,
@@ -193,6 +201,7 @@ fn invalid_configurations_are_rejected() {
         };
         assert_eq!(reason.strip_prefix(prefix), Some(want));
     }
+
     for (config, want) in [
         (json!({"apiVersion": "apps/v1", "metadata": {}}), "invalid object type: apps/v1, Kind="),
         (json!({"kind": "Deployment"}), "invalid object type: /, Kind=Deployment"),
@@ -236,9 +245,11 @@ fn kubectl_upgrades_from_client_side_apply() {
         tracker(&schema, "apps/v1", "Deployment", NOW).update(None, &mut object, "kubectl-client-side-apply");
         object
     };
+
     let config = web(json!({"replicas": 5}));
     let merged = applied(Some(&by_client(2, 2)), &config, "kubectl", false).unwrap();
     assert_eq!(merged["spec"]["replicas"], 5);
+
     let annotation = &merged["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"];
     let last: Value = serde_json::from_str(annotation.as_str().unwrap()).unwrap();
     assert_eq!(last, config);
@@ -301,6 +312,7 @@ fn a_crd_is_checked_against_its_published_schema() {
         .unwrap();
     let check = |version: Value| validate(&schema, &json!({"spec": {"versions": [version]}}));
     assert_eq!(check(json!({"subresources": {"status": {"anything": 1}}})), Ok(()));
+
     let rules = json!({"x-kubernetes-validations": [{"rule": "true"}, {"rule": "true"}]});
     let error = check(json!({"schema": {"openAPIV3Schema": rules}})).unwrap_err();
     assert!(error.has_duplicates && error.to_string().contains("duplicate entries"), "{error}");

@@ -30,6 +30,7 @@ fn client_supplied_sets_are_canonicalized() {
     ] {
         assert_eq!(printed(&FieldSet::parse(&serde_json::from_str(given).unwrap()).unwrap()), want);
     }
+
     for wrong in [r#"{"nonsense":1}"#, r#"{"f":{}}"#, r#"{"f:a":1}"#, r#"{"k:[]":{}}"#, r#"{"i:x":{}}"#, "[]"] {
         assert!(FieldSet::parse(&serde_json::from_str(wrong).unwrap()).is_err(), "{wrong}");
     }
@@ -66,6 +67,7 @@ fn set_operations_keep_parents_and_children_apart() {
             r#"{"f:a":{"f:b":{}}}"#,
         ),
     ];
+
     for (a, b, difference, both, either, deep) in table {
         let a = set(a);
         let b = set(b);
@@ -73,6 +75,7 @@ fn set_operations_keep_parents_and_children_apart() {
         let changed = left.subtract(&b);
         assert_eq!((printed(&left).as_str(), changed), (difference, left != a));
         assert_eq!(printed(&a.intersection(&b)), both);
+
         let mut all = a.clone();
         all.union_with(&b);
         assert_eq!(printed(&all), either);
@@ -80,6 +83,7 @@ fn set_operations_keep_parents_and_children_apart() {
         kept.subtract_deep(&b);
         assert_eq!(printed(&kept), deep);
     }
+
     let mut kept = set(
         r#"{"f:metadata":{"f:labels":{}},"f:spec":{"f:containers":{"k:{\"name\":\"a\"}":{".":{},"f:image":{},"f:resources":{"f:limits":{}}}}}}"#,
     );
@@ -98,9 +102,11 @@ fn comparison_of_typed_objects() {
         container.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
         json!({"spec": {"template": {"spec": {"containers": [container]}}}})
     };
+
     let nested = |set: &str| {
         format!(r#"{{"f:spec":{{"f:template":{{"f:spec":{{"f:containers":{{"k:{{\"name\":\"a\"}}":{set}}}}}}}}}}}"#)
     };
+
     for (old, new, changed, removed) in [
         // Fields that Go always serializes also exist in the empty object.
         (json!({}), json!({"spec": {"replicas": 1}}), r#"{"f:spec":{"f:replicas":{}}}"#.to_owned(), "{}".to_owned()),
@@ -191,9 +197,11 @@ fn duplicate_items_are_owned_as_one() {
             r#"{{"f:spec":{{"f:containers":{{"k:{{\"name\":\"a\"}}":{{"f:env":{{"k:{{\"name\":\"X\"}}":{set}}}}}}}}}}}"#
         )
     };
+
     let diff = compare(&schema, &one, &two);
     assert_eq!(printed(&diff.changed), nested("{}"));
     assert_eq!(printed(&diff.removed), nested(r#"{".":{},"f:name":{},"f:value":{}}"#));
+
     let diff = compare(&schema, &two, &one);
     assert_eq!(printed(&diff.changed), nested(r#"{".":{},"f:name":{},"f:value":{}}"#));
     assert_eq!(printed(&diff.removed), nested("{}"));
@@ -240,6 +248,7 @@ fn new_list_items_are_ordered_by_value_but_by_text_in_a_custom_resource() {
         let text = printed(&compare(schema, &json!({}), &object).changed);
         text.find(r#"port\":9"#).unwrap() < text.find(r#"port\":10"#).unwrap()
     };
+
     let ports = json!({
         "type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["port"],
         "items": {"type": "object", "properties": {"port": {"type": "integer"}}},

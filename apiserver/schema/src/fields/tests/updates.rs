@@ -21,6 +21,7 @@ fn updates_move_ownership() {
     later.update(Some(&second), &mut third, "second");
     assert_eq!(owners(&third)[1], r#"second Update {"f:data":{"f:k":{},"f:l":{}}}"#);
     assert_eq!(third["metadata"]["managedFields"][1]["time"], LATER);
+
     let mut same = cm(json!({"k": "w", "l": "1"}));
     later.update(Some(&third), &mut same, "other");
     assert_eq!(managed_fields_of(&same), managed_fields_of(&third));
@@ -38,6 +39,7 @@ fn clients_can_overwrite_managed_fields() {
     let now = tracker(&schema, "v1", "ConfigMap", NOW);
     let mut live = cm(json!({"k": "v"}));
     now.update(None, &mut live, "first");
+
     let write = |managed: Value, subresource: &'static str| {
         let mut new = cm(json!({"k": "v"}));
         if !managed.is_null() {
@@ -46,6 +48,7 @@ fn clients_can_overwrite_managed_fields() {
         FieldTracker { subresource, ..tracker(&schema, "v1", "ConfigMap", NOW) }.update(Some(&live), &mut new, "me");
         owners(&new)
     };
+
     let entry = |extra: Value| {
         let mut entry = json!({"manager": "mine", "operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1",
             "fieldsV1": {"f:data": {"f:k": {}}}});
@@ -56,6 +59,7 @@ fn clients_can_overwrite_managed_fields() {
     let mine = vec![r#"mine Update {"f:data":{"f:k":{}}}"#.to_owned()];
     assert_eq!(write(entry(json!({})), ""), mine);
     assert_eq!(write(entry(json!({})), "status"), first);
+
     for malformed in [
         json!({"operation": "Neither"}),
         json!({"fieldsType": "FieldsV9"}),
@@ -67,6 +71,7 @@ fn clients_can_overwrite_managed_fields() {
     assert_eq!(write(Value::Null, ""), first);
     assert!(write(json!([]), "").is_empty());
     assert!(write(json!([{}]), "").is_empty());
+
     // A manager with an unknown API version is dropped.
     assert!(write(entry(json!({"apiVersion": "v9"})), "").is_empty());
 }
@@ -83,6 +88,7 @@ fn the_oldest_updaters_are_merged() {
         tracker(&schema, "v1", "ConfigMap", time).update(live_before, &mut next, &format!("m{at:02}"));
         live = next;
     }
+
     let owners = owners(&live);
     assert_eq!(owners.len(), 10);
     assert_eq!(
@@ -100,9 +106,11 @@ fn reset_fields_have_no_owner() {
     let mut object = web(json!({"replicas": 1}));
     object["status"] = json!({"replicas": 3});
     object["metadata"]["labels"] = json!({"a": "1"});
+
     let config = object.clone();
     tracker.update(None, &mut object, "m");
     assert_eq!(owners(&object), [r#"m Update {"f:spec":{"f:replicas":{}}}"#]);
+
     let applied = tracker.apply(None, &config, "m", false).unwrap();
     assert_eq!(owners(&applied), [r#"m Apply {"f:spec":{"f:replicas":{}}}"#]);
 }
@@ -116,23 +124,27 @@ fn scale_subresource_tracks_replicas_ownership() {
         api_version: "apps/v1",
         replicas: &replicas,
     };
+
     let scale_type = catalog().kind("autoscaling", "v1", "Scale").unwrap();
     let scale = |replicas: i64| json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "web"}, "spec": {"replicas": replicas}});
     let mut before = scale(2);
     set_managed_fields(&mut before, scaled.to_scale());
     assert_eq!(owners(&before), [r#"one Apply {"f:spec":{"f:replicas":{}}}"#]);
+
     let mut after = scale(5);
     FieldTracker {
         subresource: "scale",
         ..tracker(&scale_type, "autoscaling/v1", "Scale", NOW)
     }
     .update(Some(&before), &mut after, "scaler");
+
     let mut parent = live.clone();
     set_managed_fields(&mut parent, scaled.from_scale(managed_fields_of(&after)));
     assert_eq!(
         owners(&parent),
         [r#"one Apply {"f:spec":{"f:paused":{}}}"#, r#"scaler Update/scale {"f:spec":{"f:replicas":{}}}"#]
     );
+
     // A write that changes nothing leaves everything as it is.
     let mut same = scale(2);
     FieldTracker {
@@ -149,6 +161,7 @@ fn an_unchanged_scale_splits_the_entry_of_an_updater() {
     let mut live = web(json!({"replicas": 2, "paused": true}));
     let tracker = tracker(&schema, "apps/v1", "Deployment", NOW);
     tracker.update(None, &mut live, "one");
+
     let replicas = |_: &str| Some(vec!["spec".to_owned(), "replicas".to_owned()]);
     let handler = ScaleHandler {
         managed: managed_fields_of(&live),
@@ -159,6 +172,7 @@ fn an_unchanged_scale_splits_the_entry_of_an_updater() {
     set_managed_fields(&mut live, managed);
     let rest = r#"one Update {"f:spec":{"f:paused":{}}}"#;
     assert_eq!(owners(&live), [r#"one Update {"f:spec":{"f:replicas":{}}}"#, rest]);
+
     let mut next = live.clone();
     tracker.update(Some(&live), &mut next, "two");
     assert_eq!(owners(&next), [rest]);

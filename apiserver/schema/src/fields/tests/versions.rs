@@ -25,6 +25,7 @@ impl VersionConverter for TwoVersions {
             "x.io/v2" => (&self.1, "replicas", "size"),
             _ => return None,
         };
+
         let mut object = object.clone();
         object["apiVersion"] = api_version.into();
         if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut)
@@ -47,6 +48,7 @@ fn managers_in_other_versions_are_tracked() {
         versions: &versions,
         ..tracker(&versions.1, "x.io/v2", "Thing", NOW)
     };
+
     let thing = |version: &str, spec: Value| json!({"apiVersion": version, "kind": "Thing", "metadata": {"name": "t"}, "spec": spec});
     let live = v1
         .apply(None, &thing("x.io/v1", json!({"replicas": 1, "name": "n"})), "one", false)
@@ -56,12 +58,14 @@ fn managers_in_other_versions_are_tracked() {
         conflict(v2.apply(Some(&as_v2), &thing("x.io/v2", json!({"size": 2})), "two", false)),
         r#"Apply failed with 1 conflict: conflict with "one": .spec.replicas"#
     );
+
     // The applier switches to another version and drops a field at the same time.
     let moved = v2
         .apply(Some(&as_v2), &thing("x.io/v2", json!({"size": 1})), "one", false)
         .unwrap();
     assert_eq!(moved["spec"], json!({"size": 1}));
     assert_eq!(owners(&moved), [r#"one Apply {"f:spec":{"f:size":{}}}"#]);
+
     // Managers of a removed version are dropped.
     let mut changed = live.clone();
     changed["metadata"]["managedFields"][0]["apiVersion"] = "x.io/v0".into();
@@ -78,6 +82,7 @@ fn a_custom_resource_resets_fields_of_other_versions_only_on_status() {
     let live = tracker(&versions.0, "x.io/v1", "Thing", NOW)
         .apply(None, &thing("x.io/v1", "a"), "one", false)
         .unwrap();
+
     for (version, subresource, conflicts) in
         [("x.io/v1", "", false), ("x.io/v2", "", true), ("x.io/v2", "status", false)]
     {

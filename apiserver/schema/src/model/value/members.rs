@@ -53,6 +53,7 @@ impl Members {
         {
             *self = Members::Many(std::mem::take(members).into_iter().collect());
         }
+
         match self {
             Members::Few(members) => {
                 // Keys mostly arrive in order.
@@ -63,6 +64,7 @@ impl Members {
                 if at > 0 && members[at - 1].0 == key {
                     return (&mut members[at - 1].1, false);
                 }
+
                 members.insert(at, (key, Value::Null));
                 (&mut members[at].1, true)
             }

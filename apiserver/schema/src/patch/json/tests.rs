@@ -14,6 +14,7 @@ fn patches_of_webhooks_skip_the_checks_of_requests() {
     let patch = json!(vec![add; OPERATIONS_MAX + 1]).to_string();
     assert!(JsonPatch::decode(patch.as_bytes()).is_err());
     assert_eq!(JsonPatch::decode_from_webhook(patch.as_bytes()).unwrap().apply(json!({})), Ok(json!({"a": 1})));
+
     let without_path = JsonPatch::decode_from_webhook(br#"[{"op": "add", "path": ["a"]}]"#).unwrap();
     assert!(without_path.apply(json!({})).is_err());
     assert!(
@@ -136,6 +137,7 @@ fn operation_count_and_copy_size_are_limited() {
         check("{}", &many(OPERATIONS_MAX + 1)).unwrap_err(),
         PatchError::TooLarge("The allowed maximum operations in a JSON patch is 10000, got 10001".to_owned())
     );
+
     let doubling = vec![r#"{"op":"copy","from":"/a","path":"/a/-"}"#; 64].join(",");
     let error = check(&json!({"a": ["x".repeat(1000)]}).to_string(), &format!("[{doubling}]")).unwrap_err();
     assert!(error.to_string().contains("exceeding the limit 3145728"), "{error}");
@@ -170,12 +172,14 @@ fn moves_respect_the_depth_limit() {
         operations.push(json!({"op": "move", "from": "/b", "path": "/a"}));
     }
     assert!(check("{}", &Value::from(operations).to_string()).is_err());
+
     // Moving back and forth does not increase the depth.
     let mut operations = Vec::new();
     for _ in 0..1000 {
         operations.push(json!({"op": "move", "from": "/a", "path": "/b/c/d"}));
         operations.push(json!({"op": "move", "from": "/b/c/d", "path": "/a"}));
     }
+
     let doc = r#"{"a":{"x":[1]},"b":{"c":{}}}"#;
     assert_eq!(check(doc, &Value::from(operations).to_string()).unwrap(), serde_json::from_str::<Value>(doc).unwrap());
 }

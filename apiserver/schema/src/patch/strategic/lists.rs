@@ -28,11 +28,13 @@ pub(super) fn merge(
     if original.is_empty() && change.is_empty() {
         return Ok(original);
     }
+
     if !items_are_objects(&original, change)? {
         if deleting {
             let deleted: HashSet<&Value> = change.iter().collect();
             return Ok(original.into_iter().filter(|item| !deleted.contains(item)).collect());
         }
+
         let mut seen = HashSet::new();
         let merged = original
             .iter()
@@ -42,22 +44,26 @@ pub(super) fn merge(
             .collect();
         return interleave(merged, change, &original, field.merge_key, false);
     }
+
     let key = field.merge_key;
     if key.is_empty() {
         return Err(PatchError::Internal("cannot merge lists without merge key for struct".to_owned()));
     }
+
     let (original, change) = apply_directives(original, change, key)?;
     let mut merged = original.clone();
     let mut index_by_key = first_indices(&merged, key);
     let budget = LazyCell::new(|| {
         REPEAT_FACTOR_MAX * original.iter().chain(change.iter().copied()).map(json_length).sum::<usize>()
     });
+
     let mut seen = HashSet::new();
     let mut repeated_bytes = 0;
     for item in &change {
         let fields = as_object(item)?;
         let value = key_value(fields, key)?;
         let is_repeated = !seen.insert(value);
+
         match index_by_key.get(value) {
             Some(&at) => {
                 if is_repeated {
@@ -68,6 +74,7 @@ pub(super) fn merge(
                         )));
                     }
                 }
+
                 if let Value::Object(current) = &mut merged[at] {
                     merge_map(current, fields, field.items)?;
                 }
@@ -78,6 +85,7 @@ pub(super) fn merge(
             }
         }
     }
+
     let change: Vec<Value> = change.iter().copied().cloned().collect();
     interleave(merged, &change, &original, key, true)
 }
@@ -93,6 +101,7 @@ pub(super) fn apply_order(
     if original.is_empty() && change.is_empty() {
         return Err(PatchError::Internal("no elements in any of the given slices".to_owned()));
     }
+
     let objects = items_are_objects(original, change)?;
     if !key.is_empty()
         && let Some(at) = order.iter().position(|item| !item.is_object())
@@ -108,6 +117,7 @@ pub(super) fn check_order(change: &[Value], order: &[Value], key: &str) -> Resul
     if change.is_empty() || order.is_empty() {
         return Ok(());
     }
+
     let mut remaining_order = order.iter();
     for item in change {
         if !key.is_empty() {
@@ -116,6 +126,7 @@ pub(super) fn check_order(change: &[Value], order: &[Value], key: &str) -> Resul
                 continue;
             }
         }
+
         let mut found = false;
         for order_item in remaining_order.by_ref() {
             found = match key {
@@ -126,6 +137,7 @@ pub(super) fn check_order(change: &[Value], order: &[Value], key: &str) -> Resul
                 break;
             }
         }
+
         if !found {
             return Err(PatchError::Internal(format!(
                 "The order in patch list:\n{}\n doesn't match {SET_ORDER} list:\n{}\n",
@@ -147,6 +159,7 @@ fn apply_directives<'c>(
     let mut plain = Vec::with_capacity(change.len());
     let mut deleted = HashSet::new();
     let mut replace = false;
+
     for item in change {
         let fields = as_object(item)?;
         match fields.get(PATCH) {
@@ -161,9 +174,11 @@ fn apply_directives<'c>(
             Some(directive) => return Err(unknown_directive(directive, fields)),
         }
     }
+
     if replace {
         return Ok((plain.into_iter().cloned().collect(), Vec::new()));
     }
+
     let mut kept = original;
     if !deleted.is_empty() {
         kept.retain(|item| !item.get(key).is_some_and(|value| deleted.contains(value)));
@@ -185,6 +200,7 @@ fn interleave(
             key_value(as_object(item)?, key)?;
         }
     }
+
     // Scalars are their own identity. So are objects when there is no merge key, as in Go.
     let key = if objects { key } else { "" };
     let in_order = first_indices(order, key);
@@ -193,6 +209,7 @@ fn interleave(
     let (mut patch_items, mut server_only): (Vec<Value>, Vec<Value>) =
         merged.into_iter().partition(|item| position(&in_order, item).is_some());
     patch_items.sort_by_cached_key(|item| position(&in_order, item));
+
     if server_only.iter().all(|item| position(&in_original, item).is_some()) {
         server_only.sort_by_cached_key(|item| position(&in_original, item));
     } else {
@@ -205,6 +222,7 @@ fn interleave(
         unknown.append(&mut known);
         server_only = unknown;
     }
+
     let mut all = Vec::with_capacity(patch_items.len() + server_only.len());
     let mut patch_items = patch_items.into_iter().peekable();
     let mut server_only = server_only.into_iter().peekable();
@@ -215,6 +233,7 @@ fn interleave(
         };
         all.extend(if before { server_only.next() } else { patch_items.next() });
     }
+
     all.extend(server_only);
     all.extend(patch_items);
     Ok(all)
@@ -243,6 +262,7 @@ fn items_are_objects(left: &[Value], right: &[Value]) -> Result<bool, PatchError
     if first.is_array() {
         return Err(PatchError::Unprocessable("lists of lists are not supported".to_owned()));
     }
+
     let kind = gofmt::type_name(first);
     if first.is_null() || items.any(|item| gofmt::type_name(item) != kind) {
         return Err(PatchError::Internal(format!(

@@ -23,6 +23,7 @@ pub(super) fn field<'s>(schema: &'s Schema, name: &str) -> Result<&'s Field, Pat
             None => format!("merging an object in json but data type is not struct, instead is: {}", go_kind(schema)),
         }));
     };
+
     object
         .field(name)
         .ok_or_else(|| PatchError::Internal(no_field(short_name(schema), name)))
@@ -37,6 +38,7 @@ pub(super) fn list_field<'s>(schema: &'s Schema, name: &str) -> Result<ListField
     if list.items().as_list().is_some() {
         return Err(PatchError::Internal("unexpected slice of slice".to_owned()));
     }
+
     let strategy = field.patch_strategy();
     Ok(ListField {
         items: list.items(),

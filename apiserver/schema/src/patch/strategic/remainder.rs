@@ -13,6 +13,7 @@ pub(super) fn of_map(original: &Value, patch: &Map, schema: &Schema) -> Map {
         rest.retain(|key, _| key != PATCH || directive != "replace");
         return rest;
     }
+
     let is_consumed = |key: &str| {
         key == RETAIN_KEYS || key.starts_with(SET_ORDER) || patch.contains_key(format!("{SET_ORDER}/{key}"))
     };

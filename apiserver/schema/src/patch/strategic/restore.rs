@@ -27,6 +27,7 @@ fn restore(value: &mut Value, schema: &Schema) -> Result<(), String> {
     if value.is_stored() {
         return Ok(());
     }
+
     match (schema.node(), &mut *value) {
         (_, Value::Null) => Ok(()),
         (Node::Object(object), Value::Object(fields)) => object.fields().iter().try_for_each(|field| {
@@ -67,6 +68,7 @@ fn restore_scalar(value: &mut Value, target: ScalarKind, schema: &Schema) -> Res
             let Some(integer) = as_integer(number) else {
                 return Err(format!("cannot convert float64 to {}", schema.go_type()));
             };
+
             // An out-of-range number is truncated to 32 bits.
             let integer = if target == ScalarKind::Int32 {
                 i64::from(integer as i32)

@@ -44,6 +44,7 @@ fn lists_of_objects_merge_by_key() {
         json!({"containers": [{"name": "a", "image": "a:2"}]}),
         json!({"containers": [{"name": "a", "image": "a:2"}, {"name": "b", "image": "b:1"}]}),
     );
+
     check(
         two_containers(),
         json!({"containers": [{"name": "c"}]}),
@@ -54,6 +55,7 @@ fn lists_of_objects_merge_by_key() {
         json!({"containers": [{"name": "b", "image": null}, {"name": "a", "env": [{"name": "X", "value": null}]}]}),
         json!({"containers": [{"name": "b"}, {"name": "a", "image": "a:1", "env": [{"name": "X"}]}]}),
     );
+
     // Ports merge by number alone.
     check(
         json!({"containers": [{"name": "a", "ports": [{"containerPort": 80, "protocol": "TCP"}]}]}),
@@ -84,6 +86,7 @@ fn patch_directives_in_lists() {
         json!({"containers": [{"$patch": "replace"}, {"name": "only"}]}),
         json!({"containers": [{"name": "only"}]}),
     );
+
     // Deleting a missing item does not create it.
     check(json!({}), json!({"containers": [{"name": "a", "$patch": "delete"}]}), json!({"containers": []}));
     check(json!({}), json!({"nodeSelector": {"$patch": "delete"}}), json!({}));
@@ -97,6 +100,7 @@ fn patch_directives_in_objects() {
     check(doc.clone(), json!({"nodeSelector": {"a": null, "d": "4"}}), json!({"nodeSelector": {"b": "2", "d": "4"}}));
     check(doc, json!({"nodeSelector": null}), json!({}));
     check(json!({}), json!({"nodeSelector": {"c": null, "d": "4"}}), json!({"nodeSelector": {"d": "4"}}));
+
     let patch_root = |patch| run(&json!({"metadata": {"name": "web"}, "spec": {}}), &patch, &deployment()).unwrap();
     assert_eq!(patch_root(json!({"$patch": "delete"})), json!({}));
     assert_eq!(patch_root(json!({"$patch": "replace", "metadata": {"name": "x"}})), json!({"metadata": {"name": "x"}}));
@@ -127,6 +131,7 @@ fn lists_of_scalars_merge_as_sets() {
         let got = run(&metadata(doc), &json!({"metadata": patch}), &schema).unwrap();
         assert_eq!(got, result, "{patch}");
     }
+
     let nothing =
         run(&json!({"metadata": {}}), &json!({"metadata": {"$deleteFromPrimitiveList/finalizers": ["a"]}}), &schema);
     assert_eq!(nothing.unwrap(), json!({"metadata": {}}));
@@ -146,6 +151,7 @@ fn order_directives() {
         json!({"$setElementOrder/containers": [{"name": "b"}, {"name": "a"}]}),
         json!({"containers": [b, a]}),
     );
+
     check(
         two_containers(),
         json!({"$setElementOrder/containers": [{"name": "b"}, {"name": "c"}],
@@ -250,6 +256,7 @@ fn malformed_patches() {
     assert_eq!(error("{"), bad("unexpected end of JSON input"));
     assert_eq!(error(""), bad("unexpected end of JSON input"));
     assert!(StrategicPatch::decode(b"null").unwrap().is_empty());
+
     let patch = StrategicPatch::decode(br#"{"data":{"k":"1","k":"2"},"nothing":1}"#).unwrap();
     assert_eq!(patch.strict_errors, [r#"duplicate field "data.k""#]);
     assert_eq!(patch.to_go_string(&Value::Null, &deployment()), "map[data:map[k:2] nothing:1]");
@@ -290,6 +297,7 @@ fn services_merge_ports_by_number() {
     ] {
         assert_eq!(run(&doc, &ports(patch.clone()), &service).unwrap(), ports(result), "{patch}");
     }
+
     let patch = json!({"spec": {"ports": [{"port": 3}], "$setElementOrder/ports": [{"port": 3}, {"port": 1}]}});
     assert_eq!(
         run(&doc, &patch, &service).unwrap(),
@@ -310,6 +318,7 @@ fn convert_checks_and_coerces_types() {
     let schema = deployment();
     let containers = |fields: Value| pod_spec(json!({"containers": [fields]}));
     let port = |port: Value| containers(json!({"livenessProbe": {"httpGet": {"port": port}}}));
+
     for (value, want) in [
         (pod_spec(json!({"containers": {"name": "a"}})), "cannot restore slice from map"),
         (pod_spec(json!({"containers": "a"})), "cannot restore slice from string"),
@@ -334,6 +343,7 @@ fn convert_checks_and_coerces_types() {
     ] {
         assert_eq!(convert(&mut value.clone(), &schema, &Value::Null).unwrap_err(), want, "{value}");
     }
+
     let mut loose =
         json!({"metadata": {"unknown": 1}, "spec": {"replicas": 2.0, "minReadySeconds": 4_294_967_299_i64}});
     let decoded = convert(&mut loose, &schema, &Value::Null).unwrap();
@@ -347,6 +357,7 @@ fn convert_checks_and_coerces_types() {
     };
     assert_eq!(data(json!("aG\nk=")), Ok(json!("aGk=")));
     assert_eq!(data(json!([104, 105.0])), Ok(json!("aGk=")));
+
     for (value, want) in [
         (json!("!"), "error decoding from json: illegal base64 data at input byte 0"),
         (json!(5), "cannot restore slice from int64"),
@@ -387,6 +398,7 @@ fn any_patch() -> impl Strategy<Value = Value> {
         }
         item
     });
+
     let order = prop::collection::vec(name.prop_map(|name| json!({"name": name})), 0..4);
     (prop::collection::vec(item, 0..4), prop::option::of(order), any::<bool>()).prop_map(|(items, order, null)| {
         let mut spec = json!({"containers": if null { Value::Null } else { Value::from(items) }});

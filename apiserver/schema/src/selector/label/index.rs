@@ -29,6 +29,7 @@ impl SelectorIndex {
         for requirement in requirements {
             by_key.entry(requirement.key.clone()).or_default().add(requirement);
         }
+
         SelectorIndex {
             required: by_key.values().filter(|constraint| constraint.required).count(),
             by_key,
@@ -97,6 +98,7 @@ mod tests {
         for value in ["", "1", "2", "x"] {
             objects.extend([vec![("a", value)], vec![("a", value), ("b", "1")]]);
         }
+
         for n in 0..all.len().pow(3) {
             let three = [n, n / all.len(), n / all.len().pow(2)].map(|at| all[at % all.len()].clone());
             let index = SelectorIndex::new(&three);

@@ -95,6 +95,7 @@ impl<'a> Parser<'a> {
         if token != Token::Identifier {
             return Err(expectation(key, "identifier"));
         }
+
         let errors = names::validate_label_key(key);
         if !errors.is_empty() {
             return Err(format!("<nil>: Invalid value: {}: {}", go_quote(key), errors.join("; ")));
@@ -105,6 +106,7 @@ impl<'a> Parser<'a> {
         if matches!(self.peek(ParserContext::Values).0, Token::End | Token::Comma) {
             return Requirement::new(key, Operator::Exists, Vec::new());
         }
+
         let operator = self.operator()?;
         let mut values = match operator {
             Operator::In | Operator::NotIn => self.value_list()?,
@@ -134,6 +136,7 @@ impl<'a> Parser<'a> {
         if matches!(self.peek(ParserContext::Values).0, Token::End | Token::Comma) {
             return Ok("");
         }
+
         let (token, literal) = self.next(ParserContext::Values);
         if token == Token::Identifier {
             Ok(literal)
@@ -148,6 +151,7 @@ impl<'a> Parser<'a> {
         if token != Token::OpenParen {
             return Err(format!("found '{literal}' expected: '('"));
         }
+
         let (token, literal) = self.peek(ParserContext::Values);
         match token {
             Token::Identifier | Token::Comma => {
@@ -185,6 +189,7 @@ impl<'a> Parser<'a> {
                     if values.is_empty() {
                         values.push("");
                     }
+
                     match self.peek(ParserContext::Values).0 {
                         Token::CloseParen => {
                             values.push("");
@@ -208,10 +213,12 @@ fn lex(text: &str) -> Vec<(Token, &str)> {
     let bytes = text.as_bytes();
     let mut items = Vec::new();
     let mut at = 0;
+
     loop {
         while bytes.get(at).is_some_and(|&b| is_space(b)) {
             at += 1;
         }
+
         let start = at;
         match bytes.get(at) {
             None | Some(0) => {
@@ -225,6 +232,7 @@ fn lex(text: &str) -> Vec<(Token, &str)> {
                     items.push((Token::End, ""));
                     return items;
                 };
+
                 at += if two.is_some() { 2 } else { 1 };
                 items.push((token, &text[start..at]));
             }
@@ -233,6 +241,7 @@ fn lex(text: &str) -> Vec<(Token, &str)> {
                 while bytes.get(at).is_some_and(|&b| b != 0 && !is_space(b) && !is_symbol(b)) {
                     at += 1;
                 }
+
                 let word = &text[start..at];
                 let token = match word {
                     "in" => Token::In,
@@ -240,6 +249,7 @@ fn lex(text: &str) -> Vec<(Token, &str)> {
                     _ => Token::Identifier,
                 };
                 items.push((token, word));
+
                 // A NUL directly after a word is consumed with it.
                 at += usize::from(bytes.get(at) == Some(&0));
             }

@@ -55,6 +55,7 @@ fn errors_match_upstream() {
     const VALUE: &str = "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', \
                          and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or \
                          '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
+
     for (text, message) in [
         ("tier=web,", "found '', expected: identifier after ','"),
         (",tier=web", "found ',', expected: !, identifier, or 'end of string'"),
@@ -131,6 +132,7 @@ fn matching() {
         assert_eq!(selector.matches(&json), expected, "{text}");
     }
     assert!(!Selector::Nothing.matches(web.as_slice()));
+
     let many: Vec<(String, String)> = (10..40).map(|n| (format!("k{n}"), n.to_string())).collect();
     assert!(Selector::parse("k25=25,!k99").unwrap().matches(many.as_slice()));
 }
@@ -151,6 +153,7 @@ fn label_selectors_in_json() {
     ] {
         assert_eq!(parse(json).unwrap().to_string(), printed, "{json}");
     }
+
     assert_eq!(parse("null").unwrap(), Selector::Nothing);
     assert_eq!(parse("{}").unwrap(), Selector::Everything);
     assert_eq!(
@@ -165,6 +168,7 @@ fn label_selectors_in_json() {
             .to_string(),
         "values: Invalid value: []: for 'in', 'notin' operators, values set can't be empty"
     );
+
     for bad in ["[]", r#"{"matchLabels":[]}"#, r#"{"matchLabels":{"a":1}}"#, r#"{"matchExpressions":{}}"#] {
         assert!(parse(bad).is_err(), "{bad}");
     }
@@ -188,11 +192,13 @@ fn recorded_selectors_match_upstream() {
         labels(&[("example.com/x", "y")]),
         labels(&[]),
     ];
+
     let mut compared = 0;
     for response in responses.as_array().unwrap() {
         let Some((_, query)) = response["do"].as_str().and_then(|line| line.split_once("?labelSelector=")) else {
             continue;
         };
+
         let text = percent_decoded(query.split('&').next().unwrap_or_default());
         let selector = Selector::parse(&text);
         match response["status"].as_i64() {
@@ -205,6 +211,7 @@ fn recorded_selectors_match_upstream() {
                     .filter(|(_, labels)| selector.matches(labels.as_slice()))
                     .map(|(name, _)| name)
                     .collect();
+
                 let items = response["body"]["items"].as_array().cloned().unwrap_or_default();
                 let real: Vec<&str> = items.iter().filter_map(|item| item["metadata"]["name"].as_str()).collect();
                 assert_eq!(names, real, "{text}");

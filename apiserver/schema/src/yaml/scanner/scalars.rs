@@ -24,6 +24,7 @@ impl Breaks {
         } else {
             out.push_str(&self.more);
         }
+
         self.first.clear();
         self.more.clear();
     }
@@ -53,6 +54,7 @@ impl<'t> Scanner<'t> {
         let mut text = String::new();
         let mut breaks = Breaks::default();
         self.scan_block_breaks(&mut indent, &mut breaks.more)?;
+
         // Whether the line before began with a blank: such lines are never folded.
         let mut was_blank = false;
         while self.mark.column == indent && self.byte(0) != 0 {
@@ -64,9 +66,11 @@ impl<'t> Scanner<'t> {
             } else {
                 text.push_str(&breaks.first);
             }
+
             text.push_str(&breaks.more);
             breaks = Breaks::default();
             was_blank = blank;
+
             let start = self.offset;
             self.skip_line_rest();
             text.push_str(&self.text[start..self.offset]);
@@ -75,6 +79,7 @@ impl<'t> Scanner<'t> {
             }
             self.scan_block_breaks(&mut indent, &mut breaks.more)?;
         }
+
         if chomping != Chomping::Strip {
             text.push_str(&breaks.first);
         }
@@ -89,6 +94,7 @@ impl<'t> Scanner<'t> {
         let mut chomping = Chomping::Clip;
         let mut increment = 0;
         let mut seen = (false, false);
+
         loop {
             match self.byte(0) {
                 sign @ (b'+' | b'-') if !seen.0 => {
@@ -104,10 +110,12 @@ impl<'t> Scanner<'t> {
             }
             self.skip();
         }
+
         self.skip_blanks();
         if self.byte(0) == b'#' {
             self.skip_line_rest();
         }
+
         if !self.is_blank_or_end(0) {
             return Err(self.error("did not find expected comment or line break"));
         }
@@ -124,6 +132,7 @@ impl<'t> Scanner<'t> {
             while (*indent == 0 || self.mark.column < *indent) && self.byte(0) == b' ' {
                 self.skip();
             }
+
             widest = widest.max(self.mark.column);
             if (*indent == 0 || self.mark.column < *indent) && self.byte(0) == b'\t' {
                 return Err(self.error("found a tab character where an indentation space is expected"));
@@ -133,6 +142,7 @@ impl<'t> Scanner<'t> {
             }
             self.read_break(breaks);
         }
+
         if *indent == 0 {
             *indent = widest.max((self.indent + 1).max(1) as usize);
         }
@@ -146,6 +156,7 @@ impl<'t> Scanner<'t> {
         if let Some(text) = self.scan_quoted_line(quote) {
             return Ok(Cow::Borrowed(text));
         }
+
         let mut text = String::new();
         loop {
             if self.is_document_indicator() {
@@ -154,6 +165,7 @@ impl<'t> Scanner<'t> {
             if self.byte(0) == 0 {
                 return Err(self.error("found unexpected end of stream"));
             }
+
             let mut after_break = false;
             while !self.is_blank_or_end(0) {
                 match self.byte(0) {
@@ -173,6 +185,7 @@ impl<'t> Scanner<'t> {
                     _ => self.read(&mut text),
                 }
             }
+
             if self.byte(0) == quote {
                 self.skip();
                 return Ok(Cow::Owned(text));
@@ -191,6 +204,7 @@ impl<'t> Scanner<'t> {
         if bytes[length] != quote || (quote == b'\'' && bytes.get(length + 1) == Some(&quote)) {
             return None;
         }
+
         // All of it is ASCII, the quote included.
         self.offset += length + 1;
         self.mark.index += length + 1;
@@ -220,6 +234,7 @@ impl<'t> Scanner<'t> {
                 break;
             }
         }
+
         if after_break {
             breaks.fold_into(text);
         } else {
@@ -252,11 +267,13 @@ impl<'t> Scanner<'t> {
             b'U' => ('\0', 8),
             _ => return Err(self.error("found unknown escape character")),
         };
+
         self.skip();
         self.skip();
         if digits == 0 {
             return Ok(plain);
         }
+
         let code = (0..digits).try_fold(0u32, |code, ahead| {
             let digit = char::from(self.byte(ahead)).to_digit(16)?;
             Some(code.wrapping_mul(16).wrapping_add(digit))
@@ -275,6 +292,7 @@ impl<'t> Scanner<'t> {
         let mut blanks: &'t str = "";
         let mut breaks = Breaks::default();
         let mut after_break = false;
+
         loop {
             if self.is_document_indicator() || self.byte(0) == b'#' {
                 break;
@@ -283,6 +301,7 @@ impl<'t> Scanner<'t> {
             while !self.is_blank_or_end(0) && !self.ends_plain_scalar() {
                 self.skip();
             }
+
             if self.offset > start {
                 let segment = &self.text[start..self.offset];
                 if text.is_empty() && !after_break {
@@ -296,12 +315,15 @@ impl<'t> Scanner<'t> {
                     }
                     text.push_str(segment);
                 }
+
                 after_break = false;
                 blanks = "";
             }
+
             if !self.is_blank(0) && self.break_bytes(0) == 0 {
                 break;
             }
+
             let start = self.offset;
             loop {
                 if self.is_blank(0) {
@@ -323,10 +345,12 @@ impl<'t> Scanner<'t> {
                     break;
                 }
             }
+
             if self.flow_level == 0 && (self.mark.column as isize) < indent {
                 break;
             }
         }
+
         if after_break {
             self.simple_key_allowed = true;
         }

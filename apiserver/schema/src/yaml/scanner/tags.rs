@@ -18,6 +18,7 @@ impl<'t> Scanner<'t> {
         if !self.is_blank_or_end(0) {
             return Err(self.error("found unexpected non-alphabetical character"));
         }
+
         let kind = match name {
             "YAML" => {
                 self.skip_blanks();
@@ -34,6 +35,7 @@ impl<'t> Scanner<'t> {
                 if !self.is_blank(0) {
                     return Err(self.error("did not find expected whitespace"));
                 }
+
                 self.skip_blanks();
                 let prefix = self.scan_tag_uri("")?;
                 if !self.is_blank_or_end(0) {
@@ -43,10 +45,12 @@ impl<'t> Scanner<'t> {
             }
             _ => return Err(self.error("found unknown directive name")),
         };
+
         self.skip_blanks();
         if self.byte(0) == b'#' {
             self.skip_line_rest();
         }
+
         if !self.is_blank_or_end(0) {
             return Err(self.error("did not find expected comment or line break"));
         }
@@ -64,6 +68,7 @@ impl<'t> Scanner<'t> {
             }
             self.skip();
         }
+
         self.text[start..self.offset]
             .parse()
             .map_err(|_| self.error("did not find expected version number"))
@@ -94,6 +99,7 @@ impl<'t> Scanner<'t> {
                 };
             }
         }
+
         if !self.is_blank_or_end(0) {
             return Err(self.error("did not find expected whitespace or line break"));
         }
@@ -105,6 +111,7 @@ impl<'t> Scanner<'t> {
         if self.byte(0) != b'!' {
             return Err(self.error("did not find expected '!'"));
         }
+
         let start = self.offset;
         self.skip();
         self.word();
@@ -128,6 +135,7 @@ impl<'t> Scanner<'t> {
                 self.skip();
             }
         }
+
         if head.is_empty() && self.offset == start {
             return Err(self.error("did not find expected tag URI"));
         }

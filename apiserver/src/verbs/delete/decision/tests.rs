@@ -27,6 +27,7 @@ fn a_huge_grace_period_ends_with_the_year_9999_and_can_be_shortened() {
             panic!()
         };
         assert_eq!(marked["metadata"]["deletionTimestamp"], "9999-12-31T23:59:59Z");
+
         let DeleteDecision::Mark(shorter) = decide(&pods, &marked, &with_grace(Some(30)), NOW) else {
             panic!()
         };
@@ -42,15 +43,18 @@ fn grace_period_of_a_scheduled_pod_can_only_shrink() {
     };
     assert_eq!(marked["metadata"]["deletionGracePeriodSeconds"].as_i64(), Some(30));
     assert_eq!(marked["metadata"]["generation"].as_i64(), Some(2));
+
     let with_grace = |seconds| DeleteOptions { grace_period_seconds: Some(seconds), ..Default::default() };
     assert_eq!(decide(&pods, &marked, &with_grace(60), NOW), DeleteDecision::Pending);
     assert_eq!(decide(&pods, &marked, &DeleteOptions::default(), NOW), DeleteDecision::Pending);
+
     let DeleteDecision::Mark(shorter) = decide(&pods, &marked, &with_grace(5), NOW) else {
         panic!()
     };
     assert_eq!(shorter["metadata"]["deletionTimestamp"].as_str().unwrap_or_default(), timestamp(NOW + 5));
     assert_eq!(shorter["metadata"]["generation"].as_i64(), Some(2));
     assert!(matches!(decide(&pods, &shorter, &with_grace(0), NOW), DeleteDecision::Remove(Some(_))));
+
     // The deletion timestamp is never moved into the past.
     let DeleteDecision::Mark(late) = decide(&pods, &marked, &with_grace(5), NOW + 20) else {
         panic!()
@@ -86,6 +90,7 @@ fn policies_become_finalizers() {
     assert_eq!(finalizers(&object, Some(PropagationPolicy::Orphan)), json!(["orphan"]));
     assert_eq!(finalizers(&object, Some(PropagationPolicy::Background)), Value::Null);
     assert_eq!(finalizers(&object, None), Value::Null);
+
     // A second delete may change the policy.
     let waiting = json!({"metadata": {"name": "d", "finalizers": ["foregroundDeletion"]}});
     assert_eq!(finalizers(&waiting, None), json!(["foregroundDeletion"]));
@@ -113,6 +118,7 @@ fn namespace_gets_the_finalizer_of_the_propagation_policy() {
     let object = json!({"metadata": {"name": "a", "finalizers": ["example.com/f", "orphan"]}});
     let policy = |policy| DeleteOptions { propagation_policy: Some(policy), ..Default::default() };
     let orphans = |orphan| DeleteOptions { orphan_dependents: Some(orphan), ..Default::default() };
+
     for (options, want) in [
         (DeleteOptions::default(), json!(["example.com/f", "orphan"])),
         (policy(PropagationPolicy::Orphan), json!(["example.com/f", "orphan"])),

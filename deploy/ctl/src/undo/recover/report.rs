@@ -77,6 +77,7 @@ impl Report {
             surprises: Vec::new(),
             is_partial: false,
         });
+
         Self {
             target,
             revision: selection.revision,
@@ -131,6 +132,7 @@ impl Report {
                 table.row([row.action(), &object, &id.namespace, &row.reason()].map(str::to_owned));
             }
         }
+
         for ((action, resource, namespace, reason), names) in groups {
             let objects = match names[..] {
                 [name] => format!("{resource}/{name}"),
@@ -138,6 +140,7 @@ impl Report {
             };
             table.row([action, &objects, namespace, &reason].map(str::to_owned));
         }
+
         let when = match (&self.deleted_at, &self.time) {
             (Some(time), _) => format!(", just before its deletion at {time}"),
             (None, Some(time)) => format!(", written at {time}"),
@@ -163,6 +166,7 @@ impl Report {
                 lines.push(format!("Not recovered: {id}: {}", printable(reason)));
             }
         }
+
         let [created, overwritten, patched, kept, skipped, failed] = self.counts();
         let patched = if patched == 0 {
             String::new()
@@ -183,6 +187,7 @@ impl Report {
             false => "Remove the cause, and run this again",
         };
         ensure!(failed == 0, "{} could not be recovered. {advice}", objects(failed));
+
         let partial = self.rows.iter().filter(|row| row.is_partial).count();
         ensure!(partial == 0, "{} did not return as planned: see the warnings", objects(partial));
         ensure!(
@@ -203,6 +208,7 @@ impl Report {
                 "warnings": Vec::from_iter(row.notes.iter().chain(&row.surprises)),
             })
         });
+
         json!({
             "revision": self.revision,
             "time": self.time,

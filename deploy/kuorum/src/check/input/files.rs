@@ -26,6 +26,7 @@ pub fn list(directory: &Path) -> Result<Vec<PathBuf>> {
             files.push(entry.path());
         }
     }
+
     files.sort();
     Ok(files)
 }

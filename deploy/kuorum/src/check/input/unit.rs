@@ -141,6 +141,7 @@ impl Unit {
                 None => words.push(Word { text, is_unresolved: true }),
             }
         }
+
         // After `@`, the second word is the name of the process.
         if prefixes.contains('@') && words.len() > 1 {
             words.remove(1);
@@ -153,6 +154,7 @@ impl Unit {
         let name = self.name.as_deref();
         let mut resolved = String::new();
         let mut rest = text;
+
         while let Some((before, after)) = rest.split_once('%') {
             resolved.push_str(before);
             resolved.push_str(match after.chars().next()? {
@@ -214,6 +216,7 @@ fn unquote(start: &str, following: &mut std::str::Lines<'_>) -> Option<String> {
     if !start.starts_with(['"', '\'']) {
         return Some(value);
     }
+
     loop {
         if let Some(parts) = shlex::split(&value) {
             return Some(parts.concat());

@@ -70,6 +70,7 @@ impl<'a> Inventory<'a> {
                 records.extend(Record::parse(&read(&path)?));
             }
         }
+
         records.retain(|record| !is_ca(&record.pem()));
         records.sort_by_cached_key(|record| (record.not_after, record.fingerprint()));
         records.dedup_by(|a, b| a.der == b.der);
@@ -168,6 +169,7 @@ impl<'a> Inventory<'a> {
             ensure!(!is_ca(text), "{name} has the certificate of a CA: use `kuorum pki replace`");
             found.extend(Record::parse(text).and_then(|record| self.with_issuer(&record)));
         }
+
         let Some(first) = found.first() else {
             bail!("no CA in {} has issued the certificate in {name}", self.dir.display());
         };

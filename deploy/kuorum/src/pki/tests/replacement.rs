@@ -94,6 +94,7 @@ fn each_phase_reaches_its_state_once_and_none_can_be_skipped() {
             let after = contents(layout.dir());
             assert!(run(phase).unwrap().is_empty() && contents(layout.dir()) == after, "{signer} {phase:?} again");
         };
+
         let signed_by =
             |key: &PublicKey| leaves(&layout).unwrap().iter().filter(|leaf| key.has_signed(&leaf.pem)).count();
         let old = signing_key(&pair);
@@ -129,6 +130,7 @@ fn kubeconfigs_follow_two_replacements_and_other_cas_stay_trusted() {
     let other = CertificateAuthority::create("corporate", 1).unwrap();
     let other_key = PublicKey::of_private(&other.key_pem).unwrap();
     fs::write(layout.ca().cert, other.cert_pem + &read(&layout.ca().cert).unwrap()).unwrap();
+
     let paths = [write_kubeconfig(&layout, "jane", issue(&layout, "jane", 30))];
     let trusts = |cas: &Bundle| {
         let seen = std::cell::Cell::new(false);
@@ -139,12 +141,14 @@ fn kubeconfigs_follow_two_replacements_and_other_cas_stay_trusted() {
         });
         seen.get()
     };
+
     for _ in 0..2 {
         let run = |phase, kubeconfigs: &[PathBuf]| replace(&layout, Signer::ClusterCa, phase, kubeconfigs, 30);
         let old = read_bundle(&layout.ca().cert).unwrap().only(&signing_key(&layout.ca()));
         run(Phase::Trust, &paths).unwrap();
         let new = read_bundle(&layout.ca().next().cert).unwrap();
         assert!(trusts(&old) && trusts(&new) && old.has_signed(&embedded_certificate(&paths[0])));
+
         run(Phase::Sign, &[]).unwrap();
         assert_refused(&layout, "jane still has a certificate from the old", || run(Phase::Retire, &paths));
         assert_eq!(run(Phase::Sign, &paths).unwrap().len(), 1);
@@ -160,14 +164,17 @@ fn a_supplied_ca_must_be_usable() {
     let next = layout.ca().next();
     let run = |phase| replace(&layout, Signer::ClusterCa, phase, &[], 30);
     fs::create_dir(layout.dir().join("next")).unwrap();
+
     let own = CertificateAuthority::create("own", 1).unwrap();
     let mismatched = IssuedCertificate { key_pem: issue(&layout, "a", 1).key_pem, ..own.clone() };
     for (pair, error) in [(issue(&layout, "leaf", 1), "cannot issue a valid"), (mismatched, "does not match")] {
         write_signer(&next, &pair, &mut Vec::new()).unwrap();
         assert_refused(&layout, error, || run(Phase::Trust));
     }
+
     write_signer(&next, &own, &mut Vec::new()).unwrap();
     assert_refused(&layout, "not trusted yet", || run(Phase::Sign));
+
     [Phase::Trust, Phase::Sign, Phase::Retire]
         .into_iter()
         .for_each(|phase| drop(run(phase).unwrap()));
@@ -203,6 +210,7 @@ fn a_certificate_stays_with_its_ca() {
         .issue(&client_leaf("proxy", ""), 1)
         .unwrap();
     write_signer(&proxy, &issued, &mut Vec::new()).unwrap();
+
     let other = CertificateAuthority::create("corporate", 1).unwrap();
     let foreign = CertificateAuthority::load(&other.cert_pem, &other.key_pem)
         .unwrap()
@@ -227,6 +235,7 @@ fn overwriting_keeps_every_key() {
         init(&layout, &spec(), true).unwrap();
     }
     assert!(keys.iter().all(|key| is_kept(&layout, key)));
+
     let public = read(&layout.service_account_public_key()).unwrap();
     fs::remove_file(layout.service_account_key()).unwrap();
     init(&layout, &spec(), false).unwrap();

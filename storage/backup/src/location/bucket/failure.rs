@@ -31,6 +31,7 @@ fn plain(xml: &str) -> String {
         ("&gt;", ">"),
         ("&amp;", "&"),
     ];
+
     let text = entities
         .iter()
         .fold(xml.trim().to_owned(), |text, (entity, character)| text.replace(entity, character));
@@ -88,6 +89,7 @@ impl fmt::Display for Failure {
         if let Some(status) = self.status {
             write!(f, "{status} ")?;
         }
+
         let separator = if self.code.is_empty() || self.message.is_empty() {
             ""
         } else {
@@ -107,6 +109,7 @@ mod tests {
         let xml = |code: &str, message: &str| {
             format!("<?xml?>\n<Error><Code>{code}</Code><Message>{message}</Message><Token-0>s3cret</Token-0></Error>")
         };
+
         // The cause, the line, and whether it is a denial and may be an unsupported request.
         for (cause, expected, is_denial, may_be_unsupported) in [
             (response("400 Bad Request", &xml("ExpiredToken", "a - b")), "400 ExpiredToken: a - b", true, true),

@@ -52,9 +52,11 @@ impl Stopped {
         directory.set_identity(&Identity::new("a", 1, 1)).unwrap();
         let mut log = RaftLog::open(&directory.raft_log(), LogTuning::default()).unwrap();
         log.load().unwrap();
+
         let (mut machine, store) = Machine::open(StateLocation::Disk(directory.state())).unwrap();
         let mut pending = Vec::new();
         let mut index = 0;
+
         for step in steps {
             let body = Some(match step {
                 Step::Commit(ops) => {
@@ -71,6 +73,7 @@ impl Stopped {
                     continue;
                 }
             });
+
             let payload = Payload::Command(v1::Command { body, ..Default::default() }.encode_to_vec().into());
             let entry = LogEntry { id: LogId { term: 1, node_id: 1, index }, payload };
             log.write(&[LogOp::Append(vec![entry.clone()])], true).unwrap();
@@ -105,6 +108,7 @@ impl Stopped {
         let root = self.0.path();
         let file = self.0.path().join("snapshot");
         assert!(LocalSnapshot::of_directory(&root.join("data"), root, false).is_err(), "nothing is damaged");
+
         let (mut snapshot, loss) = LocalSnapshot::salvage(&root.join("data"), root, false).unwrap();
         std::io::copy(&mut snapshot, &mut fs::File::create(&file).unwrap()).unwrap();
         let seeds: BTreeMap<_, _> = (0..LARGE + 5).map(|seed| (value(seed), seed)).collect();
@@ -127,6 +131,7 @@ fn only_the_keys_of_damaged_blocks_are_lost_and_the_log_is_applied() {
     member.damage(4);
     let (saved, loss) = member.salvage();
     assert_eq!(saved, "/1=1 /3=3 /5=5 /6=6 /7=7 /8=8");
+
     let loss = loss.unwrap();
     assert_eq!(loss.ranges, [between("/1", "/3"), between("/3", "/5")]);
     assert_eq!((loss.saved_keys, loss.missing_keys, loss.skipped_entries), (6, Some(2), Some(0)));
@@ -219,6 +224,7 @@ fn a_damaged_blob_loses_only_its_key_unless_the_log_replaces_it() {
     member.damage(LARGE + 2);
     let (saved, loss) = member.salvage();
     assert_eq!(saved, "/0=20 /2=24 /3=23");
+
     let loss = loss.unwrap();
     assert_eq!((loss.keys, loss.missing_keys, loss.skipped_entries), (vec![b"/1".to_vec()], Some(1), Some(0)));
 }

@@ -24,10 +24,12 @@ pub fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
         .filter(|(_, v)| !(v.is_empty() || *v == "runtime/default" || v.starts_with("localhost/")))
         .map(|(key, value)| format!("{key}={value:?}"))
         .collect();
+
     let mut setters = forbidden.setters();
     if !annotations.is_empty() {
         setters.push(plural("annotation", "annotations", annotations.len()).to_owned());
     }
+
     let values: Vec<&str> = forbidden
         .values
         .into_iter()
@@ -117,6 +119,7 @@ pub fn host_ports(pod: &Pod<'_>) -> Option<Violation> {
         ports.extend(container_ports);
         any
     });
+
     (!bad.is_empty()).then(|| Violation {
         reason: "hostPort",
         detail: format!(
@@ -151,6 +154,7 @@ pub fn probe_hosts(pod: &Pod<'_>) -> Option<Violation> {
     })
     .into_iter()
     .collect();
+
     let bad: Vec<&str> = bad.into_iter().collect();
     (!bad.is_empty()).then(|| Violation {
         reason: "probe or lifecycle host",
@@ -213,17 +217,20 @@ fn se_linux_types(pod: &Pod<'_>, allowed: &[&str]) -> Option<Violation> {
         if bad_type {
             types.insert(kind);
         }
+
         let has_user = !options.user().is_empty();
         let has_role = !options.role().is_empty();
         user |= has_user;
         role |= has_role;
         bad_type || has_user || has_role
     };
+
     let pod_is_bad = is_bad(pod.spec);
     let setters = containers::setters(pod_is_bad, &containers::names(pod, |c| is_bad(c)));
     if setters.is_empty() {
         return None;
     }
+
     let mut details = Vec::new();
     if !types.is_empty() {
         details.push(format!("{} {}", plural("type", "types", types.len()), quoted(&types)));
@@ -234,6 +241,7 @@ fn se_linux_types(pod: &Pod<'_>, allowed: &[&str]) -> Option<Violation> {
     if role {
         details.push("role may not be set".to_owned());
     }
+
     Some(Violation {
         reason: "seLinuxOptions",
         detail: format!(
@@ -255,6 +263,7 @@ pub fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
         .filter(|(_, value)| !allowed(value))
         .map(|(key, value)| format!("{key}={value:?}"))
         .collect();
+
     (!bad.is_empty()).then(|| Violation {
         reason: "seccompProfile",
         detail: format!(

@@ -47,6 +47,7 @@ impl Policy {
             ("audit", &mut self.audit, Level::Privileged),
             ("warn", &mut self.warn, Level::Privileged),
         ];
+
         for (mode, policy, fallback) in modes {
             let mut read = |suffix: &str, reason: &'static str, set: &mut dyn FnMut(&str) -> bool| {
                 let label = format!("{PREFIX}{mode}{suffix}");
@@ -56,6 +57,7 @@ impl Policy {
                     errors.push(LabelError { label, value: value.to_owned(), reason });
                 }
             };
+
             read("", "must be one of privileged, baseline, restricted", &mut |value| {
                 let level = Level::parse(value);
                 policy.level = level.unwrap_or(fallback);

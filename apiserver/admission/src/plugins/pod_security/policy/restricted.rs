@@ -40,9 +40,11 @@ pub fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
         let offenders = containers::describe(&without_drop_all);
         details.push(format!("{offenders} must set securityContext.capabilities.drop=[\"ALL\"]"));
     }
+
     if !adding.is_empty() {
         details.push(forbidden_capabilities_detail(&adding, &added));
     }
+
     (!details.is_empty()).then(|| Violation {
         reason: "unrestricted capabilities",
         detail: details.join("; "),
@@ -101,6 +103,7 @@ pub fn volumes(pod: &Pod<'_>) -> Option<Violation> {
         types.insert(FORBIDDEN_VOLUMES.into_iter().find(has).map_or("unknown", Name::as_str));
         names.push(volume.name());
     }
+
     (!names.is_empty()).then(|| Violation {
         reason: "restricted volume types",
         detail: format!(
@@ -124,6 +127,7 @@ pub fn run_as_non_root(pod: &Pod<'_>) -> Option<Violation> {
         let detail = format!("{} must not set securityContext.runAsNonRoot=false", setters.join(" and "));
         return Some(Violation { reason: REASON, detail });
     }
+
     let unset = containers::names(pod, |c| pod_level != Some(true) && setting(c).is_none());
     (!unset.is_empty()).then(|| Violation {
         reason: REASON,

@@ -28,6 +28,7 @@ fn hardened(mut spec: Value) -> Value {
     let mut context = json!({"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}});
     context.as_object_mut().unwrap().extend(overrides);
     spec["securityContext"] = context;
+
     for list in ["containers", "initContainers", "ephemeralContainers"] {
         for container in spec[list].as_array_mut().into_iter().flatten() {
             let overrides = container["securityContext"].as_object().cloned().unwrap_or_default();
@@ -45,6 +46,7 @@ fn checks_are_listed_by_level_and_id_with_rising_revisions() {
     sorted.sort_unstable();
     assert_eq!(sorted, CHECKS.iter().map(|c| (c.level, c.id)).collect::<Vec<_>>());
     assert_eq!(CHECKS.len(), 19);
+
     for check in CHECKS {
         assert!(check.revisions.is_sorted_by_key(|(since, _)| since), "{}", check.id);
         assert!(
@@ -131,6 +133,7 @@ fn baseline_violations() {
         (json!({"hostUsers": false, "containers": [container("a", json!({"procMount": "Unmasked"}))]}), ""),
         (json!({"containers": [{"name": "a", "readinessProbe": {"httpGet": {"port": 80, "host": ""}}}]}), ""),
     ];
+
     for (spec, expected) in cases {
         assert_eq!(details("baseline:latest", &spec), expected, "{spec}");
         assert_eq!(details("privileged:latest", &spec), "", "{spec}");
@@ -141,6 +144,7 @@ fn baseline_violations() {
 fn restricted_violations() {
     let all = r#"allowPrivilegeEscalation != false (container "a" must set securityContext.allowPrivilegeEscalation=false), unrestricted capabilities (container "a" must set securityContext.capabilities.drop=["ALL"]), runAsNonRoot != true (pod or container "a" must set securityContext.runAsNonRoot=true), seccompProfile (pod or container "a" must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost")"#;
     assert_eq!(details("restricted:latest", &json!({"containers": [{"name": "a"}]})), all);
+
     let cases: [(Value, &str); 15] = [
         (json!({"containers": [{"name": "a"}]}), ""),
         (
@@ -200,6 +204,7 @@ fn restricted_violations() {
             r#"allowPrivilegeEscalation != false (container "e" must set securityContext.allowPrivilegeEscalation=false)"#,
         ),
     ];
+
     for (spec, expected) in cases {
         assert_eq!(details("restricted:latest", &hardened(spec.clone())), expected, "{spec}");
     }
@@ -264,6 +269,7 @@ fn checks_follow_the_pinned_version() {
             "allowPrivilegeEscalation != false, unrestricted capabilities, procMount, seccompProfile",
         ),
     ];
+
     for (policy, spec, expected) in cases {
         assert_eq!(evaluate_spec(policy, &json!({}), spec).reasons(), expected, "{policy} {spec}");
     }
@@ -281,6 +287,7 @@ fn legacy_annotations_are_checked() {
         evaluate_spec("baseline:latest", &app_armor, &spec).details(),
         r#"forbidden AppArmor profile (annotation must not set AppArmor profile type to "container.apparmor.security.beta.kubernetes.io/a="unconfined"")"#
     );
+
     let seccomp = json!({"annotations": {
         "seccomp.security.alpha.kubernetes.io/pod": "unconfined",
         "container.seccomp.security.alpha.kubernetes.io/a": "odd",
@@ -309,6 +316,7 @@ fn versions_are_latest_or_a_minor() {
         ("v1.4294967295", None),
         ("v1.99999999999", None),
     ];
+
     for (text, expected) in cases {
         assert_eq!(Version::parse(text).map(|v| v.to_string()).as_deref(), expected, "{text}");
     }
@@ -324,6 +332,7 @@ fn labels_override_defaults_and_invalid_ones_are_reported() {
                 .map(|s| Box::leak(s.to_owned().into_boxed_str()) as &str)
         })
     };
+
     let (good, errors) = policy(json!({
         "pod-security.kubernetes.io/enforce": "baseline", "pod-security.kubernetes.io/enforce-version": "v1.20",
         "pod-security.kubernetes.io/warn": "restricted",
@@ -333,12 +342,14 @@ fn labels_override_defaults_and_invalid_ones_are_reported() {
         ("baseline:v1.20".into(), "privileged:latest".into(), "restricted:latest".into())
     );
     assert!(errors.is_empty() && !good.is_privileged() && !good.audit_and_warn_are_privileged());
+
     let (bad, errors) = policy(json!({
         "pod-security.kubernetes.io/enforce": "Baseline", "pod-security.kubernetes.io/warn": "oops",
         "pod-security.kubernetes.io/audit-version": "x",
     }));
     // An invalid level falls back to restricted for enforce and to privileged for warn.
     assert_eq!((bad.enforce.level, bad.warn.level), (Level::Restricted, Level::Privileged));
+
     let reported: Vec<&str> = errors.iter().map(|e| e.label.as_str()).collect();
     assert_eq!(
         reported,
@@ -360,6 +371,7 @@ fn stricter_enforcement_is_detected() {
         };
         Policy { enforce, ..Policy::PRIVILEGED }
     };
+
     let cases = [
         ("privileged:latest", "baseline:latest", EnforceChange::Stricter),
         ("baseline:latest", "restricted:latest", EnforceChange::Stricter),

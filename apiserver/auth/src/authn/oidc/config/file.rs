@@ -112,6 +112,7 @@ impl Configuration {
             errors.finish()?;
             return Ok(AuthenticationConfiguration::default());
         }
+
         let mut seen: Vec<(String, String)> = Vec::new();
         let mut specs = Vec::new();
         for (i, jwt) in self.jwt.into_iter().enumerate() {
@@ -125,9 +126,11 @@ impl Configuration {
             if !discovery.is_empty() && seen.iter().any(|(_, other)| *other == discovery) {
                 errors.duplicate(&format!("{field}.issuer.discoveryURL"), &discovery);
             }
+
             seen.push((url, discovery));
             specs.extend(spec);
         }
+
         let anonymous = self.anonymous.map(|a| AnonymousSpec {
             enabled: a.enabled,
             paths: a.conditions.into_iter().map(|c| c.path).collect(),
@@ -138,6 +141,7 @@ impl Configuration {
                 "Invalid value: enabled should be set to true when conditions are defined",
             );
         }
+
         errors.finish()?;
         Ok(AuthenticationConfiguration { jwt: specs, anonymous })
     }
@@ -153,6 +157,7 @@ impl Jwt {
         if let Some(mappings) = &mappings {
             validate_email(mappings, &claim_rules, &format!("{field}.claimMappings.username.expression"), errors);
         }
+
         let user_rules = user_rules(self.user_validation_rules, &format!("{field}.userValidationRules"), errors);
         let mappings = mappings.filter(|_| errors.0.len() == before)?;
         let text = |t: String| (!t.is_empty()).then_some(t);
@@ -177,6 +182,7 @@ impl Issuer {
             "" => errors.required(&path_of("url"), ""),
             url => validate_url(url, disallowed, &path_of("url"), errors),
         }
+
         if !self.discovery_url.is_empty() {
             let url = &self.discovery_url;
             if !self.url.is_empty() && self.url.trim_end_matches('/') == url.trim_end_matches('/') {
@@ -184,10 +190,12 @@ impl Issuer {
             }
             validate_url(url, &[], &path_of("discoveryURL"), errors);
         }
+
         if self.audiences.is_empty() {
             let field = path_of("audiences");
             errors.required(&field, &format!("at least one {field} is required"));
         }
+
         for (i, audience) in self.audiences.iter().enumerate() {
             let field = path_of(&format!("audiences[{i}]"));
             if audience.is_empty() {
@@ -197,6 +205,7 @@ impl Issuer {
                 errors.duplicate(&field, audience);
             }
         }
+
         let policy = self.audience_match_policy.as_str();
         if self.audiences.len() > 1 && policy != "MatchAny" {
             let detail = "audienceMatchPolicy must be MatchAny for multiple audiences";
@@ -206,11 +215,13 @@ impl Issuer {
             let detail = "audienceMatchPolicy must be empty or MatchAny for single audience";
             errors.invalid(&path_of("audienceMatchPolicy"), policy, detail);
         }
+
         if !self.certificate_authority.is_empty()
             && let Err(error) = Roots::from_pem(self.certificate_authority.as_bytes())
         {
             errors.invalid(&path_of("certificateAuthority"), "<omitted>", error);
         }
+
         // Only these two egress networks are valid for an issuer.
         if !matches!(self.egress_selector_type.as_str(), "" | "controlplane" | "cluster") {
             let detail = "egress selector must be either controlplane or cluster";
@@ -223,6 +234,7 @@ fn claim_rules(rules: Vec<ClaimValidationRule>, field: &str, errors: &mut Errors
     let mut out = Vec::new();
     let mut claims = Vec::new();
     let mut expressions = Vec::new();
+
     for (i, rule) in rules.into_iter().enumerate() {
         let field = format!("{field}[{i}]");
         match (rule.claim.is_empty(), rule.expression.is_empty()) {
@@ -236,6 +248,7 @@ fn claim_rules(rules: Vec<ClaimValidationRule>, field: &str, errors: &mut Errors
                 if claims.contains(&rule.claim) {
                     errors.duplicate(&format!("{field}.claim"), &rule.claim);
                 }
+
                 claims.push(rule.claim.clone());
                 out.push(ClaimRule::Required { claim: rule.claim, value: rule.required_value });
             }
@@ -244,11 +257,13 @@ fn claim_rules(rules: Vec<ClaimValidationRule>, field: &str, errors: &mut Errors
                     let detail = "may not be specified when expression is set";
                     errors.invalid(&format!("{field}.requiredValue"), &rule.required_value, detail);
                 }
+
                 let field = format!("{field}.expression");
                 if expressions.contains(&rule.expression) {
                     errors.duplicate(&field, &rule.expression);
                     continue;
                 }
+
                 expressions.push(rule.expression.clone());
                 let program =
                     compiled(Program::condition(&rule.expression, Variable::Claims), &rule.expression, &field, errors);
@@ -309,6 +324,7 @@ impl PrefixedClaimOrExpression {
                     let detail = "may not be specified when expression is set";
                     errors.invalid(&format!("{field}.prefix"), prefix, detail);
                 }
+
                 let source = &self.expression;
                 let field = format!("{field}.expression");
                 let program = compiled(Program::compile(source, Variable::Claims), source, &field, errors);
@@ -331,10 +347,12 @@ impl Claims {
         if self.username.claim.is_empty() && self.username.expression.is_empty() {
             errors.required(&format!("{field}.username"), "claim or expression is required");
         }
+
         let username = self.username.validate(&format!("{field}.username"), errors);
         let groups = self.groups.validate(&format!("{field}.groups"), errors);
         let uid = self.uid.validate(&format!("{field}.uid"), errors);
         let mut extra: Vec<(String, Program)> = Vec::new();
+
         for (i, mapping) in self.extra.into_iter().enumerate() {
             let field = format!("{field}.extra[{i}]");
             validate_extra_key(&mapping.key, &format!("{field}.key"), errors);
@@ -342,11 +360,13 @@ impl Claims {
                 errors.duplicate(&format!("{field}.key"), &mapping.key);
                 continue;
             }
+
             let field = format!("{field}.valueExpression");
             if mapping.value_expression.is_empty() {
                 errors.required(&field, "");
                 continue;
             }
+
             let source = &mapping.value_expression;
             let program = compiled(Program::compile(source, Variable::Claims), source, &field, errors);
             extra.extend(program.map(|program| (mapping.key, program)));
@@ -360,6 +380,7 @@ fn validate_email(mappings: &Mappings, rules: &[ClaimRule], field: &str, errors:
     let Mapping::Expression(username) = &mappings.username else {
         return;
     };
+
     let rules = rules.iter().filter_map(|rule| match rule {
         ClaimRule::Expression { program, .. } => Some(program.as_ref()),
         ClaimRule::Required { .. } => None,
@@ -381,15 +402,18 @@ fn validate_extra_key(key: &str, field: &str, errors: &mut Errors) {
             _ => errors.invalid(field, key, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
         };
     };
+
     if key.bytes().any(|b| b.is_ascii_uppercase()) {
         errors.invalid(field, key, "must be lowercase");
     }
+
     let is_valid = |c: char| c.is_ascii_alphanumeric() || "-._~%!$&'()*+,;=:@/".contains(c);
     if !domain.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '.') || !path.chars().all(is_valid) {
         errors.invalid(field, key, "must be a domain-prefixed path (such as \"acme.io/foo\")");
     } else if let Some((part, detail)) = validate_domain_prefixed_path(key).first() {
         warn_refused(&format!("{field}: Invalid value: {part:?}: {detail}"));
     }
+
     for reserved in ["kubernetes.io", "k8s.io"] {
         if domain == reserved || domain.strip_suffix(reserved).is_some_and(|rest| rest.ends_with('.')) {
             let detail = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use";
@@ -434,6 +458,7 @@ jwt:
     extra: [{{key: a.example/b, valueExpression: claims.a}}]
   userValidationRules: [{{expression: 'user.uid != string(1)', message: m}}, {{expression: 1 < 2}}]"
         );
+
         let expressions = format!(
             "{HEAD}
 anonymous: {{enabled: true}}

@@ -19,6 +19,7 @@ use crate::jwt::Jwt;
 fn headers_are_checked() {
     let read = |header: Value| key_id(&base64url(header.to_string().as_bytes())).map_err(|e| e.to_string());
     assert_eq!(read(json!({"alg": "ES256", "kid": "a", "typ": "JWT"})), Ok("a".to_owned()));
+
     for (header, reason) in [
         (json!({"alg": "ES256", "kid": "a"}), "bad type"),
         (json!({"alg": "ES256", "typ": "JWT"}), "key id missing"),
@@ -84,6 +85,7 @@ async fn externally_signed_tokens_verify_locally() {
     let signer = MockSigner::default();
     let directory = tempfile::tempdir().unwrap();
     signer.rotate("one", false);
+
     let socket = directory.path().join("signer.sock");
     let path = socket.clone();
     let connect = tower::service_fn(move |_: Uri| {
@@ -105,6 +107,7 @@ async fn externally_signed_tokens_verify_locally() {
         );
     });
     assert_eq!(expiration_seconds_max.unwrap(), 7200);
+
     let verifies = |token: &str| {
         let jwt = Jwt::parse(token).unwrap();
         keys.all()

@@ -27,6 +27,7 @@ pub fn validate(spec: &Spec) -> Errors {
     let path = Path::SPEC;
     let mut errors = Errors::new();
     signers::validate_signer_name(spec.signer_name(), path.child(Spec::SIGNER_NAME), &mut errors);
+
     let annotations = spec.unverified_user_annotations().raw();
     signers::validate_user_annotations(annotations, &path.child(Spec::UNVERIFIED_USER_ANNOTATIONS), &mut errors);
     for (name_field, name, uid_field, uid) in [
@@ -41,12 +42,14 @@ pub fn validate(spec: &Spec) -> Errors {
             errors.push(FieldError::too_long(path.child(uid_field), UID_BYTES_MAX));
         }
     }
+
     let seconds = spec.max_expiration_seconds().unwrap_or_default();
     let max = signers::longest_expiration_seconds(spec.signer_name());
     if !(LIFETIME_MIN..=max).contains(&seconds) {
         let detail = format!("must be in the range [{LIFETIME_MIN}, {max}]");
         errors.push(FieldError::invalid(path.child(Spec::MAX_EXPIRATION_SECONDS), &seconds.into(), &detail));
     }
+
     errors.extend(validate_key(spec).err());
     errors
 }
@@ -70,10 +73,12 @@ fn validate_key(spec: &Spec) -> Result<(), FieldError> {
         let detail = "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must be set";
         return Err(FieldError::invalid_without_value("spec", detail));
     }
+
     let sizes = [(STUB_PATH, stub.len()), (KEY_PATH, key.len()), (PROOF_PATH, proof.len())];
     if let Some((path, _)) = sizes.into_iter().find(|(_, size)| *size > KEY_BYTES_MAX) {
         return Err(FieldError::too_long(path, KEY_BYTES_MAX));
     }
+
     let key = requested_key(spec)?;
     if let Some(bits) = key.rsa_bits().filter(|bits| ![3072, 4096].contains(bits)) {
         let path = if stub.is_empty() { KEY_PATH } else { STUB_PATH };

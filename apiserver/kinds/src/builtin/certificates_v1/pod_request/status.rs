@@ -30,6 +30,7 @@ pub fn validate(new: &Request, old: &Request, context: &Context, errors: &mut Er
     if !errors.is_empty() {
         return;
     }
+
     let is_unchanged = || equality::equal(status, old.status());
     let (is_valid, detail) = match (outcome(old), outcome(new)) {
         (Some(_), _) => (is_unchanged(), "immutable after PodCertificateRequest is issued, denied, or failed"),
@@ -45,6 +46,7 @@ pub fn validate(new: &Request, old: &Request, context: &Context, errors: &mut Er
             "non-condition status fields must be empty when denying or failing the PodCertificateRequest",
         ),
     };
+
     if !is_valid {
         errors.push(FieldError::invalid_without_value(Path::root(Request::STATUS), detail));
     }
@@ -60,10 +62,12 @@ fn validate_conditions(status: &Status, context: &Context, errors: &mut Errors) 
             errors.push(FieldError::not_supported(path("type"), &kind.into(), &OUTCOMES));
             continue;
         }
+
         if has_outcome {
             let detail = r#"There may be at most one condition with type "Issued", "Denied", or "Failed""#;
             errors.push(FieldError::invalid(path("type"), &kind.into(), detail));
         }
+
         has_outcome = true;
         if condition.status() != "True" {
             errors.push(FieldError::not_supported(path("status"), &condition.status().into(), &["True"]));
@@ -83,6 +87,7 @@ fn validate_issued(request: &Request, now: &str, errors: &mut Errors) -> Result<
     if chain.len() > CHAIN_BYTES_MAX {
         return Err(FieldError::too_long(CHAIN, CHAIN_BYTES_MAX));
     }
+
     let invalid = |detail: &str| FieldError::invalid(CHAIN, &chain.into(), detail);
     let blocks = pem::blocks(chain);
     let Some((leaf, intermediates)) = blocks.split_first() else {
@@ -91,15 +96,18 @@ fn validate_issued(request: &Request, now: &str, errors: &mut Errors) -> Result<
     if leaf.label != "CERTIFICATE" {
         return Err(invalid("issued certificate chain must consist entirely of CERTIFICATE PEM blocks"));
     }
+
     let leaf = summarize(&leaf.bytes).map_err(|_| invalid("leaf certificate does not parse as valid X.509"))?;
     validate_names(&leaf, errors);
     if leaf.key != Some(requested_key(request.spec())?) {
         return Err(invalid("leaf certificate was not issued to the requested public key"));
     }
+
     require_times(request.status(), errors);
     if !errors.is_empty() {
         return Ok(());
     }
+
     validate_times(request, &leaf, now)?;
     for block in intermediates {
         if block.label != "CERTIFICATE" {
@@ -125,6 +133,7 @@ fn validate_names(leaf: &Summary, errors: &mut Errors) {
             errors.push(FieldError::invalid(CHAIN, &name.as_str().into(), detail));
         }
     }
+
     for address in leaf.email_addresses.iter().filter(|address| !is_mailbox(address)) {
         let detail = "leaf certificate should not contain invalid EmailAddress";
         errors.push(FieldError::invalid(CHAIN, &address.as_str().into(), detail));

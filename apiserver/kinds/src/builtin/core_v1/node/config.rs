@@ -30,6 +30,7 @@ fn validate_source(source: &NodeConfigSource, is_status: bool, path: &Path, erro
             "exactly one reference subfield must be non-nil",
         ));
     };
+
     let path = path.child(NodeConfigSource::CONFIG_MAP);
     for key in [Reference::UID, Reference::RESOURCE_VERSION] {
         if is_status {
@@ -38,6 +39,7 @@ fn validate_source(source: &NodeConfigSource, is_status: bool, path: &Path, erro
             errors.push(FieldError::forbidden(path.child(key), &format!("{key} must not be set in spec")));
         }
     }
+
     for (key, rule) in [
         (Reference::NAMESPACE, names::validate_dns1123_label as fn(&str) -> Vec<String>),
         (Reference::NAME, names::validate_dns1123_subdomain),

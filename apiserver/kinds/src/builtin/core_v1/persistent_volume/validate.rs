@@ -96,6 +96,7 @@ fn validate_spec(volume: &PersistentVolume, old: &PersistentVolume, errors: &mut
     validate_access_modes(spec, path, errors);
     validate_capacity(spec, &path.child(Spec::CAPACITY), errors);
     optional_one_of(spec, Spec::PERSISTENT_VOLUME_RECLAIM_POLICY, &["Delete", "Recycle", "Retain"], path, errors);
+
     let affinity = spec.node_affinity();
     if affinity.is_object() {
         let field_path = path.child("nodeAffinity.required");
@@ -110,6 +111,7 @@ fn validate_spec(volume: &PersistentVolume, old: &PersistentVolume, errors: &mut
             errors.push(FieldError::required(field_path, "must specify required node constraints"));
         }
     }
+
     validate_sources(spec, name, affinity.is_object(), path, errors);
     let class = spec.storage_class_name();
     if !class.is_empty() {
@@ -129,15 +131,18 @@ pub fn validate_inline_spec(spec: &Spec, path: &Path, errors: &mut Errors) {
     };
     forbid(Spec::CLAIM_REF, errors);
     forbid(Spec::CAPACITY, errors);
+
     if !spec.csi().is_object() {
         errors
             .push(FieldError::required(path.child(Spec::CSI), "has to be specified in the context of inline volumes"));
     }
+
     validate_access_modes(spec, path, errors);
     if !matches!(spec.persistent_volume_reclaim_policy(), "" | "Retain") {
         let detail = "may only be Retain in the context of inline volumes";
         errors.push(FieldError::forbidden(path.child(Spec::PERSISTENT_VOLUME_RECLAIM_POLICY), detail));
     }
+
     forbid(Spec::NODE_AFFINITY, errors);
     validate_sources(spec, "", false, path, errors);
     forbid(Spec::STORAGE_CLASS_NAME, errors);
@@ -163,6 +168,7 @@ fn validate_attributes_class(spec: &Spec, path: &Path, errors: &mut Errors) {
     } else {
         invalid_each(field_path, class, names::validate_dns1123_subdomain(class), errors);
     }
+
     if !spec.csi().is_object() {
         let detail = "has to be specified when using volumeAttributesClassName";
         errors.push(FieldError::required(path.child(Spec::CSI), detail));
@@ -199,6 +205,7 @@ fn validate_capacity(spec: &Spec, path: &Path, errors: &mut Errors) {
     if !list.contains_key("storage") || list.len() > 1 {
         errors.push(FieldError::not_supported(path, spec.as_sent(Spec::CAPACITY), &["storage"]));
     }
+
     for (name, size) in list.raw().as_object().into_iter().flatten() {
         let Some(size) = resources::quantity(size) else { continue };
         if size.sign() < 0 {
@@ -219,6 +226,7 @@ fn validate_sources(spec: &Spec, name: &str, has_affinity: bool, path: &Path, er
             continue;
         }
         count += 1;
+
         // kube-apiserver does not apply the single-source check to `flexVolume`.
         if count > 1 && source != Spec::FLEX_VOLUME {
             let detail = "may not specify more than 1 volume type";
@@ -226,6 +234,7 @@ fn validate_sources(spec: &Spec, name: &str, has_affinity: bool, path: &Path, er
             errors.push(FieldError::forbidden(path.child(path_name), detail));
             continue;
         }
+
         let field_path = path.child(path_name);
         match source {
             Spec::CSI => validate_csi_source(spec.csi(), &field_path, errors),
@@ -240,6 +249,7 @@ fn validate_sources(spec: &Spec, name: &str, has_affinity: bool, path: &Path, er
                         "must not contain '..'",
                     ));
                 }
+
                 if !has_affinity {
                     let detail = "Local volume requires node affinity";
                     errors.push(FieldError::required(path.child(Spec::NODE_AFFINITY), detail));
@@ -250,6 +260,7 @@ fn validate_sources(spec: &Spec, name: &str, has_affinity: bool, path: &Path, er
             }
         }
     }
+
     if count == 0 {
         errors.push(FieldError::required(path, "must specify a volume type"));
     }
@@ -267,9 +278,11 @@ fn validate_shared_source(kind: Name, spec: &Spec, volume: &str, path: &Path, er
         return;
     }
     volumes::validate_source(kind, Volume::of(spec), path, errors);
+
     // Cinder and StorageOS have the same `secretRef`.
     let secret = CinderPersistentVolumeSource::of(source).secret_ref();
     let secret_path = path.child(CinderPersistentVolumeSource::SECRET_REF);
+
     match kind {
         Spec::CINDER | Spec::STORAGEOS if secret.is_object() && secret.namespace().is_empty() => {
             errors.push(FieldError::required(secret_path.child(SecretReference::NAMESPACE), ""));
@@ -301,6 +314,7 @@ fn validate_csi_source(source: &CSIPersistentVolumeSource, path: &Path, errors: 
     if source.volume_handle().is_empty() {
         errors.push(FieldError::required(path.child(CSIPersistentVolumeSource::VOLUME_HANDLE), ""));
     }
+
     for (key, reference) in [
         ("controllerPublishSecretRef", source.controller_publish_secret_ref()),
         ("controllerExpandSecretRef", source.controller_expand_secret_ref()),
@@ -310,6 +324,7 @@ fn validate_csi_source(source: &CSIPersistentVolumeSource, path: &Path, errors: 
         if !reference.is_object() {
             continue;
         }
+
         let path = path.child(key);
         for (field, value, rule) in [
             ("name", reference.name(), names::validate_dns1123_subdomain as fn(&str) -> Vec<String>),
@@ -336,6 +351,7 @@ fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, fea
     {
         csi.controller_expand_secret_ref_mut().remove();
     }
+
     if SOURCES.iter().any(|(source, _)| !equal_field(after, before, *source)) {
         let changes = diff::unified(
             &internal::render_indented("PersistentVolumeSource", before),
@@ -344,9 +360,11 @@ fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, fea
         let detail = format!("spec.persistentvolumesource is immutable after creation\n{changes}");
         errors.push(FieldError::forbidden("spec.persistentvolumesource", &detail));
     }
+
     if after.volume_mode() != before.volume_mode() {
         errors.push(FieldError::invalid_named("volumeMode", &after.volume_mode().into(), "field is immutable"));
     }
+
     let affinity = after.node_affinity();
     let old_affinity = before.node_affinity();
     let is_fixed = old_affinity.is_object() && !features.enabled(Gate::MutablePVNodeAffinity);
@@ -355,6 +373,7 @@ fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, fea
         let detail = "field is immutable, except for updating from beta label to GA";
         errors.push(FieldError::invalid_rendered("nodeAffinity", &rendered, detail));
     }
+
     if !before.volume_attributes_class_name().unwrap_or_default().is_empty()
         && after.volume_attributes_class_name().is_none()
     {
@@ -369,10 +388,12 @@ fn only_renamed_labels(after: &VolumeNodeAffinity, before: &VolumeNodeAffinity) 
     if new_terms.len() != before.required().node_selector_terms().len() {
         return false;
     }
+
     let mut renamed = before.to_value();
     let Some(required) = VolumeNodeAffinity::of_mut(&mut renamed).required_mut().existing() else {
         return false;
     };
+
     let rename = |(old, new): (&mut NodeSelectorRequirement, &NodeSelectorRequirement)| {
         // As upstream, any other label has the empty GA name, which validation rejects elsewhere.
         let entry = node_labels::RENAMED.into_iter().find(|(beta, _)| *beta == old.key());
@@ -380,6 +401,7 @@ fn only_renamed_labels(after: &VolumeNodeAffinity, before: &VolumeNodeAffinity) 
             old.key_mut().copy_from(new);
         }
     };
+
     for (term, new_term) in required.node_selector_terms_mut().items().zip(new_terms) {
         term.match_expressions_mut()
             .items()

@@ -54,6 +54,7 @@ pub fn update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, context:
         );
         return errors;
     }
+
     validate_spec_update(new, old, &mut errors);
     errors
 }
@@ -67,9 +68,11 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
     if before.volume_name().is_empty() {
         old_spec.volume_name_mut().copy_from(after);
     }
+
     let [annotated, was_annotated] = [new, old].map(|claim| claim.metadata().annotations().get(CLASS_ANNOTATION));
     let adds_class = before.storage_class_name().is_none() && after.storage_class_name().is_some();
     let matches_annotation = was_annotated == after.storage_class_name();
+
     if adds_class && matches_annotation && (annotated.is_none() || annotated == was_annotated) {
         // The class moves from the annotation to the field.
         new_spec.storage_class_name_mut().remove();
@@ -79,10 +82,12 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
             let field = format!("metadata.annotations.{CLASS_ANNOTATION}");
             errors.push(FieldError::invalid(field, &rendered, "field is immutable"));
         }
+
         if adds_class && (was_annotated.is_none() || matches_annotation) {
             new_spec.storage_class_name_mut().copy_from(before);
         }
     }
+
     if new.status().phase() == "Bound" {
         if new_spec.resources().requests().raw().is_object() {
             let size = before.resources().requests().get("storage").unwrap_or("0");
@@ -90,6 +95,7 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
         }
         new_spec.volume_attributes_class_name_mut().copy_from(before);
     }
+
     if !equal(new_spec, old_spec) {
         let changes = diff::unified(
             &internal::render_indented("PersistentVolumeClaimSpec", old_spec),
@@ -100,6 +106,7 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
         );
         errors.push(FieldError::forbidden(Path::root(PersistentVolumeClaim::SPEC), &detail));
     }
+
     let size = |list: &Value| list.get("storage").and_then(resources::quantity).unwrap_or(ZERO);
     let size_now = size(after.resources().requests().raw());
     let size_before = size(before.resources().requests().raw());
@@ -110,6 +117,7 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
     if after.volume_mode() != before.volume_mode() {
         errors.push(FieldError::invalid_named("volumeMode", &after.volume_mode().into(), "field is immutable"));
     }
+
     // An attributes class that is in effect can be replaced but not removed.
     let attributes = after.volume_attributes_class_name();
     let in_effect = old.status().current_volume_attributes_class_name().is_some();
@@ -132,12 +140,14 @@ fn validate_status(claim: &PersistentVolumeClaim, errors: &mut Errors) {
     if claim.spec().access_modes().is_empty() {
         errors.push(FieldError::required("Spec.accessModes", ""));
     }
+
     let path = Path::STATUS;
     let status = claim.status();
     let capacity = path.child(PersistentVolumeClaimStatus::CAPACITY);
     for (name, size) in status.capacity().iter() {
         validate_non_negative(size, capacity.key(name), errors);
     }
+
     let health = path.child(PersistentVolumeClaimStatus::HEALTH_STATUS);
     volume_health::validate_conditions(status.health_status().health_conditions(), &health, errors);
     let states = path.child(PersistentVolumeClaimStatus::ALLOCATED_RESOURCE_STATUSES);
@@ -147,6 +157,7 @@ fn validate_status(claim: &PersistentVolumeClaim, errors: &mut Errors) {
             errors.push(FieldError::not_supported(states, &name.into(), &RESIZE_STATES));
         }
     }
+
     let allocated = path.child(PersistentVolumeClaimStatus::ALLOCATED_RESOURCES);
     for (name, size) in status.allocated_resources().iter() {
         if validate_resource_key(name, allocated, errors) {
@@ -170,6 +181,7 @@ fn validate_resource_key(name: &str, path: Path, errors: &mut Errors) -> bool {
     if messages.is_empty() && !valid {
         errors.push(FieldError::not_supported(path, &name.into(), &["storage"]));
     }
+
     invalid_each(path, name, messages, errors);
     valid
 }

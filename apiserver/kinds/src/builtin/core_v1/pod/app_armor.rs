@@ -52,6 +52,7 @@ fn annotated_containers(pod: &Pod) -> Vec<AnnotatedContainer> {
     if !any || spec.os().name() == "windows" {
         return Vec::new();
     }
+
     let pod_profile = spec.security_context().app_armor_profile();
     let mut all = Vec::new();
     for (list, index, container) in all_containers(spec) {
@@ -59,6 +60,7 @@ fn annotated_containers(pod: &Pod) -> Vec<AnnotatedContainer> {
         let Some(given) = pod.metadata().annotations().get(&annotation) else {
             continue;
         };
+
         let profile = app_armor_profile(given);
         let has_field = container.security_context().app_armor_profile().is_object();
         if !has_field && profile.as_ref() != Some(&**pod_profile) {
@@ -82,9 +84,11 @@ mod tests {
             let spec = json!({"containers": containers, "securityContext": context, "os": {"name": os}});
             json!({"metadata": {"annotations": annotations}, "spec": spec})
         };
+
         let unconfined = json!({"type": "Unconfined"});
         let local = json!({"type": "Localhost", "localhostProfile": "a"});
         let none = Value::Null;
+
         for (annotation, pod_profile, container_profile, os, field, warned) in [
             ("unconfined", &none, &none, "linux", &unconfined, true),
             ("localhost/a", &unconfined, &none, "linux", &local, true),
@@ -102,6 +106,7 @@ mod tests {
                 warned,
                 "{annotation} {pod_profile} {container_profile} {os}"
             );
+
             copy_annotations_to_fields(Pod::of_mut(&mut pod));
             let actual = &pod["spec"]["containers"][0]["securityContext"]["appArmorProfile"];
             assert_eq!(actual, field, "{annotation} {pod_profile} {container_profile} {os}");

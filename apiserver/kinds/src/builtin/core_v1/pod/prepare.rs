@@ -23,10 +23,12 @@ pub fn create(pod: &mut Pod, context: &Context) {
     if features.enabled(Gate::PodLevelResourcesFixDefaulting) {
         resources::complete_pod_level(pod.spec_mut().or_insert());
     }
+
     let mut status = object!(PodStatus {
         PHASE: "Pending",
         QOS_CLASS: resources::reported_qos_class(pod, features)
     });
+
     if !pod.spec().scheduling_gates().is_empty() {
         status[PodStatus::CONDITIONS] = json!([object!(PodCondition {
             TYPE: "PodScheduled",
@@ -37,6 +39,7 @@ pub fn create(pod: &mut Pod, context: &Context) {
             LAST_TRANSITION_TIME: context.now,
         })]);
     }
+
     pod.status_mut().set(status);
     merge_match_label_keys(pod, features);
     app_armor::copy_annotations_to_fields(pod);
@@ -78,11 +81,13 @@ fn keep_observed_generations(status: &mut PodStatus, old: &PodStatus) {
     if old.observed_generation() != 0 {
         status.observed_generation_mut().set_default(old.observed_generation());
     }
+
     if status.conditions().iter().all(|condition| condition.observed_generation() != 0)
         || old.conditions().iter().all(|condition| condition.observed_generation() == 0)
     {
         return;
     }
+
     // Conditions of the same type are paired in their order.
     let mut previous: HashMap<&str, Vec<i64>> = HashMap::new();
     for condition in old.conditions().iter().rev() {
@@ -91,6 +96,7 @@ fn keep_observed_generations(status: &mut PodStatus, old: &PodStatus) {
             .or_default()
             .push(condition.observed_generation());
     }
+
     for condition in status.conditions_mut().items() {
         if let Some(generation) = previous.get_mut(condition.r#type()).and_then(Vec::pop)
             && generation != 0
@@ -118,20 +124,24 @@ fn drop_non_resize_updates(new: &mut Pod, old: &Pod, features: Features) {
     {
         return;
     }
+
     let requested = new.spec().to_value();
     restore_from_old(new, old);
     let Some(spec) = new.spec_mut().existing() else { return };
+
     for list in LISTS {
         let names = |spec| container_list(spec, list).iter().map(Container::name);
         if !names(PodSpec::of(&requested)).eq(names(old.spec())) {
             spec.set_member(list, requested[list].clone());
         }
+
         for (container, requested) in container_list_mut(spec, list).zip(container_list(PodSpec::of(&requested), list))
         {
             container.resources_mut().copy_from(requested);
             container.resize_policy_mut().copy_from(requested);
         }
     }
+
     if features.enabled(Gate::InPlacePodLevelResourcesVerticalScaling) {
         spec.resources_mut().copy_from(&requested);
     }
@@ -153,6 +163,7 @@ fn merge_match_label_keys(pod: &mut Pod, features: Features) {
             add_requirements(PodAffinityTerm::of_mut(constraint), labels);
         }
     }
+
     let Some(affinity) = spec.affinity_mut().existing() else { return };
     for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
         let Some(rules) = affinity.get_mut(kind).map(PodAffinity::of_mut) else {
@@ -161,6 +172,7 @@ fn merge_match_label_keys(pod: &mut Pod, features: Features) {
         for term in rules.required_during_scheduling_ignored_during_execution_mut().items() {
             add_requirements(term, labels);
         }
+
         for weighted in rules.preferred_during_scheduling_ignored_during_execution_mut().items() {
             if let Some(term) = weighted.pod_affinity_term_mut().existing() {
                 add_requirements(term, labels);
@@ -178,6 +190,7 @@ fn add_requirements(term: &mut PodAffinityTerm, labels: Entries<&str>) {
             Some(object!(LabelSelectorRequirement { KEY: key, OPERATOR: operator, VALUES: [value] }))
         }));
     }
+
     // A nil selector matches nothing, with or without these keys.
     if let Some(selector) = term.label_selector_mut().existing() {
         added

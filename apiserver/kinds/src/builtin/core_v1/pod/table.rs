@@ -57,6 +57,7 @@ fn row(pod: &Pod, shows_failure: bool, now: i64) -> Vec<Value> {
             format!("{count} ({} ago)", kuorum_schema::time::human_duration(now - restarted_at))
         }
     };
+
     let ip = pod.status().pod_ips().first().map_or(pod.status().pod_ip(), PodIP::ip);
     vec![
         table::name(pod),
@@ -95,6 +96,7 @@ fn format_readiness_gates(pod: &Pod) -> Value {
     if gates.is_empty() {
         return "<none>".into();
     }
+
     // The first condition of each type counts.
     let statuses: HashMap<&str, &str> = pod
         .status()
@@ -157,14 +159,17 @@ impl PodSummary {
             restarts: 0,
             last_restart: None,
         };
+
         let gated = |c: &PodCondition| c.r#type() == "PodScheduled" && c.reason() == "SchedulingGated";
         if pod.status().conditions().iter().any(gated) {
             summary.reason = "SchedulingGated".to_owned();
         }
+
         let unfinished = summary.scan_init_containers(pod);
         if unfinished.is_none() || is_initialized(pod) {
             summary.scan_containers(pod, unfinished, shows_failure);
         }
+
         if pod.metadata().deletion_timestamp().is_some() {
             if pod.status().reason() == "NodeLost" {
                 summary.reason = "Unknown".to_owned();
@@ -181,6 +186,7 @@ impl PodSummary {
         let declared = pod.spec().init_containers();
         let sidecars = sidecars(pod);
         self.containers += declared.iter().filter(|c| c.restart_policy() == Some("Always")).count();
+
         for (i, status) in pod.status().init_container_statuses().iter().enumerate() {
             self.count_restarts(status);
             let terminated = status.state().terminated();
@@ -192,6 +198,7 @@ impl PodSummary {
                 self.ready += usize::from(status.ready());
                 continue;
             }
+
             self.reason = if terminated.is_object() {
                 format!("Init:{}", exit_reason(terminated))
             } else if !waiting.is_empty() && waiting != "PodInitializing" {
@@ -208,6 +215,7 @@ impl PodSummary {
         // From here on only the restarts of sidecars and main containers count.
         self.restarts = 0;
         self.last_restart = None;
+
         let sidecars = sidecars(pod);
         for status in pod
             .status()
@@ -219,12 +227,14 @@ impl PodSummary {
                 self.count_restarts(status);
             }
         }
+
         let mut any_running = false;
         let mut first_failure = None;
         for status in pod.status().container_statuses().iter().rev() {
             self.count_restarts(status);
             let terminated = status.state().terminated();
             let waiting = status.state().waiting().reason();
+
             if !waiting.is_empty() {
                 self.reason = waiting.to_owned();
             } else if terminated.is_object() {
@@ -237,6 +247,7 @@ impl PodSummary {
                 self.ready += 1;
             }
         }
+
         // The pod is not completed while any container is still running, or if one has failed.
         if self.reason == "Completed" {
             match first_failure {

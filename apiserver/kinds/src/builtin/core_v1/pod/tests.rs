@@ -19,6 +19,7 @@ fn running(container_resources: Value, pod_resources: Value) -> Value {
     if !pod_resources.is_null() {
         spec["resources"] = pod_resources;
     }
+
     let mut pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": spec, "status": {"phase": "Running"}});
     POD.apply_defaults(&mut pod);
     pod
@@ -61,6 +62,7 @@ fn container_user_and_resource_health_are_validated() {
         user,
         ["status.containerStatuses[0].user.linux.uid: Invalid value: -1: must be between 0 and 2147483647, inclusive"]
     );
+
     let health = |message: &str| {
         let resources = json!([{"resourceID": "r", "health": "Healthy", "message": message}]);
         status_errors(json!({"name": "c", "allocatedResourcesStatus": [{"name": "cpu", "resources": resources}]}))
@@ -86,6 +88,7 @@ fn status_update_leaves_a_stored_spec_shared() {
     let old = stored::parse(&text).unwrap();
     let mut new = old.clone();
     new["status"]["podIP"] = "10.0.0.1".into();
+
     let context = Context { subresource: "status", ..Context::default() };
     POD.prepare_update.unwrap()(&mut new, &old, &context);
     POD.apply_defaults(&mut new);
@@ -105,6 +108,7 @@ fn gated_status_fields_are_validated() {
     let mut old = running(json!({}), Value::Null);
     old["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
     old["spec"]["resourceClaims"] = json!([{"name": "c", "resourceClaimName": "claim"}]);
+
     let claim =
         |name: &str, key: &str, value: Value| json!([{"resourceClaimName": name, "containers": ["c"], key: value}]);
     let health =
@@ -112,6 +116,7 @@ fn gated_status_fields_are_validated() {
     let image = json!([{"name": "c", "volumeMounts": [{"name": "v", "volumeStatus": {"image": {}}}]}]);
     let claims = "nodeAllocatableResourceClaimStatuses";
     let cpu = json!([{"name": "cpu", "quantity": "1"}]);
+
     for (minor, field, value, expected) in [
         (36, claims, claim("claim", "resources", json!({"cpu": "1"})), ""),
         (36, claims, claim("claim", "resources", json!({"cpu": "-1"})), "resources[cpu]: Invalid value"),
@@ -140,6 +145,7 @@ fn a_resize_must_cover_node_allocatable_claims() {
             json!([{"resourceClaimName": "claim", "containers": ["a", "b", "c"], "overhead": overhead}]);
         pod
     };
+
     for (minor, enabled, cpu, expected) in [
         (36, true, "3", "cannot be resized"),
         (37, true, "3", ""),
@@ -158,6 +164,7 @@ fn only_memory_backed_volumes_are_resized() {
         pod["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {"medium": medium, "sizeLimit": size}}]);
         pod
     };
+
     for (enabled, new, old_medium, expected) in [
         (true, pod("Memory", "2Gi"), "Memory", ""),
         (true, pod("Memory", "0"), "Memory", "adding or removing sizeLimit"),

@@ -23,6 +23,7 @@ pub fn create(pod: &Pod, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let options = context.pod_options(None);
     template::validate_pod(pod, &options, &mut errors);
+
     let spec = pod.spec();
     if !spec.ephemeral_containers().is_empty() {
         errors.push(FieldError::forbidden("spec.ephemeralContainers", "cannot be set on create"));
@@ -31,6 +32,7 @@ pub fn create(pod: &Pod, context: &Context) -> Errors {
         errors
             .push(FieldError::forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared"));
     }
+
     template::annotations::validate_against_fields(pod.metadata(), spec, &Path::SPEC, &mut errors);
     template::validate_eviction_responders(spec, &options, &Path::SPEC, &mut errors);
     errors
@@ -66,12 +68,14 @@ fn validate_ephemeral_update(new: &Pod, old: &Pod, options: &Options, errors: &m
         *errors = FieldError::forbidden("[]", "static pods do not support ephemeral containers").into();
         return;
     }
+
     let after: HashMap<&str, &EphemeralContainer> = new
         .spec()
         .ephemeral_containers()
         .iter()
         .map(|container| (container.name(), container))
         .collect();
+
     for container in old.spec().ephemeral_containers() {
         let name = container.name();
         let detail = match after.get(name) {

@@ -42,6 +42,7 @@ fn keep_allocated(new: &mut Service, old: &Service) {
     if addresses && spec.cluster_ip().is_empty() {
         spec.cluster_ip_mut().copy_from(before);
     }
+
     if addresses && spec.cluster_ips().is_empty() {
         spec.cluster_ips_mut().copy_from(before);
     }
@@ -51,6 +52,7 @@ fn keep_allocated(new: &mut Service, old: &Service) {
     if !node_ports {
         return;
     }
+
     let used: HashSet<i64> = spec.ports().iter().map(ServicePort::node_port).collect();
     let previous: HashMap<&str, i64> = before.ports().iter().map(|port| (port.name(), port.node_port())).collect();
     for port in spec.ports_mut().items() {
@@ -85,11 +87,13 @@ pub fn normalize_cluster_ips(service: &mut Value, old: Option<&Value>) {
         }
         return;
     };
+
     let before = old.spec();
     let same_single = before.cluster_ip() == single;
     if same_single && spec.cluster_ips().is_empty() {
         spec.cluster_ips_mut().copy_from(before);
     }
+
     if !same_single && spec.cluster_ips() == before.cluster_ips() {
         spec.cluster_ips_mut().remove();
         if !single.is_empty() {
@@ -104,6 +108,7 @@ fn init_ip_families(service: &mut Service, old: Option<&Service>, cluster: &[&st
     if !needs_cluster_ip(service) || old.is_some_and(|old| is_unchanged_prefer_dual_stack(service, old)) {
         return errors;
     }
+
     // A headless Service without a selector has manually managed endpoints, which may use any family.
     let headless_selectorless = service.spec().cluster_ip() == "None" && service.spec().selector().is_empty();
     let spec = service.spec_mut().or_insert();
@@ -115,26 +120,31 @@ fn init_ip_families(service: &mut Service, old: Option<&Service>, cluster: &[&st
         };
         spec.ip_family_policy_mut().set(policy);
     }
+
     addresses::validate_cluster_ips(spec, old, features, &mut errors);
     if !errors.is_empty() {
         return errors;
     }
+
     let policy = spec.ip_family_policy().unwrap_or_default().to_owned();
     let single = policy == "SingleStack";
     if let Some(old) = old {
         release_secondary(spec, old.spec(), &policy, &mut errors);
     }
+
     for (list, noun) in [(spec.cluster_ips(), "cluster IPs"), (spec.ip_families(), "IP families")] {
         if single && list.len() == 2 {
             let detail = format!("must be 'RequireDualStack' or 'PreferDualStack' when multiple {noun} are specified");
             errors.push(FieldError::invalid(POLICY, &policy.as_str().into(), &detail));
         }
     }
+
     let mut families: Vec<&str> = spec.ip_families().iter().collect();
     for (i, ip) in spec.cluster_ips().iter().enumerate().skip(families.len()) {
         if ip == "None" {
             break;
         }
+
         let family = addresses::family(ip);
         if cluster.contains(&family) {
             families.push(family);
@@ -143,30 +153,36 @@ fn init_ip_families(service: &mut Service, old: Option<&Service>, cluster: &[&st
             errors.push(FieldError::invalid(format!("spec.clusterIPs[{i}]"), spec.cluster_ips().raw(), &detail));
         }
     }
+
     if !errors.is_empty() {
         return errors;
     }
+
     if !headless_selectorless {
         if policy == "RequireDualStack" && cluster.len() < 2 {
             let detail = "this cluster is not configured for dual-stack services";
             errors.push(FieldError::invalid(POLICY, &policy.as_str().into(), detail));
         }
+
         for (i, family) in families.iter().enumerate() {
             if !cluster.contains(family) {
                 let path = format!("spec.ipFamilies[{i}]");
                 errors.push(FieldError::invalid(path, &(*family).into(), "not configured on this cluster"));
             }
         }
+
         if !errors.is_empty() {
             return errors;
         }
     }
+
     if families.is_empty() {
         families.extend(cluster.first().copied());
     }
     if !single && families.len() == 1 && (headless_selectorless || cluster.len() == 2) {
         families.push(if families[0] == "IPv4" { "IPv6" } else { "IPv4" });
     }
+
     let families = Value::from(families);
     spec.ip_families_mut().set(families);
     errors
@@ -278,10 +294,12 @@ mod tests {
         single["ipFamilyPolicy"] = "SingleStack".into();
         let spec = resolved(single, Some(dual.clone()), BOTH).unwrap();
         assert_eq!((&spec["clusterIPs"], &spec["ipFamilies"]), (&json!(["10.0.0.9"]), &json!(["IPv4"])));
+
         let mut fewer = dual.clone();
         fewer["ipFamilies"] = json!(["IPv4"]);
         let rejected = resolved(fewer, Some(dual.clone()), BOTH).unwrap_err();
         assert!(rejected.ends_with("must be 'SingleStack' to release the secondary IP family"), "{rejected}");
+
         // Omitted fields keep their old values.
         let spec = resolved(json!({}), Some(dual.clone()), BOTH).unwrap();
         assert_eq!(spec["clusterIPs"], dual["clusterIPs"]);
@@ -295,6 +313,7 @@ mod tests {
             "ipFamilyPolicy": "PreferDualStack",
         });
         assert_eq!(resolved(old.clone(), Some(old.clone()), BOTH).unwrap(), old);
+
         let mut more = old.clone();
         more["ipFamilyPolicy"] = "RequireDualStack".into();
         assert_eq!(families(&resolved(more, Some(old), BOTH).unwrap()).1, ["IPv4", "IPv6"]);
@@ -305,6 +324,7 @@ mod tests {
         let old = json!({"type": "NodePort", "ports": [
             {"name": "a", "port": 80, "nodePort": 30001}, {"name": "b", "port": 81, "nodePort": 30002},
         ]});
+
         let new = json!({"type": "NodePort", "ports": [
             {"name": "b", "port": 82}, {"name": "c", "port": 80}, {"name": "a", "port": 80, "nodePort": 30002},
         ]});

@@ -44,12 +44,14 @@ pub fn update(new: &Service, old: &Service, context: &Context) -> Errors {
         validate_load_balancer_status(new, old, context.features, &mut errors);
         return errors;
     }
+
     addresses::validate_upgrade_downgrade(new.spec(), old.spec(), &mut errors);
     let is_load_balancer = |service: &Service| service.spec().r#type() == "LoadBalancer";
     let class = new.spec().load_balancer_class();
     if is_load_balancer(new) && is_load_balancer(old) && class != old.spec().load_balancer_class() {
         errors.push(FieldError::invalid_named("spec.loadBalancerClass", &class.into(), "may not change once set"));
     }
+
     validate_load_balancer_class(new.spec(), &mut errors);
     if needs_health_check_port(old)
         && needs_health_check_port(new)
@@ -57,6 +59,7 @@ pub fn update(new: &Service, old: &Service, context: &Context) -> Errors {
     {
         errors.push(FieldError::forbidden("spec.healthCheckNodePort", "field is immutable"));
     }
+
     validate(new, Some(old), context.features, &mut errors);
     errors
 }
@@ -72,16 +75,19 @@ fn validate(service: &Service, old: Option<&Service>, features: Features, errors
     if spec.ports().is_empty() && !is_headless(service) && kind != "ExternalName" {
         errors.push(FieldError::required(Path::SPEC.child(ServiceSpec::PORTS), ""));
     }
+
     validate_type_specific_fields(service, kind, errors);
     validate_ports(spec.ports(), errors);
     metadata::validate_labels(spec.selector().raw(), &Path::SPEC.child(ServiceSpec::SELECTOR), errors);
     validate_session_affinity(spec, errors);
     addresses::validate_cluster_ips(spec, old, features, errors);
+
     let old_ips: HashSet<&str> = old.into_iter().flat_map(|old| old.spec().external_ips()).collect();
     for (i, ip) in spec.external_ips().iter().enumerate() {
         let path = Path::SPEC.child(ServiceSpec::EXTERNAL_IPS);
         validate_external_ip(ip, old_ips.contains(ip), path.index(i), features, errors);
     }
+
     required_one_of(spec, ServiceSpec::TYPE, &TYPES, &Path::SPEC, errors);
     validate_port_conflicts(spec, kind, errors);
     validate_source_ranges(service, old, features, errors);
@@ -91,6 +97,7 @@ fn validate(service: &Service, old: Option<&Service>, features: Features, errors
             LOAD_BALANCER_ONLY,
         ));
     }
+
     validate_load_balancer_class(spec, errors);
     validate_traffic_policies(service, errors);
 }
@@ -114,6 +121,7 @@ fn validate_type_specific_fields(service: &Service, kind: &str, errors: &mut Err
                 errors.push(FieldError::forbidden(Path::SPEC.child(key), "may not be set for ExternalName services"));
             }
         }
+
         let name = spec.external_name();
         let name = name.strip_suffix('.').unwrap_or(name);
         if name.is_empty() {
@@ -127,6 +135,7 @@ fn validate_type_specific_fields(service: &Service, kind: &str, errors: &mut Err
             );
         }
     }
+
     if matches!(kind, "LoadBalancer" | "NodePort") && is_headless(service) {
         let detail = format!("may not be set to 'None' for {kind} services");
         errors.push(FieldError::invalid(Path::SPEC.child(ServiceSpec::CLUSTER_IPS).index(0), &"None".into(), &detail));
@@ -150,6 +159,7 @@ fn validate_ports(list: Items<&ServicePort>, errors: &mut Errors) {
                 errors.push(FieldError::duplicate(path.child(ServicePort::NAME), &name.into()));
             }
         }
+
         validate_port(&entry.port().into(), path.child(ServicePort::PORT), errors);
         required_one_of(entry, ServicePort::PROTOCOL, &["SCTP", "TCP", "UDP"], &path, errors);
         validate_port_or_name(entry.target_port(), path.child(ServicePort::TARGET_PORT), errors);
@@ -168,6 +178,7 @@ fn validate_session_affinity(spec: &ServiceSpec, errors: &mut Errors) {
     required_one_of(spec, ServiceSpec::SESSION_AFFINITY, &["ClientIP", "None"], &Path::SPEC, errors);
     let config = spec.session_affinity_config();
     let path = Path::SPEC.child(ServiceSpec::SESSION_AFFINITY_CONFIG);
+
     match spec.session_affinity() {
         "ClientIP" => {
             let seconds = config.client_ip().timeout_seconds().unwrap_or(0);
@@ -204,6 +215,7 @@ pub fn validate_endpoint_ip(text: &str, path: Path, errors: &mut Errors) {
         errors.push(FieldError::invalid(path, &text.into(), "must be a valid IP address"));
         return;
     };
+
     let detail = match () {
         () if ip.is_unspecified() => format!("may not be unspecified ({text})"),
         () if ip.is_loopback() => "may not be in the loopback range (127.0.0.0/8, ::1/128)".to_owned(),
@@ -229,12 +241,14 @@ fn validate_port_conflicts(spec: &ServiceSpec, kind: &str, errors: &mut Errors) 
             errors.push(FieldError::forbidden(path.child(ServicePort::NODE_PORT), detail));
         }
     }
+
     let mut seen: HashSet<(i64, &str)> = HashSet::new();
     for (i, entry) in list.iter().enumerate().filter(|(_, entry)| entry.node_port() != 0) {
         if !seen.insert((entry.node_port(), entry.protocol())) {
             errors.push(FieldError::duplicate(path.index(i).child(ServicePort::NODE_PORT), &entry.node_port().into()));
         }
     }
+
     seen.clear();
     for (i, entry) in list.iter().enumerate() {
         if !seen.insert((entry.port(), entry.protocol())) {
@@ -255,6 +269,7 @@ fn validate_source_ranges(service: &Service, old: Option<&Service>, features: Fe
         if !is_load_balancer {
             errors.push(FieldError::forbidden(path, LOAD_BALANCER_ONLY));
         }
+
         let before = old.into_iter().flat_map(|old| old.spec().load_balancer_source_ranges());
         let old_ranges: HashSet<&str> = before.map(str::trim).collect();
         for (i, range) in ranges.iter().map(str::trim).enumerate() {
@@ -264,14 +279,17 @@ fn validate_source_ranges(service: &Service, old: Option<&Service>, features: Fe
         }
         return;
     }
+
     let Some(value) = service.metadata().annotations().get(SOURCE_RANGES) else {
         return;
     };
+
     let annotations = Path::new("metadata.annotations");
     let path = annotations.key(SOURCE_RANGES);
     if !is_load_balancer {
         errors.push(FieldError::forbidden(path, LOAD_BALANCER_ONLY));
     }
+
     let text = value.trim();
     if !text.is_empty() && old.and_then(|old| old.metadata().annotations().get(SOURCE_RANGES)) != Some(value) {
         for range in text.split(',').map(str::trim) {
@@ -305,6 +323,7 @@ fn validate_traffic_policies(service: &Service, errors: &mut Errors) {
             detail,
         ));
     }
+
     let path = Path::SPEC.child(ServiceSpec::HEALTH_CHECK_NODE_PORT);
     match (needs_health_check_port(service), spec.health_check_node_port()) {
         (false, 0) => {}
@@ -315,6 +334,7 @@ fn validate_traffic_policies(service: &Service, errors: &mut Errors) {
         (true, 0) => errors.push(FieldError::required(path, "")),
         (true, check) => validate_port(&check.into(), path, errors),
     }
+
     optional_one_of(spec, ServiceSpec::INTERNAL_TRAFFIC_POLICY, &["Cluster", "Local"], &Path::SPEC, errors);
     let distributions = ["PreferClose", "PreferSameZone", "PreferSameNode"];
     if let Some(other) = spec.traffic_distribution().filter(|value| !distributions.contains(value)) {
@@ -330,6 +350,7 @@ fn validate_load_balancer_status(service: &Service, old: &Service, features: Fea
         errors.push(FieldError::forbidden(path, "may only be used when `spec.type` is 'LoadBalancer'"));
         return;
     }
+
     let old_ips: HashSet<&str> = old
         .status()
         .load_balancer()
@@ -337,10 +358,12 @@ fn validate_load_balancer_status(service: &Service, old: &Service, features: Fea
         .iter()
         .map(LoadBalancerIngress::ip)
         .collect();
+
     for (i, ingress) in ingresses.iter().enumerate() {
         let path = path.index(i);
         let ip = ingress.ip();
         validate_ingress_ip(ip, &old_ips, &path, features, errors);
+
         match (ip, ingress.ip_mode()) {
             ("", None) => {}
             ("", _) => {
@@ -392,6 +415,7 @@ fn validate_ingress_hostname(name: &str, path: &Path, errors: &mut Errors) {
     if name.is_empty() {
         return;
     }
+
     invalid_each(path.child(LoadBalancerIngress::HOSTNAME), name, names::validate_dns1123_subdomain(name), errors);
     if names::ip::parse_ip_sloppy(name).is_some() {
         let detail = "must be a DNS name, not an IP address";

@@ -35,6 +35,7 @@ pub fn validate_persistent_iscsi(source: &ISCSIVolumeSource, volume: &str, path:
         let portal = source.target_portal().into();
         errors.push(FieldError::invalid(path.child("targetportal"), &portal, INITIATOR_TOO_LONG));
     }
+
     validate_iscsi_target(source, WRONG_KIND, path, errors);
     if source.secret_ref().is_object() && source.secret_ref().name().is_empty() {
         errors.push(FieldError::required(path.child("secretRef.name"), ""));
@@ -52,6 +53,7 @@ fn validate_iscsi_target(source: &ISCSIVolumeSource, wrong_kind: &str, path: &Pa
     } else {
         validate_iscsi_name(iqn, wrong_kind, path.child(ISCSIVolumeSource::IQN), errors);
     }
+
     let lun = source.lun();
     if !(0..=255).contains(&lun) {
         errors.push(FieldError::invalid(
@@ -60,6 +62,7 @@ fn validate_iscsi_target(source: &ISCSIVolumeSource, wrong_kind: &str, path: &Pa
             "must be between 0 and 255, inclusive",
         ));
     }
+
     if (source.chap_auth_discovery() || source.chap_auth_session()) && !source.secret_ref().is_object() {
         errors.push(FieldError::required(path.child(ISCSIVolumeSource::SECRET_REF), ""));
     }
@@ -119,6 +122,7 @@ pub fn validate_flocker(source: &FlockerVolumeSource, path: &Path, errors: &mut 
         let detail = "datasetName and datasetUUID can not be specified simultaneously";
         errors.push(FieldError::invalid(path, &"resource".into(), detail));
     }
+
     if name.contains('/') {
         errors.push(FieldError::invalid(
             path.child(FlockerVolumeSource::DATASET_NAME),
@@ -165,6 +169,7 @@ pub fn validate_fibre_channel(source: &FCVolumeSource, path: &Path, errors: &mut
         }
         _ => {}
     }
+
     if targets {
         match source.lun() {
             None => errors.push(FieldError::required(
@@ -203,6 +208,7 @@ pub fn validate_azure_disk(source: &AzureDiskVolumeSource, path: &Path, errors: 
     optional_one_of(source, AzureDiskVolumeSource::CACHING_MODE, &["None", "ReadOnly", "ReadWrite"], path, errors);
     let supported = ["Dedicated", "Managed", "Shared"];
     optional_one_of(source, AzureDiskVolumeSource::KIND, &supported, path, errors);
+
     let uri = source.disk_uri();
     let managed = source.kind() == Some("Managed");
     if managed && !uri.starts_with("/subscriptions/") {

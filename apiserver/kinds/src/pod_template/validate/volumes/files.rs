@@ -68,6 +68,7 @@ fn validate_key_to_path(item: &KeyToPath, path: &Path, errors: &mut Errors) {
     if file_path.is_empty() {
         errors.push(FieldError::required(path.child(KeyToPath::PATH), ""));
     }
+
     validate_local_file_path(file_path, path.child(KeyToPath::PATH), errors);
     validate_file_mode(item.mode(), path.child(KeyToPath::MODE), errors);
     validate_owner(item.user(), path.child(KeyToPath::USER), errors);
@@ -89,9 +90,11 @@ fn validate_downward_api_file(item: &DownwardAPIVolumeFile, path: &Path, errors:
     if file_path.is_empty() {
         errors.push(FieldError::required(path.child(DownwardAPIVolumeFile::PATH), ""));
     }
+
     validate_local_file_path(file_path, path.child(DownwardAPIVolumeFile::PATH), errors);
     let field = item.field_ref();
     let resource = item.resource_field_ref();
+
     if field.is_object() {
         env::validate_field_ref(field, &DOWNWARD_FIELDS, &path.child(DownwardAPIVolumeFile::FIELD_REF), errors);
         if resource.is_object() {
@@ -108,6 +111,7 @@ fn validate_downward_api_file(item: &DownwardAPIVolumeFile, path: &Path, errors:
     } else {
         errors.push(FieldError::required(path, "one of fieldRef and resourceFieldRef is required"));
     }
+
     validate_file_mode(item.mode(), path.child(DownwardAPIVolumeFile::MODE), errors);
     validate_owner(item.user(), path.child(DownwardAPIVolumeFile::USER), errors);
 }
@@ -128,6 +132,7 @@ pub fn validate_projected(source: &ProjectedVolumeSource, any_token_path: bool, 
     validate_owner(source.default_user(), path.child(ProjectedVolumeSource::DEFAULT_USER), errors);
     let mut paths: HashSet<&str> = HashSet::new();
     let list = path.child(ProjectedVolumeSource::SOURCES);
+
     for (i, part) in source.sources().iter().enumerate() {
         let field_path = list.index(i);
         let mut count = 0;
@@ -142,6 +147,7 @@ pub fn validate_projected(source: &ProjectedVolumeSource, any_token_path: bool, 
             if !part[kind].is_object() {
                 continue;
             }
+
             count += 1;
             let projection_path = field_path.child(kind);
             match kind {
@@ -176,6 +182,7 @@ pub fn validate_projected(source: &ProjectedVolumeSource, any_token_path: bool, 
                 }
             }
         }
+
         if count > 1 {
             errors.push(FieldError::forbidden(field_path, "may not specify more than 1 volume type per source"));
         }
@@ -209,10 +216,12 @@ fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &Path, err
                     "must be a valid object name",
                 ));
             }
+
             for msg in signers::validate_trust_bundle_name(name) {
                 let detail = format!("not a valid clustertrustbundlename: {msg}");
                 errors.push(FieldError::invalid(path.child(ClusterTrustBundleProjection::NAME), &name.into(), &detail));
             }
+
             if selector.is_object() {
                 let rendered = internal::render("LabelSelector", selector);
                 let detail = "labelSelector must be unset if name is specified";
@@ -230,6 +239,7 @@ fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &Path, err
                     "must be a valid signer name",
                 ));
             }
+
             signers::validate_signer_name(signer, path.child(ClusterTrustBundleProjection::SIGNER_NAME), errors);
             if selector.is_object() {
                 label_selector::validate(selector, &path.child(ClusterTrustBundleProjection::LABEL_SELECTOR), errors);
@@ -239,6 +249,7 @@ fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &Path, err
             errors.push(FieldError::required(path, "either name or signerName must be specified"));
         }
     }
+
     required(source, ClusterTrustBundleProjection::PATH, path, errors);
     validate_owner(source.user(), path.child(ClusterTrustBundleProjection::USER), errors);
     validate_local_file_path(source.path(), path.child(ClusterTrustBundleProjection::PATH), errors);
@@ -254,6 +265,7 @@ fn validate_certificate(source: &PodCertificateProjection, path: &Path, errors: 
     );
     validate_owner(source.user(), path.child(PodCertificateProjection::USER), errors);
     one_of(source, PodCertificateProjection::KEY_TYPE, &KEY_TYPES, path, errors);
+
     let longest = signers::longest_expiration_seconds(source.signer_name());
     let (seconds, bound) = match source.max_expiration_seconds() {
         Some(seconds) if seconds < CERTIFICATE_SECONDS_MIN => (seconds, format!(">= {CERTIFICATE_SECONDS_MIN}")),
@@ -285,6 +297,7 @@ fn validate_certificate_files<'a>(
         validate_local_file_path(file_path, path.child(key), errors);
         reserve_path(file_path, file_path, paths, projected, errors);
     }
+
     if files.iter().all(|(_, file_path)| file_path.is_empty()) {
         let detail = "specify at least one of credentialBundlePath, keyPath, and certificateChainPath";
         errors.push(FieldError::required(path, detail));
@@ -322,6 +335,7 @@ fn validate_token(
             "may not specify a duration larger than 2^32 seconds",
         ));
     }
+
     if source.path().is_empty() {
         errors.push(FieldError::required(projected.child(ServiceAccountTokenProjection::PATH), ""));
     } else if !any_path {

@@ -25,11 +25,13 @@ pub fn validate_status(pod: &Pod, features: Features, errors: &mut Errors) {
     if claims.is_empty() {
         return;
     }
+
     let named = pod
         .spec()
         .resource_claims()
         .iter()
         .filter_map(|claim| claim.resource_claim_name());
+
     let generated = pod
         .status()
         .resource_claim_statuses()
@@ -37,6 +39,7 @@ pub fn validate_status(pod: &Pod, features: Features, errors: &mut Errors) {
         .filter_map(|claim| claim.resource_claim_name());
     let known: HashSet<&str> = named.chain(generated).collect();
     let list = Path::STATUS.child(PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES);
+
     for (i, claim) in claims.iter().enumerate() {
         let name = claim.resource_claim_name();
         let path = list.index(i);
@@ -48,9 +51,11 @@ pub fn validate_status(pod: &Pod, features: Features, errors: &mut Errors) {
             }
             errors.push(FieldError::required(name_path, "must not be empty"));
         }
+
         if !known.contains(name) {
             errors.push(FieldError::invalid(name_path, &name.into(), "no mapping found in pod reference"));
         }
+
         if features.has(Change::ITEMIZED_NODE_ALLOCATABLE_CLAIMS) {
             validate_items(claim, &path, errors);
         } else {
@@ -77,6 +82,7 @@ fn validate_resources(claim: &Claim, path: &Path, errors: &mut Errors) {
     if claim.resources().is_empty() {
         errors.push(FieldError::required(path, "must not be empty"));
     }
+
     for (name, size) in claim.resources().iter() {
         if name.contains('/') && !name.contains("kubernetes.io/") {
             errors.push(FieldError::invalid_named(path.key(name), &name.into(), NOT_ALLOCATABLE));
@@ -92,6 +98,7 @@ fn validate_items(claim: &Claim, path: &Path, errors: &mut Errors) {
         validate_name(mapping.name(), path.child(Mapping::NAME), errors);
         validate_size(mapping.quantity(), path.child(Mapping::QUANTITY), errors);
     }
+
     let list = path.child(Claim::OVERHEAD);
     for (i, overhead) in claim.overhead().iter().enumerate() {
         let path = list.index(i);
@@ -134,6 +141,7 @@ pub fn validate_pod_level_resize(pod: &Pod, features: Features, errors: &mut Err
     {
         return;
     }
+
     if let Some(detail) = uncovered_total(pod).or_else(|| uncovered_container(pod)) {
         let rendered = internal::render("ResourceRequirements", pod.spec().resources());
         errors.push(FieldError::invalid_rendered(Path::SPEC.child(PodSpec::RESOURCES), &rendered, &detail));
@@ -143,6 +151,7 @@ pub fn validate_pod_level_resize(pod: &Pod, features: Features, errors: &mut Err
 fn uncovered_total(pod: &Pod) -> Option<String> {
     let resources = pod.spec().resources();
     let requests = resources.requests().iter().filter(|(name, _)| is_pod_level(name));
+
     // Other limits may be overcommitted.
     let limits = resources.limits().iter().filter(|(name, _)| name.starts_with("hugepages-"));
     let (which, name) = first_exceeded(requests, &total(pod, ResourceRequirements::REQUESTS))
@@ -188,6 +197,7 @@ fn uncovered_container(pod: &Pod) -> Option<String> {
                 .get(resource)
                 .is_some_and(|limit| amount(Some(limit)) + share > pod_limit)
         })?;
+
         let name = container.name();
         Some(format!(
             "pod level limit for {resource} is insufficient to cover the limit and DRA overhead for container {name}"

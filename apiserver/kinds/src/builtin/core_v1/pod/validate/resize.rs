@@ -26,6 +26,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     if let Some(pods) = unresizable_kind(new, old, options) {
         return errors.push(FieldError::forbidden("[]", &format!("{pods} cannot be resized")));
     }
+
     template::validate_pod(new, options, errors);
     let path = Path::SPEC;
     if reported_qos_class(old, options.features) != qos_class(new, options.features) {
@@ -33,9 +34,11 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
         let detail = "Pod QOS Class may not change as a result of resizing";
         errors.push(FieldError::invalid_named(path, &rendered, detail));
     }
+
     if !is_supported(old) {
         errors.push(FieldError::forbidden(path, "Pod running on node without support for resize"));
     }
+
     let after = new.spec();
     let before = old.spec();
     let mut rest = after.to_value();
@@ -49,15 +52,18 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             node_allocatable::validate_pod_level_resize(new, options.features, errors);
         }
     }
+
     node_allocatable::validate_resizable(old, options.features, errors);
     if !validate_container_order(after, before, &path, errors) {
         return;
     }
+
     let is_resizable = |list: Name, container: &Container| {
         list == PodSpec::CONTAINERS
             || container.restart_policy() == Some("Always")
             || options.features.enabled(Gate::InPlacePodVerticalScalingInitContainers)
     };
+
     for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS] {
         let field_path = path.child(list);
         for (i, (container, old)) in container_list(after, list).iter().zip(container_list(before, list)).enumerate() {
@@ -70,21 +76,25 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             }
         }
     }
+
     for (container, old) in after.containers().iter().zip(before.containers()) {
         if changes_more_than_sizes(container, old, options) {
             errors.push(FieldError::forbidden(path, MUTABLE));
         }
     }
+
     let field_path = path.child(PodSpec::INIT_CONTAINERS);
     for (i, (container, old)) in after.init_containers().iter().zip(before.init_containers()).enumerate() {
         if !is_resizable(PodSpec::INIT_CONTAINERS, container) && !equal(container, old) {
             errors.push(FieldError::forbidden(path, "resources for non-sidecar init containers are immutable"));
             continue;
         }
+
         if changes_more_than_sizes(container, old, options) {
             let detail = "only cpu and memory resources for init or sidecar containers are mutable";
             errors.push(FieldError::forbidden(field_path.index(i), detail));
         }
+
         if container.restart_policy() != Some("Always") && !equal(container, old) {
             let restarts = |policy: &&ContainerResizePolicy| policy.restart_policy() == "RestartContainer";
             for _ in container.resize_policy().iter().filter(restarts) {
@@ -93,6 +103,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             }
         }
     }
+
     if options.features.enabled(Gate::InPlacePodVerticalScalingMemoryBackedVolumes) {
         volume_resize::validate(after, before, errors);
         rest.volumes_mut().copy_from(before);
@@ -100,6 +111,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     if !errors.is_empty() {
         return;
     }
+
     rest.containers_mut().copy_from(before);
     rest.init_containers_mut().copy_from(before);
     if !equal(rest, before) {
@@ -123,11 +135,13 @@ fn validate_pod_level_resize(spec: &mut PodSpec, before: &PodSpec, path: &Path, 
     let new = spec.resources();
     let old = before.resources();
     let field_path = path.child(PodSpec::RESOURCES);
+
     if old.is_object() {
         if !new.is_object() {
             errors.push(FieldError::forbidden(field_path, "pod-level resources cannot be removed"));
             return;
         }
+
         for list in LISTS {
             if has_removed_resources(new, old, list) {
                 let detail = format!("pod-level resource {list} cannot be removed");
@@ -135,6 +149,7 @@ fn validate_pod_level_resize(spec: &mut PodSpec, before: &PodSpec, path: &Path, 
             }
         }
     }
+
     if !equal(ResourceRequirements::of(&restore_cpu_and_memory(new, old)), old) {
         errors.push(FieldError::forbidden(path, &format!("{MUTABLE} at pod-level")));
     }
@@ -153,6 +168,7 @@ fn validate_container_order(after: &PodSpec, before: &PodSpec, path: &Path, erro
             errors.push(FieldError::forbidden(field_path, &format!("{list} may not be added or removed on resize")));
             continue;
         }
+
         for (i, _) in new
             .iter()
             .zip(old)
@@ -189,6 +205,7 @@ fn changes_more_than_sizes(container: &Container, old: &Container, options: &Opt
             resources.set_member(list, Value::Null);
         }
     }
+
     if !options.features.has(Change::RESIZE_WITH_CLAIMS) {
         ResourceRequirements::of_mut(&mut resources).claims_mut().remove();
     }

@@ -53,6 +53,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     if !new.spec().is_shared_with(old.spec()) && new.spec().node_name() != old.spec().node_name() {
         errors.push(FieldError::forbidden("status.nodeName", "may not be changed directly"));
     }
+
     let nominated = status.nominated_node_name();
     if nominated != before.nominated_node_name() && !nominated.is_empty() {
         invalid_each(
@@ -66,6 +67,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             errors.push(FieldError::forbidden(Path::STATUS.child(PodStatus::NOMINATED_NODE_NAME), detail));
         }
     }
+
     validate_observed_generation(status.observed_generation(), &Path::STATUS, errors);
     if status.qos_class() != before.qos_class() {
         errors.push(FieldError::invalid_named(
@@ -74,9 +76,11 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             "field is immutable",
         ));
     }
+
     for (list, containers) in STATUSES {
         validate_state_transitions(status, before, list, containers, options, errors);
     }
+
     validate_claim_statuses(status, new.spec(), errors);
     validate_extended_claim_status(status.extended_resource_claim_status(), new.spec(), options.features, errors);
     node_allocatable::validate_status(new, options.features, errors);
@@ -87,14 +91,17 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     for (list, _) in STATUSES {
         validate_users(status, list, new.spec(), options.features, errors);
     }
+
     for (list, containers) in STATUSES {
         validate_allocated_resources(status, list, containers, new.spec(), errors);
     }
+
     if options.features.enabled(Gate::ImageVolumeWithDigest) {
         STATUSES
             .into_iter()
             .for_each(|(list, _)| validate_image_volumes(status, list, errors));
     }
+
     node_allocatable::validate_status_tags(status, before, options.features, errors);
     if !status.volume_health().is_empty() {
         declarative::validate_field(
@@ -115,6 +122,7 @@ fn validate_image_volumes(status: &PodStatus, list: Name, errors: &mut Errors) {
             let Some(image) = mount.volume_status().image().present() else {
                 continue;
             };
+
             // Upstream's path has the name of the type instead of `image`.
             let path = || format!("status.{list}[{i}].volumeMounts[{j}].volumeStatus.imageVolumeStatus.imageRef");
             if image.image_ref().is_empty() {
@@ -164,11 +172,13 @@ fn validate_state_transitions(
         options.allows_restart_rules()
             && (containers == PodSpec::CONTAINERS || options.features.has(Change::INIT_CONTAINER_RESTART_RULES))
     });
+
     for (i, old) in container_statuses(before, list).iter().enumerate() {
         let Some(terminated) = old.state().terminated().present() else {
             continue;
         };
         let Some(&count) = alive.get(old.name()) else { continue };
+
         let container = declared.get(old.name());
         let code = terminated.exit_code();
         let (may_restart, count) = if containers == PodSpec::EPHEMERAL_CONTAINERS {
@@ -179,6 +189,7 @@ fn validate_state_transitions(
             let is_sidecar = container.is_some_and(|container| container.restart_policy() == Some("Always"));
             (is_sidecar || policy_restarts(spec.restart_policy(), code), count)
         };
+
         if !may_restart {
             let detail = "may not be transitioned to non-terminated state";
             errors
@@ -238,18 +249,21 @@ fn validate_extended_claim_status(
     if !claim.is_object() {
         return;
     }
+
     let path = Path::STATUS.child(PodStatus::EXTENDED_RESOURCE_CLAIM_STATUS);
     let list = path.child(PodExtendedResourceClaimStatus::REQUEST_MAPPINGS);
     let mappings = claim.request_mappings();
     if mappings.is_empty() {
         errors.push(FieldError::required(list, "at least one request mapping is required"));
     }
+
     let mut seen = HashSet::new();
     let containers = containers_by_name(spec, &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS]);
     for (i, mapping) in mappings.iter().enumerate() {
         let field_path = list.index(i);
         let name = mapping.container_name();
         let resource = mapping.resource_name();
+
         match containers.get(name) {
             None => {
                 let detail = "must match the name of an entry in spec.initContainers.name or spec.containers.name";
@@ -269,6 +283,7 @@ fn validate_extended_claim_status(
             }
             Some(_) => {}
         }
+
         let request = mapping.request_name();
         invalid_each(
             path.child(ContainerExtendedResourceRequest::REQUEST_NAME),
@@ -276,6 +291,7 @@ fn validate_extended_claim_status(
             names::validate_dns1123_label(request),
             errors,
         );
+
         let request_key = features
             .has(Change::SEVERAL_EXTENDED_RESOURCE_REQUESTS)
             .then_some(("requestName", request));
@@ -288,6 +304,7 @@ fn validate_extended_claim_status(
             }
         }
     }
+
     let name = claim.resource_claim_name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child(PodExtendedResourceClaimStatus::RESOURCE_CLAIM_NAME), ""));
@@ -311,6 +328,7 @@ fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Erro
             .map(PodResourceClaim::name)
             .collect::<HashSet<_>>()
     });
+
     for (i, claim) in status.resource_claim_statuses().iter().enumerate() {
         let entry = path.index(i);
         let field_path = entry.child(PodResourceClaimStatus::NAME);
@@ -322,6 +340,7 @@ fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Erro
         if !seen.insert(name) {
             errors.push(FieldError::duplicate(field_path, &name.into()));
         }
+
         if let Some(claim_name) = claim.resource_claim_name() {
             invalid_each_named(
                 entry.child(PodResourceClaimStatus::RESOURCE_CLAIM_NAME),
@@ -339,6 +358,7 @@ fn validate_ips(status: &PodStatus, before: &PodStatus, key: Name, features: Fea
     if status[key] == before[key] {
         return;
     }
+
     let list = Items::<&PodIP>::of(&status[key]);
     let path = Path::STATUS.child(key);
     let is_new = |ip: &PodIP| Items::<&PodIP>::of(&before[key]).iter().all(|old| old.ip() != ip.ip());
@@ -370,6 +390,7 @@ fn validate_dual_stack(list: Items<&PodIP>, path: &Path, errors: &mut Errors) {
             }
         }
     }
+
     if list.len() > 2 || (families != [true, false] && families != [false, true]) {
         let rendered = internal::render_list("PodIP", list.raw());
         let detail = "may specify no more than one IP for each IP family";
@@ -386,6 +407,7 @@ fn validate_users(status: &PodStatus, list: Name, spec: &PodSpec, features: Feat
     } else {
         gid_max
     };
+
     for (i, container) in container_statuses(status, list).iter().enumerate() {
         let linux = container.user().linux();
         let field_path = path.index(i);
@@ -397,11 +419,13 @@ fn validate_users(status: &PodStatus, list: Name, spec: &PodSpec, features: Feat
             errors.push(FieldError::forbidden(field_path, "cannot be set for a windows pod"));
             continue;
         }
+
         for (key, id, max) in [("uid", linux.uid(), uid_max), ("gid", linux.gid(), gid_max)] {
             for msg in names::validate_in_range(id, 0, max) {
                 errors.push(FieldError::invalid(field_path.child(key), &id.into(), &msg));
             }
         }
+
         for (j, group) in linux.supplemental_groups().iter().enumerate() {
             for msg in names::validate_unix_id(group) {
                 errors.push(FieldError::invalid(
@@ -420,6 +444,7 @@ fn validate_allocated_resources(status: &PodStatus, list: Name, containers: Name
     let path = Path::STATUS.child(list);
     let containers = LazyCell::new(|| containers_by_name(spec, &[containers]));
     let mut claims: HashMap<&str, HashSet<String>> = HashMap::new();
+
     for (i, container_status) in container_statuses(status, list).iter().enumerate() {
         let reports = container_status.allocated_resources_status();
         let field_path = path.index(i);
@@ -430,6 +455,7 @@ fn validate_allocated_resources(status: &PodStatus, list: Name, containers: Name
             }
             continue;
         }
+
         for (j, report) in reports.iter().enumerate() {
             let field_path = field_path.index(j);
             let name = report.name();
@@ -437,11 +463,13 @@ fn validate_allocated_resources(status: &PodStatus, list: Name, containers: Name
                 let claims = claims.entry(container.name()).or_insert_with(|| claim_names(container));
                 validate_requested(name, container, claims, &field_path.child(ResourceStatus::NAME), errors);
             }
+
             let mut seen: HashSet<&str> = HashSet::new();
             for (k, resource) in report.resources().iter().enumerate() {
                 let resources_path = field_path.child(ResourceStatus::RESOURCES);
                 let field_path = resources_path.index(k);
                 one_of(resource, ResourceHealth::HEALTH, &["Healthy", "Unhealthy", "Unknown"], &field_path, errors);
+
                 match resource.message() {
                     Some("") => errors.push(FieldError::required(
                         field_path.child(ResourceHealth::MESSAGE),
@@ -455,6 +483,7 @@ fn validate_allocated_resources(status: &PodStatus, list: Name, containers: Name
                     }
                     _ => {}
                 }
+
                 let id = resource.resource_id();
                 if !seen.insert(id) {
                     errors.push(FieldError::duplicate(field_path.child(ResourceHealth::RESOURCE_ID), &id.into()));

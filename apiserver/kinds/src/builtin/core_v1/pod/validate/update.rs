@@ -34,14 +34,17 @@ pub fn validate_pod_update(new: &Pod, old: &Pod, options: &Options, errors: &mut
             return;
         }
     }
+
     if !validate_deadline_update(after, before, errors) {
         return;
     }
+
     validate_only_added_tolerations(after, before, options, &path, errors);
     validate_only_deleted_gates(after, before, &path, errors);
     if equal(after, before) {
         return;
     }
+
     let mut rest = after.to_value();
     let rest = PodSpec::of_mut(&mut rest);
     reset_mutable_fields(rest, before);
@@ -62,6 +65,7 @@ fn validate_container_updates(after: &PodSpec, before: &PodSpec, list: Name, pat
         errors.push(FieldError::forbidden(path, "pod updates may not add or remove containers"));
         return false;
     }
+
     for (i, container) in container_list(after, list).iter().enumerate() {
         let image = container.image();
         if image.is_empty() {
@@ -110,6 +114,7 @@ fn validate_only_added_tolerations<'a>(
     let without_seconds = |t: &'a Toleration| [t.key(), t.operator(), t.value(), t.effect()];
     let list = after.tolerations();
     let kept: HashSet<[&str; 4]> = list.iter().map(without_seconds).collect();
+
     if !before
         .tolerations()
         .iter()
@@ -145,6 +150,7 @@ fn reset_mutable_fields(spec: &mut PodSpec, before: &PodSpec) {
     for key in [PodSpec::ACTIVE_DEADLINE_SECONDS, PodSpec::SCHEDULING_GATES, PodSpec::TOLERATIONS] {
         spec[key] = before[key].clone();
     }
+
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         for (container, old) in container_list_mut(spec, list).zip(container_list(before, list)) {
             container.image_mut().copy_from(old);
@@ -158,6 +164,7 @@ fn reset_mutable_fields(spec: &mut PodSpec, before: &PodSpec) {
             }
         }
     }
+
     if before.termination_grace_period_seconds().is_some_and(|seconds| seconds < 0)
         && spec.termination_grace_period_seconds() == Some(1)
     {
@@ -180,15 +187,18 @@ fn validate_gated_update(spec: &mut PodSpec, before: &PodSpec, path: &Path, erro
             detail,
         ));
     }
+
     if !equal_field(spec, before, PodSpec::NODE_SELECTOR) {
         spec.node_selector_mut().copy_from(before);
     }
     if equal_field(spec.affinity(), before.affinity(), Affinity::NODE_AFFINITY) {
         return;
     }
+
     let after = spec.affinity().node_affinity();
     let old = before.affinity().node_affinity();
     validate_node_affinity_update(after, old, &path.child("affinity.nodeAffinity"), errors);
+
     let alone = spec.affinity().pod_affinity().is_null() && spec.affinity().pod_anti_affinity().is_null();
     if before.affinity().is_null() && alone {
         spec.affinity_mut().remove();
@@ -204,6 +214,7 @@ fn validate_node_affinity_update(after: &NodeAffinity, before: &NodeAffinity, pa
             .required_during_scheduling_ignored_during_execution()
             .node_selector_terms()
     });
+
     let required = path.child(REQUIRED);
     let path = required.child(NodeSelector::NODE_SELECTOR_TERMS);
     if !old.is_empty() && old.len() != new.len() {
@@ -215,6 +226,7 @@ fn validate_node_affinity_update(after: &NodeAffinity, before: &NodeAffinity, pa
         errors.push(FieldError::invalid_rendered(path, &rendered, detail));
         return;
     }
+
     for (i, (term, before)) in new.iter().zip(old).enumerate() {
         if !only_additions(term, before) {
             let detail = "only additions are allowed (no mutations or deletions)";

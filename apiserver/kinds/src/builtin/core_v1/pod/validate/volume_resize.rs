@@ -27,6 +27,7 @@ fn forbidden_change(new: &Volume, old: &Volume, path: &Path) -> Option<FieldErro
         let detail = "only sizeLimit of memory-backed emptyDir volumes is mutable on resize";
         return Some(FieldError::forbidden(path, detail));
     }
+
     // A limit of zero is none.
     let [after, before] = [new, old].map(|volume| {
         volume
@@ -35,6 +36,7 @@ fn forbidden_change(new: &Volume, old: &Volume, path: &Path) -> Option<FieldErro
             .and_then(parse_quantity)
             .filter(|limit| !limit.is_zero())
     });
+
     let detail = if after.is_some() != before.is_some() {
         "adding or removing sizeLimit on an existing volume is not allowed"
     } else if after != before && new.empty_dir().medium() != "Memory" {

@@ -34,9 +34,11 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, features:
     if spec.r#type() == "ExternalName" {
         return;
     }
+
     let ips = spec.cluster_ips();
     let path = Path::SPEC.child(ServiceSpec::CLUSTER_IPS);
     let all = ips.raw();
+
     match (ips.first(), spec.cluster_ip()) {
         (None, "") => {}
         (None, _) => errors.push(FieldError::required(path, "")),
@@ -48,6 +50,7 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, features:
         }
         _ => {}
     }
+
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, family) in spec.ip_families().iter().enumerate() {
         let field_path = Path::SPEC.child(ServiceSpec::IP_FAMILIES);
@@ -58,6 +61,7 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, features:
             errors.push(FieldError::duplicate(field_path.index(i), &family.into()));
         }
     }
+
     let policies = ["PreferDualStack", "RequireDualStack", "SingleStack"];
     optional_one_of(spec, ServiceSpec::IP_FAMILY_POLICY, &policies, &Path::SPEC, errors);
 
@@ -70,18 +74,21 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, features:
             }
             continue;
         }
+
         if !old.is_some_and(|old| old.spec().cluster_ips().contains(ip)) {
             let messages = legacy_ip_messages(ip, features);
             valid &= messages.is_empty();
             invalid_each(path.index(i), ip, messages, errors);
         }
     }
+
     if ips.len() > 2 {
         errors.push(FieldError::invalid(path, all, "may only hold up to 2 values"));
     }
     if !valid {
         return;
     }
+
     let family_at = |i: usize| ips.get(i).map(family);
     // Multiple addresses must cover both families.
     if ips.len() > 1 && (1..ips.len()).all(|i| family_at(i) == family_at(0)) {
@@ -90,6 +97,7 @@ pub fn validate_cluster_ips(spec: &ServiceSpec, old: Option<&Service>, features:
     if is_headless(spec) {
         return;
     }
+
     for (i, (ip, expected)) in ips.iter().zip(spec.ip_families()).enumerate() {
         if matches!(expected, "IPv4" | "IPv6") && family_at(i) != Some(expected) {
             let detail = format!("expected an {expected} value as indicated by `ipFamilies[{i}]`");
@@ -105,9 +113,11 @@ pub fn validate_upgrade_downgrade(new: &ServiceSpec, old: &ServiceSpec, errors: 
     if external(new) || external(old) || (is_headless(new) && is_headless(old)) {
         return;
     }
+
     let ips = new.cluster_ips().raw();
     let new_list = new.cluster_ips();
     let old_list = old.cluster_ips();
+
     if new_list.len() == old_list.len() {
         for i in (0..new_list.len()).filter(|i| new_list.get(*i) != old_list.get(*i)) {
             errors.push(FieldError::invalid(
@@ -120,12 +130,15 @@ pub fn validate_upgrade_downgrade(new: &ServiceSpec, old: &ServiceSpec, errors: 
         validate_primary_unchanged("clusterIPs", "clusterIP", new_list, old_list, ips, errors);
         validate_secondary_release(new, "clusterIP", new_list, old_list, errors);
     }
+
     if is_headless(new) || is_headless(old) {
         return;
     }
+
     let families_path = Path::SPEC.child(ServiceSpec::IP_FAMILIES);
     let new_list = new.ip_families();
     let old_list = old.ip_families();
+
     if new_list.len() == old_list.len() {
         for _ in new_list
             .iter()
