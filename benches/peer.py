@@ -3,17 +3,13 @@
 PEER_APISERVER and PEER_ETCD name the two programs.
 """
 
-import json
 import os
 import shutil
 import ssl
-import subprocess
-import sys
 import tempfile
 import time
-import urllib.request
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from servers import (
@@ -23,6 +19,7 @@ from servers import (
     OwnServer,
     Profile,
     free_ports,
+    launcher,
     plain,
     rsa_serving_flags,
     run,
@@ -32,7 +29,7 @@ from servers import (
 APISERVER = os.environ.get("PEER_APISERVER", "kube-apiserver")
 ETCD = os.environ.get("PEER_ETCD", "etcd")
 HAPROXY_TEMPLATE = Path(__file__).resolve().parents[1] / "deploy/local/haproxy.cfg.in"
-READY_SECONDS = 120
+READY_SECONDS = launcher.START_SECONDS
 # envtest's interval, which `start` relies on.
 PROBE_SECONDS = 0.1
 
@@ -44,18 +41,14 @@ class Processes(ExitStack):
         super().__init__()
         self.directory = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="kuorum-measure-")))
         self.base_port = free_ports()
-        self.started: dict[str, subprocess.Popen[bytes]] = {}
+        self.started: dict[str, launcher.Process] = {}
 
     def start(self, name: str, *command: object) -> int:
-        with (self.directory / f"{name}.log").open("w") as log:
-            self.started[name] = self.enter_context(subprocess.Popen(list(map(str, command)), stdout=log, stderr=log))
-        self.callback(self.started[name].kill)
+        self.started[name] = self.enter_context(launcher.Process(command, self.directory / f"{name}.log"))
         return self.pid(name)
 
-    def start_etcd(self, name: str, program: object, settings: Mapping[str, object]) -> int:
-        file = self.directory / f"{name}.json"
-        file.write_text(json.dumps({"name": name, "data-dir": str(self.directory / name), **settings}))
-        return self.start(name, program, "--config-file", file)
+    def start_etcd(self, name: str, program: str | Path, settings: Mapping[str, object]) -> int:
+        return self.start(name, *launcher.etcd_command(program, self.directory / name, settings))
 
     def start_haproxy(self, addresses: Mapping[str, str]) -> None:
         """Balances from the base port to these front-ends, as `deploy/local/up` does."""
@@ -73,21 +66,7 @@ class Processes(ExitStack):
 
     def wait_for(self, name: str, url: str, tls: ssl.SSLContext | None = None) -> bytes:
         """Returns the first successful response of that process."""
-        deadline = time.monotonic() + READY_SECONDS
-        while self.started[name].poll() is None and time.monotonic() < deadline:
-            with suppress(OSError), urllib.request.urlopen(url, context=tls, timeout=READY_SECONDS) as response:
-                return bytes(response.read())
-            time.sleep(PROBE_SECONDS)
-        sys.exit(f"{name} did not become ready:\n{(self.directory / f'{name}.log').read_text()[-2000:]}")
-
-
-def etcd_urls(client: str, peer: str) -> dict[str, str]:
-    return {
-        "listen-client-urls": client,
-        "advertise-client-urls": client,
-        "listen-peer-urls": peer,
-        "initial-advertise-peer-urls": peer,
-    }
+        return self.started[name].wait_for_url(url, tls, interval=PROBE_SECONDS)
 
 
 def member_settings(pki: Path, name: str, url: str, peer_urls: Mapping[str, str]) -> dict[str, object]:
@@ -98,8 +77,7 @@ def member_settings(pki: Path, name: str, url: str, peer_urls: Mapping[str, str]
         "client-cert-auth": True,
     }
     return {
-        **etcd_urls(url, peer_urls[name]),
-        "initial-cluster": ",".join(map("=".join, peer_urls.items())),
+        **launcher.etcd_settings(name, url, peer_urls),
         "client-transport-security": tls,
         "peer-transport-security": tls,
         "quota-backend-bytes": 8 << 30,
@@ -156,8 +134,7 @@ class Peer(OwnServer):
         run(KUORUM, "kubeconfig", "--pki-dir", self.pki, "--server", url, "--output", kubeconfig)
 
     def restart_front_end(self) -> float:
-        self.processes.started["kube-apiserver"].kill()
-        self.processes.started["kube-apiserver"].wait()
+        self.processes.started["kube-apiserver"].stop()
         self.pids[0], began = self.processes.start("kube-apiserver", APISERVER, *self.flags), time.monotonic()
         self.processes.wait_for("kube-apiserver", f"{self.url}/readyz", self.tls)
         return time.monotonic() - began
@@ -180,17 +157,11 @@ def cluster_flags(pki: Path, member_urls: Iterable[str], profile_flags: Iterable
 
 
 def standalone_flags(pki: Path, port: int, address: str = "127.0.0.1") -> list[str]:
-    """What kube-apiserver needs to run on loopback, which is no valid endpoint of the `kubernetes` Service."""
     return [
-        f"--bind-address={address}",
-        f"--advertise-address={address}",
-        "--endpoint-reconciler-type=none",
+        *launcher.apiserver_flags(pki / "sa.key", public_key=pki / "sa.pub", address=address),
         f"--secure-port={port}",
         "--allow-privileged=true",
         f"--client-ca-file={pki}/ca.crt",
-        "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
-        f"--service-account-key-file={pki}/sa.pub",
-        f"--service-account-signing-key-file={pki}/sa.key",
     ]
 
 

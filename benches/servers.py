@@ -4,8 +4,6 @@ import json
 import os
 import re
 import resource
-import select
-import signal
 import ssl
 import subprocess
 import sys
@@ -20,14 +18,17 @@ from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests/support"))
-from local_cluster import LocalCluster as LocalCluster
-from local_cluster import free_ports as free_ports
+import launcher as launcher
+from launcher import LocalCluster as LocalCluster
+from launcher import free_ports as free_ports
 
 RELEASE = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/kuorum-target")) / "release"
 KUORUM = Path(os.environ.get("KUORUM_BIN", RELEASE / "kuorum"))
 LOAD = Path(os.environ.get("KUORUM_LOAD", RELEASE / "kuorum-load"))
 PORT_SHARING = "--permit-port-sharing"
 TOKEN = "measure"
+# A front-end loads the whole store before it is ready.
+RESTART_SECONDS = 3600
 SERVICE_RANGE = "--service-cluster-ip-range=10.0.0.0/16"
 PLAIN_FLAGS = ["--disable-admission-plugins=ServiceAccount", SERVICE_RANGE]
 # Returns the flags of a configuration, whose files it may write into a server's directory.
@@ -101,7 +102,7 @@ class Command:
     @staticmethod
     def of(pid: int) -> "Command":
         process = Path(f"/proc/{pid}")
-        words, log = (process / "cmdline").read_text().split("\0")[:-1], (process / "fd/2").readlink()
+        words, log = launcher.command_of(pid), (process / "fd/2").readlink()
         return Command(words, (process / "cwd").readlink(), log if log.is_file() else Path(os.devnull))
 
 
@@ -128,11 +129,9 @@ class Server:
             sys.exit(f"{arguments}: {report['failed']} failed: {report['example_failure']}")
         return Figures.of(report)
 
-    def start_first(self, command: Command, environment: dict[str, str]) -> subprocess.Popen[bytes]:
+    def start_first(self, command: Command, environment: dict[str, str]) -> launcher.Process:
         """Starts the successor of the first process."""
-        with command.log.open("a") as log:
-            started = subprocess.Popen(command.words, cwd=command.directory, env={**os.environ, **environment},
-                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+        started = launcher.Process(command.words, command.log, cwd=command.directory, environment=environment, new_session=True)
         self.pids[0] = started.pid
         return started
 
@@ -218,7 +217,7 @@ class Cluster(OwnServer):
     def __exit__(self, *_: object) -> None:
         self.processes.stop(purge=True)
 
-    def start_first(self, command: Command, environment: dict[str, str]) -> subprocess.Popen[bytes]:
+    def start_first(self, command: Command, environment: dict[str, str]) -> launcher.Process:
         started = super().start_first(command, environment)
         (self.directory / "apiserver-1.pid").write_text(str(started.pid))
         return started
@@ -226,17 +225,17 @@ class Cluster(OwnServer):
     def restart_front_end(self) -> float:
         """Returns the seconds from its start until it is ready."""
         command = Command.of(self.pids[0])
-        with open(os.pidfd_open(self.pids[0])) as ended:
-            os.kill(self.pids[0], signal.SIGTERM)
-            select.select([ended], [], [])
+        launcher.terminate(self.pids[0])
         process, began = self.start_first(command, {}), time.monotonic()
-        while process.poll() is None:
-            try:
-                self.request("/readyz")
-                return time.monotonic() - began
-            except OSError:
-                time.sleep(0.02)
-        sys.exit("the front-end did not start again")
+        process.wait_until("the front-end is ready", self.is_ready, RESTART_SECONDS)
+        return time.monotonic() - began
+
+    def is_ready(self) -> bool:
+        try:
+            self.request("/readyz")
+            return True
+        except OSError:
+            return False
 
     def leader(self) -> int:
         """Returns the process of the member that leads."""
@@ -249,15 +248,17 @@ class Cluster(OwnServer):
 
     def wait_until_served(self, path: str) -> None:
         """A CRD is established after its creation has returned."""
-        deadline = time.monotonic() + 60
-        while True:
+
+        def is_served() -> bool:
             try:
                 self.request(path)
-                return
+                return True
             except urllib.error.HTTPError as error:
-                if error.code != 404 or time.monotonic() > deadline:
+                if error.code != 404:
                     raise
-            time.sleep(0.002)
+                return False
+
+        launcher.until(f"{path} is served", is_served, interval=0.002)
 
     def define(self, numbers: range) -> None:
         """Adds custom kinds of twenty fields, ten to a group, and makes an object of the last."""

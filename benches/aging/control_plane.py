@@ -11,7 +11,7 @@ from peer import APISERVER, Peer, Processes, running_peer
 from production.flags import production_flags
 from production.objects import configure_cluster
 from production.webhooks import running_webhooks
-from servers import KUORUM, Cluster, run
+from servers import KUORUM, Cluster, launcher, run
 
 EVENT_TTL_SECONDS = 5
 RETENTION = "30s"
@@ -21,8 +21,7 @@ COMPONENTS = {
     ),
     "kube-scheduler": os.environ.get("PEER_SCHEDULER", Path(APISERVER).with_name("kube-scheduler")),
 }
-# A component that loses its Lease during a stall would exit.
-COMPONENT_FLAGS = ["--leader-elect=false", "--secure-port=0", "--kube-api-qps=500", "--kube-api-burst=500"]
+COMPONENT_FLAGS = ["--kube-api-qps=500", "--kube-api-burst=500"]
 
 
 @dataclass
@@ -38,7 +37,7 @@ class ControlPlane:
         kubeconfig = self.components.directory / f"{name}.kubeconfig"
         identity = ["--pki-dir", self.server.directory / "pki", "--user", f"system:{name}"]
         run(KUORUM, "kubeconfig", *identity, "--server", self.server.url, "--output", kubeconfig)
-        self.components.start(name, COMPONENTS[name], f"--kubeconfig={kubeconfig}", *COMPONENT_FLAGS, *flags)
+        self.components.start(name, *launcher.component_command(COMPONENTS[name], kubeconfig), *COMPONENT_FLAGS, *flags)
 
     def print_logs(self) -> None:
         for log in *self.server.directory.glob("*.log"), *self.components.directory.glob("*.log"):

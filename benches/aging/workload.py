@@ -6,6 +6,8 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
+from servers import launcher
+
 from aging import churn
 from aging.client import PatientClient
 from aging.control_plane import ControlPlane
@@ -111,9 +113,7 @@ class Workload:
         return jobs or [each for each in self.client.get(DEPLOYMENTS)["items"] if not is_rolled_out(each)]
 
     def wait_until_finished(self) -> None:
-        deadline = time.monotonic() + FINISH_SECONDS
-        while unfinished := self.unfinished():
-            if time.monotonic() > deadline:
-                first = unfinished[0]
-                raise TimeoutError(f"{first['metadata']['name']} is stuck after {FINISH_SECONDS} s: {first['status']}")
-            time.sleep(1)
+        def statuses() -> list[str]:
+            return [f"{each['metadata']['name']}: {each['status']}" for each in self.unfinished()]
+
+        launcher.until_none("the Jobs and rollouts have finished", statuses, FINISH_SECONDS, interval=1)

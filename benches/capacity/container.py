@@ -1,26 +1,18 @@
 """Moves the front-end of a cluster into a Docker container with a memory limit and no swap."""
 
 import os
-import select
-import signal
 import subprocess
 import sys
 import time
 from contextlib import suppress
 from pathlib import Path
 
-from servers import KUORUM, Cluster, Command, Server, run
+from servers import KUORUM, Cluster, Command, Server, launcher, run
 
 READY_SECONDS = 600
 # In cgroup v2 and v1.
 LIMIT_FILES = ["memory.max", "memory/memory.limit_in_bytes"]
 PEAK_FILES = ["memory.peak", "memory/memory.max_usage_in_bytes"]
-
-
-def terminate(pid: int) -> None:
-    with open(os.pidfd_open(pid)) as ended:
-        os.kill(pid, signal.SIGTERM)
-        select.select([ended], [], [])
 
 
 class FrontEnd:
@@ -30,7 +22,7 @@ class FrontEnd:
         self.peak_bytes = 0
 
         _, *arguments = Command.of(cluster.pids[0]).words
-        terminate(cluster.pids[0])
+        launcher.terminate(cluster.pids[0])
         options = [
             "--pull=never",
             "--network=host",
@@ -50,13 +42,18 @@ class FrontEnd:
         run("docker", "restart", "-t", 0, self.container)
         began = time.monotonic()
         self.pid = int(self.state("Pid"))
-        while self.is_running() and time.monotonic() - began < READY_SECONDS:
-            self.record_peak()
-            with suppress(OSError):
-                self.cluster.request("/readyz")
-                return time.monotonic() - began
-            time.sleep(0.1)
+
+        with suppress(launcher.SetupError):
+            launcher.until("the front-end is ready", self.is_ready, READY_SECONDS, interval=0.1)
+            return time.monotonic() - began
         return None
+
+    def is_ready(self) -> bool:
+        if not self.is_running():
+            raise launcher.SetupError("the front-end has exited")
+
+        self.record_peak()
+        return self.cluster.is_ready()
 
     def state(self, field: str) -> str:
         return run("docker", "inspect", "--format={{.State." + field + "}}", self.container).strip()

@@ -11,6 +11,7 @@ from http import HTTPStatus
 
 from connection import Connection, Request, Response
 from custom_kinds import CRDS, create_example
+from servers import launcher
 
 from capacity.container import FrontEnd
 from capacity.data import Data
@@ -61,7 +62,7 @@ class Trial:
     def phase(self, name: str) -> Iterator[None]:
         try:
             yield
-        except (OSError, UnexpectedResponse) as error:
+        except (OSError, launcher.SetupError, UnexpectedResponse) as error:
             self.outcome.errors.append(f"{name}: {error}")
 
         time.sleep(SETTLE_SECONDS)
@@ -150,8 +151,7 @@ def delete(connection: Connection, path: str) -> None:
     if response.status != HTTPStatus.OK:
         raise UnexpectedResponse(response)
 
-    deadline = time.monotonic() + WAIT_SECONDS
-    while connection.exchange(Request("GET", path)).status != HTTPStatus.NOT_FOUND:
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"{path} is still there after {WAIT_SECONDS} s")
-        time.sleep(0.1)
+    def is_gone() -> bool:
+        return connection.exchange(Request("GET", path)).status == HTTPStatus.NOT_FOUND
+
+    launcher.until(f"{path} is gone", is_gone, WAIT_SECONDS, interval=0.1)

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from urllib.error import HTTPError
 
-from servers import OwnServer
+from servers import OwnServer, launcher
 
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
@@ -91,15 +91,15 @@ def configure_rbac(server: OwnServer) -> None:
 def wait_for_policies(server: OwnServer) -> None:
     """kube-apiserver loads policies once a second."""
     service = {"metadata": {"name": "denied"}, "spec": {"type": "NodePort", "ports": [{"port": 80}]}}
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
+
+    def is_denied() -> bool:
         try:
             server.request("/api/v1/namespaces/probe/services?dryRun=All", service)
         except HTTPError as error:
-            if b"ValidatingAdmissionPolicy" in error.read():
-                return
-        time.sleep(0.1)
-    raise TimeoutError("the admission policies are not in force")
+            return b"ValidatingAdmissionPolicy" in error.read()
+        return False
+
+    launcher.until("the admission policies are in force", is_denied, interval=0.1)
 
 
 def configure_cluster(server: OwnServer, webhooks_url: str) -> None:
@@ -153,9 +153,10 @@ def age(server: OwnServer, namespace: str) -> None:
 
 def wait_until_idle(server: OwnServer) -> None:
     """Both servers fill their caches in the background after a start, which is not the cost of a request."""
-    for _ in range(60):
+
+    def is_idle() -> bool:
         before = sum(server.cpu_seconds())
         time.sleep(1)
-        if sum(server.cpu_seconds()) - before < 0.15:
-            return
-    raise TimeoutError("the server does not become idle")
+        return sum(server.cpu_seconds()) - before < 0.15
+
+    launcher.until("the server is idle", is_idle, interval=0)

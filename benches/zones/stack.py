@@ -7,7 +7,6 @@ import json
 import signal
 import ssl
 import sys
-import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -23,7 +22,7 @@ from peer import (
     member_settings,
     standalone_flags,
 )
-from servers import KUORUM, run
+from servers import KUORUM, launcher, run
 
 from zones.dependencies import Mocks
 from zones.network import ADDRESSES, Network
@@ -88,13 +87,16 @@ class Stack(Processes):
         return b"\netcd_server_is_leader 1" in self.wait_for(member, f"{METRICS_URLS[member]}/metrics", self.store_tls)
 
     def place_leader(self) -> None:
-        target, deadline = MEMBERS[self.scenario.leader - 1], time.monotonic() + READY_SECONDS
-        while not self.leads(target):
-            if time.monotonic() > deadline:
-                sys.exit(f"{target} did not become the leader")
+        target = MEMBERS[self.scenario.leader - 1]
+
+        def try_to_place() -> bool:
+            if self.leads(target):
+                return True
             if leader := next((member for member in MEMBERS if member != target and self.leads(member)), None):
                 self.transfer_leadership(leader, target)
-            time.sleep(PROBE_SECONDS)
+            return False
+
+        launcher.until(f"{target} leads", try_to_place, READY_SECONDS, interval=PROBE_SECONDS)
 
     def transfer_leadership(self, leader: str, target: str) -> None:
         if self.is_peer:
@@ -123,9 +125,9 @@ class Stack(Processes):
         delay = f"--inject={calls}:delay_enter={fault.fsync_ms}ms"
         self.start(name, "strace", "--follow-forks", f"--attach={self.pid(fault.host)}", f"--trace={calls}", delay)
         yield
-        if self.started[name].poll() is not None:
-            sys.exit(f"strace has ended: {(self.directory / f'{name}.log').read_text()[-500:]}")
+        if self.started[name].has_exited():
+            sys.exit(f"strace has ended: {self.started[name].log_tail()}")
         self.started[name].terminate()
 
     def exited(self) -> list[str]:
-        return [name for name in (*SERVERS, "haproxy") if self.started[name].poll() is not None]
+        return [name for name in (*SERVERS, "haproxy") if self.started[name].has_exited()]

@@ -1,10 +1,10 @@
 """A cluster with two front-ends, and HTTPS servers behind its Services. For a network namespace: see backends.rs."""
-import base64, http.client, http.server, itertools, json, os, re, shutil, socket, ssl, subprocess, sys, tempfile, threading, time
+import base64, http.client, http.server, itertools, json, os, re, shutil, socket, ssl, subprocess, sys, tempfile, threading
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
 sys.path[:0] = str(TESTS / "oracle"), str(TESTS / "support")
-from local_cluster import BASE_PORT as BALANCER, LocalCluster  # noqa: E402
+from launcher import BASE_PORT as BALANCER, LocalCluster, until  # noqa: E402
 from oracle import certificate  # noqa: E402
 
 ADDRESS = "10.99.0.1"
@@ -12,14 +12,6 @@ TOKEN = "secret-of-ann"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 # client-go logs this if the empty first message of a WebSocket arrives before it has created its streams.
 EARLY_MESSAGE = re.compile(r"^E\d{4} .* Unknown stream id \d+, discarding message\n", re.MULTILINE)
-
-
-def until(what, condition, seconds=60):
-    deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.02)
-    return found
 
 
 class Cluster:

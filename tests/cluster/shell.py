@@ -9,6 +9,8 @@ from pathlib import Path
 from string import Template
 from typing import Any, TypeVar
 
+from ..support.launcher import SetupError, until_none
+
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 TOOLS = Path(os.environ["KUORUM_TOOLS"])
@@ -64,13 +66,20 @@ def get(arguments: str) -> list[Any]:
 
 def eventually(attempt: Callable[..., T], *arguments: object) -> T:
     """Repeats a call until it does not fail. After the timeout, its last failure is the test's."""
-    deadline = time.monotonic() + WAIT_SECONDS
-    while time.monotonic() < deadline:
+    results: list[T] = []
+
+    def failures() -> list[Failure]:
         try:
-            return attempt(*arguments)
-        except Failure:
-            time.sleep(2)
-    return attempt(*arguments)
+            results.append(attempt(*arguments))
+        except Failure as failure:
+            return [failure]
+        return []
+
+    try:
+        until_none("an attempt that succeeds", failures, WAIT_SECONDS, interval=2)
+    except SetupError as timeout:
+        raise Failure(timeout) from None
+    return results[0]
 
 
 def render(template: str, **values: str) -> str:

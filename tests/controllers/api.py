@@ -1,11 +1,17 @@
 """A small client of the Kubernetes API, and the wait for a condition."""
 
 import json
+import sys
 import threading
 import time
+from functools import partial
+from pathlib import Path
 
 import requests
 from kubernetes import client, config
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
+import launcher
 
 # Long enough for the slowest test machine. A passing test never reaches it.
 TIMEOUT_SECONDS = 120
@@ -31,13 +37,7 @@ VERSIONS = {
     for resource in resources.split()
 }
 
-
-def until_none(what, find_problems):
-    """Waits until `find_problems` returns nothing, and otherwise fails with what it has returned last."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while problems := find_problems():
-        assert time.monotonic() < deadline, "\n  ".join([f"timed out waiting for {what}:", *map(str, problems)])
-        time.sleep(POLL_SECONDS)
+until_none = partial(launcher.until_none, seconds=TIMEOUT_SECONDS, interval=POLL_SECONDS)
 
 
 def wait_until_stable(what, find_problems):

@@ -16,7 +16,7 @@ import sys
 from pathlib import Path
 
 from advice import follow_advice
-from api import Api, until_none, wait_until_stable
+from api import Api, launcher, until_none, wait_until_stable
 from machines import Disks, Kubelets, container_of
 from shop import MISTAKES, PRIORITY_CLASS, Shop, define_databases, retire_first_version
 from state import differences, objects_of, summarize
@@ -51,13 +51,11 @@ def control_plane(directory):
             f"--service-account-private-key-file={directory}/pki/sa.key",
         ],
     }
-    common = [f"--kubeconfig={directory}/kubeconfig-1", "--leader-elect=false", "--secure-port=0", "--kube-api-qps=500"]
     with contextlib.ExitStack() as stack:
         for name, flags in programs.items():
-            log = stack.enter_context(open(directory / f"{name}.txt", "w"))
             program = Path(os.environ["KUORUM_TOOLS"], "kubernetes/bin", name)
-            process = stack.enter_context(subprocess.Popen([program, *common, *flags], stdout=log, stderr=log))
-            stack.callback(process.kill)
+            command = [*launcher.component_command(program, directory / "kubeconfig-1"), "--kube-api-qps=500", *flags]
+            stack.enter_context(launcher.Process(command, directory / f"{name}.txt"))
         yield
 
 

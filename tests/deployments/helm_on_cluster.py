@@ -18,15 +18,20 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
+import launcher
 
 CHART = Path(__file__).resolve().parents[2] / "deploy/helm/kuorum"
 NAMESPACE = f"kuorum-test-{uuid.uuid4().hex[:6]}"
 MEMBERS = [f"kuorum-store-{ordinal}" for ordinal in range(3)]
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
+
+until = partial(launcher.until, seconds=300, interval=2)
 
 
 def run(*command, code=0, **options):
@@ -34,13 +39,6 @@ def run(*command, code=0, **options):
     done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=1200, **options)
     assert code in (None, done.returncode), f"{command}: {done.returncode}: {done.stdout}{done.stderr}"
     return done.stderr if code else done.stdout
-
-
-def until(what, condition):
-    deadline = time.monotonic() + 300
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(2)
 
 
 def kubectl(arguments, **options):

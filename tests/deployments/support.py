@@ -1,10 +1,11 @@
 """Servers under the names kube-apiserver and etcd, with certificates that are not kuorum's. See deployments.rs."""
-import os, signal, ssl, subprocess, sys, tempfile, unittest, urllib.error, urllib.request
+import os, ssl, subprocess, sys, tempfile, unittest, urllib.error, urllib.request
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/backends"))
 from harness import BALANCER, TOKEN, Cluster, until  # noqa: E402, F401
+from launcher import Process, dev_command  # noqa: E402, F401
 
 KUORUM = os.environ["KUORUM_BIN"]
 
@@ -46,10 +47,8 @@ class Case(unittest.TestCase):
         run(KUORUM, "assets", self.assets)
 
     def start(self, program, *flags):
-        with open(self.dir / "log", "a") as log:
-            process = subprocess.Popen([self.assets / program, *flags], stdout=log, stderr=log, start_new_session=True)
-        self.addCleanup(process.wait)
-        self.addCleanup(lambda: process.poll() is None and os.killpg(process.pid, signal.SIGKILL))
+        process = Process([self.assets / program, *flags], self.dir / "log", new_session=True)
+        self.addCleanup(process.stop)
         return process
 
     def cluster(self):
@@ -61,7 +60,7 @@ class Case(unittest.TestCase):
         return (self.dir / "log").read_text()
 
     def wait_for(self, process, url):
-        until(url, lambda: get(url)[0] == 200 or self.assertIsNone(process.poll(), self.log()))
+        process.wait_until(url, lambda: get(url)[0] == 200)
 
     def kubectl(self, server, authority, user, arguments, code=0):
         return run(os.environ["KUBECTL"], "--kubeconfig=/dev/null", f"--cache-dir={self.dir}/cache", f"--server={server}",

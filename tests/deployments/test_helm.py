@@ -12,7 +12,7 @@ import unittest
 from pathlib import Path
 
 import yaml
-from support import KUORUM, ROOT, Case, run, until
+from support import KUORUM, ROOT, Case, dev_command, run, until
 
 CHART = ROOT / "deploy/helm/kuorum"
 HELM = Path(os.environ["KUORUM_TOOLS"]) / "helm/bin/helm"
@@ -165,7 +165,7 @@ class Helm(Case):
             self.wait_for(process, "https://127.0.0.1:6443" + probe["httpGet"]["path"])
         else:
             words = [word.replace("/kuorum/", f"{self.dir / name}/") for word in probe["exec"]["command"]]
-            until(words, lambda: succeeds(*self.with_kuorum(), *words) or self.assertIsNone(process.poll(), self.log()))
+            process.wait_until(" ".join(words), lambda: succeeds(*self.with_kuorum(), *words))
 
     def scrape(self, monitor, port, path="/metrics"):
         """Returns the status that Prometheus gets with the credentials of a ServiceMonitor."""
@@ -299,7 +299,7 @@ class Helm(Case):
         self.assertIn("lacks store/ca.key", self.issue(kind="CronJob", code=1))
 
     def test_the_exception_for_a_degraded_store_lasts_one_revision(self):
-        self.start("kuorum", "dev", f"--data-dir={self.dir}/host")
+        self.start(*dev_command("kuorum", self.dir / "host"))
         kubeconfig = f"--kubeconfig={self.dir}/host/kubeconfig"
         kubectl = os.environ["KUBECTL"], kubeconfig, f"--cache-dir={self.dir}/cache"
         until("the default namespace", lambda: succeeds(*kubectl, "get", "namespace", "default"))

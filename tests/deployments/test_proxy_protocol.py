@@ -5,11 +5,10 @@ import json
 import shutil
 import socket
 import ssl
-import subprocess
 import unittest
 from contextlib import closing, suppress
 
-from support import KUORUM, ROOT, Case, until
+from support import KUORUM, ROOT, Case, Process, dev_command, until
 
 BALANCER = "127.0.0.1"
 CLIENT = "127.0.1.1"
@@ -42,20 +41,18 @@ def request(connection: http.client.HTTPSConnection) -> str:
 
 
 class ProxyProtocol(Case):
-    def start_front_end(self, number: int, *, trusts_balancer: bool) -> subprocess.Popen[bytes]:
+    def start_front_end(self, number: int, *, trusts_balancer: bool) -> Process:
         policy = self.dir / "policy.json"
         policy.write_text(json.dumps(POLICY))
-        flags = [
-            f"--data-dir={self.dir}/data-{number}",
-            f"--secure-port={PORT + number}",
+        command = [
+            *dev_command(KUORUM, self.dir / f"data-{number}", PORT + number),
             f"--audit-policy-file={policy}",
             f"--audit-log-path={self.dir}/audit-{number}.log",
         ]
         if trusts_balancer:
-            flags.append("--proxy-protocol-trusted-sources=localhost")
+            command.append("--proxy-protocol-trusted-sources=localhost")
 
-        front_end: subprocess.Popen[bytes]
-        front_end = self.start(shutil.which("prlimit"), f"--nofile={OPEN_FILES}", KUORUM, "dev", *flags)
+        front_end = self.start(shutil.which("prlimit"), f"--nofile={OPEN_FILES}", *command)
         self.wait_for(front_end, f"https://127.0.0.1:{PORT + number}/readyz")
         return front_end
 

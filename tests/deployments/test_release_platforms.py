@@ -12,7 +12,7 @@ from pathlib import Path
 from support import BALANCER, KUORUM, ROOT, Case, run, until
 
 # isort: split
-from local_cluster import LocalCluster  # `support` puts it on the path.
+from launcher import LocalCluster  # `support` puts it on the path.
 
 RELEASE = Path(os.environ["RELEASE_UNDER_TEST"])
 TOOLS = Path(os.environ["KUORUM_TOOLS"])

@@ -3,7 +3,6 @@
 import http.client
 import json
 import ssl
-import time
 import urllib.parse
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -11,6 +10,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
+from ..support import launcher
 from .documents import Json, compact
 
 JSON = "application/json"
@@ -24,9 +24,7 @@ APPLY = "application/apply-patch+yaml"
 # Longer than the servers' own limit for a request.
 TIMEOUT_SECONDS = 70
 
-
-class SetupError(Exception):
-    """A server did not reach the state that a suite or a case needs."""
+SetupError = launcher.SetupError
 
 
 @dataclass(frozen=True)
@@ -103,12 +101,9 @@ class Server:
             yield self._start(connection, request)
 
     def wait_until(self, what: str, condition: Callable[["Server"], object], timeout_seconds: float = 30) -> None:
-        deadline, pause = time.monotonic() + timeout_seconds, 0.002
-        while not condition(self):
-            if time.monotonic() > deadline:
-                raise SetupError(f"timed out waiting until {what} at {self.url}")
-            time.sleep(pause)
-            pause = min(pause * 2, 0.2)
+        launcher.until(
+            f"{what} at {self.url}", lambda: condition(self), timeout_seconds, interval=0.002, interval_max=0.2
+        )
 
     def _connect(self, timeout_seconds: float) -> http.client.HTTPSConnection:
         address = urllib.parse.urlsplit(self.url).netloc

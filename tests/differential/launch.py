@@ -5,30 +5,41 @@ import os
 import re
 import secrets
 import shutil
-import socket
 import subprocess
 import tempfile
-import time
 from contextlib import ExitStack
 from pathlib import Path
 from signal import SIGKILL, SIGTERM
 
-from ..support.local_cluster import LocalCluster, free_ports
+from ..support.launcher import (
+    ISSUER,
+    START_SECONDS,
+    LocalCluster,
+    Process,
+    apiserver_flags,
+    component_command,
+    dev_command,
+    etcd_command,
+    etcd_settings,
+    free_port,
+    free_ports,
+)
 from . import gates
 from .client import Server, SetupError
 
 COMMON_FLAGS = [
-    "--bind-address=127.0.0.1",
     "--authorization-mode=Node,RBAC",
     "--enable-admission-plugins=NodeRestriction",
     "--disable-admission-plugins=ServiceAccount",
     "--allow-privileged",
     "--service-cluster-ip-range=10.0.0.0/16",
-    "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
 ]
+# The reference gets these from `apiserver_flags`.
+CANDIDATE_FLAGS = ["--bind-address=127.0.0.1", f"--service-account-issuer={ISSUER}"]
+# Fewer garbage collections leave more of the CPU for requests. Unoptimized builds need larger stacks.
+ENVIRONMENT = {"GOGC": "400", "RUST_MIN_STACK": str(16 << 20), **os.environ}
 # In memory, no write waits for a disk.
 MEMORY = Path("/dev/shm")
-START_SECONDS = 120
 CONTROLLER_FRONT_ENDS = ["apiserver-1", "apiserver-2"]
 CLIENT_FRONT_END = "apiserver-3"
 
@@ -47,29 +58,29 @@ class Launcher(ExitStack):
 
     def start_reference(self, kube_apiserver: str, etcd: str) -> Server:
         self.start_etcd(etcd)
-        key = str(self.directory / "service-accounts.key")
-        run("openssl", "genrsa", "-out", key, "2048")
+        key = self.directory / "service-accounts.key"
+        run("openssl", "genrsa", "-out", str(key), "2048")
         return self._serve(
             kube_apiserver,
             *gates.flags(release_of(run(kube_apiserver, "--version")), self.gate_setting),
             f"--etcd-servers={self.etcd_url}",
             f"--cert-dir={self.directory / 'certificates'}",
-            f"--service-account-key-file={key}",
-            f"--service-account-signing-key-file={key}",
-            "--advertise-address=127.0.0.1",
-            "--endpoint-reconciler-type=none",
+            *apiserver_flags(key),
         )
 
     def import_etcd(self, kuorum: str) -> None:
         """Gives the candidate, which has not started yet, a copy of the reference's data."""
         run(kuorum, "ctl", "snapshot", "restore", self.etcd_url, f"--data-dir={self.directory}/kuorum/store")
 
+    def candidate_command(self, kuorum: str, release: str) -> list[str]:
+        return [*dev_command(kuorum, self.directory / "kuorum"), f"--emulated-version={release}", "--controllers=-*"]
+
     def start_candidate(self, kuorum: str, reference: Server) -> Server:
         """Starts kuorum, which emulates the reference's release."""
         release = _served_release(reference)
-        flags = [f"--data-dir={self.directory}/kuorum", f"--emulated-version={release}", "--controllers=-*"]
+        command = [*self.candidate_command(kuorum, release), *CANDIDATE_FLAGS]
         # An instrumented binary writes its counters only if it exits normally.
-        return self._serve(kuorum, "dev", *flags, *gates.flags(release, self.gate_setting), stop=SIGTERM)
+        return self._serve(*command, *gates.flags(release, self.gate_setting), stop=SIGTERM)
 
     def start_candidate_cluster(self, kuorum: str, reference: Server, controllers: str) -> tuple[LocalCluster, Server]:
         """Starts two front-ends with controllers, and one without, whose clients outlast any fault of the leader."""
@@ -80,7 +91,7 @@ class Launcher(ExitStack):
             base_port=base_port,
             members=1,
             front_ends=3,
-            flags=[*self.flags, f"--emulated-version={_served_release(reference)}"],
+            flags=[*self.flags, *CANDIDATE_FLAGS, f"--emulated-version={_served_release(reference)}"],
             environment={"KUORUM_BIN": kuorum, "KUORUM_CONTROLLERS": controllers, "RUST_MIN_STACK": str(16 << 20)},
         )
         self.callback(cluster.stop)
@@ -106,56 +117,37 @@ class Launcher(ExitStack):
         file.write_text(json.dumps(kubeconfig))
 
         self._spawn(
-            program,
-            f"--kubeconfig={file}",
+            *component_command(program, file),
             f"--controllers={','.join(controllers)}",
             f"--service-account-private-key-file={self.directory / 'service-accounts.key'}",
             f"--root-ca-file={self.directory / 'certificates/apiserver.crt'}",
-            "--leader-elect=false",
-            "--secure-port=0",
             "--kube-api-qps=10000",
             "--kube-api-burst=10000",
         )
 
     def start_etcd(self, etcd: str) -> None:
-        peer_url, file = f"http://127.0.0.1:{free_port()}", self.directory / "etcd.json"
-        settings = {
-            "name": "default",
-            "data-dir": str(self.directory / "etcd"),
-            "listen-client-urls": self.etcd_url,
-            "advertise-client-urls": self.etcd_url,
-            "listen-peer-urls": peer_url,
-            "initial-advertise-peer-urls": peer_url,
-            "initial-cluster": f"default={peer_url}",
-            "enable-grpc-gateway": True,
-        }
-        file.write_text(json.dumps(settings))
-        self._spawn(etcd, "--config-file", str(file))
+        settings = single_member(self.etcd_url) | {"enable-grpc-gateway": True}
+        self._spawn(*etcd_command(etcd, self.directory / "etcd", settings))
 
     def _serve(self, program: str, *arguments: str, stop: int = SIGKILL) -> Server:
         port = free_port()
         process = self._spawn(program, *arguments, f"--secure-port={port}", *self.flags, stop=stop)
         server = Server(f"https://127.0.0.1:{port}", self.token)
-
-        deadline = time.monotonic() + START_SECONDS
-        while not server.get("/readyz").ok:
-            if process.poll() is not None or time.monotonic() > deadline:
-                raise SetupError(f"{program} did not become ready:\n{self._log(program).read_text()[-2000:]}")
-            time.sleep(0.2)
+        wait_until_ready(process, server)
         return server
 
-    def _spawn(self, program: str, *arguments: str, stop: int = SIGKILL) -> subprocess.Popen[bytes]:
-        # Fewer garbage collections leave more of the CPU for requests. Unoptimized builds need larger stacks.
-        environment = {"GOGC": "400", "RUST_MIN_STACK": str(16 << 20), **os.environ}
-        with self._log(program).open("w") as log:
-            process = self.enter_context(
-                subprocess.Popen([program, *arguments], stdout=log, stderr=log, env=environment)
-            )
-        self.callback(process.send_signal, stop)
-        return process
+    def _spawn(self, program: str, *arguments: str, stop: int = SIGKILL) -> Process:
+        log = self.directory / f"{Path(program).name}.log"
+        return self.enter_context(Process([program, *arguments], log, environment=ENVIRONMENT, stop_signal=stop))
 
-    def _log(self, program: str) -> Path:
-        return self.directory / f"{Path(program).name}.log"
+
+def single_member(client_url: str) -> dict[str, object]:
+    """Returns the settings of an etcd without peers."""
+    return etcd_settings("default", client_url, {"default": f"http://127.0.0.1:{free_port()}"})
+
+
+def wait_until_ready(process: Process, server: Server) -> None:
+    process.wait_until(f"{process.name} is ready", lambda: server.get("/readyz").ok, interval=0.1)
 
 
 def _roomy_memory() -> Path | None:
@@ -172,11 +164,6 @@ def _served_release(server: Server) -> str:
 
 def release_of(version: str) -> str:
     return str(re.findall(r"v(\d+\.\d+)", version)[0])
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def run(*command: str) -> str:

@@ -10,10 +10,10 @@ from random import Random
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 from threading import Event
 
-from ...support.local_cluster import LocalCluster
+from ...support.launcher import START_SECONDS, LocalCluster
 from ..client import Server, SetupError
 from ..documents import dig
-from ..launch import CONTROLLER_FRONT_ENDS, START_SECONDS
+from ..launch import CONTROLLER_FRONT_ENDS
 from .clock import Clock
 
 SIGNALS = {"kill": SIGKILL, "freeze": SIGSTOP, "stop": SIGTERM}

@@ -1,8 +1,8 @@
 """What all histories share: two namespaces, a Node, two custom kinds, and webhooks that an object's label selects."""
 
+from ...support.launcher import START_SECONDS
 from ..client import Request, Server, SetupError
 from ..documents import Json, dig
-from ..launch import START_SECONDS
 from ..suites._webhook import Webhook
 from .history import OTHER_NAMESPACE, SHARED_NAMESPACE, SHARED_NODE, Object
 from .kinds import CUSTOM_GROUP, CUSTOM_KINDS, KINDS

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from ...support.local_cluster import LocalCluster
+from ...support.launcher import LocalCluster
 from ..client import Server
 from ..launch import Launcher
 from ..suites._webhook import Webhook

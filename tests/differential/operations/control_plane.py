@@ -1,17 +1,15 @@
 """An etcd and a kube-apiserver on loopback, or kuorum under those names. Both get the same command lines."""
 
-import json
-import os
 import secrets
-import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
+from ...support.launcher import Process, apiserver_flags, etcd_command, free_port
 from ..client import Request, Server, SetupError
 from ..documents import Json
-from ..launch import COMMON_FLAGS, START_SECONDS, free_port, run
+from ..launch import COMMON_FLAGS, ENVIRONMENT, run, single_member, wait_until_ready
 
 # What was seen, by its subject.
 Observations = dict[str, Json]
@@ -38,10 +36,7 @@ class ControlPlane(ExitStack):
             f"--etcd-servers={self.etcd_url}",
             f"--cert-dir={self.directory / 'certificates'}",
             f"--token-auth-file={tokens}",
-            f"--service-account-key-file={key}",
-            f"--service-account-signing-key-file={key}",
-            "--advertise-address=127.0.0.1",
-            "--endpoint-reconciler-type=none",
+            *apiserver_flags(key),
         ]
         self._start_etcd(etcd)
 
@@ -55,44 +50,22 @@ class ControlPlane(ExitStack):
 
     @contextmanager
     def serving(self, *flags: str) -> Iterator[Server]:
-        """Runs the API server with these flags after the common ones."""
+        """Runs the API server with these flags after the common ones, and with an empty log."""
+        self.log.unlink(missing_ok=True)
         with (
             self._running([self.kube_apiserver, *self.flags, *flags], self.log) as process,
             closing(Server(f"https://127.0.0.1:{self.port}", self.token)) as server,
         ):
-            server.wait_until(
-                "the server is ready", lambda _: process.poll() is not None or server.get("/readyz").ok, START_SECONDS
-            )
-            if process.poll() is not None:
-                raise SetupError(f"{self.kube_apiserver} did not start:\n{self.log.read_text()[-1500:]}")
+            wait_until_ready(process, server)
             yield server
 
     def _start_etcd(self, etcd: str) -> None:
-        peer_url = f"http://127.0.0.1:{free_port()}"
-        settings = {
-            "name": "default",
-            "data-dir": str(self.directory / "etcd"),
-            "listen-client-urls": self.etcd_url,
-            "advertise-client-urls": self.etcd_url,
-            "listen-peer-urls": peer_url,
-            "initial-advertise-peer-urls": peer_url,
-            "initial-cluster": f"default={peer_url}",
-            "max-request-bytes": 1_900_000,
-        }
-        file = self.write("etcd.json", json.dumps(settings))
-        self.enter_context(self._running([etcd, f"--config-file={file}"], self.directory / "etcd.log"))
+        settings = single_member(self.etcd_url) | {"max-request-bytes": 1_900_000}
+        command = etcd_command(etcd, self.directory / "etcd", settings)
+        self.enter_context(self._running(command, self.directory / "etcd.log"))
 
-    @contextmanager
-    def _running(self, command: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
-        environment = {"GOGC": "400", "RUST_MIN_STACK": str(16 << 20), "KUORUM_EMULATED_VERSION": self.release}
-        with (
-            log.open("w") as output,
-            subprocess.Popen(command, stdout=output, stderr=output, env=os.environ | environment) as process,
-        ):
-            try:
-                yield process
-            finally:
-                process.kill()
+    def _running(self, command: list[str], log: Path) -> Process:
+        return Process(command, log, environment=ENVIRONMENT | {"KUORUM_EMULATED_VERSION": self.release})
 
 
 def require(server: Server, request: Request) -> Json:

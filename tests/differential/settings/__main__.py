@@ -91,8 +91,8 @@ def main() -> int:
         version, directory = run(args.reference, "--version").strip(), launcher.directory
         flags = [f"--etcd-servers={launcher.etcd_url}", f"--cert-dir={directory}/certificates", "-v=2"]
         reference = Reference(Program([args.reference, *flags], fixtures), version, args.cache)
-        flags = [f"--data-dir={directory}/kuorum", f"--emulated-version={release_of(version)}", "--controllers=-*"]
-        candidate = Program([args.candidate, "dev", *flags, "--log-level=info"], fixtures)
+        command = launcher.candidate_command(args.candidate, release_of(version))
+        candidate = Program([*command, "--log-level=info"], fixtures)
         seen: list[Case] = []
         for number in args.cases or count():
             case = generate(Random(f"{args.seed}/{number}"))

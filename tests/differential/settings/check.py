@@ -3,9 +3,10 @@
 import json
 import subprocess
 
+from ...support.launcher import START_SECONDS
 from ..client import SetupError
-from ..launch import START_SECONDS
-from .servers import ENVIRONMENT, Outcome
+from ..launch import ENVIRONMENT
+from .servers import Outcome
 
 
 def misjudgment(kuorum: str, flags: list[str], start: Outcome) -> str:

@@ -1,33 +1,26 @@
 """Runs a case on one server, and records what becomes of its start and of each reload."""
 
-import os
 import re
-import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from ...support.launcher import Process, apiserver_flags, free_port
 from ..client import Server, SetupError
 from ..documents import Json, compact
-from ..launch import START_SECONDS, free_port
+from ..launch import ENVIRONMENT, wait_until_ready
 from . import access, files
 from .cases import Case
 from .fixtures import ADMIN_TOKEN, Fixtures
 
 COMMON_FLAGS = [
-    "--bind-address=127.0.0.1",
-    "--advertise-address=127.0.0.1",
-    "--endpoint-reconciler-type=none",
+    *apiserver_flags(Path("$DIR/signing.key"), issuer="https://kubernetes.default.svc"),
     "--token-auth-file=$DIR/tokens",
     "--disable-admission-plugins=ServiceAccount",
     "--allow-privileged",
-    "--service-account-issuer=https://kubernetes.default.svc",
-    "--service-account-key-file=$DIR/signing.key",
-    "--service-account-signing-key-file=$DIR/signing.key",
 ]
-ENVIRONMENT = {"GOGC": "400", "RUST_MIN_STACK": str(16 << 20), **os.environ}
 # The lines in which the two servers log the result of a reload.
 RELOADED = r"reloaded (authentication|authz) config|Loaded a new CA Bundle|(configuration|client CA) reloaded"
 NOT_RELOADED = r'failed to \w+ authentication config|"reloading authorization config"|failed to reload'
@@ -56,23 +49,16 @@ class Program:
         """Yields no more outcomes than are `expected`, if any are."""
         port, path = free_port(), self.fixtures.directory / "server.log"
         command = [*self.command, f"--secure-port={port}", *self.prepare(case)]
-        with path.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log, env=ENVIRONMENT) as process:
-            try:
-                yield from self._observe(case, expected, process, f"https://127.0.0.1:{port}", path)
-            finally:
-                process.kill()
+        with Process(command, path, environment=ENVIRONMENT) as process:
+            yield from self._observe(case, expected, process, f"https://127.0.0.1:{port}")
 
-    def _observe(
-        self, case: Case, expected: list[Outcome], process: subprocess.Popen[bytes], url: str, log: Path
-    ) -> Iterator[Outcome]:
-        with closing(Server(url, ADMIN_TOKEN)) as server:
-            _wait("the start", log, lambda: process.poll() is not None or server.get("/readyz").ok)
-        if process.poll() is not None:
-            yield Outcome(False, self._last(r"(?m)(?:err=|^Error: |^error: |^kuorum: |^panic: ).*", log.read_text()))
+    def _observe(self, case: Case, expected: list[Outcome], process: Process, url: str) -> Iterator[Outcome]:
+        if not _starts(process, url):
+            yield Outcome(False, self._last(r"(?m)(?:err=|^Error: |^error: |^kuorum: |^panic: ).*", process.output()))
             return
-        yield Outcome(True, self._last(WARNING, log.read_text()), self._access(url, expected[:1]))
+        yield Outcome(True, self._last(WARNING, process.output()), self._access(url, expected[:1]))
         for step, (flag, content) in enumerate(case.reloads[: len(expected) - 1 if expected else None], start=1):
-            logged = self._reload(flag, content, log)
+            logged = self._reload(flag, content, process)
             error = self._last(f"(?:{NOT_RELOADED}).*", logged)
             yield Outcome(not error, error or self._last(WARNING, logged), self._access(url, expected[step:][:1]))
 
@@ -95,12 +81,16 @@ class Program:
         new.write_text(self.fixtures.read(f"{content}.crt") if is_bundle else self.fixtures.expand(compact(content)))
         return new.replace(path)
 
-    def _reload(self, flag: str, content: Json, log: Path) -> str:
+    def _reload(self, flag: str, content: Json, process: Process) -> str:
         """Returns what the server has logged about the new content."""
-        start = len(log.read_text())
+        start = len(process.output())
         self._write(flag, content)
-        _wait(f"the reload of --{flag}", log, lambda: re.search(f"{RELOADED}|{NOT_RELOADED}", log.read_text()[start:]))
-        return log.read_text()[start:]
+        process.wait_until(
+            f"the reload of --{flag}",
+            lambda: re.search(f"{RELOADED}|{NOT_RELOADED}", process.output()[start:]),
+            interval=0.1,
+        )
+        return process.output()[start:]
 
     def _access(self, url: str, expected: list[Outcome]) -> dict[str, str]:
         deadline = time.monotonic() + SETTLE_SECONDS
@@ -116,9 +106,12 @@ class Program:
         return self.fixtures.mask(lines[-1]) if lines else ""
 
 
-def _wait(what: str, log: Path, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + START_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SetupError(f"timed out waiting for {what}:\n{log.read_text()[-1500:]}")
-        time.sleep(0.1)
+def _starts(process: Process, url: str) -> bool:
+    """Returns False if the server exits, which is how it refuses its settings."""
+    try:
+        with closing(Server(url, ADMIN_TOKEN)) as server:
+            wait_until_ready(process, server)
+    except SetupError:
+        if not process.has_exited():
+            raise
+    return not process.has_exited()

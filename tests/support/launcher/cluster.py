@@ -1,30 +1,14 @@
-"""The one way in which Python tests and benchmarks start a cluster: `deploy/local/up`."""
+"""A cluster of separate members and front-ends, which `deploy/local/up` starts."""
 
 import os
-import random
-import select
-import socket
 import subprocess
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 
-SCRIPTS = Path(__file__).resolve().parents[2] / "deploy/local"
+from .process import Process, command_of, wait_for_exit
+
+SCRIPTS = Path(__file__).resolve().parents[3] / "deploy/local"
 BASE_PORT = 16443
-EXIT_SECONDS = 120
-
-
-def free_ports() -> int:
-    """A base port for deploy/local/up, which takes some above it. Outside of the range that connections take."""
-    while True:
-        base = random.randrange(12_000, 30_000)
-        try:
-            for port in (base + block + number for block in (0, 100, 200) for number in range(5)):
-                with socket.socket() as probe:
-                    probe.bind(("127.0.0.1", port))
-            return base
-        except OSError:
-            continue
 
 
 class LocalCluster:
@@ -51,17 +35,13 @@ class LocalCluster:
 
     def command(self, name: str) -> list[str]:
         """Returns the command line of a running server."""
-        return Path(f"/proc/{self.pid(name)}/cmdline").read_text().split("\0")[:-1]
+        return command_of(self.pid(name))
 
     def start_again(self, name: str, command: Sequence[str]) -> None:
         """Waits until a server that was sent a signal has ended, and starts its successor."""
-        with suppress(ProcessLookupError), open(os.pidfd_open(self.pid(name))) as process:
-            ended, _, _ = select.select([process], [], [], EXIT_SECONDS)
-            if not ended:
-                raise TimeoutError(f"{name} has not ended after {EXIT_SECONDS} s")
+        wait_for_exit(self.pid(name))
 
-        with (self.directory / f"{name}.log").open("a") as log:
-            successor = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log, start_new_session=True)
+        successor = Process(command, self.directory / f"{name}.log", environment=self.environment, new_session=True)
         (self.directory / f"{name}.pid").write_text(str(successor.pid))
 
     def stop(self, *, purge: bool = False) -> None:

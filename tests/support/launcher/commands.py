@@ -1,0 +1,58 @@
+"""The base command lines of the servers, to which a test or a benchmark adds its own settings.
+
+Those of etcd and kube-apiserver also start kuorum under these names. `deploy/local/up` has those of `kuorum storage`
+and `kuorum apiserver`. A change here changes what the benchmarks measure.
+"""
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+
+ISSUER = "https://kubernetes.default.svc.cluster.local"
+
+
+def dev_command(kuorum: str | Path, data: Path, port: int | None = None) -> list[str]:
+    command = [str(kuorum), "dev", f"--data-dir={data}"]
+    if port:
+        command.append(f"--secure-port={port}")
+    return command
+
+
+def etcd_settings(name: str, client_url: str, peer_urls: Mapping[str, str]) -> dict[str, object]:
+    """Returns the settings of one member of a new cluster. `peer_urls` has every member, by name."""
+    return {
+        "name": name,
+        "listen-client-urls": client_url,
+        "advertise-client-urls": client_url,
+        "listen-peer-urls": peer_urls[name],
+        "initial-advertise-peer-urls": peer_urls[name],
+        "initial-cluster": ",".join(f"{member}={url}" for member, url in peer_urls.items()),
+    }
+
+
+def etcd_command(etcd: str | Path, data: Path, settings: Mapping[str, object]) -> list[str]:
+    """Writes the settings to a file beside the data directory, and returns the command that reads it."""
+    file = data.with_suffix(".json")
+    file.write_text(json.dumps({"data-dir": str(data), **settings}))
+    return [str(etcd), "--config-file", str(file)]
+
+
+def apiserver_flags(
+    signing_key: Path, *, public_key: Path | None = None, address: str = "127.0.0.1", issuer: str = ISSUER
+) -> list[str]:
+    """Returns what kube-apiserver needs besides a port, a store and a serving certificate."""
+    return [
+        f"--bind-address={address}",
+        f"--advertise-address={address}",
+        # A loopback address is no valid endpoint of the `kubernetes` Service.
+        "--endpoint-reconciler-type=none",
+        f"--service-account-issuer={issuer}",
+        f"--service-account-key-file={public_key or signing_key}",
+        f"--service-account-signing-key-file={signing_key}",
+    ]
+
+
+def component_command(program: str | Path, kubeconfig: Path) -> list[str]:
+    """Returns the command of a kube-controller-manager or kube-scheduler that opens no port."""
+    # With leader election, a component that loses its Lease during a stall would exit.
+    return [str(program), f"--kubeconfig={kubeconfig}", "--leader-elect=false", "--secure-port=0"]
