@@ -14,8 +14,9 @@ INSTALL_DIR = $(PREFIX:~/%=$(HOME)/%)/bin
 
 # Arguments for `kuorum dev` (`make run ARGS="--secure-port 7443"`) or for deploy/scripts/test (`make test`).
 ARGS ?=
-# Not from the environment, where other programs use this name.
+# Not from the environment, where other programs use these names.
 DEBUG =
+CLUSTER =
 
 .PHONY: help
 help: ## List the targets
@@ -52,6 +53,12 @@ release: ## Build deploy/out/release for ARCHITECTURES (amd64 arm64), to be uplo
 .PHONY: release-test
 release-test: ## Install and run the files in RELEASE_DIR (deploy/out/release); needs root and Docker
 	deploy/release/verify $(or $(RELEASE_DIR),deploy/out/release) $(ARGS)
+
+.PHONY: bench
+bench: setup-build ## Run a short load test and draw its chart, on a new local cluster or on the kubeconfig in CLUSTER; benches/README.md
+	@deploy/scripts/setup bench
+	cargo build --release --workspace --bin kuorum --bin kuorum-load
+	benches/load-test $(if $(CLUSTER),--kubeconfig "$(CLUSTER:~/%=$(HOME)/%)") $(ARGS)
 
 .PHONY: figures
 figures: ## Run the benchmarks in ARGS, or those without a result, on KUORUM_BIN, and update the manual; TOOLS=DIR has prebuilt tools; docs/performance.md
