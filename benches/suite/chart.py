@@ -2,29 +2,21 @@
 
 from collections.abc import Iterator
 from html import escape
-from typing import NamedTuple
 
+from suite.headlines import COLUMNS, magnitude, quote
 from suite.results import Results
 
-
-class Panel(NamedTuple):
-    title: str
-    step: str
-    row: str
-
-
+# The title of each comparison in headlines.py.
 PANELS = {
-    "cpu": Panel("CPU time per request, production profile", "production", "geometric mean"),
-    "memory": Panel("Memory after those requests", "production", "memory afterwards (PSS), all processes"),
-    "start": Panel("Start time in a test suite", "start", "median"),
-    "crds": Panel("Memory with a Crossplane provider's CRDs", "crds", "memory (PSS) after reading OpenAPI v2"),
+    "cpu": "CPU time per request, production profile",
+    "memory": "Memory after those requests",
+    "start": "Start time in a test suite",
+    "crds": "Memory with a Crossplane provider's CRDs",
 }
-COLUMNS = {"kuorum": "kuorum", "peer": "kube-apiserver", "ratio": "ratio"}
-UNITS = {"µs": 1e-6, "ms": 1e-3, "s": 1, "MB": 1}
-CAPTION = "Shorter is better. All server processes count, including etcd. The CPU time is an unweighted geometric mean."
+CAPTION = "Shorter is better. All server processes count, including etcd. Figures and ratios are rounded separately."
 
 MARGIN, PANEL_WIDTH, PANEL_HEIGHT, LABEL_WIDTH, BAR_WIDTH = 20, 400, 100, 114, 198
-WIDTH, HEIGHT = 2 * (MARGIN + PANEL_WIDTH), 2 * (MARGIN + PANEL_HEIGHT) + 28
+WIDTH, HEIGHT = 2 * (MARGIN + PANEL_WIDTH), 2 * (MARGIN + PANEL_HEIGHT) + 10
 # The chart has its own background, because a site's theme can differ from the browser's.
 STYLE = """
 text { font: 14px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
@@ -36,33 +28,21 @@ text { font: 14px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
 """
 
 
-def magnitude(cell: str) -> float:
-    number, unit = cell.split()
-    return float(number.replace(",", "")) * UNITS[unit]
-
-
-def measured_with(results: Results) -> str:
-    """Names the binary and the peer of the panels, which are also the README's headlines."""
-    setups = [results.outcome(panel.step).setup for panel in PANELS.values()]
-    binaries, peers = (
-        dict.fromkeys(names) for names in zip(*((setup.binary, setup.beside()) for setup in setups), strict=True)
-    )
-    return " or ".join(binaries) + " or".join(peers)
-
-
 def text(x: float, y: float, words: str, style: str = "label") -> str:
     return f'<text class="{style}" x="{x:.0f}" y="{y:.0f}">{escape(words, quote=False)}</text>'
 
 
-def draw(results: Results, panel: Panel, x: int, y: int) -> Iterator[str]:
-    yield text(x, y + 14, panel.title, "title")
-    ours, theirs, ratio = (results.cell(panel.step, panel.row, column) for column in COLUMNS.values())
+def draw(results: Results, panel: str, x: int, y: int) -> Iterator[str]:
+    yield text(x, y + 14, PANELS[panel], "title")
+    ours = quote(results, f"{panel}.kuorum")
+    theirs = quote(results, f"{panel}.peer")
+    ratio = quote(results, f"{panel}.ratio")
     if not (ours and theirs):
         yield text(x, y + 42, "The benchmark failed", "note")
         return
     scale = BAR_WIDTH / max(magnitude(ours), magnitude(theirs))
     # The ratio fits only beside a short bar.
-    advantage = f" ({ratio} less)" if 2 * magnitude(ours) <= magnitude(theirs) else ""
+    advantage = f" (about {ratio} less)" if 3 * magnitude(ours) <= magnitude(theirs) else ""
     for side, cell, remark, top in ("kuorum", ours, advantage, y + 27), ("peer", theirs, "", y + 53):
         left, width = x + LABEL_WIDTH, magnitude(cell) * scale
         yield text(x, top + 15, COLUMNS[side])
@@ -78,9 +58,8 @@ def svg(results: Results) -> str:
         f"<style>{STYLE}</style>",
         f'<rect class="card" x="0.5" y="0.5" width="{WIDTH - 1}" height="{HEIGHT - 1}" rx="6"/>',
     ]
-    for index, panel in enumerate(PANELS.values()):
+    for index, panel in enumerate(PANELS):
         row, column = divmod(index, 2)
         lines += draw(results, panel, MARGIN + column * (PANEL_WIDTH + MARGIN // 2), MARGIN + row * PANEL_HEIGHT)
-    binaries = f"{measured_with(results).replace('`', '')}."
-    lines += text(MARGIN, HEIGHT - MARGIN - 18, CAPTION, "note"), text(MARGIN, HEIGHT - MARGIN, binaries, "note")
+    lines.append(text(MARGIN, HEIGHT - MARGIN, CAPTION, "note"))
     return "\n".join([*lines, "</svg>\n"])

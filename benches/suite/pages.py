@@ -3,30 +3,14 @@
 import re
 from pathlib import Path
 
-from suite import chart
-from suite.results import Block, Failure, Results, Setup
+from suite import chart, headlines, limits
+from suite.results import Block, Failure, Outcome, Results
 from suite.steps import STEPS
 
-PAGES = "README.md", "docs/performance.md", "docs/reliability.md", "docs/hardware.md"
+PAGES = "README.md", "docs/performance.md", "docs/reliability.md"
 CHART = "docs/images/comparison.svg"
 BEGIN, END = "<!-- figures:", "<!-- end -->"
 MARKED = re.compile(rf"{BEGIN} (\S+) -->(?:(?!{BEGIN}).)*?{END}", re.DOTALL)
-
-# The step, row and column of each figure that a sentence can quote.
-FIGURES = {
-    f"{name}.{side}": (panel.step, panel.row, column)
-    for name, panel in chart.PANELS.items()
-    for side, column in chart.COLUMNS.items()
-} | {
-    "simulation.seeds": ("simulation", "seeds that passed", "count"),
-    "failover.median": ("failover", "SIGKILL", "median"),
-}
-# The row and column of each figure of the step `faults`.
-ZONE_FIGURES = {
-    "zones.near": ("near-20ms", "p50"),
-    "zones.far": ("far-20ms", "p50"),
-    "zones.bytes": ("near-2ms", "kB per write"),
-}
 
 
 def markdown(block: Block) -> str:
@@ -36,44 +20,65 @@ def markdown(block: Block) -> str:
     return "\n".join([header, "|---" * len(block[0]) + "|", *rows])
 
 
-def caption(setup: Setup) -> str:
+def caption(outcome: Outcome) -> str:
+    setup = outcome.setup
     processors = setup.machine.partition(",")[0]
-    return f"<sub>{setup.binary} at {setup.commit}{setup.beside()}; {processors}; {setup.date}</sub>"
+    runs = f"{outcome.runs()} runs" if outcome.samples else "one run"
+    return f"<sub>{setup.binary} at {setup.commit}{setup.beside()}; {runs} on {processors}; {setup.date}</sub>"
+
+
+def failure_notice(outcome: Outcome) -> list[str]:
+    return [f"**This step failed:** {outcome.failure}."] if outcome.failure else []
 
 
 def blocks(results: Results, name: str) -> list[Block]:
-    """A step without a result shows nothing, so its section has only the method."""
     if name not in STEPS:
         raise Failure(f"no step or figure is named {name}")
-    if not (outcome := results.steps.get(name)):
-        return []
-    failure = [f"**This step failed:** {outcome.failure}."] if outcome.failure else []
-    return [*failure, *outcome.blocks, caption(outcome.setup)]
+    outcome = results.outcome(name)
+    ranges = [headlines.ranges(name, outcome)] if outcome.samples else []
+    return [*failure_notice(outcome), *outcome.blocks, *ranges, caption(outcome)]
 
 
-def torture_verdict(results: Results) -> str:
+def limits_blocks(results: Results) -> list[Block]:
+    """The two servers share a table. Each has a step of its own, because finding its largest size takes several runs."""
+    ours = results.outcome("limits")
+    peer = results.steps.get("peer-limits")
+    if not peer:
+        return blocks(results, "limits")
+
+    tables = ours.tables()
+    if tables and peer.tables():
+        tables = [limits.side_by_side(tables[0], peer.tables()[0])]
+    peer_notes = [f"The peer: {note}" for note in (*failure_notice(peer), caption(peer))]
+    return [*failure_notice(ours), *tables, caption(ours), *peer_notes]
+
+
+def torture_verdict(outcome: Outcome) -> str:
     """The claim is generated with its figure, so that no page makes it unless the step has passed."""
-    if results.cell("torture", "all", "violations") != "0":
+    if outcome.failure or outcome.cell("all", "violations") != "0":
         return "**failed**"
-    return f"found no violation in {results.cell('torture', 'all', 'operations checked')} operations"
+    return f"found no violation in {outcome.cell('all', 'operations checked')} operations"
 
 
-def zone_figure(results: Results, name: str) -> str:
-    """Returns kuorum's side of a cell that shows both stacks."""
-    cell = results.cell("faults", *ZONE_FIGURES[name]) if "faults" in results.steps else None
-    return cell.strip("*").partition(" / ")[0] if cell else "(not measured)"
+def conformance_verdict(outcome: Outcome) -> str:
+    for _header, (_program, passed, failed) in outcome.tables():
+        if int(failed):
+            return f"passes {passed} of the {int(passed) + int(failed)}"
+        if not outcome.failure:
+            return f"passes all {passed}"
+    return "**has not completed** the"
 
 
 def contents(results: Results, name: str) -> str:
     if name == "torture.verdict":
-        return torture_verdict(results)
-    if name == "headlines.setup":
-        return chart.measured_with(results)
-    if name in ZONE_FIGURES:
-        return zone_figure(results, name)
-    if name in FIGURES:
-        return results.cell(*FIGURES[name]) or "(the benchmark failed)"
-    return "\n\n".join(["", *map(markdown, blocks(results, name)), ""])
+        return torture_verdict(results.outcome("torture"))
+    if name == "conformance.verdict":
+        return conformance_verdict(results.outcome("conformance"))
+    if name in headlines.HEADLINES:
+        return headlines.quote(results, name) or "(the benchmark failed)"
+
+    shown = limits_blocks(results) if name == "limits" else blocks(results, name)
+    return "\n\n".join(["", *map(markdown, shown), ""])
 
 
 def filled(results: Results, page: Path) -> str:

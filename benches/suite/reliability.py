@@ -28,12 +28,6 @@ TORTURE_COLUMNS = {
 }
 LEADER_FAULTS = {"kill": "SIGKILL", "restart": "SIGTERM", "freeze": "SIGSTOP", "partition": "network partition"}
 FAILOVER_SECONDS = 30
-SIMULATED_EVENTS = {
-    "operation": "operations",
-    "watch, event": "watch events",
-    "raft, leader elected": "elections",
-    "fault, lasting": "seeds with a lasting fault",
-}
 
 
 def torture_reports(runner: Runner, *runs: list[str]) -> list[Any]:
@@ -106,31 +100,6 @@ def upgrade(runner: Runner) -> Iterator[Block]:
     previous = runner.tool("kuorum-previous")
     for report in torture_reports(runner, [f"--upgrade-from={previous}", "--seed=1"]):
         yield [["from and back to", *TORTURE_COLUMNS.values()], [setup.program(previous), *totals([report])]]
-
-
-def simulation(runner: Runner) -> Iterator[Block]:
-    output = runner.start(runner.tool("simulate"), f"--seeds={runner.options.seeds}").output()
-    if not (verdict := re.search(r"^(?:(\d+) of )?(\d+) seeds (?:passed|failed)", output, re.MULTILINE)):
-        raise Failure("the simulation did not finish")
-    failed, seeds = map(int, verdict.groups("0"))
-    counts = {"seeds that passed": seeds - failed, "seeds that failed": failed}
-    for prefix, title in SIMULATED_EVENTS.items():
-        counts[title] = sum(map(int, re.findall(rf"^ *(\d+)  {prefix}", output, re.MULTILINE)))
-    yield [["simulated", "count"], *([title, f"{count:,}"] for title, count in counts.items())]
-
-
-def fuzz(runner: Runner) -> Iterator[Block]:
-    seconds, rows = runner.options.fuzz_seconds, []
-    flags = f"-max_total_time={seconds}", "-timeout=10", "-print_final_stats=1", f"-artifact_prefix={runner.logs}/"
-    for target in sorted(runner.tool("fuzz").iterdir()):
-        corpus = runner.tool("corpus") / target.name
-        corpus.mkdir(exist_ok=True)
-        job = runner.start(target, *flags, corpus)
-        inputs = sum(map(int, re.findall(r"stat::number_of_executed_units: *(\d+)", job.output("stderr"))))
-        rows.append([f"`{target.name}`", f"{inputs:,}", "**failed**" if job.process.returncode else "passed"])
-    if not rows:
-        raise Failure("there is no fuzz target")
-    yield [["target", f"inputs in {seconds} s", "result"], *rows]
 
 
 def conformance(runner: Runner) -> Iterator[Block]:

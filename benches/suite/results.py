@@ -43,6 +43,21 @@ class Outcome:
     setup: Setup
     blocks: list[Block] = field(default_factory=list)
     failure: str | None = None
+    # The value of each headline in each run, if the step ran more than once.
+    samples: dict[str, list[str]] = field(default_factory=dict)
+
+    def runs(self) -> int:
+        return max(map(len, self.samples.values()), default=1)
+
+    def tables(self) -> list[Table]:
+        return [block for block in self.blocks if isinstance(block, list)]
+
+    def cell(self, row: str, column: str) -> str:
+        for header, *rows in self.tables():
+            for cells in rows:
+                if cells[0].strip("*") == row and column in header:
+                    return cells[header.index(column)]
+        raise Failure(f"the result has no row {row!r} with a column {column!r}")
 
 
 @dataclass
@@ -66,16 +81,6 @@ class Results:
         if step not in self.steps:
             raise Failure(f"the manual quotes the step {step}, but {FILE} has no result of it")
         return self.steps[step]
-
-    def cell(self, step: str, row: str, column: str) -> str | None:
-        """Returns a figure of a step, unless the step has failed."""
-        if (outcome := self.outcome(step)).failure:
-            return None
-        for header, *rows in (block for block in outcome.blocks if isinstance(block, list)):
-            for cells in rows:
-                if cells[0].strip("*") == row and column in header:
-                    return cells[header.index(column)]
-        raise Failure(f"the step {step} has no row {row!r} with a column {column!r}")
 
 
 @contextmanager

@@ -16,9 +16,6 @@ from suite.results import ROOT, Block, Failure, parse
 # The variables by which the benchmarks find their tools.
 TOOL_VARIABLES = {
     "kuorum-load": "KUORUM_LOAD",
-    "kuorum-store-load": "STORE_LOAD",
-    "kuorum-store-fill": "KUORUM_FILL",
-    "kuorum-etcd-snapshot": "ETCD_SNAPSHOT",
     "mock-dependencies": "KUORUM_MOCK_DEPENDENCIES",
     "kuorum-previous": "KUORUM_PREVIOUS_BIN",
 }
@@ -28,16 +25,21 @@ def tool(options: argparse.Namespace, name: str) -> Path:
     return Path(os.environ.get(TOOL_VARIABLES.get(name, ""), options.tools / name)).absolute()
 
 
+def environment(options: argparse.Namespace) -> dict[str, str]:
+    tools = {variable: str(tool(options, name)) for name, variable in TOOL_VARIABLES.items()}
+    return os.environ | tools | {"KUORUM_BIN": str(KUORUM.absolute())}
+
+
 @dataclass
 class Job:
     name: str
     process: subprocess.Popen[bytes]
     log: Path
 
-    def output(self, stream: str = "stdout") -> str:
+    def output(self) -> str:
         """Waits for the end of the program."""
         self.process.wait()
-        return self.log.with_suffix(f".{stream}").read_text(errors="replace")
+        return self.log.with_suffix(".stdout").read_text(errors="replace")
 
     def interrupt(self) -> None:
         """After SIGINT, a benchmark stops the servers that it has started."""
@@ -52,8 +54,6 @@ class Runner(ExitStack):
         super().__init__()
         self.options, self.logs = options, logs
         self.jobs: list[Job] = []
-        self.environment = os.environ | {variable: str(self.tool(name)) for name, variable in TOOL_VARIABLES.items()}
-        self.environment |= {"KUORUM_BIN": str(KUORUM.absolute()), "CRITERION_HOME": str(logs)}
 
     def tool(self, name: str) -> Path:
         return tool(self.options, name)
@@ -62,7 +62,7 @@ class Runner(ExitStack):
         command, log = [str(word) for word in (program, *arguments)], self.logs / f"{len(self.jobs)}-{program.name}"
         with log.with_suffix(".stdout").open("w") as stdout, log.with_suffix(".stderr").open("w") as stderr:
             process = subprocess.Popen(
-                command, env=self.environment, stdout=stdout, stderr=stderr, start_new_session=True
+                command, env=environment(self.options), stdout=stdout, stderr=stderr, start_new_session=True
             )
         job = Job(program.name, self.enter_context(process), log)
         self.callback(job.interrupt)

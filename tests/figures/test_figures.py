@@ -12,16 +12,27 @@ from xml.etree import ElementTree
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "benches"))
-from suite import chart, pages
-from suite.results import FILE, Failure, Results
+from suite import chart, headlines, pages
+from suite.results import FILE, Failure, Outcome, Results
 from suite.steps import STEPS
 
 START = "| time | kuorum | kube-apiserver | ratio |\n|---|---|---|---|\n| median | 500 ms | 2 s | 4.0 × |"
-FAULTS = """| scenario | p50 | kB per write |
-|---|---|---|
-| near-2ms | 4 / 9 | **30 / 20** |
-| near-20ms | 22 / 60 | 9 / 20 |
-| far-20ms | 43 / 80 | 9 / 20 |"""
+
+
+class Rounding(unittest.TestCase):
+    def test_a_headline_has_the_digits_that_its_noise_allows(self) -> None:
+        for runs, expected in (
+            (["8.4 ×", "7.7 ×", "8.2 ×"], "8 ×"),
+            (["8.4 ×", "8.3 ×", "8.2 ×"], "8.3 ×"),
+            (["12.0 ×", "14.2 ×", "16.0 ×"], "14 ×"),
+            (["5,985 MB", "5,700 MB", "6,200 MB"], "6,000 MB"),
+            (["1.1 s", "940 ms", "930 ms"], "940 ms"),
+            (["323 ms"], "320 ms"),
+        ):
+            self.assertEqual(headlines.rounded_median(runs), expected)
+
+    def test_a_cell_without_a_unit_is_refused(self) -> None:
+        self.assertRaisesRegex(Failure, "not a number with a known unit", headlines.rounded_median, ["8"])
 
 
 class Manual(unittest.TestCase):
@@ -30,7 +41,36 @@ class Manual(unittest.TestCase):
 
     def test_each_step_is_shown_once(self):
         names = [name for page in pages.PAGES for name in pages.MARKED.findall((ROOT / page).read_text())]
-        self.assertCountEqual([name for name in names if name in STEPS], STEPS)
+        self.assertCountEqual([name for name in names if name in STEPS], STEPS.keys() - {"peer-limits"})
+
+    def test_each_result_has_a_step(self) -> None:
+        self.assertLessEqual(Results.load(ROOT).steps.keys(), STEPS.keys())
+
+    def test_no_block_is_empty(self) -> None:
+        self.assertRaisesRegex(Failure, "has no result", pages.contents, Results({}), "latency")
+
+    def test_the_peers_limits_are_in_the_same_table(self) -> None:
+        setup = Results.load(ROOT).steps["limits"].setup
+        columns = ["healthy", "results", "CPU", "memory"]
+        ours = [["90 nodes", *columns], ["Steady", "yes", "", "1 %", "2 MB"], ["Crash", "yes", "", "3 %", "4 MB"]]
+        peer = [["10 nodes", *columns], ["Crash", "**no**", "", "5 %", "6 MB"]]
+        results = Results({"limits": Outcome(setup, [ours]), "peer-limits": Outcome(setup, [peer])})
+
+        text = pages.contents(results, "limits")
+        self.assertRegex(text, "kuorum, 90 nodes .* kube-apiserver, 10 nodes")
+        self.assertIn("| 2 MB | not run |", text)
+        self.assertIn("| 4 MB | healthy: **no**<br>CPU: 5 %<br>memory: 6 MB |", text)
+
+    def test_the_readme_counts_failed_conformance_tests(self) -> None:
+        outcome = Results.load(ROOT).steps["conformance"]
+        for failed, failure, verdict in (
+            ("0", None, "passes all 10"),
+            ("2", "status 1", "passes 10 of the 12"),
+            ("0", "a timeout", "**has not completed** the"),
+        ):
+            outcome.blocks = [[["tests", "passed", "failed"], ["v1", "10", failed]]]
+            outcome.failure = failure
+            self.assertEqual(pages.conformance_verdict(outcome), verdict)
 
     def test_the_readme_claims_consistency_only_after_torture_has_passed(self):
         results = Results.load(ROOT)
@@ -58,8 +98,6 @@ class Command(unittest.TestCase):
         (self.root / "README.md").write_text("It starts in <!-- figures: start.kuorum --><!-- end -->.")
         self.mock("server", "Server v1.2.3")
         self.mock("benches/start", START)
-        self.mock("benches/faults", FAULTS)
-        self.mock("mock-dependencies", "")
 
     def mock(self, name, output, status=0, redirection=""):
         (self.root / name).write_text(f"#!/bin/sh\necho '{output}' {redirection}\nexit {status}\n")
@@ -87,19 +125,50 @@ class Command(unittest.TestCase):
         ours, theirs = (svg.findall(f"*[@class='{side}']")[panel].get("width") for side in ("kuorum", "peer"))
         self.assertEqual(float(theirs) / float(ours), 4)
 
-    def test_the_sizing_page_quotes_kuorums_side_of_the_faults(self):
-        self.figures("faults")
-        self.assertIn(FAULTS, self.read("docs/reliability.md"))
-        self.assertRegex(self.read("docs/hardware.md"), "(?s)near -->22<.*far -->43<.*bytes -->30<")
+    def mock_starts(self, *outputs: str) -> None:
+        """Each run prints the next output, and fails if there is none."""
+        for number, output in enumerate(outputs, start=1):
+            (self.root / f"output-{number}").write_text(output)
+        (self.root / "benches/start").write_text("#!/bin/sh\necho >>runs\ncat output-$(wc -l <runs)\n")
+
+    def test_a_headline_is_the_median_of_three_runs(self) -> None:
+        slow = START.replace("500 ms", "1 s").replace("4.0", "2.0")
+        middle = START.replace("500 ms", "625 ms").replace("4.0", "3.2")
+        self.mock_starts(slow, START, middle)
+        self.figures("start")
+
+        self.assertIn("-->600 ms<!--", self.read("README.md"))
+        self.assertIn(middle, self.read("docs/performance.md"))
+        self.assertIn("| median: kuorum | 500 ms | 625 ms | 1 s |", self.read("docs/performance.md"))
+
+    def test_one_failed_run_fails_the_step(self) -> None:
+        self.mock_starts(START, START)
+        self.assertIn("`start` exited with status 1", self.figures("start", status=1))
+        self.assertIn("the benchmark failed", self.read("README.md"))
+
+    def test_a_result_without_samples_counts_as_one_run(self) -> None:
+        self.figures("start")
+        data = json.loads(self.read(FILE))
+        del data["steps"]["start"]["samples"]
+        (self.root / FILE).write_text(json.dumps(data))
+        self.figures("--render")
+
+        self.assertIn("-->500 ms<!--", self.read("README.md"))
+        self.assertIn("etcd 1.2.3; one run on", self.read("docs/performance.md"))
+
+    def test_an_unpublished_step_only_prints(self) -> None:
+        saved = self.read(FILE)
+        self.mock("benches/measure", "a table")
+        self.assertIn("a table", self.figures("traffic"))
+        self.assertEqual(self.read(FILE), saved)
 
     def test_one_step_is_repeated_alone_and_has_its_own_setup(self):
         before = Results.load(self.root).steps
-        self.figures("start")
+        self.figures("start", "--runs=1")
         after = Results.load(self.root).steps
         self.assertEqual([name for name in after if after[name] != before[name]], ["start"])
         caption = "<sub>`make it` at abc beside kube-apiserver 1.2.3 with etcd 1.2.3; "
         self.assertIn(f"{START}\n\n{caption}", self.read("docs/performance.md"))
-        self.assertRegex(self.read(pages.CHART), " or make it .*beside kube-apiserver 1.2.3")
 
     def test_the_commit_is_that_of_the_checkout(self):
         def git(*arguments):
@@ -143,12 +212,6 @@ class Command(unittest.TestCase):
         self.assertIn("was replaced", self.figures("start", status=1))
         self.assertEqual(self.read(FILE), saved)
 
-    def test_failed_seeds_are_counted(self):
-        self.mock("simulate", "  700  operation, read\n  500  operation, write\n2 of 9 seeds failed: [1, 4]", status=1)
-        self.figures("simulation", status=1)
-        rows = "| seeds that passed | 7 |\n| seeds that failed | 2 |\n| operations | 1,200 |"
-        self.assertIn(rows, self.read("docs/reliability.md"))
-
     def test_torture_must_reach_its_operations(self):
         report = dict.fromkeys(["events", "undecided", "cut_off", "violations"], 0)
         report |= {"seed": 1, "seconds": 9, "operations": 200, "faults": {"kill": 1}, "failures": {"reset": 2}}
@@ -157,14 +220,6 @@ class Command(unittest.TestCase):
         self.assertIn("ended before", self.figures("torture", "--operations=1201", status=1))
         self.figures("torture", "--operations=1200")
         self.assertRegex(self.read("docs/reliability.md"), r"\| all [ |]+ 1,200 .*\n\n.*kill \(6\).*\n\n.*reset \(12\)")
-
-    def test_a_fuzz_target_that_crashes_fails_the_step(self):
-        for directory in "fuzz", "corpus":
-            (self.root / directory).mkdir()
-        for target, status in ("json", 77), ("yaml", 0):
-            self.mock(f"fuzz/{target}", "stat::number_of_executed_units: 50", status, ">&2")
-        self.figures("fuzz", status=1)
-        self.assertIn("| `json` | 50 | **failed** |\n| `yaml` | 50 | passed |", self.read("docs/reliability.md"))
 
     def test_conformance_does_not_pass_without_tests(self):
         self.mock("e2e.test", "v1.37.0")
