@@ -17,3 +17,8 @@ fn the_fault_benchmark_measures_and_compares_correctly() -> Result<()> {
 fn the_soak_benchmark_tells_growth_from_noise() -> Result<()> {
     script::run("soak", &mut script::python("figures/test_soak.py")).map(drop)
 }
+
+#[test]
+fn the_load_test_cleans_up() -> Result<()> {
+    script::run("load-test", &mut script::python("figures/test_load_test.py")).map(drop)
+}
