@@ -9,6 +9,7 @@
 //! The modules are listed in groups, and depend only on those of earlier groups.
 
 // The interfaces to the host and its runtime.
+pub mod invariant;
 pub mod ports;
 mod shutdown_log;
 pub mod threads;

@@ -2,6 +2,7 @@
 //! thread.
 
 pub(crate) mod io_thread;
+mod state;
 pub(crate) mod tail;
 
 use std::{
@@ -21,6 +22,7 @@ use tokio::sync::watch;
 
 use self::{
     io_thread::{LogIo, LogIoThread},
+    state::CachedLogState,
     tail::{Tail, entry_size},
 };
 use crate::{
@@ -61,15 +63,6 @@ struct SharedLog {
     state: RwLock<CachedLogState>,
     /// Payload bytes appended since start, for the snapshot policy.
     appended_bytes: AtomicU64,
-}
-
-/// Invariant: `purged <= last`; the tail ends at `last` or is empty.
-struct CachedLogState {
-    vote: Option<Vote>,
-    committed: Option<LogId>,
-    purged: Option<LogId>,
-    last: Option<LogId>,
-    tail: Tail,
 }
 
 impl LogStore {
@@ -131,6 +124,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.state().read().check_vote(vote)?;
+
         let _pending = self.peers.log_writes.begin();
         self.io.write(LogOp::SaveVote((*vote).into())).await?;
         self.state().write().vote = Some(*vote);
@@ -139,6 +134,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.state().read().check_commit(committed)?;
+
         self.state().write().committed = committed;
         committed.iter().for_each(|id| self.peers.record_commit(id.index));
         self.peers.commit_guard.record(committed);
@@ -155,6 +152,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        self.state().read().check_append(&entries)?;
+
         let (op, last) = {
             let mut state = self.state().write();
             let mut bytes = 0;
@@ -193,6 +193,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             if last.map(|id| id.index) >= state.last.map(|id| id.index) {
                 return Ok(());
             }
+            state.check_truncation(last)?;
+
             state.tail.truncate_after(last.map(|id| id.index));
             state.last = last.or(state.purged);
         }
@@ -354,3 +356,6 @@ fn bounds(range: impl RangeBounds<u64>) -> (u64, u64) {
     };
     (start, end)
 }
+
+#[cfg(test)]
+mod tests;

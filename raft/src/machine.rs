@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
+    invariant::{Violation, check_growth},
     log_store::tail::entry_size,
     peers::Peers,
     ports::{self, LogEntry, Payload, SnapshotBuild, StateMachine},
@@ -37,6 +38,7 @@ pub struct Machine {
     // The mutex only satisfies openraft's `Sync` bound. All access goes through `get_mut`, without locking.
     machine: Mutex<Box<dyn StateMachine>>,
     snapshots: Arc<SnapshotStore>,
+    /// The last applied index plus one. Invariant: it only grows, and only over committed entries.
     applied_below: watch::Sender<u64>,
     peers: Arc<Peers>,
 }
@@ -83,9 +85,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        let state = self.state()?;
-        self.publish_applied(state.0);
-        Ok(state)
+        let (applied, membership) = self.state()?;
+        self.publish_applied(applied);
+        Ok((applied, membership))
     }
 
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
@@ -110,6 +112,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
                     next = entries.next().now_or_never().flatten();
                 }
             }
+
+            check_batch(&batch, *self.applied_below.borrow(), self.peers.commit_guard.committed())?;
 
             let apply = || self.machine.get_mut().apply(&batch);
             let responses = if bytes <= INLINE_BYTES_MAX {
@@ -152,6 +156,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Arc<SnapshotDir>) -> io::Result<()> {
+        let snapshot_end = meta.last_log_id.map_or(0, |id| id.index + 1);
+        check_growth("the next index to apply", *self.applied_below.borrow(), snapshot_end)?;
+
         blocking(|| self.machine.get_mut().install(snapshot.path()))?;
         let (applied, _) = self.state()?;
         if applied != meta.last_log_id {
@@ -174,6 +181,22 @@ impl RaftStateMachine<TypeConfig> for Machine {
 }
 
 type SmSnapshot = Snapshot<Arc<SnapshotDir>>;
+
+/// Checks that a batch repeats no entry and is committed. The log's reader has ruled out gaps. `committed` is unknown
+/// in openraft's storage suite, which applies entries without a log.
+fn check_batch(batch: &[LogEntry], applied_below: u64, committed: Option<LogId>) -> Result<(), Violation> {
+    let (Some(first), Some(last)) = (batch.first(), batch.last()) else {
+        return Ok(());
+    };
+
+    if let Some(committed) = committed
+        && last.id.index > committed.index
+    {
+        let values = format!("entry {} would be applied at the commit index {}", last.id.index, committed.index);
+        return Err(Violation::new("applied never passes committed", values));
+    }
+    check_growth("the next index to apply", applied_below, first.id.index)
+}
 
 /// Sends each waiting proposer its command's response, or `None` for other entry types.
 fn send_responses(
@@ -254,5 +277,23 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             }
             Err(error) => Err(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_and_committed_entries_are_applied() {
+        let id = |index| ports::LogId { term: 1, node_id: 1, index };
+        let batch = [5, 6].map(|index| LogEntry { id: id(index), payload: Payload::Blank });
+        check_batch(&batch, 5, Some(id(6).into())).unwrap();
+
+        let repeated = check_batch(&batch, 6, Some(id(6).into())).unwrap_err().to_string();
+        assert!(repeated.ends_with("the next index to apply would go from 6 to 5"), "{repeated}");
+
+        let early = check_batch(&batch, 5, Some(id(5).into())).unwrap_err().to_string();
+        assert!(early.ends_with("entry 6 would be applied at the commit index 5"), "{early}");
     }
 }

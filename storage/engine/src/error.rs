@@ -15,6 +15,9 @@ pub enum Error {
     /// Bytes that were acknowledged as durable are missing or changed.
     #[error("data directory is corrupt: {0}")]
     Corrupt(String),
+    /// A change would break an invariant of the log or the state. Nothing of it was written.
+    #[error(transparent)]
+    Invariant(#[from] kuorum_raft::invariant::Violation),
     /// The directory was written by a newer kuorum.
     #[error(
         "data format {found} is newer than this kuorum supports ({supported}): upgrade kuorum, or restore a snapshot"

@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kuorum_raft::invariant::check_contiguous;
 use kuorum_raft::ports::{LogDisk, LogDiskState, LogEntry, LogId, LogOp, LogRead};
 use name::SegmentName;
 use parking_lot::RwLock;
@@ -77,8 +78,9 @@ pub struct RaftLog {
     contents: Arc<RwLock<LogIndex>>,
     /// The offset of the next record in the last segment.
     end: u64,
-    /// The number of the last write, and of the last one that is durable.
+    /// The number of the last write.
     written: u64,
+    /// The number of the last write that is durable. Invariant: `durable <= written`.
     durable: u64,
     /// The number of the last write before the last segment, if this process has created it.
     segment_start: Option<u64>,
@@ -192,6 +194,30 @@ impl LogIndex {
 
         self.state.last = Some(id);
         self.entries.push_back(location);
+        Ok(())
+    }
+
+    /// Checks that `ops` keep the log contiguous. Once a gap is on the disk, the log can never be opened again.
+    fn check_ops(&self, ops: &[LogOp]) -> Result<()> {
+        let mut last = self.state.last.map(|id| id.index);
+        let mut purged = self.state.purged.map(|id| id.index);
+
+        for op in ops {
+            match op {
+                LogOp::Append(entries) => {
+                    for entry in entries {
+                        check_contiguous(last, entry.id.index)?;
+                        last = Some(entry.id.index);
+                    }
+                }
+                LogOp::TruncateAfter(id) => last = id.map(|id| id.index).or(purged),
+                LogOp::Purge(id) => {
+                    purged = Some(id.index);
+                    last = last.max(purged);
+                }
+                LogOp::SaveVote(_) | LogOp::SaveCommitted(_) => {}
+            }
+        }
         Ok(())
     }
 
@@ -466,6 +492,8 @@ impl RaftLog {
     }
 
     fn write_ops(&mut self, ops: &[LogOp], sync: bool) -> Result<()> {
+        self.contents.read().check_ops(ops)?;
+
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.clear();
         let mut lengths = Vec::with_capacity(ops.len());

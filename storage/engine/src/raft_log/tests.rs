@@ -458,3 +458,18 @@ fn large_writes_get_allocated_segments_and_leave_the_spare() {
     let (log, _) = open(directory.path()).unwrap();
     assert_eq!(log.reader().read(8, 9, usize::MAX).unwrap(), [large(8)]);
 }
+
+#[test]
+fn a_batch_with_a_gap_is_not_written() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, _) = open(directory.path()).unwrap();
+    log.write_ops(&[entries(0..5)], true).unwrap();
+
+    let truncation = LogOp::TruncateAfter(Some(log_id(1, 2)));
+    let error = log.write_ops(&[truncation, entries(5..6)], true).unwrap_err();
+    assert_eq!(error.to_string(), r#"the invariant "the log is contiguous" is broken: entry 5 would follow entry 2"#);
+
+    drop(log);
+    let (_, state) = open(directory.path()).unwrap();
+    assert_eq!(state.last, Some(log_id(1, 4)));
+}
