@@ -6,6 +6,8 @@ pub mod feature_level;
 pub mod prefix_quota;
 mod raft_snapshot;
 mod store;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::path::Path;
@@ -126,15 +128,15 @@ impl Machine {
 
         let charges = applier.charges.take().unwrap_or_default();
         let (batch, events) = applier.finish(&encode_applied(&self.applied));
+        if let Some(quotas) = self.store.prefix_quotas() {
+            quotas.record(&charges, self.state.compact_revision)?;
+        }
         self.enter_level(self.state.feature_level)?;
 
         let started = Instant::now();
         self.engine.write(batch)?;
         metrics::histogram!("etcd_disk_backend_commit_duration_seconds").record(started.elapsed());
         self.store.set_counters(Counters::of(&self.state));
-        if let Some(quotas) = self.store.prefix_quotas() {
-            quotas.record(&charges, self.state.compact_revision);
-        }
 
         if let Some(last) = entries.iter().rfind(|entry| matches!(entry.payload, Payload::Command(_))) {
             let is_own = last.id.node_id == self.store.member_id.load(Ordering::Relaxed);

@@ -8,6 +8,7 @@
 //! *change log*, which flags and messages call history, as etcd does. A large value stays in a [`blob`] row throughout.
 
 mod apply;
+mod audit;
 mod blob;
 mod change_log;
 mod charge;
@@ -18,6 +19,7 @@ mod expiry;
 mod footprint;
 mod hash;
 mod history_row;
+mod invariants;
 pub mod key;
 mod key_cache;
 mod range;
@@ -29,6 +31,7 @@ mod time_search;
 mod tests;
 
 pub use apply::{Applier, TxnEvents, validate_txn};
+pub use audit::audit;
 pub use blob::{BLOB_BYTES_MIN, delete_keys_without_blob};
 pub use change_log::{ChangeLogReader, prefix_end, revision_at};
 pub use charge::{Charge, charges};

@@ -82,7 +82,7 @@ impl PrefixQuotas {
         mvcc::charges(state, &Bounds::everything(), |key, charge| {
             for (prefix, _) in self.limits_of(key) {
                 match charge.change_log {
-                    0 => counted.account(prefix).record(charge),
+                    0 => counted.account(prefix).add(charge),
                     _ => change_log.entry(prefix.to_vec()).or_default().push(charge),
                 }
             }
@@ -91,7 +91,7 @@ impl PrefixQuotas {
         for (prefix, mut charges) in change_log {
             charges.sort_unstable_by_key(|charge| charge.revision);
             let account = counted.account(&prefix);
-            charges.into_iter().for_each(|charge| account.record(charge));
+            charges.into_iter().for_each(|charge| account.add(charge));
         }
 
         let mut ledger = self.ledger.lock();
@@ -102,14 +102,19 @@ impl PrefixQuotas {
         Ok(())
     }
 
-    /// Counts applied changes.
-    pub fn record(&self, charges: &[(Bytes, Charge)], compact_revision: u64) {
+    /// Counts the changes of a batch that is about to be written.
+    ///
+    /// # Errors
+    /// If an account would go below zero. The next start counts them all again.
+    pub fn record(&self, charges: &[(Bytes, Charge)], compact_revision: u64) -> engine::Result<()> {
         let mut ledger = self.ledger.lock();
         ledger.compact_revision = compact_revision;
         for (key, charge) in charges {
-            self.limits_of(key)
-                .for_each(|(prefix, _)| ledger.account(prefix).record(*charge));
+            for (prefix, _) in self.limits_of(key) {
+                ledger.account(prefix).record(*charge)?;
+            }
         }
+        Ok(())
     }
 
     /// Returns the quota of exactly this prefix, if it has one.
@@ -215,9 +220,9 @@ mod tests {
         let mut first = Reservation::new(quotas.clone());
         let mut second = Reservation::new(quotas);
         first.add(&txn(0, 8_500)).unwrap();
-        second.add(&txn(0, 500)).unwrap_err();
+        assert!(matches!(second.add(&txn(0, 500)), Err(Exceeded::Objects { .. })));
         second.add(&txn(7, 500)).unwrap();
-        second.add(&txn(7, 1_000)).unwrap_err();
+        assert!(matches!(second.add(&txn(7, 1_000)), Err(Exceeded::Objects { .. })));
         drop(first);
         second.add(&txn(0, 8_000)).unwrap();
     }

@@ -8,9 +8,11 @@ use bytes::Bytes;
 use kuorum_proto::CommandResult;
 use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
 use kuorum_proto::v1::{self, command, event, op, txn_result};
+use kuorum_raft::invariant::debit;
 
 use super::charge::Charge;
 use super::clients::{CLIENT_ID_BYTES, RecordedOutcome, SeqStatus};
+use super::invariants::Baseline;
 use super::key_cache::KeyCache;
 use super::row::{EventRow, Meta, Object, Value};
 use super::state::{Alarm, MvccState, encode_alarms};
@@ -73,7 +75,18 @@ impl<'a> Applier<'a> {
         }
     }
 
+    /// Adds the effects of one command to the batch.
+    ///
+    /// # Errors
+    /// Storage failures and broken invariants. Neither the batch nor the state may be used afterwards.
     pub fn apply(&mut self, command: v1::Command) -> Result<CommandResult> {
+        let baseline = Baseline::of(self.state);
+        let result = self.evaluate(command)?;
+        baseline.check(self.state)?;
+        Ok(result)
+    }
+
+    fn evaluate(&mut self, command: v1::Command) -> Result<CommandResult> {
         self.state.time_ms = self.state.time_ms.max(command.time_ms);
         self.wall_time_ms = command.wall_time_ms;
         match command.body {
@@ -251,7 +264,7 @@ impl<'a> Applier<'a> {
         };
 
         self.charge(revision, &key, previous.as_ref(), Some(value.len()));
-        self.log_change(revision, index, &key, previous, Some(meta));
+        self.log_change(revision, index, &key, previous, Some(meta))?;
         self.state.live_keys += u64::from(meta.version == 1);
         self.state.live_bytes += (key.len() + value.len()) as u64;
         if expires_ms != 0 {
@@ -288,8 +301,8 @@ impl<'a> Applier<'a> {
     fn delete(&mut self, revision: u64, index: u32, key: Bytes, previous: Object) -> Result<v1::Event> {
         let create_revision = previous.meta.create_revision;
         self.charge(revision, &key, Some(&previous), None);
-        self.log_change(revision, index, &key, Some(previous), None);
-        self.state.live_keys = self.state.live_keys.saturating_sub(1);
+        self.log_change(revision, index, &key, Some(previous), None)?;
+        self.state.live_keys = debit("live_keys", self.state.live_keys, 1)?;
         self.batch.delete(&key::current(&key));
         self.cache.insert(&key, None);
         self.overlay.insert(key.clone(), None);
@@ -309,7 +322,14 @@ impl<'a> Applier<'a> {
     }
 
     /// Writes the undo and event rows of one change, and subtracts the previous value from the live counters.
-    fn log_change(&mut self, revision: u64, index: u32, key: &Bytes, previous: Option<Object>, new_meta: Option<Meta>) {
+    fn log_change(
+        &mut self,
+        revision: u64,
+        index: u32,
+        key: &Bytes,
+        previous: Option<Object>,
+        new_meta: Option<Meta>,
+    ) -> Result<()> {
         let mut change_log_bytes = ROW_OVERHEAD_BYTES + key.len() as u64;
         let prev_revision = previous.as_ref().map_or(0, |p| p.meta.mod_revision);
         let create_revision = new_meta
@@ -320,7 +340,7 @@ impl<'a> Applier<'a> {
         if let Some(previous) = previous {
             let bytes = (key.len() + previous.value.size()) as u64;
             change_log_bytes += ROW_OVERHEAD_BYTES + bytes;
-            self.state.live_bytes = self.state.live_bytes.saturating_sub(bytes);
+            self.state.live_bytes = debit("live_bytes", self.state.live_bytes, bytes)?;
             if previous.meta.expires_ms != 0 {
                 self.batch.delete(&key::expiry(previous.meta.expires_ms, key));
             }
@@ -342,6 +362,7 @@ impl<'a> Applier<'a> {
         };
         row.encode(&mut self.scratch);
         self.batch.put(&key::event(revision, index), &self.scratch);
+        Ok(())
     }
 
     /// Deletes expired keys in one transaction. Keys written since the leader's scan are kept.

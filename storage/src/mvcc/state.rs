@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use kuorum_proto::release::BASE_LEVEL;
+use kuorum_raft::invariant::{Violation, debit};
 
 use super::clients::ClientTable;
 use super::history_row::HistoryRow;
@@ -35,22 +36,26 @@ impl From<Alarm> for kuorum_proto::v1::ActiveAlarm {
     }
 }
 
-/// Invariant: `compact_revision <= revision` and `change_log_floor <= change_log_bytes`.
+/// The state that apply keeps in memory. Its invariants are checked for each command, before anything is written.
 #[derive(Debug, Default)]
 pub struct MvccState {
     /// The revision of the last change. An empty store is at 1, as in etcd, so that 0 can mean "none".
+    /// Invariant: it only grows.
     pub revision: u64,
     /// Reads below this revision are rejected. The change log up to and including it is gone.
+    /// Invariant: it only grows, and never passes `revision`.
     pub compact_revision: u64,
-    /// The latest store time from a leader. Never decreases.
+    /// The latest store time from a leader. Invariant: it only grows.
     pub time_ms: u64,
-    /// Keys that exist, and the bytes of their keys and values.
+    /// The number of keys that exist. Invariant: it never goes below zero.
     pub live_keys: u64,
+    /// The bytes of those keys and their values. Invariant: it never goes below zero.
     pub live_bytes: u64,
-    /// Cumulative bytes of the change log that were written and compacted. Their difference is its current size.
+    /// The bytes that were ever added to the change log. Invariant: it only grows.
     pub change_log_bytes: u64,
+    /// The part of `change_log_bytes` that was compacted. Invariant: it only grows, and never passes the whole.
     pub change_log_floor: u64,
-    /// The feature level that the cluster has committed. Never decreases.
+    /// The feature level that the cluster has committed. Invariant: it only grows.
     pub feature_level: u64,
     pub history: HistoryRow,
     pub alarms: BTreeSet<Alarm>,
@@ -93,13 +98,20 @@ impl MvccState {
             state.feature_level = next().max(BASE_LEVEL);
         }
 
-        if state.compact_revision > state.revision || state.change_log_floor > state.change_log_bytes {
-            return Err(Error::Corrupt(format!(
-                "compact revision {} is above revision {}",
-                state.compact_revision, state.revision
-            )));
-        }
+        // No member writes such a row, so it has changed since.
+        state
+            .check_compaction()
+            .map_err(|violation| Error::Corrupt(violation.to_string()))?;
         Ok(state)
+    }
+
+    /// Checks that no more was compacted than written.
+    pub(super) fn check_compaction(&self) -> Result<(), Violation> {
+        if self.compact_revision > self.revision {
+            let values = format!("compact revision {} is above revision {}", self.compact_revision, self.revision);
+            return Err(Violation::new("compacted never passes current", values));
+        }
+        debit("the size of the change log", self.change_log_bytes, self.change_log_floor).map(drop)
     }
 
     pub(crate) fn encode(&self) -> [u8; STATE_NUMBERS * 8] {

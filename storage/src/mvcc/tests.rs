@@ -523,6 +523,7 @@ fn model_events(model: &Model, revision: u64) -> BTreeMap<String, Option<String>
 }
 
 fn check(model: &Model, fixture: &Fixture) {
+    audit(fixture.engine.view().as_ref()).unwrap();
     assert_eq!(fixture.state.revision, model.revision());
     assert_eq!(fixture.state.live_keys as usize, model.latest().len());
 
@@ -630,5 +631,26 @@ fn the_change_log_has_every_value_of_a_key_that_is_often_updated_and_recreated()
         let op = if seq == 20 { delete("/a") } else { put("/a", &seq.to_string(), 0) };
         committed(fixture.txn(txn(seq, &[], vec![op])));
         assert_eq!(fixture.change_log(1, false).unwrap(), fixture.events);
+    }
+}
+
+#[test]
+fn an_audit_finds_any_lost_row() {
+    for (row_key, expected) in [
+        (key::current(b"a"), "live_keys is 1, and the rows add up to 0"),
+        (key::undo(b"a", 3), "the size of the change log is"),
+        (key::event(3, 0), "the number of events is 1, and the rows add up to 2"),
+    ] {
+        let mut fixture = Fixture::memory();
+        fixture.txn(txn(1, &[], vec![put("a", "1", 0)]));
+        fixture.txn(txn(2, &[], vec![put("a", "2", 0)]));
+        audit(fixture.engine.view().as_ref()).unwrap();
+
+        let mut loss = crate::engine::Batch::default();
+        loss.delete(&row_key);
+        fixture.engine.write(loss).unwrap();
+
+        let error = audit(fixture.engine.view().as_ref()).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
     }
 }

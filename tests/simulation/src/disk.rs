@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use kuorum_raft::ports::{LogDisk, LogDiskState, LogOp, LogRead, Vote};
 use kuorum_raft_testing::MemoryLog;
 use kuorum_storage::engine::{self, Batch, Cursor, Engine, Read, StateLocation, StateVolume};
-use kuorum_storage::mvcc::{MvccState, key};
+use kuorum_storage::mvcc::{self, MvccState, key};
 use kuorum_storage_testing::MemoryEngine;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -21,6 +21,8 @@ use crate::world::World;
 
 /// RocksDB flushes by itself, so the state on disk can be ahead of the last snapshot, and of the synced log.
 const WRITES_PER_FLUSH: u32 = 10;
+/// An audit reads the whole state. A wrong counter stays wrong, so a later audit still finds it.
+const REVISIONS_PER_AUDIT: u64 = 50;
 
 pub struct Disk {
     world: Arc<World>,
@@ -178,6 +180,23 @@ struct State {
     rows: MemoryEngine,
 }
 
+impl State {
+    /// Recounts the state if the last write, which began at the revision `before`, has made an audit due.
+    fn audit_if_due(&self, before: u64) -> engine::Result<()> {
+        // That defect is planted for the comparison between members to find.
+        if self.disk.world.defect == Some(Defect::DivergedMember) {
+            return Ok(());
+        }
+
+        let revision = MvccState::load_counters(&self.rows)?.revision;
+        let is_due = revision / REVISIONS_PER_AUDIT > before / REVISIONS_PER_AUDIT;
+        if is_due && let Err(error) = mvcc::audit(&self.rows) {
+            report::violation(Check::Accounts, format!("member {} at revision {revision}: {error}", self.disk.member));
+        }
+        Ok(())
+    }
+}
+
 impl Read for State {
     fn get(&self, key: &[u8]) -> engine::Result<Option<Vec<u8>>> {
         self.rows.get(key)
@@ -196,6 +215,8 @@ impl Engine for State {
 
         let before = MvccState::load_counters(&self.rows)?.revision;
         self.rows.write(batch)?;
+        self.audit_if_due(before)?;
+
         self.disk
             .world
             .history

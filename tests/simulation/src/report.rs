@@ -21,6 +21,8 @@ pub enum Check {
     ExactlyOnce,
     /// Members, caches and responses agree on what each revision contains.
     Revisions,
+    /// Each member's counters and change log agree with its rows.
+    Accounts,
     /// A watch delivers each revision once and in order.
     WatchOrder,
     /// A member never votes against an earlier vote.

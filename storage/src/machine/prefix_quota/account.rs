@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use kuorum_proto::prefix::QUOTA_EXCEEDED;
 use kuorum_proto::v1::PrefixQuota;
+use kuorum_raft::invariant::{Violation, debit};
 
 use crate::mvcc::Charge;
 
@@ -26,31 +27,53 @@ pub enum Exceeded {
     History { prefix: String, used: u64, allowed: u64 },
 }
 
+/// Consecutive changes in the change log, which are freed together.
+struct Step {
+    /// The revision whose compaction frees them.
+    revision: u64,
+    bytes: u64,
+}
+
 #[derive(Default)]
 pub struct Account {
+    /// Invariant: it never goes below zero, because each object was added before it is removed.
     object_bytes: u64,
+    /// Invariant: it is the sum of `steps`.
     change_log_bytes: u64,
-    /// The parts of `change_log_bytes`, oldest first, each after the revision whose compaction frees it.
-    steps: VecDeque<(u64, u64)>,
+    /// The oldest step is first.
+    steps: VecDeque<Step>,
     /// The bytes of the puts that are proposed and not yet applied.
     pub reserved: u64,
 }
 
 impl Account {
-    /// Counts a change. Those that add to the change log must come in the order of their revisions.
-    pub fn record(&mut self, Charge { added, removed, change_log, revision }: Charge) {
-        self.object_bytes = (self.object_bytes + added).saturating_sub(removed);
+    /// Counts a change.
+    pub fn record(&mut self, charge: Charge) -> Result<(), Violation> {
+        self.object_bytes = debit("the object bytes of a prefix", self.object_bytes, charge.removed)?;
+        self.add(charge);
+        Ok(())
+    }
+
+    /// Counts what a change adds. Those that add to the change log must come in the order of their revisions.
+    pub fn add(&mut self, Charge { added, change_log, revision, .. }: Charge) {
+        self.object_bytes += added;
+        if change_log == 0 {
+            return;
+        }
+
         self.change_log_bytes += change_log;
         match self.steps.back_mut() {
-            _ if change_log == 0 => {}
-            Some(step) if step.1 + change_log <= STEP_BYTES => *step = (revision, step.1 + change_log),
-            _ => self.steps.push_back((revision, change_log)),
+            Some(step) if step.bytes + change_log <= STEP_BYTES => {
+                step.revision = revision;
+                step.bytes += change_log;
+            }
+            _ => self.steps.push_back(Step { revision, bytes: change_log }),
         }
     }
 
     pub fn compact(&mut self, compact_revision: u64) {
-        while let Some(&(_, bytes)) = self.steps.front().filter(|(revision, _)| *revision <= compact_revision) {
-            self.change_log_bytes -= bytes;
+        while let Some(step) = self.steps.front().filter(|step| step.revision <= compact_revision) {
+            self.change_log_bytes -= step.bytes;
             self.steps.pop_front();
         }
     }
