@@ -2,6 +2,7 @@
 
 mod progress;
 mod receiver;
+mod validate;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -18,7 +19,11 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 pub use self::progress::WithProgress;
-use self::{progress::Arrivals, receiver::SnapshotReceiver};
+use self::{
+    progress::Arrivals,
+    receiver::SnapshotReceiver,
+    validate::{check_leader_log, check_range},
+};
 use crate::{
     core_state,
     machine::Raft,
@@ -157,6 +162,7 @@ fn metadata_u64(metadata: &MetadataMap, key: &str) -> Result<u64, Status> {
 /// Decodes a vote and checks that it is for the sender itself.
 fn sender_vote(vote: Option<v1::VoteState>, from: NodeId) -> Result<Vote, Status> {
     let vote = vote_from_wire(vote).map_err(invalid)?;
+    check_range("term", vote.leader_id.term)?;
     match vote.leader_id.node_id == from {
         true => Ok(vote),
         false => Err(Status::permission_denied("the vote does not belong to the sender")),
@@ -188,19 +194,21 @@ fn append_from_wire(request: v1::AppendRequest, from: NodeId) -> Result<AppendEn
         let entry = ports::LogEntry::try_from(entry).map_err(invalid)?;
         crate::types::Entry::try_from(entry).map_err(invalid)
     };
+    let vote = sender_vote(request.vote, from)?;
+    let leader_commit = request.commit.map(id_from_wire);
     let prev_log_id = request.prev.map(id_from_wire);
     let entries = request.entries.into_iter().map(entry).collect::<Result<Vec<_>, _>>()?;
-    let first = prev_log_id.map_or(0, |id| id.index.saturating_add(1));
+
+    let entry_ids = entries.iter().map(|entry| entry.log_id);
+    check_leader_log(vote, prev_log_id.into_iter().chain(entry_ids))?;
+    check_leader_log(vote, leader_commit)?;
+
+    let first = prev_log_id.map_or(0, |id| id.index + 1);
     if entries.iter().zip(first..).any(|(entry, index)| entry.log_id.index != index) {
         return Err(Status::invalid_argument("entry indexes are not contiguous"));
     }
 
-    Ok(AppendEntriesRequest {
-        vote: sender_vote(request.vote, from)?,
-        prev_log_id,
-        entries,
-        leader_commit: request.commit.map(id_from_wire),
-    })
+    Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
 /// Serves a stream that is marked with [`header::READS`], until this member stops.
@@ -348,6 +356,8 @@ impl v1::raft_server::Raft for RaftService {
         let mut stream = request.into_inner();
         let snapshot_header = snapshot::SnapshotHeader::read(&mut stream).await?;
         let vote = sender_vote(Some(snapshot_header.vote), from)?;
+        check_leader_log(vote, snapshot_header.meta.last_log_id)?;
+
         // Spawned so that it outlives a disconnected sender: the outcome is still recorded, and a fully received
         // snapshot is still installed.
         let installing = tokio::spawn(self.receiver.clone().install((from, name), vote, snapshot_header, stream));
@@ -420,12 +430,12 @@ mod tests {
 
         let check = |from, name: &str| check_identity(&membership, from, &PeerIdentity { name: name.into() });
         assert!(check(1, "a").is_ok());
-        assert!(check(1, "b").is_err());
+        assert_eq!(check(1, "b").unwrap_err().message(), r#"certificate name "b" does not match member "a""#);
         assert!(check(3, "b").is_ok(), "it may have replaced member 2");
         assert!(check(3, "newcomer").is_ok());
         assert!(check(4, "newcomer").is_ok(), "it may lead before this member has the entry with its name");
         assert!(check(4, "4").is_ok(), "a connection without a certified name is given the recorded one");
-        assert!(check(4, "b").is_err());
+        assert_eq!(check(4, "b").unwrap_err().message(), r#"certificate name "b" does not match member "4""#);
     }
 
     #[test]
@@ -444,12 +454,24 @@ mod tests {
             ..Default::default()
         };
 
-        let check = |request: v1::AppendRequest| append_from_wire(request, 7).map(|_| ());
-        assert!(check(good.clone()).is_ok());
-        assert!(check(v1::AppendRequest { vote: None, ..good.clone() }).is_err());
-        assert!(check(v1::AppendRequest { prev: None, ..good.clone() }).is_err());
-        assert!(check(v1::AppendRequest { entries: vec![entry(5), entry(7)], ..good.clone() }).is_err());
-        assert!(check(v1::AppendRequest { entries: vec![v1::LogEntry::default()], ..good.clone() }).is_err());
-        assert!(append_from_wire(good, 8).is_err());
+        assert!(append_from_wire(good.clone(), 7).is_ok());
+
+        let refusal = |change: fn(&mut v1::AppendRequest)| {
+            let mut request = good.clone();
+            change(&mut request);
+            append_from_wire(request, 7).err().unwrap().message().to_owned()
+        };
+        assert_eq!(refusal(|r| r.vote = None), "a raft message has no vote");
+        assert_eq!(refusal(|r| r.vote.as_mut().unwrap().node_id = 8), "the vote does not belong to the sender");
+        assert_eq!(refusal(|r| r.vote.as_mut().unwrap().committed = false), "the sender was not elected");
+        assert_eq!(refusal(|r| r.vote.as_mut().unwrap().term = 0), "an entry is newer than its sender's vote");
+        assert!(refusal(|r| r.vote.as_mut().unwrap().term = u64::MAX).ends_with("is out of range"));
+
+        assert_eq!(refusal(|r| r.prev = None), "entry indexes are not contiguous");
+        assert!(refusal(|r| r.prev.as_mut().unwrap().index = u64::MAX).ends_with("is out of range"));
+
+        assert_eq!(refusal(|r| r.entries[1].payload = None), "a raft message has no entry payload");
+        assert_eq!(refusal(|r| r.entries[1].id.as_mut().unwrap().index = 7), "entry indexes are not contiguous");
+        assert_eq!(refusal(|r| r.entries[1].id.as_mut().unwrap().term = 0), "entry terms do not ascend");
     }
 }

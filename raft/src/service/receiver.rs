@@ -69,6 +69,13 @@ impl SnapshotReceiver {
         stream: Streaming<RaftSnapshotChunk>,
     ) -> Result<Vote, Status> {
         let prev_log_id = header.meta.last_log_id;
+        let heartbeat = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
+
+        // openraft would panic at a snapshot that contradicts a committed entry, as one from a rolled-back majority may.
+        let peers = &self.0.peers;
+        let checked = peers.commit_guard.check(&heartbeat, 0, &peers.saved_vote);
+        checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
+
         let local_vote = self.install_if_needed(sender, vote, header, stream).await?;
         if local_vote > vote {
             return Ok(local_vote);
@@ -76,7 +83,6 @@ impl SnapshotReceiver {
 
         // Entries are committed and applied before they are synced, and the leader takes the response to mean that
         // they are on this disk. openraft responds to a heartbeat once the log is synced up to its `prev_log_id`.
-        let heartbeat = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
         match self.0.raft.append_entries(heartbeat).await.map_err(stopped)? {
             Ok(_) => Ok(vote),
             Err(AppendError::HigherVote(higher)) => Ok(higher),

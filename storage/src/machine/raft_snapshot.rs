@@ -8,7 +8,8 @@ use kuorum_raft::ports::{Applied, LogId, SnapshotBuild, SnapshotVerifier};
 
 use super::store::check_checkpoint;
 use super::{STATE_FILES, Store};
-use crate::engine;
+use crate::engine::{self, RocksEngine};
+use crate::mvcc::MvccState;
 
 /// A snapshot that is written beside apply, because its flush and its fsyncs can take seconds.
 pub struct Checkpoint {
@@ -41,8 +42,14 @@ impl SnapshotVerifier for TransferVerifier {
     }
 }
 
+/// Finds what would be a fatal error once the installation has begun.
 fn verify(dir: &Path, last: Option<LogId>) -> engine::Result<()> {
     let files = dir.join(STATE_FILES);
-    check_checkpoint(&files, last.map_or(0, |id| id.index))?;
+    let found = check_checkpoint(&files, last.map_or(0, |id| id.index))?.log_id;
+    if found != last {
+        return Err(engine::Error::Corrupt(format!("the snapshot is at {found:?}, but its metadata says {last:?}")));
+    }
+
+    MvccState::load_counters(&RocksEngine::read_checkpoint(&files)?)?;
     engine::verify(&files)
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use kuorum_platform::files::{AtomicFile, MODE_SECRET, remove_abandoned};
 use kuorum_proto::Record;
 
+use super::restore::REVISION_MAX;
 use super::scratch::Scratch;
 use super::{RestoreOptions, SnapshotEncoder, SnapshotInfo, database_files, describe, restore};
 use crate::engine::{Batch, Engine, Error, Result, RocksEngine};
@@ -14,8 +15,6 @@ use crate::mvcc::{Bounds, KEY_BYTES_MAX, MvccState, ObjectCursor, VALUE_BYTES_MA
 
 /// The store time of the result. Only differences matter, and a constant gives every member the same state.
 const TIME_MS: u64 = 1;
-/// etcd's revisions are signed.
-const REVISION_MAX: u64 = i64::MAX as u64;
 /// Bytes of rows that are written, or copied to the file, at a time.
 const BATCH_BYTES: usize = 1 << 20;
 

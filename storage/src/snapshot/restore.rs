@@ -15,6 +15,9 @@ use crate::engine::{Batch, Engine, Error, LogTuning, RaftLog, Result, StateLocat
 use crate::mvcc::{HistoryRow, MvccState, delete_change_log, key};
 use crate::timing::wall_clock_us;
 
+/// The highest revision or log index that is restored. etcd's are signed, and counting on from it does not overflow.
+pub(super) const REVISION_MAX: u64 = i64::MAX as u64;
+
 /// Options for restoring one member. All members are restored from the same file, each with its own name and directory.
 #[derive(Debug, Clone)]
 pub struct RestoreOptions {
@@ -114,6 +117,9 @@ fn write_state_and_log(directory: &DataDir, database: &Path, members: BTreeMap<u
 /// Converts the old cluster's state into the new cluster's initial state.
 fn rewrite(engine: &dyn Engine, applied: &Applied) -> Result<()> {
     let mut state = MvccState::load(engine)?;
+    check_range("revision", state.revision)?;
+    check_range("log index", applied.log_id.map_or(0, |id| id.index))?;
+
     state.feature_level = SUPPORTED_LEVEL;
     state.compact_revision = state.revision;
     state.change_log_floor = state.change_log_bytes;
@@ -129,4 +135,29 @@ fn rewrite(engine: &dyn Engine, applied: &Applied) -> Result<()> {
     batch.put(key::CONSENSUS, &encode_applied(applied));
     engine.write(batch)?;
     engine.flush()
+}
+
+fn check_range(name: &str, number: u64) -> Result<()> {
+    if number > REVISION_MAX {
+        return Err(Error::Corrupt(format!("the snapshot's {name} {number} is out of range")));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_storage_testing::MemoryEngine;
+
+    use super::*;
+
+    #[test]
+    fn a_state_whose_next_revision_would_overflow_is_refused() {
+        let engine = MemoryEngine::new();
+        let mut batch = Batch::default();
+        batch.put(key::STATE, &MvccState { revision: u64::MAX, ..MvccState::default() }.encode());
+        engine.write(batch).unwrap();
+
+        let error = rewrite(&engine, &Applied::default()).unwrap_err().to_string();
+        assert!(error.ends_with("revision 18446744073709551615 is out of range"), "{error}");
+    }
 }

@@ -145,6 +145,8 @@ fn a_snapshot_must_hold_the_entries_that_it_claims() {
     verifier.verify_received(&snapshot, Some(id(7))).unwrap();
     let error = verifier.verify_received(&snapshot, Some(id(8))).unwrap_err();
     assert_eq!(error.to_string(), "a copy of the state machine ends at log entry 7 instead of 8");
+    let error = verifier.verify_received(&snapshot, Some(id(6))).unwrap_err();
+    assert!(error.to_string().contains("but its metadata says"), "{error}");
 
     tear_manifest(&snapshot.join(STATE_FILES));
     machine.install(&snapshot).unwrap_err();
