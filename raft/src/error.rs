@@ -16,6 +16,20 @@ pub enum StartError {
     /// The persisted state is inconsistent or cannot be applied.
     #[error("cannot recover: {0}")]
     Recovery(String),
+    /// A part of the persisted state is lost or damaged.
+    #[error("cannot recover: {0}")]
+    Damaged(String),
+}
+
+impl StartError {
+    /// Returns whether the cause is damaged data.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Damaged(_) => true,
+            Self::Storage(error) => error.kind() == io::ErrorKind::InvalidData,
+            Self::Config(_) | Self::Recovery(_) => false,
+        }
+    }
 }
 
 /// Why a proposal was not applied, or is not known to have been.

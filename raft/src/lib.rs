@@ -16,6 +16,7 @@ pub mod threads;
 
 // Plain data, and its forms for openraft and the wire.
 pub mod config;
+mod damage;
 mod ids;
 mod status;
 mod types;

@@ -26,6 +26,7 @@ use self::{
     tail::{Tail, entry_size},
 };
 use crate::{
+    damage::Damage,
     peers::Peers,
     ports::{LogDisk, LogEntry, LogOp, LogRead},
     types::{Entry, IoFlushed, LogId, TypeConfig, Vote},
@@ -63,6 +64,7 @@ struct SharedLog {
     state: RwLock<CachedLogState>,
     /// Payload bytes appended since start, for the snapshot policy.
     appended_bytes: AtomicU64,
+    damage: Damage,
 }
 
 impl LogStore {
@@ -88,6 +90,7 @@ impl LogStore {
                     tail: Tail::new(tail_bytes),
                 }),
                 appended_bytes: AtomicU64::new(0),
+                damage: peers.damage.clone(),
             }),
             disk: disk.reader(),
             replicated_below: None,
@@ -250,7 +253,8 @@ impl LogReader {
             (start, end, state.tail.first_index().unwrap_or(end))
         };
 
-        let entries = crate::threads::blocking(|| self.disk.read(start, end.min(in_memory), bytes_max))?;
+        let entries = crate::threads::blocking(|| self.disk.read(start, end.min(in_memory), bytes_max))
+            .inspect_err(|error| self.shared.damage.observe(error))?;
         let Some(first) = entries.first().map(|entry| entry.id.index) else {
             return Ok(self
                 .shared

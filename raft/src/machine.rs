@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
+    damage::Damage,
     invariant::{Violation, check_growth},
     log_store::tail::entry_size,
     peers::Peers,
@@ -116,11 +117,12 @@ impl RaftStateMachine<TypeConfig> for Machine {
             check_batch(&batch, *self.applied_below.borrow(), self.peers.commit_guard.committed())?;
 
             let apply = || self.machine.get_mut().apply(&batch);
-            let responses = if bytes <= INLINE_BYTES_MAX {
+            let applied = if bytes <= INLINE_BYTES_MAX {
                 catch_panic(apply)
             } else {
                 blocking(apply)
-            }?;
+            };
+            let responses = applied.inspect_err(|error| self.peers.damage.observe(error))?;
             if batch.iter().any(|entry| matches!(entry.payload, Payload::Membership(_))) {
                 self.peers.record_removals(&self.machine.get_mut().applied()?.removed);
             }
@@ -144,6 +146,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             build: Mutex::new(Some(build)),
             force,
             snapshots: self.snapshots.clone(),
+            damage: self.peers.damage.clone(),
         })
     }
 
@@ -152,6 +155,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             build: Mutex::new(Some(self.start_build())),
             force: true,
             snapshots: self.snapshots.clone(),
+            damage: self.peers.damage.clone(),
         }
     }
 
@@ -159,7 +163,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let snapshot_end = meta.last_log_id.map_or(0, |id| id.index + 1);
         check_growth("the next index to apply", *self.applied_below.borrow(), snapshot_end)?;
 
-        blocking(|| self.machine.get_mut().install(snapshot.path()))?;
+        blocking(|| self.machine.get_mut().install(snapshot.path()))
+            .inspect_err(|error| self.peers.damage.observe(error))?;
         let (applied, _) = self.state()?;
         if applied != meta.last_log_id {
             let found = applied.map(ports::LogId::from);
@@ -171,7 +176,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         // The state machine may have consumed the snapshot's files. Build a local snapshot, because the log before this
         // point is gone.
         let build = self.start_build()?;
-        blocking(|| build.finish(&self.snapshots))?;
+        blocking(|| build.finish(&self.snapshots)).inspect_err(|error| self.peers.damage.observe(error))?;
         Ok(())
     }
 
@@ -245,6 +250,7 @@ pub struct Builder {
     build: Mutex<Option<io::Result<PendingSnapshot>>>,
     force: bool,
     snapshots: Arc<SnapshotStore>,
+    damage: Damage,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
@@ -275,7 +281,10 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 };
                 Ok(Snapshot { meta, snapshot })
             }
-            Err(error) => Err(error),
+            Err(error) => {
+                self.damage.observe(&error);
+                Err(error)
+            }
         }
     }
 }

@@ -219,6 +219,11 @@ impl Node {
         self.inner.fatal.clone()
     }
 
+    /// Returns whether the log or the state machine has failed because its data is damaged.
+    pub fn has_damaged_data(&self) -> bool {
+        self.inner.peers.damage.is_found()
+    }
+
     /// Transfers leadership if this member is the leader and another voter is available, then calls
     /// [`halt`](Self::halt).
     pub async fn shutdown(&self) {

@@ -25,7 +25,10 @@ use self::{
     announcements::Announcements, commit_guard::CommitGuard, leader_link::LeaderLink, log_writes::LogWrites,
     removals::Removals, saved_vote::SavedVote, transfer::Transfers,
 };
-use crate::ports::{DiskSpace, DiskStatus, LogId, NodeId};
+use crate::{
+    damage::Damage,
+    ports::{DiskSpace, DiskStatus, LogId, NodeId},
+};
 
 /// The search for a follower's last matching entry moves back with each conflict, but never below what the follower has
 /// acknowledged. So many repetitions of one conflict therefore mean that it has lost such entries.
@@ -43,6 +46,7 @@ pub(crate) struct Peers {
     pub(crate) saved_vote: SavedVote,
     pub(crate) commit_guard: CommitGuard,
     pub(crate) removals: Removals,
+    pub(crate) damage: Damage,
     /// The highest commit index known, plus one. It is raised before this member applies or announces that index.
     committed_below: AtomicU64,
     states: Mutex<HashMap<NodeId, PeerState>>,

@@ -3,6 +3,8 @@
 //! Both traits are synchronous and are called by one thread at a time, so implementations need no internal locking: the
 //! log IO thread owns the [`LogDisk`] and the apply worker owns the [`StateMachine`]. No openraft type appears here.
 //! `storage` provides the production implementations and `kuorum-raft-testing` those for tests.
+//!
+//! Both report damaged data with an error of the kind [`io::ErrorKind::InvalidData`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -52,15 +52,22 @@ pub enum Error {
 }
 
 impl Error {
-    /// Adds the remedy to an error that reports damaged data. Raft passes such errors on as text.
+    /// Adds the remedy if damaged data has kept the member from starting.
     pub(crate) fn with_remedy(self, name: &str, directory: &std::path::Path) -> Self {
-        match self.to_string().contains("data directory is corrupt") {
-            true => Self::Damaged {
-                cause: Box::new(self),
-                name: name.to_owned(),
-                directory: directory.to_path_buf(),
-            },
-            false => self,
+        let is_damage = match &self {
+            Self::Engine(engine::Error::Corrupt(_)) => true,
+            Self::Start(error) => error.is_damage(),
+            _ => false,
+        };
+        if is_damage { self.into_damaged(name, directory) } else { self }
+    }
+
+    /// Adds the remedy for damaged data.
+    pub(crate) fn into_damaged(self, name: &str, directory: &std::path::Path) -> Self {
+        Self::Damaged {
+            cause: Box::new(self),
+            name: name.to_owned(),
+            directory: directory.to_path_buf(),
         }
     }
 }

@@ -205,20 +205,20 @@ impl StateMachine for Machine {
         metrics::histogram!("kuorum_apply_entries").record(entries.len() as f64);
         self.apply_entries(entries)
             .inspect_err(|error| self.store.stop_if_corrupt(error))
-            .map_err(io::Error::other)
+            .map_err(io::Error::from)
     }
 
     fn snapshot(&mut self, directory: &Path) -> io::Result<Box<dyn SnapshotBuild>> {
         let files = directory.join(STATE_FILES);
         if let StateLocation::Volume(_) = self.location {
-            self.engine.checkpoint(&files).map_err(io::Error::other)?;
+            self.engine.checkpoint(&files)?;
             return Ok(Box::new(self.applied.clone()));
         }
         Ok(Box::new(Checkpoint { store: self.store.clone(), files }))
     }
 
     fn install(&mut self, directory: &Path) -> io::Result<()> {
-        self.install_files(directory).map_err(io::Error::other)
+        self.install_files(directory).map_err(io::Error::from)
     }
 
     fn snapshot_verifier(&self) -> Option<Arc<dyn SnapshotVerifier>> {

@@ -232,23 +232,26 @@ impl Member {
         spawn_until(&self.stop, certificates.monitor());
     }
 
-    /// Resolves with the reason after a fatal error.
-    pub async fn fatal(&self) -> String {
+    /// Resolves with a fatal error, which includes the remedy if the data is damaged.
+    pub async fn fatal(&self) -> Error {
+        let name = &self.cluster_service.identity.name;
+        let damaged = |reason: String| Error::Fatal(reason).into_damaged(name, self.directory.root());
+
         let mut fatal = self.node.fatal();
-        tokio::select! {
+        let reason = tokio::select! {
             // Corruption may have stopped consensus too, and is the more useful reason.
             biased;
-            corruption = self.store.corruption() => corruption,
+            corruption = self.store.corruption() => return damaged(corruption),
             failed = fatal.wait_for(Option::is_some) => match failed {
                 Ok(reason) => reason.clone().unwrap_or_default(),
                 Err(_) => "consensus has stopped".into(),
             },
+        };
+        if self.node.has_damaged_data() {
+            damaged(reason)
+        } else {
+            Error::Fatal(reason)
         }
-    }
-
-    /// Like [`Self::fatal`], with the remedy if the data is damaged.
-    pub(crate) async fn fatal_with_remedy(&self) -> Error {
-        Error::Fatal(self.fatal().await).with_remedy(&self.cluster_service.identity.name, self.directory.root())
     }
 
     /// Transfers leadership, stops, and flushes the state so that the next start has nothing to replay.

@@ -63,13 +63,16 @@ async fn assemble(
     // A vote is persisted before anything is applied and is never removed, so a missing vote means a lost log.
     if applied.is_some() && log.read_vote().await?.is_none() {
         let lost = "the data directory is corrupt: state exists but the raft log and its votes are missing";
-        return Err(StartError::Recovery(lost.into()));
+        return Err(StartError::Damaged(lost.into()));
     }
 
     let transport = Arc::new(Transport::new(&config, connector, status.clone(), verifier, peers.clone()));
     let raft = Raft::new(config.id, raft_config, Network(transport.clone()), store, machine)
         .await
-        .map_err(|e| StartError::Recovery(e.to_string()))?;
+        .map_err(|error| match peers.damage.is_found() {
+            true => StartError::Damaged(error.to_string()),
+            false => StartError::Recovery(error.to_string()),
+        })?;
 
     let inner = NodeInner {
         reads: ReadIndex::spawn(raft.clone(), transport.clone(), config.election_timeout_max / 2),

@@ -61,4 +61,14 @@ impl Error {
     }
 }
 
+/// Raft's interfaces tell damaged data from other failures by the kind of the error.
+impl From<Error> for std::io::Error {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Corrupt(_) => Self::new(std::io::ErrorKind::InvalidData, error),
+            _ => Self::other(error),
+        }
+    }
+}
+
 pub type Result<T, E = Error> = std::result::Result<T, E>;

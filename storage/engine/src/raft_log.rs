@@ -121,10 +121,6 @@ struct LogFile {
     size: u64,
 }
 
-fn to_io_error(e: Error) -> io::Error {
-    io::Error::other(e)
-}
-
 impl LogFile {
     fn new(path: PathBuf, name: SegmentName) -> Result<Self> {
         let size = fs::metadata(&path).map_err(Error::io("stat", &path))?.len();
@@ -604,12 +600,12 @@ fn replay(contents: &mut LogIndex, file: &LogFile, bytes: &Bytes, written: &mut 
 
 impl LogDisk for RaftLog {
     fn load(&mut self) -> io::Result<LogDiskState> {
-        self.recover().map_err(to_io_error)
+        self.recover().map_err(io::Error::from)
     }
 
     fn write(&mut self, ops: &[LogOp], sync: bool) -> io::Result<()> {
         let started = Instant::now();
-        self.write_ops(ops, sync).map_err(to_io_error)?;
+        self.write_ops(ops, sync)?;
         if sync {
             metrics::histogram!("etcd_disk_wal_fsync_duration_seconds").record(started.elapsed());
         }
@@ -656,14 +652,12 @@ impl LogRead for RaftLogReader {
     fn read(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         let mut entries = Vec::new();
         for (file, location) in self.locations(start, end, max_bytes) {
-            let bytes = file
-                .read(location.offset.into(), location.length as usize)
-                .map_err(to_io_error)?;
+            let bytes = file.read(location.offset.into(), location.length as usize)?;
             match record::read(&bytes, file.tag).map(|record| record.content) {
                 Some(RecordContent::Op(LogOp::Append(read))) => entries.extend(read),
                 _ => {
                     let position = format!("raft log {}, byte {}", file.path.display(), location.offset);
-                    return Err(to_io_error(Error::Corrupt(format!("{position}: entry checksum mismatch"))));
+                    return Err(io::Error::from(Error::Corrupt(format!("{position}: entry checksum mismatch"))));
                 }
             }
         }

@@ -19,7 +19,7 @@ pub struct Checkpoint {
 
 impl SnapshotBuild for Checkpoint {
     fn finish(self: Box<Self>) -> io::Result<Applied> {
-        self.store.checkpoint(&self.files).map_err(io::Error::other)
+        self.store.checkpoint(&self.files).map_err(io::Error::from)
     }
 }
 

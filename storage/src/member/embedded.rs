@@ -117,7 +117,7 @@ impl Embedded {
 
     /// Resolves with the reason after a fatal error. The process should then exit.
     pub async fn fatal(&self) -> String {
-        self.member.fatal_with_remedy().await.to_string()
+        self.member.fatal().await.to_string()
     }
 
     /// Stops, and makes the state durable.

@@ -116,7 +116,7 @@ async fn serve_member(
 
     let fatal = tokio::select! {
         () = &mut shutdown => None,
-        reason = member.fatal() => Some(Error::Fatal(reason)),
+        error = member.fatal() => Some(error),
         () = member.split_brain.failed.cancelled() => {
             Some(Error::SecondCluster { name: config.name.clone(), directory: config.data_dir.clone() })
         }
