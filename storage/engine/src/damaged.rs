@@ -11,7 +11,7 @@ use rocksdb::{DB, DBRawIterator, Options};
 
 use crate::options::{self, db_error};
 use crate::verify::{table_files, unlisted_table};
-use crate::{Batch, Engine, Error, Result, location, manifest, verify};
+use crate::{Batch, Engine, Error, Result, location, verify};
 
 /// Rows between these two may be missing. `None` stands for the start or the end of the database.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -191,34 +191,35 @@ fn is_sound(source: &Path, name: &str, scratch: &Path) -> Result<bool> {
 
     let alone = scratch.join(name);
     assemble(source, &[name.to_owned()], &alone)?;
-    let is_sound = verify(&alone).is_ok();
+    let is_sound = alone.join(name).exists() && verify(&alone).is_ok();
     fs::remove_dir_all(&alone).map_err(Error::io("remove", &alone))?;
     Ok(is_sound)
 }
 
 fn open_files(source: &Path, names: &[String], target: &Path) -> Result<DB> {
     assemble(source, names, target)?;
+    if let Some(name) = names.iter().find(|name| !target.join(name).exists()) {
+        return Err(Error::Corrupt(format!("the table file {name} has become unreadable")));
+    }
+
     DB::open_for_read_only(&tolerant_options(), target, false).map_err(db_error("open the sound files"))
 }
 
 /// Builds a database in `target` from table files. Their levels are lost, so only an iteration, which compares sequence
 /// numbers, finds the newest row of a key.
+///
+/// RocksDB's repair writes the manifest. It changes no table file, but it moves one that it cannot read to a
+/// subdirectory of `target` and still succeeds, so callers must check that their files are left.
 fn assemble(source: &Path, names: &[String], target: &Path) -> Result<()> {
     fs::create_dir(target).map_err(Error::io("create", target))?;
-    let mut files = Vec::new();
     for name in names {
         let from = source.join(name);
         let to = target.join(name);
-        let number = name
-            .trim_end_matches(".sst")
-            .parse()
-            .map_err(|_| Error::NotFound(format!("the number of {name}")))?;
         fs::hard_link(&from, &to)
             .or_else(|_| fs::copy(&from, &to).map(drop))
             .map_err(Error::io("copy", &from))?;
-        files.push((number, to.metadata().map_err(Error::io("stat", &to))?.len()));
     }
-    manifest::write(target, &files)
+    DB::repair(&tolerant_options(), target).map_err(db_error("assemble table files"))
 }
 
 fn seek<'a>(db: &'a DB, key: &[u8]) -> DBRawIterator<'a> {

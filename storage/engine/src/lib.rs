@@ -12,7 +12,6 @@ pub mod data_dir;
 mod durable;
 mod error;
 mod location;
-mod manifest;
 mod options;
 mod raft_log;
 mod rocks;
