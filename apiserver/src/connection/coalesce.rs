@@ -79,8 +79,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> Poll<Result<usize>> {
         let CoalesceState { stream, flushed_by_task, written_bytes } = &mut *self.0.lock();
         if *flushed_by_task && *written_bytes >= BYTES_PER_POLL_MAX {
-            // This schedules a wake-up. An immediate one would rouse an idle worker, whose CPU cache lacks the buffers.
-            let _ = pin!(tokio::task::yield_now()).poll(cx);
+            cx.waker().wake_by_ref();
             return Poll::Pending;
         }
 
