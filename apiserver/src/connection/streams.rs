@@ -56,8 +56,8 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Streams {
         }
 
         let open = OpenStreamGuard(self.clone());
-        // The stream's future is boxed, because an async function holds its argument twice.
-        tokio::spawn(kuorum_cache::repolled(Box::pin(resettable(stream))).map(move |()| drop(open)));
+        // An async block would hold the stream's future twice.
+        tokio::spawn(resettable(stream).map(move |()| drop(open)));
     }
 }
 
