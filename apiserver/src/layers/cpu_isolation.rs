@@ -1,10 +1,11 @@
-//! CPU isolation stage: charges the CPU time of a request to its user, and tells the executor the size of its input.
+//! CPU isolation stage: charges the CPU time of a request to its user, and moves a request with a large input off the
+//! runtime's worker thread.
 
 use http_body::Body as _;
 use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::overload::cpu_isolation::LARGE_INPUT_BYTES;
+use kuorum_apiserver_core::overload::cpu_isolation::{self, LARGE_INPUT_BYTES};
 
 use super::{Stage, StageResult};
 
@@ -16,31 +17,26 @@ pub struct CpuIsolation<N>(pub N);
 impl<N: Stage<Request>> Stage<Request> for CpuIsolation<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         // A probe must not queue behind other requests of the same user.
-        let _permit = match health::is_probe(request.info().path) {
-            true => None,
-            false => {
-                request
-                    .app
-                    .executor
-                    .charge_to(request.owner(), input_bytes(request, &payload))
-                    .await
-            }
+        let is_probe = health::is_probe(request.info().path);
+        let _permit = if is_probe {
+            None
+        } else {
+            request.app.executor.charge_to(request.owner()).await
         };
+        if !is_probe && has_large_input(request, &payload) {
+            cpu_isolation::offload().await;
+        }
+
         self.0.run(request, payload).await
     }
 }
 
-/// Returns the size of the body or of the stored object, whichever is larger, or `None` if the work cannot be estimated.
-fn input_bytes(request: &Request, payload: &Payload) -> Option<usize> {
-    if request.parts().uri.query().is_some_and(|query| query.len() > QUERY_BYTES_MAX) {
-        return None;
-    }
-
-    let body_bytes = usize::try_from(payload.0.size_hint().upper()?).ok()?;
-    let bytes = body_bytes.max(written_object_bytes(request).unwrap_or(0));
-    // The data of these kinds is opaque. In others, a large input may have schemas or expressions to compile.
-    let is_opaque = || matches!((request.info().group, request.info().resource), ("", "secrets" | "configmaps"));
-    (bytes <= LARGE_INPUT_BYTES || is_opaque()).then_some(bytes)
+/// A body of unknown length counts as large.
+fn has_large_input(request: &Request, payload: &Payload) -> bool {
+    let body_bytes = payload.0.size_hint().upper();
+    body_bytes.is_none_or(|bytes| bytes > LARGE_INPUT_BYTES as u64)
+        || request.parts().uri.query().is_some_and(|query| query.len() > QUERY_BYTES_MAX)
+        || written_object_bytes(request).is_some_and(|bytes| bytes > LARGE_INPUT_BYTES)
 }
 
 /// The size of the stored object that a request changes or deletes.

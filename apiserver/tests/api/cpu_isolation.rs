@@ -82,13 +82,7 @@ fn probes_complete_during_long_selectors() {
 fn probes_complete_during_large_requests() {
     on_one_worker(async {
         let server = Server::start().await;
-        // Only a Secret or a ConfigMap of this size may stay on the worker.
-        let namespace = json!({"metadata": {"name": "large", "annotations": {"k": "v".repeat(40_000)}}});
-        await_with_probes(&server, server.post("/api/v1/namespaces", &namespace))
-            .await
-            .is(201);
-
-        let large = json!({"metadata": {"name": "large"}, "data": {"k": "v".repeat(400_000)}});
+        let large = json!({"metadata": {"name": "large"}, "data": {"k": "v".repeat(200_000)}});
         let path = format!("{CONFIG_MAPS}/large");
         await_with_probes(&server, server.post(CONFIG_MAPS, &large)).await.is(201);
         await_with_probes(&server, server.patch(&path, MERGE, &json!({"data": {"a": "b"}})))

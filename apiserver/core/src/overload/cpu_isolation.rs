@@ -3,7 +3,7 @@
 //! A task that the [`Executor`] runs is polled on the runtime's worker, like any other task, for as long as it is
 //! cheap. Each poll runs on a thread of the [`pool`] instead, which users share fairly, if the task is known to be
 //! expensive (it has called [`offload`], or has used up its time slice at a [`checkpoint`]) or if the recent polls of
-//! its user were long on average. A few requests of such users, or with a large input, may stay on the workers.
+//! its user were long on average. A few requests of such users may stay on the workers.
 //!
 //! Any other long poll stays on its worker, and the [`watchdog`] makes another worker take over.
 //! `docs/decisions/overload.md` gives the reasons.
@@ -31,8 +31,8 @@ pub const LARGE_INPUT_BYTES: usize = 32 << 10;
 const WORKER_SLICE: Duration = Duration::from_millis(1);
 /// The same in the pool, where a long poll delays only other expensive work, and each one costs two thread switches.
 const POOL_SLICE: Duration = Duration::from_millis(4);
-/// Expensive requests stay on the workers while their expected polls add up to at most this. That bounds the delay of
-/// other requests, and spares a user with a few requests in flight the thread switches.
+/// The requests of heavy users stay on the workers while their average polls add up to at most this. That bounds the
+/// delay of other requests, and spares a user with a few requests in flight the thread switches.
 const TOLERATED_MICROS: usize = 10_000;
 /// Users are hashed to this many accounts, which bounds the memory and needs no lock.
 const ACCOUNTS: usize = 1024;
@@ -124,32 +124,25 @@ impl Executor {
         futures_util::stream::unfold((self, items), next).fuse()
     }
 
-    /// Charges the current task to `user`. If its input is large or the user's recent polls were long, the task either
-    /// gets a permit to stay on its worker, which it must hold until it ends, or moves to the pool. Without
-    /// `input_bytes` it always moves.
-    pub async fn charge_to(&self, user: impl Hash, input_bytes: Option<usize>) -> Option<SemaphorePermit<'_>> {
+    /// Charges the current task to `user`. If the user's recent polls were long, the task either gets a permit to stay
+    /// on its worker, which it must hold until it ends, or moves to the pool.
+    pub async fn charge_to(&self, user: impl Hash) -> Option<SemaphorePermit<'_>> {
         let id = self.account_for(user);
+        update_task(|task| task.account = Some(id));
+
         let account = &self.accounts[id.0];
-        let is_heavy = account.is_heavy();
-        let is_large = input_bytes.is_none_or(|bytes| bytes > LARGE_INPUT_BYTES);
-        let permit = (is_heavy || is_large).then(|| self.tolerate(account, input_bytes?)).flatten();
-        update_task(|task| (task.account, task.tolerated) = (Some(id), permit.is_some()));
-
-        if permit.is_some() {
-            // Otherwise requests that need only one poll would never hold their permits at the same time.
-            tokio::task::yield_now().await;
-        } else if is_large {
-            offload().await;
-        } else if is_heavy {
-            leave_worker().await;
+        if !account.is_heavy() {
+            return None;
         }
-        permit
-    }
+        let Ok(permit) = self.tolerance.try_acquire_many(account.average_micros()) else {
+            leave_worker().await;
+            return None;
+        };
 
-    /// Reserves the expected time of one poll on the workers.
-    fn tolerate(&self, account: &Account, input_bytes: usize) -> Option<SemaphorePermit<'_>> {
-        let input_micros = u32::try_from(input_bytes / (LARGE_INPUT_BYTES / 1000)).ok()?;
-        self.tolerance.try_acquire_many(account.average_micros().max(input_micros)).ok()
+        update_task(|task| task.tolerated = true);
+        // Otherwise requests that need only one poll would never hold their permits at the same time.
+        tokio::task::yield_now().await;
+        Some(permit)
     }
 
     /// Returns the account of a task whose next poll belongs in the pool.

@@ -26,7 +26,7 @@ where
     let inner = executor.clone();
     let user = user.into();
     let charged = async move {
-        let _permit = inner.charge_to(&user, Some(0)).await;
+        let _permit = inner.charge_to(&user).await;
         work.await
     };
     executor.run(charged).await.0
@@ -56,27 +56,6 @@ async fn only_a_few_requests_of_a_heavy_user_stay_on_the_worker() {
     executor.accounts[executor.account_for("heavy").0].record_poll(Duration::from_millis(32 * 6));
     let requests = (0..4).map(|_| runs_on_worker(&executor, "heavy"));
     assert_eq!(futures_util::future::join_all(requests).await, [true, false, false, false]);
-    assert_eq!(executor.tolerance.available_permits(), TOLERATED_MICROS);
-}
-
-#[tokio::test]
-async fn large_inputs_stay_on_the_worker_only_within_the_tolerance() {
-    let millis = |millis| Some(millis * LARGE_INPUT_BYTES);
-    let executor = executor();
-    let worker = thread::current().id();
-    let requests = [None, Some(usize::MAX), millis(11), millis(4), millis(4), millis(4)].map(|input_bytes| {
-        let inner = executor.clone();
-        executor.run(async move {
-            let _permit = inner.charge_to("helm", input_bytes).await;
-            thread::current().id() == worker
-        })
-    });
-
-    let on_worker = futures_util::future::join_all(requests)
-        .await
-        .into_iter()
-        .map(|(on_worker, _)| on_worker);
-    assert_eq!(on_worker.collect::<Vec<_>>(), [false, false, false, true, true, false]);
     assert_eq!(executor.tolerance.available_permits(), TOLERATED_MICROS);
 }
 
