@@ -92,12 +92,6 @@ impl Object {
         self.message.get().is_some()
     }
 
-    /// Returns whether [`Object::message_len`] needs no encoding.
-    #[inline]
-    pub fn has_message_len(&self) -> bool {
-        known(&self.message_lengths.whole).is_some()
-    }
-
     /// Returns the length of [`Object::message`].
     pub fn message_len(&self, schema: &Arc<Schema>) -> usize {
         known(&self.message_lengths.whole).unwrap_or_else(|| self.message(schema).encoded_len())

@@ -164,18 +164,13 @@ impl Renderer {
         }
     }
 
-    /// Returns how many bytes of JSON must be encoded for an item before its list can begin, or an equivalent.
+    /// Returns how many bytes of JSON must be encoded for a list item, or an equivalent if it is only measured.
     pub fn encoding_work(&self, object: &Object) -> usize {
-        /// Reading the known length of a message costs one cache miss, or about as much as encoding this many bytes.
+        /// Reading the length of a cached message costs one cache miss, or about as much as encoding this many bytes.
         const MEASURED_BYTES: usize = 16;
 
-        let has_len = if self.view == View::Object {
-            object.has_message_len()
-        } else {
-            object.has_cached_message()
-        };
-        let is_measured = self.format == Format::Protobuf && self.is_message_cacheable() && has_len;
-        if is_measured { MEASURED_BYTES } else { object.json_len() }
+        let is_cached = self.format == Format::Protobuf && self.has_cached_message(object);
+        if is_cached { MEASURED_BYTES } else { object.json_len() }
     }
 
     /// The `apiVersion` and `kind` of a rendered object.
