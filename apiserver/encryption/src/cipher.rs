@@ -2,7 +2,7 @@
 
 use aws_lc_rs::aead::{self, Aad, LessSafeKey, UnboundKey};
 use aws_lc_rs::cipher::{
-    self, DecryptionContext, EncryptingKey, EncryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey,
+    self, DecryptionContext, EncryptionContext, PaddedBlockDecryptingKey, PaddedBlockEncryptingKey, UnboundCipherKey,
 };
 use crypto_secretbox::XSalsa20Poly1305;
 use crypto_secretbox::aead::{Aead, KeyInit};
@@ -49,7 +49,7 @@ pub enum Cipher {
 
 /// An AES key of any of its three lengths.
 pub struct CbcKey {
-    encrypting: Box<EncryptingKey>,
+    encrypting: Box<PaddedBlockEncryptingKey>,
     decrypting: Box<PaddedBlockDecryptingKey>,
 }
 
@@ -120,7 +120,10 @@ impl CbcKey {
 
         let unbound = || UnboundCipherKey::new(algorithm, key);
         Ok(CbcKey {
-            encrypting: unbound().and_then(EncryptingKey::cbc).map_err(|_| size)?.into(),
+            encrypting: unbound()
+                .and_then(PaddedBlockEncryptingKey::cbc_pkcs7)
+                .map_err(|_| size)?
+                .into(),
             decrypting: unbound()
                 .and_then(PaddedBlockDecryptingKey::cbc_pkcs7)
                 .map_err(|_| size)?
@@ -130,18 +133,16 @@ impl CbcKey {
 
     fn encrypt(&self, nonce: &Nonce, plaintext: &[u8], out: &mut Vec<u8>) -> Result<(), CipherError> {
         let iv: [u8; BLOCK_LEN] = nonce.bytes();
-        // The library pads only a buffer of its own, which would take another copy.
-        let padding = BLOCK_LEN - plaintext.len() % BLOCK_LEN;
-        out.reserve(iv.len() + plaintext.len() + padding);
-        out.extend_from_slice(&iv);
-
-        let start = out.len();
-        out.extend_from_slice(plaintext);
-        out.resize(out.len() + padding, padding as u8);
         let context = EncryptionContext::Iv128(iv.into());
+
+        let mut buffer = Vec::with_capacity(plaintext.len() + BLOCK_LEN);
+        buffer.extend_from_slice(plaintext);
         self.encrypting
-            .less_safe_encrypt(&mut out[start..], context)
+            .less_safe_encrypt(&mut buffer, context)
             .map_err(|_| CipherError::Encrypt)?;
+
+        out.extend_from_slice(&iv);
+        out.extend_from_slice(&buffer);
         Ok(())
     }
 
