@@ -94,8 +94,6 @@ pub(crate) fn print_string(text: &str, out: &mut Vec<u8>) {
     let special = |byte: u8| (byte < 0x20) | (byte | 4 == b'&') | (byte | 2 == b'>') | (byte == b'\\') | (byte == 0xe2);
     let plain = plain_prefix_len(bytes, special);
 
-    // A buffer that a long string fills exactly would grow again for the closing quote, and copy the string.
-    out.reserve(bytes.len() + bytes.len() / 8);
     let mut copied = 0;
 
     for (at, &byte) in bytes.iter().enumerate().skip(plain) {
