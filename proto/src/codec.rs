@@ -1,6 +1,9 @@
-//! The gRPC codec of all services. It differs from tonic's in two respects. prost drops unknown fields, and a
-//! transaction or a log entry must not be accepted without one of its parts, which may be a precondition. And the lists
-//! of a write request are counted before they are decoded.
+//! The gRPC codec of all services. It encodes as tonic's does, and its decoder differs in three respects:
+//!
+//! - prost drops unknown fields. A transaction or a log entry must not be accepted without one of its parts, which may
+//!   be a precondition.
+//! - The lists of a write request are counted before they are decoded, which bounds their memory.
+//! - A message that its sender has [compressed](crate::compression) is unwrapped.
 
 pub(crate) mod write;
 
@@ -45,8 +48,6 @@ impl<T: Message, U> Encoder for Codec<T, U> {
     type Error = Status;
 
     fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        // Otherwise the field after a large value would make the buffer grow, and copy that value again.
-        buffer.reserve(message.encoded_len());
         message.encode(buffer).map_err(|error| Status::internal(error.to_string()))
     }
 }
