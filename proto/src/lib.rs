@@ -28,8 +28,8 @@ pub mod v1 {
 }
 
 /// Bytes per read or write system call on connections to a member. By default rustls reads 4 KiB at a time and HTTP/2
-/// writes each 16 KiB frame separately. With its header of nine bytes, a frame of this size fills whole TLS records.
-pub const TRANSFER_BYTES: u32 = (128 << 10) - 9;
+/// writes each 16 KiB frame separately.
+pub const TRANSFER_BYTES: u32 = 128 << 10;
 
 /// An HTTP/2 frame of this size shows that bulk data is moving, behind which other messages may wait.
 pub const BULK_FRAME_BYTES: usize = 16 << 10;
