@@ -7,7 +7,7 @@ use crate::{Map as Fields, Value};
 use base64::Engine as _;
 use prost::encoding::{WireType, encode_varint, encoded_len_varint};
 
-use super::transcode::{transcode, transcode_byte_map};
+use super::transcode::transcode;
 use super::{MAGIC, Reader, WireValue, is_wrapped_list};
 use crate::features::Releases;
 use crate::model::{Field, List, Map, Node, Object, Omit, ScalarKind, Schema, Union};
@@ -212,8 +212,6 @@ pub(super) fn write_field(number: u32, field: &Field, value: Option<&Value>, out
             write_nested(number, out, |out| write_repeated(1, items, list, out));
         }
         (Node::List(list), Some(Value::Array(items))) => write_repeated(number, items, list, out),
-        (Node::Map(_), Some(map)) if map.source().is_some_and(|json| transcode_byte_map(number, json, schema, out)) => {
-        }
         (Node::Map(map), Some(Value::Object(members))) => write_map_entries(number, members, map, out),
         (Node::List(_) | Node::Map(_), _) | (Node::Scalar(ScalarKind::Bytes), None) => {}
         (_, value) => write_single(number, value.unwrap_or(&Value::Null), schema, out),

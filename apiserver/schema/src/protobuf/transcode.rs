@@ -5,10 +5,9 @@
 
 use std::ops::Range;
 
-use base64::Engine as _;
 use smallvec::SmallVec;
 
-use super::encode::{field_len, write_field, write_field_head, write_fields, write_nested, write_string};
+use super::encode::{write_field, write_fields, write_nested, write_string};
 use crate::json_text::reader::NotJson;
 use crate::model::depth::DOCUMENT_DEPTH_MAX;
 use crate::model::lazy::{Parser, Source};
@@ -30,43 +29,7 @@ pub(super) fn transcode(source: &Source, schema: &Schema, out: &mut Vec<u8>) -> 
         .is_ok()
 }
 
-/// Like [`transcode`], for the entries of a map of bytes. Those of a Secret can be large, and are not copied on the way.
-pub(super) fn transcode_byte_map(number: u32, source: &Source, schema: &Schema, out: &mut Vec<u8>) -> bool {
-    let is_bytes = |values: &Schema| matches!(values.node(), Node::Scalar(ScalarKind::Bytes));
-    if !source.has_type(schema) || !matches!(schema.node(), Node::Map(map) if is_bytes(map.values())) {
-        return false;
-    }
-
-    let start = out.len();
-    source
-        .parser()
-        .transcode_byte_entries(number, out)
-        .inspect_err(|NotJson| out.truncate(start))
-        .is_ok()
-}
-
-fn write_byte_entry(number: u32, key: &str, base64: &str, out: &mut Vec<u8>) -> Result<(), NotJson> {
-    let len = base64.trim_end_matches('=').len() * 3 / 4;
-    write_field_head(number, field_len(key.len()) + field_len(len), out);
-    write_string(1, key, out);
-    write_field_head(2, len, out);
-    crate::text::BASE64.decode_vec(base64, out).map_err(|_| NotJson)
-}
-
 impl Parser<'_> {
-    fn transcode_byte_entries(&mut self, number: u32, out: &mut Vec<u8>) -> Result<(), NotJson> {
-        self.reader.expect(b'{')?;
-        let mut first = true;
-        while self.reader.next_element(b'}', std::mem::take(&mut first))? {
-            let key = self.reader.key()?;
-            if self.reader.peek() != b'"' {
-                return Err(NotJson);
-            }
-            write_byte_entry(number, &key, &self.reader.string()?, out)?;
-        }
-        Ok(())
-    }
-
     fn transcode_struct(&mut self, object: &Object, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
         if depth > DOCUMENT_DEPTH_MAX {
             return Err(NotJson);
@@ -124,29 +87,5 @@ impl Parser<'_> {
             write_nested(number, out, |out| self.transcode_struct(object, depth + 1, out))?;
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::codec::stored::{self, Document};
-    use crate::{catalog, codec, json, protobuf};
-
-    #[test]
-    fn the_data_of_a_stored_secret_is_encoded_like_that_of_a_new_one() {
-        let schema = catalog().kind("", "v1", "Secret").unwrap();
-        let values = [0, 1, 2, 3, 123, 128, 20_000].map(|len| json!(crate::text::BASE64.encode(vec![0xfb; len])));
-        for value in values.into_iter().chain([json!(null)]) {
-            let secret = json!({"data": {"a": "YQ==", "b": value}});
-            let [mut text, mut expected, mut actual] = [(); 3].map(|()| Vec::new());
-            codec::encode(&secret, &schema, &mut text);
-            let stored = stored::decode(&Document::new(String::from_utf8(text).unwrap()), &schema).unwrap();
-            assert!(stored["data"].source().is_some());
-
-            protobuf::encode(&secret, &schema, &mut expected);
-            protobuf::encode(&stored, &schema, &mut actual);
-            assert_eq!(actual, expected);
-        }
     }
 }
