@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
@@ -46,11 +45,12 @@ impl Pool {
         let pool = self.clone();
         let threads = account.threads.clone();
         let finish = account.finish_nanos.clone();
-        let mut scheduled = Box::pin(async move {
+        let queued = async move {
             let share = threads.acquire_owned().await;
             let (start, slot) = pool.enqueue(finish.load(Relaxed));
             let slot = slot.await;
-            move || {
+
+            let run = move || {
                 let started = Instant::now();
                 let output = job();
                 let duration = started.elapsed();
@@ -59,19 +59,14 @@ impl Pool {
                 drop((slot, share));
                 metrics::histogram!("kuorum_offloaded_poll_duration_seconds").record(duration);
                 output
-            }
-        });
-
-        let result = match scheduled.as_mut().now_or_never() {
-            Some(run) => spawn_blocking(run).await,
-            // The job waits in a task of its own. The caller may be a loopback request inside a task that needs a thread
-            // to be polled, and would deadlock if it were granted the last one.
-            None => AbortOnDropHandle::new(tokio::spawn(scheduled.then(spawn_blocking)))
-                .await
-                .flatten(),
+            };
+            spawn_blocking(run).await
         };
 
-        match result.map_err(|error| error.try_into_panic()) {
+        // The job waits in a task of its own. The caller may be a loopback request inside a task that needs a thread to
+        // be polled, and would deadlock if it were granted the last one.
+        let running = AbortOnDropHandle::new(tokio::spawn(queued));
+        match running.await.flatten().map_err(|error| error.try_into_panic()) {
             Ok(output) => output,
             Err(Ok(panic)) => std::panic::resume_unwind(panic),
             // The runtime is shutting down, and is about to drop this task.
