@@ -1,6 +1,10 @@
 //! gzip for large responses, as in kube-apiserver: above 128 KiB, if the client accepts it.
 //!
 //! A lazily generated body is compressed lazily, so a slow client holds only one chunk.
+//!
+//! With zlib, compression is most of the work for a large list, so responses have their own [`Encoder`]. Its `matcher`
+//! finds repetitions, `block` writes them in the DEFLATE format, and `huffman` builds the codes for each block. The
+//! fuzz target `gzip` checks it against zlib, and the benchmark of that name compares their speed.
 
 mod base64_block;
 mod block;
@@ -16,7 +20,7 @@ use crate::body::Body;
 use crate::body::delivery::SendLimits;
 use crate::context::Response;
 use crate::overload::cpu_isolation;
-use encoder::Encoder;
+pub use encoder::Encoder;
 
 /// Smaller bodies are not worth the CPU.
 const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
@@ -62,7 +66,7 @@ pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
         current: Bytes::new(),
         input: head.into_iter(),
         rest: Some(body),
-        encoder: Some(Encoder::new()),
+        encoder: Some(Encoder::default()),
     });
 
     let headers = response.headers_mut();

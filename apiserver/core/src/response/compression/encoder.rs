@@ -10,6 +10,7 @@ use crate::documents::compressed::{GZIP_HEAD, gzip_tail};
 /// In a smaller block, the codes would take a notable share of both the size and the time.
 const BLOCK_BYTES: usize = 80 << 10;
 
+/// Compresses input that arrives in pieces. Its memory grows with the largest piece.
 pub struct Encoder {
     /// What has been encoded and not been taken.
     pub output: Vec<u8>,
@@ -18,8 +19,8 @@ pub struct Encoder {
     crc: Crc,
 }
 
-impl Encoder {
-    pub fn new() -> Self {
+impl Default for Encoder {
+    fn default() -> Self {
         Encoder {
             output: GZIP_HEAD.into(),
             matcher: Matcher::new(),
@@ -27,7 +28,9 @@ impl Encoder {
             crc: Crc::new(),
         }
     }
+}
 
+impl Encoder {
     pub fn write(&mut self, input: &[u8]) {
         self.crc.update(input);
         if base64_block::is_random_base64(input) {
@@ -44,6 +47,7 @@ impl Encoder {
         }
     }
 
+    /// Ends the stream, and returns the output that has not been taken.
     pub fn finish(mut self) -> Vec<u8> {
         self.block.flush(&mut self.output);
         self.output.extend(gzip_tail(&self.crc));
@@ -63,7 +67,7 @@ mod tests {
 
     /// Returns the compressed size, after zlib has restored the parts.
     fn round_trip<'p>(parts: impl IntoIterator<Item = &'p [u8]>) -> usize {
-        let mut encoder = Encoder::new();
+        let mut encoder = Encoder::default();
         let mut expected = Vec::new();
         let mut restored = Vec::new();
         for part in parts {
