@@ -11,7 +11,7 @@ const LENGTH_MAX: usize = 258;
 /// Two symbols and their extra bits.
 const MATCH_BYTES_MAX: usize = 6;
 /// The header, the end, and the spare bytes of a [`BitWriter`].
-pub const FRAMING_BYTES_MAX: usize = 256;
+const FRAMING_BYTES_MAX: usize = 256;
 
 #[derive(Default)]
 pub struct Block {
@@ -131,7 +131,7 @@ impl Block {
 }
 
 #[inline(always)]
-pub fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut BitWriter) {
+fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut BitWriter) {
     // Dynamic codes, and the size of each alphabet: literals, distances, and the lengths of their codes.
     let sizes = Code::new(literal_codes.len() as u32 - 257, 5).then(Code::new(distance_codes.len() as u32 - 1, 5));
     out.write(Code::new(0b100, 3).then(sizes).then(Code::new(15, 4)));
@@ -144,7 +144,7 @@ pub fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut B
 }
 
 /// Ends a block with an empty stored one, which leads to a byte boundary. Returns the size of both.
-pub fn write_end(literal_codes: &[Code], mut out: BitWriter) -> usize {
+fn write_end(literal_codes: &[Code], mut out: BitWriter) -> usize {
     out.write(literal_codes[END_OF_BLOCK].then(Code::new(0, 3)));
     out.pad_to_byte();
     out.write(Code::new(0xffff_0000, 32));
