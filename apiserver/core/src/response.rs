@@ -66,8 +66,8 @@ fn with_extension(extension: impl Clone + Send + Sync + 'static) -> axum::respon
 #[derive(Clone, Copy)]
 pub struct RejectedUpgrade;
 
-/// Parses, as far as it is read, an object that this server has encoded.
-fn parse_own(json: &[u8]) -> kuorum_schema::Value {
+/// Parses, as far as it is read, an object that this server has encoded. Returns null if it is not JSON.
+pub fn parse_own(json: &[u8]) -> kuorum_schema::Value {
     stored::parse(&stored::Document::new(own_text(json))).unwrap_or_default()
 }
 

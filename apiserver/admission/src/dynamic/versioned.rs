@@ -7,13 +7,13 @@ use kuorum_apiserver_core::backends::webhook::format_gvk;
 use kuorum_apiserver_core::conversion;
 use kuorum_apiserver_core::objects::omit_empty;
 use kuorum_apiserver_core::request::options::WriteOperation;
+use kuorum_apiserver_core::response::parse_own;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::authentication_v1::UserInfo;
 use kuorum_schema::api::meta_v1::{GroupVersionKind, GroupVersionResource, PartialObjectMetadata};
-use kuorum_schema::codec::stored;
 use kuorum_schema::fields::{ManagedFields, managed_fields_of, set_managed_fields, take_managed_fields};
 use kuorum_schema::{Schema, Value, codec, json, object};
 
@@ -148,10 +148,8 @@ impl VersionedRequest {
         codec::encode(object, schema, &mut text);
 
         // A policy reads few parts, and a webhook gets the text.
-        let parsed = String::from_utf8(text)
-            .ok()
-            .and_then(|text| stored::parse(&stored::Document::new(text)).ok());
-        parsed.unwrap_or_else(|| object.clone())
+        let parsed = parse_own(&text);
+        if parsed.is_null() { object.clone() } else { parsed }
     }
 
     /// Decodes a patched object like a request body. Returns the object and its strict decoding errors.
