@@ -10,23 +10,24 @@ use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::BoxError;
 use tower::util::BoxService;
 
-trait Connection: Read + Write + Send + Unpin {}
-impl<T: Read + Write + Send + Unpin> Connection for T {}
+/// A connection of any kind that hyper can use.
+pub trait Io: Read + Write + Send + Unpin {}
+impl<T: Read + Write + Send + Unpin> Io for T {}
 
 /// Opens a channel's connections.
-pub struct Dialer(BoxService<Uri, Box<dyn Connection>, BoxError>);
+pub struct Dialer(BoxService<Uri, Box<dyn Io>, BoxError>);
 
 impl Dialer {
     /// Creates a dialer that calls `dial` with the endpoint's URL for each connection.
     pub fn new<F, C, E>(dial: impl Fn(Uri) -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<C, E>> + Send + 'static,
-        C: Read + Write + Send + Unpin + 'static,
+        C: Io + 'static,
         E: Into<BoxError>,
     {
         Self(BoxService::new(tower::service_fn(move |url| {
             let dialing = dial(url);
-            async move { Ok(Box::new(dialing.await.map_err(Into::into)?) as Box<dyn Connection>) }
+            async move { Ok(Box::new(dialing.await.map_err(Into::into)?) as Box<dyn Io>) }
         })))
     }
 }
