@@ -211,8 +211,17 @@ impl Object {
 
     /// Returns whether [`Object::json`] begins with `prefix`.
     pub fn json_starts_with(&self, prefix: &[u8]) -> bool {
-        let mut rest = Some(prefix);
-        let compared = 0..prefix.len().min(self.json_len());
+        self.json_matches_at(0, prefix)
+    }
+
+    /// Returns whether [`Object::json`] has the `expected` bytes at `offset`.
+    pub fn json_matches_at(&self, offset: usize, expected: &[u8]) -> bool {
+        let compared = offset..offset + expected.len();
+        if compared.end > self.json_len() {
+            return false;
+        }
+
+        let mut rest = Some(expected);
         self.json_line
             .for_each_piece(compared, |piece| rest = rest.and_then(|rest| rest.strip_prefix(piece.bytes)));
         rest.is_some_and(<[u8]>::is_empty)

@@ -43,14 +43,24 @@ pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
 
 /// Replaces `apiVersion`, if the object has another one and its versions differ in nothing else.
 fn in_api_version(kind: &Kind, object: &Object) -> Option<Variant> {
-    // This spares a replica the copy of its document.
-    let is_in_version = || object.json_starts_with(["{\"apiVersion\":\"", &kind.api_version, "\""].concat().as_bytes());
-    let document = (kind.has_equal_versions() && !is_in_version()).then(|| object.document())?;
+    if !kind.has_equal_versions() || begins_with_version(object, &kind.api_version) {
+        return None;
+    }
+
+    let document = object.document();
     let json = &document.text()[..object.json_len()];
     let version = stored::member(json, "apiVersion")?.trim_matches('"');
     let start = version.as_ptr().addr() - json.as_ptr().addr();
     let parts = [&json[..start], &kind.api_version, &json[start + version.len()..]];
     (version != kind.api_version).then(|| Arc::new(parts.concat().into()))
+}
+
+/// Compares in place, because reading the document of an object that shares a template would copy it.
+fn begins_with_version(object: &Object, api_version: &str) -> bool {
+    const HEAD: &[u8] = b"{\"apiVersion\":\"";
+    object.json_starts_with(HEAD)
+        && object.json_matches_at(HEAD.len(), api_version.as_bytes())
+        && object.json_matches_at(HEAD.len() + api_version.len(), b"\"")
 }
 
 pub(crate) fn needs_webhook(kind: &Kind, object: &Object) -> bool {
