@@ -8,6 +8,7 @@ pub mod fairness;
 mod in_flight;
 pub mod owner;
 pub mod priority;
+pub mod request_counts;
 pub mod throttled;
 pub mod transfer;
 
@@ -29,6 +30,7 @@ use fair_queue::FairQueue;
 use fairness::{Classification, Fairness};
 use in_flight::InFlight;
 use owner::Owner;
+use request_counts::RequestCounts;
 use throttled::{Cause, Throttled};
 
 /// The response header that names the [`Cause`] of a 429.
@@ -74,10 +76,10 @@ impl From<Cause> for Overloaded {
 }
 
 /// Seats, which are released on drop.
-pub enum Permit<'a> {
+pub enum Permit {
     /// The request is not subject to a limit.
     NoSeats,
-    InFlight(in_flight::Permit<'a>),
+    InFlight(in_flight::Permit),
     Fairness(fairness::Permit),
 }
 
@@ -98,7 +100,7 @@ impl Overload {
         }
     }
 
-    pub async fn acquire_seats(&self, request: &SeatRequest<'_>) -> Result<Permit<'_>, Overloaded> {
+    pub async fn acquire_seats(&self, request: &SeatRequest<'_>) -> Result<Permit, Overloaded> {
         match (&self.seats, request.classification) {
             (Seats::InFlight(limits), _) => limits
                 .try_acquire(request.user, request.info)
@@ -137,16 +139,21 @@ impl Overload {
         }
     }
 
+    /// Returns the counts of the requests that hold seats.
+    pub fn executing(&self) -> &RequestCounts {
+        match &self.seats {
+            Seats::InFlight(limits) => &limits.executing,
+            Seats::Fairness(fairness) => &fairness.executing,
+        }
+    }
+
     /// Sets the gauges of all queues in the current recorder.
     pub fn record_metrics(&self) {
-        let counts = match &self.seats {
-            Seats::InFlight(limits) => limits.counts(),
-            Seats::Fairness(fairness) => {
-                fairness.record_metrics();
-                fairness.executing.counts()
-            }
-        };
-        record_by_request_kind("apiserver_current_inflight_requests", counts);
+        if let Some(fairness) = self.fairness() {
+            fairness.record_metrics();
+        }
+
+        self.executing().record_peaks("apiserver_current_inflight_requests");
         self.cpu.record_metrics();
         self.bodies.record_metrics();
         metrics::gauge!("kuorum_large_responses", "state" => "sending").set(self.large_responses.held() as f64);
@@ -159,9 +166,4 @@ impl Overload {
             .map(|fairness| kuorum_fairness::scrape::recorders(&fairness.engine))
             .unwrap_or_default()
     }
-}
-
-fn record_by_request_kind(name: &'static str, (read_only, mutating): (usize, usize)) {
-    metrics::gauge!(name, "request_kind" => "mutating").set(mutating as f64);
-    metrics::gauge!(name, "request_kind" => "readOnly").set(read_only as f64);
 }

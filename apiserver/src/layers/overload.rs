@@ -71,7 +71,7 @@ impl<N: Stage<Request>> Overload<N> {
     }
 
     /// Runs the later stages. A request that waits for a backend gives up its `permit`.
-    async fn execute(&self, request: &Request, payload: Payload, permit: &mut Permit<'_>) -> StageResult {
+    async fn execute(&self, request: &Request, payload: Payload, permit: &mut Permit) -> StageResult {
         let mut serving = std::pin::pin!(self.0.run(request, payload));
         std::future::poll_fn(|cx| {
             let progress = serving.as_mut().poll(cx);
@@ -128,7 +128,7 @@ pub async fn pace_rejection(request: &ReceivedRequest) {
     }
 }
 
-async fn wait_for_seats<'a>(request: &'a Request, flow: Option<&Classification>) -> Result<Permit<'a>, Overloaded> {
+async fn wait_for_seats(request: &Request, flow: Option<&Classification>) -> Result<Permit, Overloaded> {
     let overload = &request.app.overload;
     let parts = request.parts();
     let info = request.info();
@@ -187,7 +187,7 @@ async fn wait_for_turn(
 fn hold_while_sending(
     request: &Request,
     mut response: Response,
-    permit: Permit<'_>,
+    permit: Permit,
     transfer: Option<TransferGuard>,
 ) -> Response {
     if let Permit::Fairness(seats) = permit

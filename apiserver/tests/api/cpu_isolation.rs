@@ -7,6 +7,7 @@ use futures_util::poll;
 use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchStart};
 use kuorum_cache::{Resource, Txn, value};
 use kuorum_schema::json;
+use kuorum_test_support::wait::until_true;
 use tokio::task::yield_now;
 use tokio::time::{Duration, Instant};
 
@@ -155,10 +156,7 @@ async fn delete_collection_stops_when_the_client_disconnects() {
     }
 
     drop(request);
-    let mut metrics = String::new();
-    while !metrics.contains("apiserver_current_inflight_requests{request_kind=\"mutating\"} 0") {
-        yield_now().await;
-        metrics = kuorum_apiserver_core::monitoring::sample(|| server.app.overload.record_metrics());
-    }
+    let writes = &server.app.overload.executing().mutating;
+    until_true("the request has ended", async || writes.current() == 0).await;
     assert!(resource.get("default", "c4999").is_some());
 }

@@ -8,7 +8,6 @@ mod dump;
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Poll, Waker};
 use std::time::{Duration, SystemTime};
 
@@ -18,10 +17,10 @@ use kuorum_fairness::{Departure, Flow, Level, Nanos, Reason, Throttled, Ticket, 
 use kuorum_schema::Verb;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::in_flight::RequestCounts;
 use super::priority::is_administrator;
+use super::request_counts::{CountGuard, RequestCounts};
 use super::throttled::Cause;
-use super::{Overloaded, SeatRequest, record_by_request_kind};
+use super::{Overloaded, SeatRequest};
 use crate::auth::User;
 use crate::request::info::RequestInfo;
 
@@ -39,8 +38,8 @@ static LEVEL_UID: HeaderName = HeaderName::from_static("x-kubernetes-pf-priority
 pub struct Fairness {
     pub engine: Engine,
     clock: Clock,
-    pub executing: Arc<RequestCounts>,
-    waiting: Arc<RequestCounts>,
+    pub executing: RequestCounts,
+    waiting: RequestCounts,
 }
 
 /// The request details for debug dumps. The other attributes are derived on demand, which keeps this cheap.
@@ -96,8 +95,8 @@ impl Fairness {
         Fairness {
             engine: Engine::new(u32::try_from(seats).unwrap_or(u32::MAX)),
             clock: Clock { started: Instant::now(), started_at: SystemTime::now() },
-            executing: Arc::default(),
-            waiting: Arc::default(),
+            executing: RequestCounts::default(),
+            waiting: RequestCounts::default(),
         }
     }
 
@@ -123,7 +122,7 @@ impl Fairness {
             Err(rejection) => Err(rejection),
             Ok(ticket) => {
                 let executing = ticket.is_executing();
-                let counted = CountGuard::new(&self.executing, info, executing);
+                let counted = executing.then(|| self.executing.enter(info));
                 let permit = Permit { ticket: Some(ticket), clock: self.clock, watch, counted };
                 if executing {
                     Ok(permit)
@@ -163,10 +162,10 @@ impl Fairness {
     }
 
     async fn wait(&self, mut permit: Permit, info: &RequestInfo<'_>, deadline: Instant) -> Result<Permit, Throttled> {
-        let _waiting = CountGuard::new(&self.waiting, info, true);
+        let _waiting = self.waiting.enter(info);
         let served = poll_fn(|cx| if permit.poll(cx.waker()) { Poll::Ready(()) } else { Poll::Pending });
         if timeout_at(queue_deadline(deadline), served).await.is_ok() || permit.poll(Waker::noop()) {
-            permit.counted = CountGuard::new(&self.executing, info, true);
+            permit.counted = Some(self.executing.enter(info));
             return Ok(permit);
         }
         Err(permit.time_out())
@@ -175,7 +174,7 @@ impl Fairness {
     /// Sets the gauges of API Priority and Fairness in the current recorder.
     pub fn record_metrics(&self) {
         scrape::record_gauges(&self.engine);
-        record_by_request_kind("apiserver_current_inqueue_requests", self.waiting.counts());
+        self.waiting.record_peaks("apiserver_current_inqueue_requests");
     }
 }
 
@@ -185,34 +184,14 @@ pub fn queue_deadline(deadline: Instant) -> Instant {
     now + (deadline.saturating_duration_since(now) / WAIT_DIVISOR).min(WAIT_MAX)
 }
 
-/// Counts a request as read-only or mutating until it is dropped.
-struct CountGuard(Option<(Arc<RequestCounts>, bool)>);
-
-impl CountGuard {
-    fn new(counts: &Arc<RequestCounts>, info: &RequestInfo<'_>, counted: bool) -> Self {
-        if !counted {
-            return CountGuard(None);
-        }
-        counts.counter(info.is_read_only()).fetch_add(1, Ordering::Relaxed);
-        CountGuard(Some((counts.clone(), info.is_read_only())))
-    }
-}
-
-impl Drop for CountGuard {
-    fn drop(&mut self) {
-        if let Some((counts, read_only)) = &self.0 {
-            counts.counter(*read_only).fetch_sub(1, Ordering::Relaxed);
-        }
-    }
-}
-
 /// A request's seats, or its position in a queue. Released on drop.
 pub struct Permit {
     /// `None` once the request has released its seats or left its queue.
     ticket: Option<Ticket<RequestDetail>>,
     clock: Clock,
     watch: bool,
-    counted: CountGuard,
+    /// `None` until the request executes.
+    counted: Option<CountGuard>,
 }
 
 impl Permit {
