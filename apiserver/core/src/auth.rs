@@ -266,17 +266,17 @@ impl Authenticator {
         credentials: &Credentials,
         path: &str,
     ) -> Result<Option<Arc<Authenticated>>, ApiError> {
-        let mut rejections = Vec::new();
-        match &peer.credentials {
+        let rejected_certificate = match &peer.credentials {
             PeerCredentials::Internal(user) => return Ok(Some(user.clone())),
-            PeerCredentials::None => {}
+            PeerCredentials::None => None,
             PeerCredentials::Certificate(certificate) => match self.identify_by_certificate(certificate, credentials) {
                 Ok(Some(user)) => return Ok(Some(user)),
-                Ok(None) => {}
-                Err(reason) => rejections.push(certificate.describe(&reason)),
+                Ok(None) => None,
+                Err(reason) => Some((certificate, reason)),
             },
-        }
+        };
 
+        let mut rejections = Vec::new();
         let websocket = match &credentials.websocket {
             Some(Ok(token)) => Some(token.as_str()),
             Some(Err(reason)) => {
@@ -296,6 +296,10 @@ impl Authenticator {
             }
         }
 
+        // Naming the certificate parses it, which a request with a valid token must not pay for.
+        if let Some((certificate, reason)) = rejected_certificate {
+            rejections.insert(0, certificate.describe(&reason));
+        }
         if rejections.is_empty() {
             return Ok(self.anonymous.user(path));
         }
