@@ -1,13 +1,10 @@
 //! The wall clock, and the pace of recurring work and log lines.
 
-mod throttle;
-
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+pub use kuorum_platform::log_throttle::Throttle;
 pub use kuorum_proto::clock::wall_clock_ms;
 use tokio::time::{Interval, MissedTickBehavior, interval};
-
-pub use self::throttle::Throttle;
 
 /// Returns the microseconds since the Unix epoch.
 pub fn wall_clock_us() -> u64 {

@@ -12,6 +12,7 @@ pub mod files;
 #[cfg(target_os = "linux")]
 mod linux;
 pub mod listener;
+pub mod log_throttle;
 pub mod reloading;
 pub mod silence;
 mod single_flight;

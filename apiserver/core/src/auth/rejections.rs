@@ -1,4 +1,6 @@
 //! Logs why credentials were rejected. The client sees only 401, so the log is the one place that has the cause.
+//!
+//! A plain throttle would let one client that retries hide all others, so the lines are limited by address and cause.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

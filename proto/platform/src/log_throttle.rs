@@ -8,24 +8,33 @@ use tokio::time::Instant;
 /// Lets one event through per interval, and counts the others.
 pub struct Throttle {
     interval: Duration,
-    /// When the last event was let through, and how many were suppressed since.
-    state: Mutex<(Option<Instant>, u64)>,
+    state: Mutex<State>,
+}
+
+struct State {
+    last_admitted: Option<Instant>,
+    /// The events since `last_admitted`.
+    suppressed: u64,
 }
 
 impl Throttle {
-    pub fn new(interval: Duration) -> Self {
-        Self { interval, state: Mutex::default() }
+    pub const fn new(interval: Duration) -> Self {
+        Self {
+            interval,
+            state: Mutex::new(State { last_admitted: None, suppressed: 0 }),
+        }
     }
 
     /// Records an event. If it should be logged, returns how many were suppressed before it.
     pub fn admit(&self) -> Option<u64> {
-        let (last, suppressed) = &mut *self.state.lock();
-        if last.is_some_and(|last| last.elapsed() < self.interval) {
-            *suppressed += 1;
+        let mut state = self.state.lock();
+        if state.last_admitted.is_some_and(|last| last.elapsed() < self.interval) {
+            state.suppressed += 1;
             return None;
         }
-        *last = Some(Instant::now());
-        Some(std::mem::take(suppressed))
+
+        state.last_admitted = Some(Instant::now());
+        Some(std::mem::take(&mut state.suppressed))
     }
 }
 
