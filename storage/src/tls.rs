@@ -15,6 +15,7 @@ use kuorum_certificates::ciphers::Protocols;
 use kuorum_certificates::expiry::Expiry;
 use kuorum_certificates::tls::RequiredClient;
 use kuorum_certificates::{Purpose, RevocationList, Roots, VerifiedPath};
+use kuorum_platform::clock::unix_now;
 use kuorum_platform::reloading::{ReadError, Reloading, WatchedFiles};
 use kuorum_tls::{GrpcClient, KeyPair, LoadError, pem_text};
 use rustls::pki_types::CertificateDer;
@@ -26,7 +27,6 @@ pub use self::allowed::Allowed;
 pub use self::certificate_expiry::Certificates;
 pub use self::identity::{Identity, Role};
 pub use self::revocable::Revocable;
-use crate::timing::wall_clock_ms;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -188,8 +188,4 @@ fn revoked(list: Reloading<RevocationList>, remote: &Remote) -> BoxFuture<'stati
         list.wait_for(|list| path.is_revoked_by(list)).await;
         tracing::warn!(name, "certificate is revoked; closing its connection");
     })
-}
-
-fn unix_now() -> i64 {
-    (wall_clock_ms() / 1000) as i64
 }

@@ -15,6 +15,7 @@ pub mod webhook_tokens;
 
 use std::sync::Arc;
 
+use kuorum_platform::clock::unix_now;
 use kuorum_schema::request::user::User;
 use kuorum_schema::request::{GuardError, Undecided};
 
@@ -70,12 +71,6 @@ impl From<GuardError> for AuthnError {
 
 /// The result of one authenticator. `Ok(None)` means that the credentials are of another kind.
 pub type AuthnResult<T = Authenticated> = Result<Option<T>, AuthnError>;
-
-/// Returns the current Unix time in seconds.
-pub fn unix_now() -> i64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    since.map_or(0, |d| i64::try_from(d.as_secs()).unwrap_or(i64::MAX))
-}
 
 /// The user extra key that identifies the credential.
 pub const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use kuorum_certificates::Identity;
+use kuorum_platform::clock::unix_now;
 use kuorum_schema::configuration::{self, StrictError};
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
@@ -207,10 +208,6 @@ impl Plugin {
             *current = None;
         }
     }
-}
-
-fn unix_now() -> i64 {
-    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs() as i64)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! `linux.rs` and `fallback.rs` have the same functions. The script `check-macos` type-checks the product with the
 //! latter.
 
+pub mod clock;
 pub mod cores;
 pub mod dns;
 #[cfg(not(target_os = "linux"))]
