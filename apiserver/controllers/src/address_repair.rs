@@ -17,7 +17,8 @@ use crate::events::Warning;
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 
 const PATH: &str = "/apis/networking.k8s.io/v1/ipaddresses";
-const COMPONENT: &str = "ipallocator-repair-controller";
+/// The source of kube-apiserver's Events about cluster IPs.
+pub(crate) const COMPONENT: &str = "ipallocator-repair-controller";
 
 struct AddressRepair {
     app: Arc<App>,

@@ -14,10 +14,10 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::networking_v1::ServiceCIDR;
 
-use crate::caches;
 use crate::events::Warning;
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 use crate::service_cidr::ranges;
+use crate::{address_repair, caches};
 
 /// The only key: a change of one ServiceCIDR can concern any Service.
 const ALL: &str = "all Services";
@@ -127,7 +127,7 @@ fn service_mismatches(service: &Value, cidrs: &[IpRange], ports: PortRange) -> V
         if !cidrs.iter().any(|cidr| cidr.is_allocatable(address)) {
             let family = IpRange::from(address).family();
             mismatches.push(Mismatch {
-                component: "ipallocator-repair-controller",
+                component: address_repair::COMPONENT,
                 reason: "ClusterIPOutOfRange".to_owned(),
                 message: format!(
                     "Cluster IP [{family}]: {address} is not within any configured Service CIDR; please recreate service"
