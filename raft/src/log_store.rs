@@ -15,7 +15,7 @@ use std::{
     },
 };
 
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, stream};
 use openraft::storage::{LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::RwLock;
 use tokio::sync::watch;
@@ -32,7 +32,7 @@ use crate::{
     types::{Entry, IoFlushed, LogId, TypeConfig, Vote},
 };
 
-/// Maximum payload bytes per read. Bounds both the size of an append message and the memory used by apply.
+/// Maximum payload bytes of a replication read, which bounds the size of an append message.
 const READ_BYTES_MAX: usize = 2 << 20;
 /// Maximum payload bytes of a replication read that does not continue the previous one. A new leader finds the end of
 /// each follower's log by binary search before it can commit, and each probe carries entries that the follower has.
@@ -156,28 +156,20 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: Send,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        self.state().read().check_append(&entries)?;
-
-        let (op, last) = {
-            let mut state = self.state().write();
-            let mut bytes = 0;
-            let append = |entry: Entry| {
-                bytes += entry_size(&entry) as u64;
-                state.last = Some(entry.log_id);
-                state.tail.push(entry.clone());
-                LogEntry::from(entry)
-            };
-            let op: Vec<LogEntry> = entries.into_iter().map(append).collect();
-            self.reader.shared.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
-            let last = op.last().map(|entry| entry.id.index);
-            (LogOp::Append(op), last)
-        };
-        let Some(last) = last else {
+        let Some(last) = entries.last().map(|entry| entry.log_id.index) else {
             callback.io_completed(Ok(()));
             return Ok(());
         };
 
+        let bytes: usize = entries.iter().map(entry_size).sum();
+        {
+            // The count changes under the lock, because readers tell from it that entries may have been replaced.
+            let mut state = self.state().write();
+            state.append(&entries)?;
+            self.reader.shared.appended_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        }
         self.peers.commit_guard.set_log_end(last + 1);
+
         let shared = self.reader.shared.clone();
         let pending = self.peers.log_writes.begin();
         let done = move |result: io::Result<()>| {
@@ -187,6 +179,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             callback.io_completed(result);
         };
+        let op = LogOp::Append(entries.into_iter().map(LogEntry::from).collect());
         self.io.submit(op, Some(Box::new(done))).await
     }
 
@@ -237,6 +230,24 @@ impl LogReader {
         self.shared.appended_bytes.load(Ordering::Relaxed)
     }
 
+    /// Reads every entry from `start` up to `end` or the end of the log.
+    fn read_complete(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let end = end.min(self.end());
+        let mut entries = Vec::new();
+        let mut next = start;
+
+        // One read returns entries of the disk or of the tail, but not of both.
+        while next < end {
+            let part = self.read(next, end, usize::MAX)?;
+            if part.first().is_none_or(|entry| entry.log_id.index != next) {
+                return Err(missing(next));
+            }
+            next += part.len() as u64;
+            entries.extend(part);
+        }
+        Ok(entries)
+    }
+
     /// Reads contiguous entries in `start..end`, skipping purged ones. Returns at least one entry if any exists, and
     /// stops once `bytes_max` is exceeded.
     fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
@@ -256,13 +267,9 @@ impl LogReader {
         let entries = crate::threads::blocking(|| self.disk.read(start, end.min(in_memory), bytes_max))
             .inspect_err(|error| self.shared.damage.observe(error))?;
         let Some(first) = entries.first().map(|entry| entry.id.index) else {
-            return Ok(self
-                .shared
-                .state
-                .read()
-                .tail
-                .read(in_memory, end, bytes_max)
-                .unwrap_or_default());
+            // A purge has removed the entries before the tail meanwhile.
+            let state = self.shared.state.read();
+            return Ok(state.tail.read(in_memory, end, bytes_max).unwrap_or_default());
         };
 
         let contiguous = entries
@@ -276,30 +283,18 @@ impl LogReader {
 }
 
 impl RaftLogReader<TypeConfig> for LogReader {
+    /// Reads a batch for the apply worker, which collects the whole stream, so reading it lazily would save no memory.
+    /// Unlike openraft's default, this fails if an entry is missing. The worker would skip it.
     async fn entries_stream<B>(&mut self, range: B) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         B: RangeBounds<u64> + Clone + Debug + Send,
     {
-        // Read in chunks, because a member that catches up may apply more than fits in memory.
         let (start, end) = bounds(range);
-        let chunks = stream::unfold((self.clone(), start), move |(reader, start)| async move {
-            if start >= end {
-                return None;
-            }
-
-            match reader.read(start, end, READ_BYTES_MAX) {
-                Ok(entries) if entries.is_empty() && reader.end() <= start => None,
-                Ok(entries) if entries.first().is_none_or(|entry| entry.log_id.index != start) => {
-                    Some((vec![Err(missing(start))], (reader, end)))
-                }
-                Ok(entries) => {
-                    let next = start + entries.len() as u64;
-                    Some((entries.into_iter().map(Ok).collect(), (reader, next)))
-                }
-                Err(error) => Some((vec![Err(error)], (reader, end))),
-            }
-        });
-        chunks.map(stream::iter).flatten()
+        let entries: Vec<io::Result<Entry>> = match self.read_complete(start, end) {
+            Ok(entries) => entries.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        };
+        stream::iter(entries)
     }
 
     async fn try_get_log_entries<B>(&mut self, range: B) -> io::Result<Vec<Entry>>
@@ -335,8 +330,9 @@ impl RaftLogReader<TypeConfig> for LogReader {
             return Ok(entries);
         }
 
-        // A replication task that is being closed may ask for entries that the core has truncated or replaced since.
-        // Its range no longer exists, and an error would stop the member.
+        // openraft postpones a purge until its closing replication tasks have stopped reading, but not a truncation. The
+        // task of a deposed leader may thus ask for entries that are gone. The trait forbids an empty result, but an
+        // error would stop the member, whereas openraft discards whatever such a task has read.
         let may_be_removed = !self.contains(start) || self.appended_bytes() != appended_bytes;
         if may_be_removed { Ok(Vec::new()) } else { Err(missing(start)) }
     }

@@ -27,7 +27,17 @@ impl CachedLogState {
         check_growth("the term", saved_term, vote.leader_id.term)
     }
 
-    pub(super) fn check_append(&self, entries: &[Entry]) -> Result<(), Violation> {
+    /// Appends all of the entries, or none.
+    pub(super) fn append(&mut self, entries: &[Entry]) -> Result<(), Violation> {
+        self.check_append(entries)?;
+        for entry in entries {
+            self.last = Some(entry.log_id);
+            self.tail.push(entry.clone());
+        }
+        Ok(())
+    }
+
+    fn check_append(&self, entries: &[Entry]) -> Result<(), Violation> {
         let mut last = index(self.last);
         for entry in entries {
             check_contiguous(last, entry.log_id.index)?;

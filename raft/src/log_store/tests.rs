@@ -69,3 +69,15 @@ async fn a_change_that_breaks_an_invariant_is_not_written() {
     thread.join().await;
     assert_eq!(disk.0.lock().len(), 0);
 }
+
+#[tokio::test]
+async fn a_lost_entry_is_an_error_and_a_truncated_one_is_not() {
+    let opened = LogStore::open(Box::new(RecordingDisk::default()), 0, Arc::default(), watch::Sender::new(None));
+    let (mut store, _thread) = opened.await.unwrap();
+    let mut reader = store.reader();
+    assert_fails(reader.read_complete(7, 9).map(drop), "log entry 7 is missing");
+    assert_fails(reader.limited_get_log_entries(7, 9).await.map(drop), "log entry 7 is missing");
+
+    store.truncate_after(Some(id(6))).await.unwrap();
+    assert!(reader.limited_get_log_entries(7, 9).await.unwrap().is_empty());
+}
