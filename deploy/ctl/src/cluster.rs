@@ -12,41 +12,64 @@ use serde_json::{Value, json};
 use super::Output;
 use super::client::{Client, rpc_error};
 
+/// One row of `ctl health`.
+struct Health {
+    endpoint: String,
+    problems: Vec<String>,
+}
+
+impl Health {
+    fn of(endpoint: String, status: StatusResponse) -> Self {
+        let problems = match status.leader_id {
+            // A member lists the lack of a leader among its errors, but the verdict must not depend on that.
+            0 if status.errors.is_empty() => vec!["no leader".to_owned()],
+            0 => status.errors,
+            _ => [status.alarms, status.errors].concat(),
+        };
+        Self { endpoint, problems }
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.problems.is_empty()
+    }
+
+    fn error(&self) -> String {
+        self.problems.join(", ")
+    }
+
+    fn to_json(&self) -> Value {
+        json!({"endpoint": self.endpoint, "health": self.is_healthy(), "error": self.error()})
+    }
+}
+
 /// Runs `ctl health`. Fails if a member is unreachable, has no leader or reports an alarm or error, or if the
 /// endpoints are not of one cluster.
 pub async fn health(client: &Client, whole_cluster: bool, out: Output) -> Result<()> {
-    let (responses, mut failures) = fetch_statuses(client, whole_cluster).await?;
+    let (responses, failures) = fetch_statuses(client, whole_cluster).await?;
     let conflict = super::history::check_same(&responses).err();
-    let mut rows: Vec<(String, bool, String)> = Vec::new();
+
+    let mut rows = Vec::new();
     for (endpoint, status) in responses {
-        let mut problems: Vec<String> = if status.leader_id == 0 {
-            let causes = status.errors.iter().filter(|error| !error.contains("no leader")).cloned();
-            std::iter::once("no leader".to_owned()).chain(causes).collect()
-        } else {
-            status.alarms.iter().chain(&status.errors).cloned().collect()
-        };
-        problems.extend(conflict.as_ref().map(ToString::to_string));
-        rows.push((endpoint, problems.is_empty(), problems.join(", ")));
+        let mut row = Health::of(endpoint, status);
+        row.problems.extend(conflict.as_ref().map(ToString::to_string));
+        rows.push(row);
+    }
+    for (endpoint, error) in failures {
+        rows.push(Health { endpoint, problems: vec![error] });
     }
 
-    rows.extend(failures.drain(..).map(|(endpoint, error)| (endpoint, false, error)));
     match out {
         Output::Table => {
             let mut table = Table::new(["ENDPOINT", "HEALTH", "ERROR"]);
-            for (endpoint, healthy, error) in &rows {
-                table.row([endpoint.clone(), healthy.to_string(), error.clone()]);
+            for row in &rows {
+                table.row([row.endpoint.clone(), row.is_healthy().to_string(), row.error()]);
             }
             print!("{table}");
         }
-        Output::Json => print_json(
-            &rows
-                .iter()
-                .map(|(endpoint, healthy, error)| json!({"endpoint": endpoint, "health": healthy, "error": error}))
-                .collect(),
-        ),
+        Output::Json => print_json(&rows.iter().map(Health::to_json).collect()),
     }
 
-    if rows.iter().any(|(_, healthy, _)| !healthy) {
+    if !rows.iter().all(Health::is_healthy) {
         bail!("unhealthy");
     }
     Ok(())
@@ -97,8 +120,8 @@ pub async fn hashkv(client: &Client, whole_cluster: bool, revision: u64, out: Ou
     check_failures(failures)?;
     // Hashes are comparable only at the same revision and compact revision.
     let differ = responses.windows(2).any(|pair| {
-        let a = &pair[0].1;
-        let b = &pair[1].1;
+        let (_, a) = &pair[0];
+        let (_, b) = &pair[1];
         (a.revision, a.compact_revision) == (b.revision, b.compact_revision) && a.hash != b.hash
     });
     if differ {
