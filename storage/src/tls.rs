@@ -18,10 +18,14 @@ use kuorum_certificates::{Purpose, RevocationList, Roots, VerifiedPath};
 use kuorum_platform::clock::unix_now;
 use kuorum_platform::reloading::{ReadError, Reloading, WatchedFiles};
 use kuorum_tls::{GrpcClient, KeyPair, LoadError, pem_text};
+use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use rustls::{CommonState, ServerConfig};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 pub use self::allowed::Allowed;
 pub use self::certificate_expiry::Certificates;
@@ -100,13 +104,29 @@ impl Tls {
         &self.client
     }
 
-    /// Returns the configuration for one incoming connection.
-    pub fn server_config(self: &Arc<Self>) -> Result<ServerConfig, rustls::Error> {
+    /// Runs the handshake of an incoming connection, and returns the client that it has verified.
+    pub async fn accept<S>(self: &Arc<Self>, stream: S) -> io::Result<(TlsStream<S>, Remote)>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let verified = Arc::new(Mutex::new(None));
+        let config = self.server_config(verified.clone()).map_err(io::Error::other)?;
+        let stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
+
+        // Only the finished handshake proves that the client has the certificate's key.
+        let client = verified.lock().take().ok_or_else(|| io::Error::other("no certificate"))?;
+        Ok((stream, client))
+    }
+
+    /// Returns the configuration for one incoming connection. Its verifier leaves the client in `verified`.
+    fn server_config(self: &Arc<Self>, verified: Arc<Mutex<Option<Remote>>>) -> Result<ServerConfig, rustls::Error> {
         let this = self.clone();
         let verifier = RequiredClient {
             ca_names: Roots::subjects([&*self.roots.current()]),
             verify: move |leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]| {
-                this.verify(leaf, intermediates, Purpose::Client).map(drop)
+                let client = this.verify(leaf, intermediates, Purpose::Client)?;
+                *verified.lock() = Some(client);
+                Ok::<(), rustls::Error>(())
             },
         };
         let certificate = SingleCertAndKey::from(Arc::unwrap_or_clone(self.server.current()));
@@ -124,11 +144,12 @@ impl Tls {
         Ok(config)
     }
 
-    /// Verifies and identifies the other side of a finished handshake, in which it was a client or a server.
-    pub fn identify(&self, session: &CommonState, side: Purpose) -> io::Result<Remote> {
+    /// Identifies the server after an outgoing handshake. That has checked its chain and host as for any gRPC client, but
+    /// its role and its revocation depend on the path to the CA, which is therefore built again.
+    pub fn identify_server(&self, session: &CommonState) -> io::Result<Remote> {
         let chain = session.peer_certificates().unwrap_or_default();
         let (leaf, intermediates) = chain.split_first().ok_or_else(|| io::Error::other("no certificate"))?;
-        self.verify(leaf, intermediates, side)
+        self.verify(leaf, intermediates, Purpose::Server)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use kuorum_certificates::Purpose;
 use kuorum_proto::channel::{self, Dialer};
 use kuorum_raft::network::{tune, tune_without_pings};
 use kuorum_raft::ports::{Connector, Member, NodeId};
@@ -44,12 +43,11 @@ impl PeerConnector {
             .map(|url| url.parse().map_err(|e| io::Error::other(format!("peer URL {url:?}: {e}"))))
             .collect::<io::Result<_>>()?;
         let first = targets.first().ok_or_else(|| io::Error::other("member without a peer URL"))?;
-        let authority = first
-            .authority()
-            .ok_or_else(|| io::Error::other(format!("peer URL {first} has no host")))?;
+        if first.authority().is_none() {
+            return Err(io::Error::other(format!("peer URL {first} has no host")));
+        }
+        let endpoint = tune(channel::endpoint(&first.to_string()).map_err(io::Error::other)?);
 
-        // The connector handles TLS, so the endpoint uses `http` to disable tonic's own.
-        let endpoint = tune(Endpoint::from_shared(format!("http://{authority}")).map_err(io::Error::other)?);
         let platform = self.platform.clone();
         let tls = self.tls.clone();
         let name = name.map(str::to_string);
@@ -119,9 +117,10 @@ async fn connect(
     };
 
     let mut stream = tls.client().handshake(target, stream).await?;
-    stream.get_mut().1.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
+    let (_, session) = stream.get_mut();
+    session.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
 
-    let server = tls.identify(stream.get_ref().1, Purpose::Server);
+    let server = tls.identify_server(session);
     let server = server.map_err(|error| io::Error::other(format!("{target}: {error}")))?;
     if let Some(name) = name {
         let identity = &server.identity;

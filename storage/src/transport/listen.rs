@@ -9,12 +9,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use kuorum_certificates::Purpose;
 use kuorum_proto::Prefix;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, DuplexStream, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::JoinHandle;
-use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
@@ -207,10 +205,9 @@ async fn handshake_connection(stream: Box<dyn Stream>, tls: Option<Arc<Tls>>) ->
         return Ok(Connection::new(Coalesced::new(stream), Identity::local()));
     };
     let stream = BufReader::with_capacity(kuorum_proto::TRANSFER_BYTES as usize, stream);
-    let config = tls.server_config().map_err(io::Error::other)?;
-    let mut stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
-    stream.get_mut().1.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
+    let (mut stream, client) = tls.accept(stream).await?;
+    let (_, session) = stream.get_mut();
+    session.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
 
-    let client = tls.identify(stream.get_ref().1, Purpose::Client)?;
     Ok(Connection::new(Coalesced::new(tls.until_revoked(stream, &client)), client.identity))
 }
