@@ -9,6 +9,7 @@ pub(crate) mod snapshot;
 
 use std::time::Duration;
 
+pub(crate) use kuorum_proto::MESSAGE_BYTES_MAX;
 use kuorum_proto::v1;
 use tonic::transport::Endpoint;
 
@@ -17,9 +18,6 @@ use crate::{
     types::{Entry, LogId, Vote},
     wire::MissingField,
 };
-
-/// Maximum peer message size: one log read plus one maximum-size entry.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Maximum in-flight append requests per follower.
 const APPEND_WINDOW: usize = 64;

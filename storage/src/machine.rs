@@ -54,7 +54,7 @@ impl Machine {
         let engine = Arc::new(engine);
         let (state, applied) = load(engine.as_ref().as_ref())?;
         check_state("the stored state", state.feature_level)?;
-        engine.tune(state.used_bytes());
+        engine.tune(state.used_bytes(), None);
 
         let store = Arc::new(Store::new(engine.clone(), &state, progress(&state, &applied)));
         let machine = Self {
@@ -164,7 +164,7 @@ impl Machine {
             quotas.recount(engine.as_ref().as_ref())?;
         }
 
-        engine.tune(state.used_bytes());
+        engine.tune(state.used_bytes(), None);
         self.cache.clear();
         self.store.replace(engine.clone(), &state, progress(&state, &applied));
 

@@ -37,7 +37,7 @@ pub use change_log::{ChangeLogReader, prefix_end, revision_at};
 pub use charge::{Charge, charges};
 pub use clients::{CLIENT_ID_BYTES, CLIENT_IDLE_MS, ClientTable, RecordedOutcome, idle_clients};
 pub use compact::{CLEAN_EVENTS_MAX, clean, compaction_target, delete_change_log};
-pub use current::{ObjectCursor, stat};
+pub use current::{KeyStat, ObjectCursor, stat};
 pub use expiry::ExpiryScanner;
 pub use footprint::{Footprint, deletions, footprints};
 pub use hash::hash_at;

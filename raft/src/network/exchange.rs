@@ -176,9 +176,7 @@ impl AppendStream {
         // The receiver sees only the decompressed request, and both ends should count alike.
         self.counters.record_sent(request.encoded_len());
 
-        // An attempt begins with a copy of all entries.
-        let may_shrink = self.accepts_compression && !request.entries.iter().all(is_incompressible);
-        match may_shrink.then(|| compression::compress(&request)).flatten() {
+        match self.accepts_compression.then(|| compression::compress(&request)).flatten() {
             Some(compressed) => v1::AppendRequest { compressed, ..v1::AppendRequest::default() },
             None => request,
         }
@@ -383,10 +381,6 @@ fn response_from_wire(response: v1::AppendResponse) -> AppendOutcome {
         }
         Some(AppendResult::Receiving(_)) | None => Err(unreachable("empty append response")),
     }
-}
-
-fn is_incompressible(entry: &v1::LogEntry) -> bool {
-    matches!(&entry.payload, Some(v1::log_entry::Payload::Command(command)) if compression::is_incompressible(command))
 }
 
 fn is_progress_report(response: &v1::AppendResponse) -> bool {

@@ -19,6 +19,7 @@ use crate::{
 
 /// Maximum proposal size. A proposal and its framing must fit in one peer message.
 pub const PROPOSAL_BYTES_MAX: usize = 32 << 20;
+const _: () = assert!(2 * PROPOSAL_BYTES_MAX <= kuorum_proto::MESSAGE_BYTES_MAX);
 
 impl Node {
     /// Submits a command to the log. Returns once the command is queued; log order is call order. Many proposals may be

@@ -74,7 +74,8 @@ pub trait Engine: Read + Send + Sync + 'static {
     fn checkpoint(&self, directory: &Path) -> Result<()>;
 
     /// Adapts buffers and compactions to this many bytes of uncompressed rows. May wait for the disk.
-    fn tune(&self, _data_bytes: u64) {}
+    /// `free_bytes` is the disk's free space, if the caller has just measured it.
+    fn tune(&self, _data_bytes: u64, _free_bytes: Option<u64>) {}
 
     /// Reclaims the disk space of deleted rows. Temporarily needs about as much additional space.
     fn shrink(&self) -> Result<()> {

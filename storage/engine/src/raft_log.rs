@@ -22,7 +22,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use kuorum_raft::invariant::check_contiguous;
@@ -33,6 +33,7 @@ use record::{RecordContent, WriteStamp};
 use watermark::Watermark;
 
 use crate::data_dir::FormatFile;
+use crate::space::FULL_DISK_RETRY;
 use crate::{Error, Result};
 
 pub(crate) mod codec;
@@ -53,8 +54,6 @@ const IN_USE: &str = "log";
 const SPARE: &str = "spare";
 /// Name of the preallocated segment; see [`prepare_spare`].
 const PREPARED: &str = "prepared.spare";
-/// Retry interval while the disk is full.
-const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
 
 /// Log settings that tests override.
 #[derive(Debug, Clone, Copy)]

@@ -11,10 +11,9 @@ use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMo
 
 use crate::options::{self, db_error};
 use crate::sizes::Sizes;
+use crate::space::FULL_DISK_RETRY;
 use crate::{Batch, Cursor, Engine, Error, FsUsage, Read, Result, verify};
 
-/// Retry interval for a write while the disk is full. RocksDB checks for free space every five seconds.
-const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
 /// For how long an ENOSPC counts, unless it is repeated.
 const OUT_OF_SPACE_HOLD: Duration = Duration::from_secs(2);
 /// What a checkpoint needs besides the flushed memtables and the MANIFEST: room for writes that arrive meanwhile.
@@ -269,8 +268,10 @@ impl Engine for RocksEngine {
             .map_err(|error| self.write_error("checkpoint", error))
     }
 
-    fn tune(&self, data_bytes: u64) {
-        let free = FsUsage::measure(self.directory()).map_or(0, |space| space.free);
+    fn tune(&self, data_bytes: u64, free_bytes: Option<u64>) {
+        let measure = || FsUsage::measure(self.directory()).map_or(0, |space| space.free);
+        let free = free_bytes.unwrap_or_else(measure);
+
         let mut current = self.sizes.lock();
         let sizes = current.adjusted(data_bytes, self.file_bytes(), free);
         if std::mem::replace(&mut *current, sizes) == sizes {

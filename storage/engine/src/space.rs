@@ -2,8 +2,12 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
+
+/// The interval at which the log and the database retry a write while the disk is full.
+pub(crate) const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
 
 /// Free and total bytes and inodes of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

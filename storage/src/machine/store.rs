@@ -205,8 +205,8 @@ impl Store {
     }
 
     /// See [`Engine::tune`].
-    pub(crate) fn tune(&self) {
-        self.engine.load_full().tune(self.counters().used_bytes);
+    pub(crate) fn tune(&self, free_bytes: Option<u64>) {
+        self.engine.load_full().tune(self.counters().used_bytes, free_bytes);
     }
 
     /// Calls `visit` with each key of a range at a revision (0: the newest), in order, until it returns false.
@@ -253,7 +253,7 @@ impl Store {
     /// # Errors
     /// As [`Store::scan`].
     pub fn scan_keys(&self, bounds: &Bounds, mut visit: impl FnMut(&[u8], usize) -> bool) -> mvcc::Result<u64> {
-        self.walk(bounds, |_, cursor| Ok(cursor.current_size()?.map(|(key, size)| visit(key, size))))
+        self.walk(bounds, |_, cursor| Ok(cursor.current_stat()?.map(|stat| visit(stat.key, stat.value_bytes))))
     }
 
     /// `visit` returns whether to continue, or `None` if the cursor is past the end.

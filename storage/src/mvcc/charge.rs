@@ -38,15 +38,9 @@ pub fn charges(view: &dyn Read, bounds: &Bounds, mut visit: impl FnMut(&[u8], Ch
     };
 
     let mut current = ObjectCursor::new(view, bounds)?;
-    while let Some((key, meta, value)) = current.current()? {
-        visit_version(
-            key,
-            meta,
-            Charge {
-                change_log: 0,
-                ..Charge::new(key, 0, None, Some(value.len()))
-            },
-        );
+    while let Some(stat) = current.current_stat()? {
+        let create = Charge::new(stat.key, 0, None, Some(stat.value_bytes));
+        visit_version(stat.key, stat.meta, Charge { change_log: 0, ..create });
         current.advance()?;
     }
 
@@ -57,14 +51,8 @@ pub fn charges(view: &dyn Read, bounds: &Bounds, mut visit: impl FnMut(&[u8], Ch
         let ((key, revision), (meta, value)) = parts.ok_or_else(|| Error::bad_row("undo", row_key))?;
         // Compacted rows remain until they are cleaned up in the background.
         if revision > compacted {
-            visit_version(
-                &key,
-                meta,
-                Charge {
-                    removed: 0,
-                    ..Charge::new(&key, revision, Some(value.size()), None)
-                },
-            );
+            let change = Charge::new(&key, revision, Some(value.size()), None);
+            visit_version(&key, meta, Charge { removed: 0, ..change });
         }
         undo.advance()?;
     }

@@ -7,6 +7,13 @@ use crate::engine::{Cursor, Error, Read, Result};
 /// A key, its metadata and its value.
 pub type Entry<'a> = (&'a [u8], Meta, &'a [u8]);
 
+/// A key without its value.
+pub struct KeyStat<'a> {
+    pub key: &'a [u8],
+    pub meta: Meta,
+    pub value_bytes: usize,
+}
+
 /// Returns a key's metadata and the size of its value, without reading a blob.
 pub fn stat(view: &dyn Read, user_key: &[u8]) -> Result<Option<(Meta, usize)>> {
     let row_key = key::current(user_key);
@@ -47,13 +54,17 @@ impl<'a> ObjectCursor<'a> {
         Ok(Some((user_key, meta, value)))
     }
 
-    /// Returns the key and the size of its value, without reading a blob.
-    pub fn current_size(&mut self) -> Result<Option<(&[u8], usize)>> {
+    /// Like [`Self::current`], but reads no blob.
+    pub fn current_stat(&mut self) -> Result<Option<KeyStat<'_>>> {
         let Some((row_key, row)) = self.rows.current()? else {
             return Ok(None);
         };
-        let (_, value) = Object::split(row).ok_or_else(|| Error::bad_row("object", row_key))?;
-        Ok(Some((key::current_user(row_key), value.size())))
+        let (meta, value) = Object::split(row).ok_or_else(|| Error::bad_row("object", row_key))?;
+        Ok(Some(KeyStat {
+            key: key::current_user(row_key),
+            meta,
+            value_bytes: value.size(),
+        }))
     }
 
     pub fn advance(&mut self) -> Result<()> {

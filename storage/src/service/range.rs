@@ -23,7 +23,7 @@ const CHUNK_KEYS_MAX: usize = 4_096;
 /// Outgoing messages buffered per stream.
 const CHUNKS_AHEAD: usize = 8;
 /// How long a read waits for a revision that this member has not applied yet. Another member may be slightly ahead.
-const FUTURE_WAIT: Duration = Duration::from_secs(3);
+pub(super) const FUTURE_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 

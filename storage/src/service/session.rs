@@ -20,6 +20,7 @@ use tonic::{Status, Streaming};
 
 use super::StoreService;
 use super::front_ends::Registration;
+use super::range::FUTURE_WAIT;
 use super::status::from_mvcc;
 use super::store::corrupt_status;
 use super::version_guard::VersionGuard;
@@ -35,8 +36,6 @@ const MESSAGES_AHEAD: usize = 16;
 
 /// How long a session may take to send `open`. A front-end sends it with the call.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a session waits for its first revision to be applied here.
-const FUTURE_WAIT: Duration = Duration::from_secs(3);
 
 type Sender = mpsc::Sender<Result<SessionResponse, Status>>;
 

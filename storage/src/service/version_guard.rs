@@ -31,7 +31,7 @@ impl VersionGuard {
         let bounds = Bounds::single(key);
         let read = move || {
             let mut exists = false;
-            let scanned = store.scan(&bounds, |_, _, _, _| {
+            let scanned = store.scan_keys(&bounds, |_, _| {
                 exists = true;
                 false
             });

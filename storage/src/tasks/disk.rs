@@ -118,14 +118,16 @@ impl DiskMonitor {
     }
 
     fn check(&mut self) -> io::Result<()> {
-        // The database's buffers follow its size and the free space.
-        self.store.tune();
         let has_failed = self.store.is_out_of_space();
         if self.reserve_bytes == Some(0) && !has_failed && !self.is_alarmed {
+            self.store.tune(None);
             return Ok(());
         }
 
         let space = FsUsage::measure(&self.data_dir)?;
+        // The database's buffers follow its size and the free space.
+        self.store.tune(Some(space.free));
+
         let reserve = *self.reserve_bytes.get_or_insert_with(|| default_reserve(space));
         let was_low = self.low;
         // Space freed by deleting the ballast is for finishing pending writes, not for new puts.

@@ -143,7 +143,7 @@ fn counting_keys_reads_no_blob() {
 
     let view = RecordingView::new(&fixture);
     let mut cursor = ObjectCursor::new(&view, &Bounds::everything()).unwrap();
-    assert_eq!(cursor.current_size().unwrap().unwrap().1, BLOB_BYTES_MIN);
+    assert_eq!(cursor.current_stat().unwrap().unwrap().value_bytes, BLOB_BYTES_MIN);
 
     for revision in [2, 3] {
         let mut reader = RangeReader::new(&view, &Bounds::everything(), revision, 3, 0).unwrap();
