@@ -21,6 +21,7 @@ use crate::config::Retention;
 use crate::engine::data_dir::Identity;
 use crate::history::LeftoverCheck;
 use crate::machine::Store;
+use crate::mvcc;
 use crate::transport::connect::PeerConnector;
 
 /// State shared by the background tasks.
@@ -58,6 +59,20 @@ impl Housekeeping {
 
     fn is_leader(&self) -> bool {
         self.node.status().borrow().leader == Some(self.identity.member_id)
+    }
+
+    /// Reads the store on a blocking thread. A failure is logged, and the task tries again at its next tick.
+    async fn read<T: Send + 'static>(
+        &self,
+        subject: &'static str,
+        read: impl FnOnce(&Store) -> mvcc::Result<T> + Send + 'static,
+    ) -> Option<T> {
+        let store = self.store.clone();
+        // The panic hook reports a thread that has panicked.
+        let outcome = kuorum_raft::threads::spawn_blocking(move || read(&store)).await.ok()?;
+        outcome
+            .inspect_err(|error| tracing::warn!(%error, "{subject} could not be read; retrying"))
+            .ok()
     }
 }
 

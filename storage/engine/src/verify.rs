@@ -53,7 +53,9 @@ pub(super) fn table_files(directory: &Path) -> Result<Vec<String>> {
 /// Records that corruption was found, so that a restart does not put the member back into service.
 pub(super) fn mark_suspect(directory: &Path) {
     // The disk may be failing. Without the mark, the member stops again when it next reads the block.
-    let _ = write_durably(&directory.join(SUSPECT), b"");
+    if let Err(error) = write_durably(&directory.join(SUSPECT), b"") {
+        tracing::error!(%error, "the corruption was not recorded, so the next start will not verify the database");
+    }
 }
 
 /// Verifies a database that is marked as suspect, and removes the mark if it is sound.

@@ -12,7 +12,7 @@ use super::propose;
 use crate::config::Config;
 use crate::machine::Store;
 use crate::mvcc::Alarm;
-use crate::timing::{Throttle, ticks};
+use crate::timing::{RetryLog, Throttle, ticks};
 
 /// The alarm is cleared when one part in this many of the quota is free, so that it does not flap at the limit.
 const HEADROOM_PART: u64 = 10;
@@ -119,12 +119,15 @@ impl Quota {
         // A rate needs a first sample.
         metrics::counter!("kuorum_quota_compactions_total").increment(0);
         let mut ticks = ticks(CLEAR_INTERVAL);
+        let mut retries = RetryLog::default();
         loop {
             ticks.tick().await;
             if self.node.is_leader()
                 && let Err(error) = self.clear_alarm_if_room().await
             {
-                tracing::debug!(%error, "alarm NOSPACE was not cleared; retrying");
+                retries.record_failure("alarm NOSPACE was not cleared", &error);
+            } else {
+                retries.reset();
             }
         }
     }

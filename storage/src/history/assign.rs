@@ -12,6 +12,7 @@ use kuorum_raft::{ProposeError, ReadError};
 use super::{History, random_id};
 use crate::consensus::propose;
 use crate::consensus::requirement::HISTORY_NAMING;
+use crate::timing::RetryLog;
 use crate::transport::connect::PeerConnector;
 
 /// Longest time between checks. A change of leader is noticed at once.
@@ -36,18 +37,20 @@ impl History {
     /// Names the history whenever this member leads a cluster in which some member may lack the id.
     pub async fn assign_ids(self, connector: Arc<PeerConnector>) {
         let mut status = self.node.status();
-        // An attempt that has failed may still be committed, so all propose the same.
         let mut done_in_term = None;
+        let mut retries = RetryLog::default();
+        // An attempt that has failed may still be committed, so all propose the same.
         let new_id = random_id();
 
         loop {
             let term = status.borrow_and_update().term;
             if !self.node.is_leader() || !HISTORY_NAMING.is_met(&self.node) {
                 done_in_term = None;
+                retries.reset();
             } else if done_in_term != Some(term) {
                 match self.assign_id(&connector, new_id).await {
                     Ok(()) => done_in_term = Some(term),
-                    Err(error) => tracing::debug!(%error, "the history's ID was not assigned"),
+                    Err(error) => retries.record_failure("the history's ID was not assigned", &error),
                 }
             }
 

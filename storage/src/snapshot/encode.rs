@@ -165,6 +165,6 @@ impl Read for SnapshotEncoder {
 
 impl Drop for SnapshotEncoder {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.directory);
+        super::scratch::remove_temporary(&self.directory);
     }
 }

@@ -39,6 +39,15 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        remove_temporary(&self.0);
+    }
+}
+
+/// Removes a temporary directory, unless it is gone already. It may hold a copy of all data, so a failure is logged.
+pub(super) fn remove_temporary(directory: &Path) {
+    if let Err(error) = fs::remove_dir_all(directory)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!(%error, "the temporary directory {} was not removed", directory.display());
     }
 }

@@ -54,7 +54,7 @@ impl Housekeeping {
             if target > progress.compact_revision && self.is_leader() {
                 let compact = command::Compact { revision: target };
                 if let Err(error) = propose(&self.node, command::Body::Compact(compact)).await {
-                    tracing::debug!(%error, "compaction was not proposed");
+                    tracing::info!(%error, "compaction was not proposed; the leader will try again");
                 }
             }
         }

@@ -36,9 +36,8 @@ impl Housekeeping {
     }
 
     async fn check_corruption(&self) {
-        let store = self.store.clone();
-        let Ok(Ok((local_hash, revision, _))) = kuorum_raft::threads::spawn_blocking(move || store.hash(0)).await
-        else {
+        let hashed = self.read("the data for the corruption check", |store| store.hash(0)).await;
+        let Some((local_hash, revision, _)) = hashed else {
             return;
         };
 
@@ -47,7 +46,7 @@ impl Housekeeping {
         for (id, member) in members.iter().filter(|(id, _)| **id != self.identity.member_id) {
             match self.fetch_hash(*id, member, revision).await {
                 Some(hash) => drop(hashes.insert(*id, hash)),
-                None => tracing::debug!(member = member.name, revision, "member was not compared"),
+                None => tracing::info!(member = member.name, revision, "member was not compared"),
             }
         }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
 use kuorum_proto::v1::command;
-use kuorum_raft::threads::spawn_blocking;
 
 use super::Housekeeping;
 use crate::consensus::propose_at;
@@ -25,9 +24,10 @@ impl Housekeeping {
             ticks.tick().await;
             let now_ms = self.store.clock().now_ms();
             while self.is_leader() {
-                let store = self.store.clone();
-                let due = spawn_blocking(move || store.expired_keys(now_ms, EXPIRE_KEYS_MAX)).await;
-                let Ok(Ok(keys)) = due else { break };
+                let due = self
+                    .read("the expired keys", move |store| store.expired_keys(now_ms, EXPIRE_KEYS_MAX))
+                    .await;
+                let Some(keys) = due else { break };
                 if keys.is_empty() {
                     break;
                 }
@@ -40,7 +40,8 @@ impl Housekeeping {
                 };
                 let commands = keys.chunks(per_command).map(|keys| command::Expire { keys: keys.to_vec() });
                 let proposals = commands.map(|expire| propose_at(&self.node, now_ms, command::Body::Expire(expire)));
-                if try_join_all(proposals).await.is_err() {
+                if let Err(error) = try_join_all(proposals).await {
+                    tracing::info!(%error, "expired keys were not deleted; the leader will try again");
                     break;
                 }
             }
@@ -55,15 +56,15 @@ impl Housekeeping {
                 continue;
             }
 
-            let store = self.store.clone();
-            let idle = spawn_blocking(move || store.idle_clients()).await;
-            if let Ok(Ok(client_ids)) = idle
+            let idle = self.read("the idle clients", |store| store.idle_clients()).await;
+            if let Some(client_ids) = idle
                 && !client_ids.is_empty()
             {
                 let command = command::ForgetClients { client_ids };
-                // Tried again at the next tick.
                 let now_ms = self.store.clock().now_ms();
-                let _ = propose_at(&self.node, now_ms, command::Body::ForgetClients(command)).await;
+                if let Err(error) = propose_at(&self.node, now_ms, command::Body::ForgetClients(command)).await {
+                    tracing::info!(%error, "idle clients were not evicted; the leader will try again");
+                }
             }
         }
     }

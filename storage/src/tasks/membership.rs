@@ -8,7 +8,7 @@ use kuorum_raft::AdminError;
 use kuorum_raft::ports::{Connector, Member};
 
 use super::Housekeeping;
-use crate::timing::ticks;
+use crate::timing::{RetryLog, ticks};
 
 /// Delay between attempts to publish this member's addresses.
 const PUBLISH_RETRY: Duration = Duration::from_millis(500);
@@ -32,6 +32,7 @@ impl Housekeeping {
     /// Updates this member's addresses and directory id in the membership whenever they differ from the local values.
     /// The peer URLs are published once per start, so that an operator can record the next ones before the member moves.
     pub(super) async fn publish(mut self) {
+        let mut retries = RetryLog::default();
         let mut has_published_peer_urls = false;
         let mut changes = self.node.status();
         let id = self.identity.member_id;
@@ -60,13 +61,14 @@ impl Housekeeping {
                         tracing::info!(client_urls = ?self.member.client_urls, "addresses of this member published")
                     }
                     Err(error) => {
-                        tracing::debug!(%error, "addresses not published yet");
+                        retries.record_failure("the addresses of this member were not published", &error);
                         tokio::time::sleep(PUBLISH_RETRY).await;
                         continue;
                     }
                 }
             }
 
+            retries.reset();
             if changes.changed().await.is_err() {
                 return;
             }

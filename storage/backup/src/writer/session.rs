@@ -99,7 +99,10 @@ impl<'a> Session<'a> {
 
         self.prepare(&listing, Moment::end_of(&start.last)).await?;
         // A bucket may forbid overwriting, and the identities are then derived again.
-        let _ = self.record_identities(&backup).await;
+        if let Err(error) = self.record_identities(&backup).await {
+            tracing::info!(%error, "the identities of earlier chains were not recorded");
+        }
+
         if start.chain.is_none() {
             let is_emptied = held.is_some() && listing.chains.is_empty() && listing.claims.is_empty();
             self.start_chain(&start.last, start.gap.or_else(|| is_emptied.then(|| FILES_DELETED.into())))
