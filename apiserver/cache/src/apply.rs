@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use kuorum_proto::v1;
 
 use crate::inner::StoreInner;
+use crate::invariants::Violation;
 use crate::key::resource_prefix;
 use crate::observer::Change;
 use crate::resource::{DecodedValue, Resource};
@@ -32,9 +33,28 @@ impl StoreInner {
         self.context.progress.advance(last.revision);
         self.limit_history();
     }
+
+    /// Checks events whose revisions the caches have passed. A duplicate is harmless. An event that is new to its
+    /// resource comes too late, because lists and bookmarks have claimed that revision without it.
+    pub fn check_repeated(&self, events: &[v1::Event]) -> Result<(), Violation> {
+        for event in events {
+            let resource = self.resource_for_key(&event.key).filter(Resource::is_loaded);
+            if resource.is_some_and(|resource| event.revision > resource.last_received()) {
+                let previous = self.context.progress.revision();
+                return Err(Violation::EventOrder { revision: event.revision, previous });
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Resource {
+    /// Returns the revision of the last event or load. The events of an uncached resource reach only its hub.
+    fn last_received(&self) -> u64 {
+        let published = self.shared.hub.recent(|recent| recent.newest());
+        published.max(self.shared.state.load().changed)
+    }
+
     /// A resource that is not loaded yet skips the events, because its load covers them.
     fn receive(&self, events: &[&v1::Event]) {
         let _writer = self.shared.writer.lock();
@@ -60,10 +80,11 @@ impl Resource {
         // Set if a change cannot be delivered because its value is unreadable.
         let mut gap = false;
         for event in events {
-            // Skip events that are resent after a reconnect.
+            // A load may have been ahead of the session.
             if event.revision <= current.changed {
                 continue;
             }
+            state.changed = event.revision;
 
             let name = self.relative_key(&event.key);
             let after = match event.kind() {
@@ -92,7 +113,7 @@ impl Resource {
                 Some(object) => state.insert(object.clone()),
                 None => name.and_then(|name| state.remove(name)),
             };
-            state.changed = event.revision;
+
             if before.is_some() || after.is_some() {
                 changes.push(Change { revision: event.revision, before, after, whole });
             }

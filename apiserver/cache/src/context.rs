@@ -203,7 +203,9 @@ impl Context {
 
 /// The caches' revision, compact revision and readiness.
 pub(crate) struct Progress {
+    /// Invariant: it only grows, and every loaded resource has received all events up to it.
     pub revision: watch::Sender<u64>,
+    /// Invariant: it only grows. It can be ahead of `revision` while the caches lag.
     compacted: watch::Sender<u64>,
     pub ready: watch::Sender<bool>,
 }

@@ -9,8 +9,9 @@
 //!
 //! A module imports only modules that come before it in this list:
 //!
-//! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `memory`, `observer`, `txn`,
-//!    `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`, `shared_reads`, `negotiation`, `own_writes`, `repoll`.
+//! 1. Data: `error`, `invariants`, `key`, `value`, `resource_metrics`, `slow_path`, `transform`, `object`, `memory`,
+//!    `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`, `shared_reads`, `negotiation`,
+//!    `own_writes`, `repoll`.
 //! 2. One resource: `context`, `watch`, `resource`, `uncached`, `past_objects`, `bodies`, `read_through`, `unreadable`,
 //!    `eviction`, `replay`, `initial_events`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `pressure`, `apply`, `backend`.
@@ -24,6 +25,7 @@ mod error;
 mod eviction;
 mod initial_events;
 mod inner;
+mod invariants;
 mod key;
 pub mod kubernetes_version;
 mod memory;
@@ -58,6 +60,7 @@ mod watch_start;
 
 pub use backend::MemberState;
 pub use error::StoreError;
+pub use invariants::Violation;
 pub use kuorum_proto::Prefix;
 pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;

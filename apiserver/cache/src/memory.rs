@@ -179,7 +179,7 @@ impl MemoryBudget {
     }
 }
 
-/// The sum of some [`Charge`]s.
+/// The sum of some [`Charge`]s. It cannot go below zero, because each charge takes back only what it has added.
 #[derive(Clone, Default)]
 pub(crate) struct Total(Arc<AtomicUsize>);
 
@@ -207,6 +207,7 @@ impl Charge {
     pub fn set(&self, bytes: usize) {
         let before = self.bytes.swap(bytes, Ordering::Relaxed);
         if before != bytes {
+            // Adding the wrapped difference subtracts, if the charge has shrunk.
             self.total.0.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
         }
     }

@@ -42,6 +42,19 @@ impl NodeIndex {
         }
     }
 
+    /// Returns whether the index has exactly these versions, each under its node.
+    pub fn agrees_with(&self, objects: &ObjectTree) -> bool {
+        let Some(field) = self.field else { return self.by_node.is_empty() };
+        let is_indexed = |object: &Arc<Object>| {
+            let on_node = self.by_node.get(object.field(field));
+            let indexed = on_node.and_then(|on_node| on_node.get(object.key()));
+            indexed.is_some_and(|indexed| Arc::ptr_eq(indexed, object))
+        };
+
+        let count: usize = self.by_node.values().map(ObjectTree::len).sum();
+        count == objects.len() && objects.iter().all(is_indexed)
+    }
+
     /// Returns the objects whose `field` has `value`, or `None` if that field is not the node's name.
     pub fn get(&self, field: usize, value: &str) -> Option<ObjectTree> {
         (self.field == Some(field)).then(|| self.by_node.get(value).cloned().unwrap_or_default())

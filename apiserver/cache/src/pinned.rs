@@ -15,6 +15,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Duration, Instant};
 
+use crate::invariants::{Violation, check_account, debit};
 use crate::object::{Object, scale_message_budget};
 use crate::snapshot::{ResourceState, Snapshot};
 
@@ -90,7 +91,7 @@ pub(crate) struct Account {
 #[derive(Default)]
 struct Ledger {
     entries: BTreeMap<PinKey, PinEntry>,
-    /// The sum of the entries' bytes.
+    /// Invariant: it is the sum of the entries' bytes.
     pinned_bytes: usize,
     /// The JSON of the current objects of all accounts.
     current_bytes: Arc<AtomicUsize>,
@@ -157,6 +158,12 @@ impl Budget {
             budget_bytes: ledger.budget_bytes(),
             evictions: ledger.evictions,
         }
+    }
+
+    pub fn check_invariants(&self) -> Result<(), Violation> {
+        let ledger = self.0.lock();
+        let counted = ledger.entries.values().map(|entry| entry.bytes).sum();
+        check_account("pinned versions", ledger.pinned_bytes, counted)
     }
 
     pub fn cap(&self, bytes: usize) {
@@ -265,11 +272,12 @@ impl Account {
     ) {
         let added_bytes: usize = added.map(|object| object.json_len()).sum();
         let removed_bytes: usize = removed.clone().map(|object| object.json_len()).sum();
-        let update = |bytes: usize| (bytes + added_bytes).saturating_sub(removed_bytes);
-        let (Ok(before) | Err(before)) =
-            self.current_bytes
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| Some(update(bytes)));
-        scale_message_budget(update(before));
+
+        // The update may run several times, so only `debit` reports a deficit.
+        let update = |bytes: usize| Some((bytes + added_bytes).saturating_sub(removed_bytes));
+        let (Ok(before) | Err(before)) = self.current_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update);
+        let current_bytes = debit("current JSON", before + added_bytes, removed_bytes);
+        scale_message_budget(current_bytes);
 
         if self.entry_count() > 0 {
             let mut ledger = self.budget.0.lock();
@@ -334,7 +342,7 @@ impl Ledger {
 
     fn remove(&mut self, key: PinKey) -> Option<PinEntry> {
         let entry = self.entries.remove(&key)?;
-        self.pinned_bytes -= entry.bytes;
+        self.pinned_bytes = debit("pinned versions", self.pinned_bytes, entry.bytes);
         self.charge_newest(*account_keys(key.account).start()..=key, entry.replaced.iter().copied());
         Some(entry)
     }
@@ -350,5 +358,21 @@ impl Ledger {
         charged
             .max_by_key(|(_, entry)| (entry.readers == 0, entry.bytes))
             .map(|(key, _)| *key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recount_finds_a_wrong_sum() {
+        let budget = Budget::default();
+        let _pinned = budget.pin_bytes(10);
+        assert_eq!(budget.check_invariants(), Ok(()));
+
+        budget.0.lock().pinned_bytes += 1;
+        let expected = Violation::WrongAccount { account: "pinned versions", balance: 11, counted: 10 };
+        assert_eq!(budget.check_invariants(), Err(expected));
     }
 }

@@ -17,6 +17,7 @@ mod rotation;
 mod session;
 mod survey;
 mod usage;
+mod validation;
 mod write;
 
 use std::ops::Range;

@@ -2,6 +2,7 @@
 
 mod decode;
 mod publish;
+mod recount;
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
@@ -67,12 +68,13 @@ pub(crate) struct ResourceInner {
     pub state: ArcSwap<ResourceState>,
     pub hub: Hub,
     pub metrics: ResourceMetrics,
+    /// Finds an object without a search in the tree. Invariant: it has exactly the objects of `state`.
     index: RwLock<HashSet<ByKey>>,
-    /// Changes together with `state`, inside its own write lock.
+    /// Changes together with `state`, inside its own write lock. Invariant: it agrees with `state`.
     nodes: RwLock<NodeIndex>,
     observers: Observers,
     pub event_handlers: Observers,
-    /// The memory of the current objects.
+    /// Invariant: it is the memory of the objects in `state`.
     charge: Charge,
     pub pins: Account,
     pub unreadable: UnreadableSet,

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::StoreError;
+use crate::invariants::{Violation, check_account, check_not_newer, debit};
 use crate::object::Object;
 use crate::object_tree::ObjectTree;
 
@@ -24,8 +25,9 @@ pub enum SnapshotError {
 #[derive(Clone, Default)]
 pub(crate) struct ResourceState {
     pub objects: ObjectTree,
+    /// Invariant: no object is newer. Only later events are applied, so an object's revision only grows.
     pub changed: u64,
-    /// The size of the bodies that the objects lack.
+    /// The size of the bodies that the objects lack. Invariant: it is the sum of their [`Object::evicted_bytes`].
     pub evicted_bytes: usize,
 }
 
@@ -43,15 +45,29 @@ impl ResourceState {
     /// Returns the previous version.
     pub fn insert(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
         self.evicted_bytes += object.evicted_bytes();
-        self.objects
-            .insert(object)
-            .inspect(|before| self.evicted_bytes -= before.evicted_bytes())
+        self.objects.insert(object).inspect(|before| self.release(before))
     }
 
     pub fn remove(&mut self, key: &str) -> Option<Arc<Object>> {
-        self.objects
-            .remove(key)
-            .inspect(|before| self.evicted_bytes -= before.evicted_bytes())
+        self.objects.remove(key).inspect(|before| self.release(before))
+    }
+
+    fn release(&mut self, removed: &Object) {
+        self.evicted_bytes = debit("evicted bodies", self.evicted_bytes, removed.evicted_bytes());
+    }
+
+    pub fn check_invariants(&self) -> Result<(), Violation> {
+        let mut previous: Option<&str> = None;
+        for object in self.objects.iter() {
+            if previous.is_some_and(|previous| previous >= object.key()) {
+                return Err(Violation::KeyOrder(object.key().to_owned()));
+            }
+            check_not_newer(object.revision(), self.changed)?;
+            previous = Some(object.key());
+        }
+
+        let counted = self.objects.iter().map(|object| object.evicted_bytes()).sum();
+        check_account("evicted bodies", self.evicted_bytes, counted)
     }
 }
 

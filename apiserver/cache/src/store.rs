@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use crate::backend::{Backend, Caches, MemberState};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
+use crate::invariants::Violation;
 use crate::memory::{DataSize, MemoryShares, MemoryUsage};
 use crate::observer::Observer;
 use crate::pinned::{Pinned, PinnedStats};
@@ -234,6 +235,13 @@ impl Store {
 
     pub fn pinned(&self) -> PinnedStats {
         self.inner.context.pins.stats()
+    }
+
+    /// Recounts the memory accounts, and compares the indexes with the objects. Events wait while it visits every
+    /// object, so it is for tests and the simulation.
+    pub fn check_invariants(&self) -> Result<(), Violation> {
+        self.inner.resources().iter().try_for_each(Resource::check_invariants)?;
+        self.inner.context.pins.check_invariants()
     }
 
     /// Returns the backend, if it has the type `B`.

@@ -40,7 +40,7 @@ impl Resource {
 
     /// Passes `events` on to the watchers and the event handlers.
     pub(crate) fn relay(&self, events: &[&v1::Event]) {
-        // Events are resent after a reconnect.
+        // A load may have been ahead of the session.
         let newest = self.shared.hub.recent(|recent| recent.newest());
         let new_events = events.iter().filter(|event| event.revision > newest);
         let changes: Vec<Change> = new_events.filter_map(|event| self.change_of(event)).collect();

@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kuorum_cache::{CachePolicy, Config, Evictable, Resource, ResourceSpec, Snapshot, Store};
+use kuorum_cache::{CachePolicy, Config, Evictable, Resource, ResourceSpec, Snapshot, Store, Violation};
 use tokio::time::Instant;
 use turmoil::Sim;
 
@@ -121,8 +121,19 @@ impl FrontEnd {
         }
     }
 
+    fn check_invariants(&self) {
+        if let Err(violation) = self.store.check_invariants() {
+            report::violation(report::Check::Revisions, format!("{}: {violation}", self.name));
+        }
+        if Violation::reported() > 0 {
+            report::violation(report::Check::Revisions, "a cache has logged a broken invariant");
+        }
+    }
+
     /// Adds a snapshot to the history, and returns whether its bodies could be read.
     async fn observe_list(&self, snapshot: &Snapshot) -> bool {
+        self.check_invariants();
+
         let objects = self
             .registers
             .load_bodies(snapshot, snapshot.iter().cloned().collect(), self.deadline())

@@ -12,9 +12,11 @@ use tonic::Code;
 
 use super::Remote;
 use super::read_client::{ReadClient, read_client};
+use super::validation::{RangeValidator, check_past_events, reject};
 use crate::context::{PastEvents, PastKeys, RANGE_BYTES_MAX};
 use crate::error::StoreError;
 use crate::snapshot::SnapshotError;
+use crate::watch::Revisions;
 
 /// Maximum failed attempts for one read.
 const ATTEMPTS_MAX: usize = 3;
@@ -124,6 +126,7 @@ impl Remote {
 }
 
 async fn range(mut client: ReadClient, request: v1::RangeRequest) -> Result<Vec<v1::KeyValue>, tonic::Status> {
+    let mut validator = RangeValidator::new(&request);
     let mut chunks = client.range(request).await?.into_inner();
     let mut kvs = Vec::new();
     let mut bytes = 0;
@@ -131,6 +134,7 @@ async fn range(mut client: ReadClient, request: v1::RangeRequest) -> Result<Vec<
     while let Some(chunk) = chunks.message().await?
         && bytes < RANGE_BYTES_MAX
     {
+        validator.check(&chunk).map_err(reject)?;
         bytes += chunk.kvs.iter().map(v1::KeyValue::data_bytes).sum::<usize>();
         kvs.extend(chunk.kvs);
     }
@@ -138,7 +142,7 @@ async fn range(mut client: ReadClient, request: v1::RangeRequest) -> Result<Vec<
 }
 
 async fn read_events(mut client: ReadClient, request: v1::HistoryRequest) -> Result<PastEvents, tonic::Status> {
-    let up_to = request.up_to_revision;
+    let requested = Revisions { after: request.after_revision, up_to: request.up_to_revision };
     let mut room = request.bytes_max;
     let mut batches = client.history(request).await?.into_inner();
     let mut events: Vec<v1::Event> = Vec::new();
@@ -150,6 +154,9 @@ async fn read_events(mut client: ReadClient, request: v1::HistoryRequest) -> Res
         events.extend(batch.events);
     }
 
-    let reached = events.last().filter(|_| room == 0).map_or(up_to, |event| event.revision);
+    check_past_events(&events, requested).map_err(reject)?;
+
+    let cut_after = events.last().filter(|_| room == 0);
+    let reached = cut_after.map_or(requested.up_to, |event| event.revision);
     Ok(PastEvents { events, reached })
 }

@@ -26,12 +26,15 @@ use super::rotation::Rotation;
 use super::survey::{SEARCH_INTERVAL, SILENCE};
 use super::write::TxnWriter;
 use crate::inner::StoreInner;
+use crate::invariants::{Violation, check_event_order};
 use crate::negotiation::Negotiation;
 use crate::resource::Resource;
 
 /// The pause after all members were tried. It starts short, because an election takes less than a second.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The pause before the reload that follows invalid events. A reload counts as progress, so it resets the backoff.
+const VIOLATION_PAUSE: Duration = Duration::from_secs(1);
 /// How long a member may send nothing while a fence waits. A working member fails the fence itself after 3 s.
 const FENCE_TIMEOUT: Duration = Duration::from_millis(3500);
 /// Minimum interval between moves of a working session to a better member.
@@ -54,6 +57,8 @@ enum SessionEnd {
     Closed,
     #[error("{0}")]
     Fence(String),
+    #[error("the member's events are invalid: {0}")]
+    Invalid(#[from] Violation),
     #[error("the history was compacted")]
     Compacted,
     #[error("{0}")]
@@ -127,6 +132,15 @@ pub(crate) async fn run(
                 chosen = Some(leader.clone());
             }
             SessionEnd::Compacted => session.loaded = false,
+            SessionEnd::Invalid(violation) => {
+                violation.report();
+                members.clear_leader_hint(&url);
+                members.reports().avoid(&url);
+
+                // The caches may lack an earlier event, which no session would send again.
+                session.loaded = false;
+                tokio::time::sleep(VIOLATION_PAUSE).await;
+            }
             SessionEnd::Incomplete => {}
             SessionEnd::Connect(_)
             | SessionEnd::WrongPrefix(_)
@@ -270,18 +284,7 @@ impl Session {
 
             let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
             match message.response {
-                Some(Response::Events(mut batch)) => {
-                    if batch.events.iter().any(|event| event.key == self.keyspace.incomplete_key) {
-                        return Err(self.suspend());
-                    }
-
-                    // Fingerprints are of the store's keys.
-                    self.position.advance(&batch.events);
-                    self.keyspace.map_events(&mut batch.events);
-                    store.context.prepare_events(&batch.events, KEY_TIMEOUT).await;
-                    self.background.record(&batch.events);
-                    store.apply(&batch.events);
-                }
+                Some(Response::Events(batch)) => self.receive_events(&store, batch.events).await?,
                 Some(Response::FenceAck(ack)) => {
                     store.context.progress.advance(ack.revision);
                     store.context.progress.compact(ack.compact_revision);
@@ -324,6 +327,29 @@ impl Session {
             }
             member.heard_at = Instant::now();
         }
+    }
+
+    /// Applies a batch of events. No part of an invalid batch reaches the caches or the position.
+    async fn receive_events(&mut self, store: &StoreInner, mut events: Vec<v1::Event>) -> Result<(), SessionEnd> {
+        check_event_order(events.iter().map(|event| event.revision), 0)?;
+        if events.iter().any(|event| event.key == self.keyspace.incomplete_key) {
+            return Err(self.suspend());
+        }
+
+        let reached = store.context.progress.revision();
+        let first_new = events.partition_point(|event| event.revision <= reached);
+        let (repeated, new) = events.split_at_mut(first_new);
+        self.keyspace.map_events(repeated);
+        store.check_repeated(repeated)?;
+
+        // Fingerprints are of the store's keys.
+        self.position.advance(new);
+        self.keyspace.map_events(new);
+        store.context.prepare_events(new, KEY_TIMEOUT).await;
+
+        self.background.record(new);
+        store.apply(new);
+        Ok(())
     }
 
     /// Ends the session if another member would serve better.

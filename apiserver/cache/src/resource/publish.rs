@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{ByKey, DecodedValue, Residence, Resource};
+use crate::invariants::debit;
 use crate::memory::cached_bytes;
 use crate::node_index::NodeIndex;
 use crate::observer::Change;
@@ -131,7 +132,9 @@ impl Resource {
             .remove_repaired(added.clone().map(|object| (object.key(), object.revision())));
 
         let bytes = self.cached_bytes() + cached_bytes(added.clone());
-        self.shared.charge.set(bytes.saturating_sub(cached_bytes(removed.clone())));
+        self.shared
+            .charge
+            .set(debit("cached objects", bytes, cached_bytes(removed.clone())));
         self.shared.pins.record(removed, added);
     }
 

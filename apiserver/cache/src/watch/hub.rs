@@ -13,6 +13,7 @@ use super::bucket::{Bucket, BucketKey, Delivery, label_hashes};
 use super::event::Event;
 use super::index::indexed_text;
 use super::recent::RecentEvents;
+use crate::invariants::check_event_order;
 use crate::memory::Charge;
 use crate::node_index::node_field;
 use crate::object::Field;
@@ -67,37 +68,48 @@ impl Hub {
 
     /// Publishes changes. `publish` swaps the resource's state under the lock that new watchers also take, so that a
     /// watcher's initial state and later events have no gap or overlap.
+    ///
+    /// Changes that are out of order end all watches instead. Their clients resume from the store.
     pub fn publish(&self, changes: &[Change], publish: impl FnOnce()) {
-        let mut woken = Vec::new();
-        {
-            let HubState { recent, buckets } = &mut *self.state.lock();
-            publish();
-            let mut touched: Vec<Arc<Bucket>> = Vec::new();
-
-            for change in changes {
-                let after = change.whole.as_ref().or(change.after.as_ref());
-                let event = Event::new(change.revision, change.before.clone(), after.cloned());
-                let event = Arc::new(event.owning_after(change.whole.is_some()));
-                buckets.for_each_matching(&event, |bucket| {
-                    if bucket.push(event.clone()) {
-                        touched.push(bucket.clone());
-                    }
-                });
-                recent.push(event);
-            }
-
-            let now = Instant::now();
-            for bucket in touched {
-                match bucket.publish(now) {
-                    Delivery::Now => bucket.take_waiting(now, &mut woken),
-                    Delivery::At(due) => schedule_wakeup(bucket, due),
-                    Delivery::Scheduled => {}
-                }
-            }
-
-            recent.evict(|event| buckets.evict(event));
-            self.charge.set(recent.ring_bytes());
+        let mut state = self.state.lock();
+        let newest = state.recent.newest();
+        let revisions = changes.iter().map(|change| change.revision);
+        if let Err(violation) = check_event_order(revisions.clone(), newest) {
+            drop(state);
+            violation.report();
+            return self.reset(revisions.fold(newest, u64::max), WatchError::Closed, publish);
         }
+
+        publish();
+
+        let HubState { recent, buckets } = &mut *state;
+        let mut touched: Vec<Arc<Bucket>> = Vec::new();
+        for change in changes {
+            let after = change.whole.as_ref().or(change.after.as_ref());
+            let event = Event::new(change.revision, change.before.clone(), after.cloned());
+            let event = Arc::new(event.owning_after(change.whole.is_some()));
+            buckets.for_each_matching(&event, |bucket| {
+                if bucket.push(event.clone()) {
+                    touched.push(bucket.clone());
+                }
+            });
+            recent.push(event);
+        }
+
+        let now = Instant::now();
+        let mut woken = Vec::new();
+        for bucket in touched {
+            match bucket.publish(now) {
+                Delivery::Now => bucket.take_waiting(now, &mut woken),
+                Delivery::At(due) => schedule_wakeup(bucket, due),
+                Delivery::Scheduled => {}
+            }
+        }
+
+        recent.evict(|event| buckets.evict(event));
+        self.charge.set(recent.ring_bytes());
+
+        drop(state);
         wake(woken);
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::bucket::BucketKey;
 use super::event::{Batch, ChunkLimits, Event, Revisions, whole_revisions};
 use super::index::EventIndex;
+use crate::invariants::{Violation, check_account, check_event_order, debit};
 
 /// Maximum events in a resource's ring: enough for a client to reconnect, and for a slow watcher to catch up after a
 /// burst. Older events are read from the store.
@@ -14,7 +15,9 @@ const RING_EVENTS_MAX: usize = 16_384;
 const RING_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) struct RecentEvents {
+    /// Invariant: the revisions are greater than `horizon`, and never decrease.
     ring: VecDeque<Arc<Event>>,
+    /// Invariant: it is the sum of the ring's [`Event::memory_bytes`].
     ring_bytes: usize,
     /// Every event with a greater revision is in the ring.
     horizon: u64,
@@ -68,6 +71,13 @@ impl RecentEvents {
         self.ring_bytes
     }
 
+    pub fn check_invariants(&self) -> Result<(), Violation> {
+        check_event_order(self.ring.iter().map(|event| event.revision()), self.horizon)?;
+
+        let counted = self.ring.iter().map(|event| event.memory_bytes()).sum();
+        check_account("recent events", self.ring_bytes, counted)
+    }
+
     /// Records an event that could not be decoded. Only watchers that pass its revision will fail.
     pub fn push_unreadable(&mut self, revision: u64) {
         self.index.push_unreadable(revision);
@@ -92,7 +102,7 @@ impl RecentEvents {
         while let Some(event) = self.ring.front().filter(|event| event.revision() <= up_to)
             && (self.ring.len() > RING_EVENTS_MAX || self.ring_bytes > bytes || event.revision() == self.horizon)
         {
-            self.ring_bytes -= event.memory_bytes();
+            self.ring_bytes = debit("recent events", self.ring_bytes, event.memory_bytes());
             self.horizon = event.revision();
             evicted(event);
             self.ring.pop_front();

@@ -37,6 +37,8 @@ struct ClusterState {
     rolled_back: bool,
     current: BTreeMap<Bytes, v1::KeyValue>,
     log: Vec<v1::Event>,
+    /// A batch that the session sends once, although it is not in the log.
+    forged: Option<v1::EventBatch>,
     responses: HashMap<(Bytes, u64), v1::TxnResult>,
     leader: usize,
     /// If set, the connection breaks after a transaction is applied and before its response.
@@ -221,6 +223,12 @@ impl Cluster {
         data.revision
     }
 
+    /// Makes the open session send `events`, as a faulty member would.
+    pub fn forge_events(&self, events: Vec<v1::Event>) {
+        self.data.lock().unwrap().forged = Some(v1::EventBatch { events });
+        self.revision.send_modify(|_| {});
+    }
+
     /// Deletes a key as another client would.
     pub fn delete(&self, key: &str) {
         let mut data = self.data.lock().unwrap();
@@ -366,6 +374,11 @@ impl Store for Member {
             send(ResponseKind::Members(v1::session_response::Members { members: vec![Default::default(); 3] })).await;
 
             loop {
+                let forged = data.lock().unwrap().forged.take();
+                if let Some(batch) = forged {
+                    send(ResponseKind::Events(batch)).await;
+                }
+
                 let events: Vec<v1::Event> = {
                     let data = data.lock().unwrap();
                     data.log.iter().filter(|event| event.revision > position).cloned().collect()

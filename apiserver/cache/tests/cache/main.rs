@@ -5,6 +5,7 @@ mod eviction;
 mod failover;
 mod fake;
 mod histories;
+mod invalid_events;
 mod late_watchers;
 mod loading;
 mod observers;

@@ -255,6 +255,8 @@ impl Fixture {
                 self.model.lists.push((self.model.revision, self.model.versions()));
             }
         }
+
+        assert_eq!(self.store.check_invariants(), Ok(()));
     }
 
     async fn write(&mut self, ops: Vec<(String, Option<Thing>)>) {
@@ -337,6 +339,8 @@ impl Fixture {
     }
 
     async fn finish(&mut self) {
+        assert_eq!(self.store.check_invariants(), Ok(()));
+
         for (key, revision) in self.model.versions() {
             let (namespace, name) = key.split_once('/').unwrap();
             let object = self.resource.read(namespace, name, deadline()).await.unwrap().unwrap();

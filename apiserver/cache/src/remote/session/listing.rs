@@ -20,6 +20,7 @@ use crate::policy::Evictable;
 use crate::remote::contact::LeaderContact;
 use crate::remote::keyspace::Keyspace;
 use crate::remote::read_client::ReadClient;
+use crate::remote::validation::{RangeValidator, reject};
 use crate::resource::{DecodedValue, Resource};
 
 /// Most resources are small, so round trips take most of their time.
@@ -153,8 +154,15 @@ impl Reader {
     }
 
     fn chunks(&self, range: v1::RangeRequest) -> BoxStream<'static, Result<v1::RangeResponse, Status>> {
+        let mut validator = RangeValidator::new(&range);
+        let validate = move |chunk: v1::RangeResponse| {
+            let checked = validator.check(&chunk).map_err(reject);
+            std::future::ready(checked.map(|()| chunk))
+        };
+
         let mut client = self.client.clone();
         let chunks = async move { client.range(range).await.map(tonic::Response::into_inner) }.try_flatten_stream();
+
         let contact = self.contact.clone();
         let timeout = self.idle_timeout;
         let stopped = move || {
@@ -163,6 +171,7 @@ impl Reader {
         };
         tokio_stream::StreamExt::timeout_repeating(chunks, interval_at(Instant::now() + timeout, timeout))
             .filter_map(move |chunk| std::future::ready(chunk.ok().or_else(&stopped)))
+            .and_then(validate)
             .boxed()
     }
 
