@@ -1,10 +1,14 @@
 //! The wall clock, and the pace of recurring work and log lines.
 
+mod retries;
+
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use kuorum_platform::log_throttle::Throttle;
 pub use kuorum_proto::clock::wall_clock_ms;
 use tokio::time::{Interval, MissedTickBehavior, interval};
+
+pub use self::retries::RetryLog;
 
 /// Returns the microseconds since the Unix epoch.
 pub fn wall_clock_us() -> u64 {

@@ -1,13 +1,14 @@
 //! Writes snapshot files, as a stream of bytes.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aws_lc_rs::digest::{self, SHA256};
 
+use super::scratch::remove_temporary;
 use super::{DatabaseFile, MAGIC, SnapshotInfo, database_files, describe};
 use crate::engine::{Error, Result};
 use crate::machine::Store;
@@ -165,6 +166,6 @@ impl Read for SnapshotEncoder {
 
 impl Drop for SnapshotEncoder {
     fn drop(&mut self) {
-        super::scratch::remove_temporary(&self.directory);
+        remove_temporary(&self.directory);
     }
 }

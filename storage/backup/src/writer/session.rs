@@ -99,9 +99,7 @@ impl<'a> Session<'a> {
 
         self.prepare(&listing, Moment::end_of(&start.last)).await?;
         // A bucket may forbid overwriting, and the identities are then derived again.
-        if let Err(error) = self.record_identities(&backup).await {
-            tracing::info!(%error, "the identities of earlier chains were not recorded");
-        }
+        let _ = self.record_identities(&backup).await;
 
         if start.chain.is_none() {
             let is_emptied = held.is_some() && listing.chains.is_empty() && listing.claims.is_empty();
