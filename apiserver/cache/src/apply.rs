@@ -30,6 +30,8 @@ impl StoreInner {
                 resource.receive(&events);
             }
         }
+
+        // Readers that wait for the revision must find its changes in all resources.
         self.context.progress.advance(last.revision);
         self.limit_history();
     }
@@ -102,10 +104,10 @@ impl Resource {
                 v1::event::Kind::Delete => None,
             };
 
-            let readable = after.is_some() || event.kind() == v1::event::Kind::Delete;
-            name.filter(|_| readable)
-                .into_iter()
-                .for_each(|name| self.shared.unreadable.remove(name));
+            let is_readable = after.is_some() || event.kind() == v1::event::Kind::Delete;
+            if is_readable && let Some(name) = name {
+                self.shared.unreadable.remove(name);
+            }
 
             let whole = after.clone().filter(|_| self.drops_bodies());
             let after = after.map(|object| self.kept_part(object));
@@ -119,9 +121,10 @@ impl Resource {
             }
         }
 
-        match gap {
-            false => self.publish(state, changes),
-            true => self.publish_gap(state, &changes),
+        if gap {
+            self.publish_gap(state, &changes);
+        } else {
+            self.publish(state, changes);
         }
     }
 }

@@ -31,12 +31,12 @@ pub trait Backend: PastReader + Any {
 
     fn members(&self) -> BoxFuture<'_, Vec<MemberState>>;
 
-    /// A store without members has no database.
+    /// The default is for a backend without members, which has no database.
     fn size_bytes(&self) -> BoxFuture<'_, Option<u64>> {
         Box::pin(std::future::ready(None))
     }
 
-    /// A store without members has nobody to tell.
+    /// The default is for a backend without members, and does nothing.
     fn announce_served(&self, _: Release) {}
 
     fn usage(&self) -> BoxFuture<'_, Result<v1::UsageReport, String>>;

@@ -49,11 +49,9 @@ impl Resource {
     async fn join_read(&self, run: Run, revision: u64) -> Result<Run, SnapshotError> {
         // The same versions have the same bodies at any revision. `run` keeps their addresses from being reused.
         let versions = run.iter().map(|object| Arc::as_ptr(object).addr()).collect();
-        let read = self
-            .shared
-            .body_reads
-            .join(versions, self.clone().read_run(run.clone(), revision));
-        read.await.ok_or(StoreError::Deadline)?
+        let read = self.clone().read_run(run.clone(), revision);
+        let shared = self.shared.body_reads.join(versions, read);
+        shared.await.ok_or(StoreError::Deadline)?
     }
 
     async fn read_run(self, run: Run, revision: u64) -> Result<Run, SnapshotError> {
@@ -65,10 +63,10 @@ impl Resource {
 
         let mut loaded = Vec::with_capacity(run.len());
         while let missing @ ([first, .., last] | [first @ last]) = &run[loaded.len()..] {
-            let keys = Bytes::from(format!("{prefix}{}", first.key()))..format!("{prefix}{}\0", last.key()).into();
-            let past = store
-                .range_at(keys, revision, missing.len(), Instant::now() + BATCH_TIMEOUT)
-                .await?;
+            let start = Bytes::from(format!("{prefix}{}", first.key()));
+            let end = Bytes::from(format!("{prefix}{}\0", last.key()));
+            let deadline = Instant::now() + BATCH_TIMEOUT;
+            let past = store.range_at(start..end, revision, missing.len(), deadline).await?;
             SlowPath::StoreRead.count_all(past.kvs.len());
 
             // The range also has the keys of unreadable values.
@@ -81,7 +79,8 @@ impl Resource {
                 }
             }
 
-            if loaded.len() + missing.len() == run.len() {
+            let has_found_none = loaded.len() + missing.len() == run.len();
+            if has_found_none {
                 return Err(StoreError::Unavailable(format!("it no longer has {prefix}{first:?}")).into());
             }
         }

@@ -25,7 +25,8 @@ impl Resource {
         self.policy().evictable().is_some() && !self.is_uncached() && !self.drops_bodies()
     }
 
-    /// Whether an urgent eviction may be waiting for lists. Further ones must not [pin](Resource::pin) the bodies.
+    /// Whether memory is full and this resource can be evicted. An eviction waits for the lists that are sending the
+    /// bodies, so new lists must not [pin](Resource::pin) them.
     pub fn awaits_eviction(&self) -> bool {
         self.is_evictable() && self.shared.store.upgrade().is_some_and(|store| store.memory.is_full())
     }
@@ -113,7 +114,7 @@ impl Resource {
         Ok(())
     }
 
-    /// Returns whether that is a change. No write is in progress afterwards that has seen the old setting.
+    /// Returns whether the setting has changed. The lock waits for a writer that has seen the old one.
     fn set_drops_bodies(&self, drops_bodies: bool) -> bool {
         let _writer = self.shared.writer.lock();
         self.shared.drops_bodies.swap(drops_bodies, Ordering::Relaxed) != drops_bodies
@@ -145,8 +146,10 @@ impl Resource {
     }
 }
 
+/// The objects that one step of an eviction or a restore exchanges.
 struct Step {
     snapshot: Snapshot,
     objects: Vec<Arc<Object>>,
+    /// Where the next step begins, or `None` after the last.
     next_key: Option<String>,
 }

@@ -31,10 +31,8 @@ impl Resource {
             objects,
             selection: selection.clone(),
         };
-        Initial {
-            pinned,
-            ..in_batches(revision, Box::pin(stream::try_unfold(unsent, Unsent::next_batch)))
-        }
+        let batches = stream::try_unfold(unsent, Unsent::next_batch);
+        Initial { pinned, ..in_batches(revision, Box::pin(batches)) }
     }
 
     pub(crate) fn initial_from_store(&self, revision: u64, scope: &Scope) -> Initial {
@@ -50,7 +48,8 @@ impl Resource {
         let in_task = move |range| {
             AbortOnDropHandle::new(tokio::spawn(read(range))).map(|read| read.unwrap_or(Err(WatchError::Closed)))
         };
-        in_batches(revision, Box::pin(stream::try_unfold(self.range_at(revision, scope, ""), in_task)))
+        let range = self.range_at(revision, scope, "");
+        in_batches(revision, Box::pin(stream::try_unfold(range, in_task)))
     }
 }
 
@@ -79,6 +78,7 @@ impl Unsent {
             .await;
         let batch = Snapshot::from_sorted(loaded.map_err(watch_error)?, snapshot.revision);
         if self.objects.remaining() == 0 {
+            // This releases the snapshot while the client still reads the last batch.
             self.objects = no_objects(batch.revision);
         }
         Ok(Some((batch, self)))

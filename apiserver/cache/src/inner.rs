@@ -25,7 +25,7 @@ pub(crate) struct StoreInner {
     pub handler_factories: Mutex<Vec<HandlerFactory>>,
     /// Signaled when a resource needs to be loaded separately.
     pub registered: Arc<Notify>,
-    /// Held while all resources are loaded again. The room that was made for that is not for evicted ones to return.
+    /// Held during a reload of all resources, so that evicted ones do not return into the room that it has made.
     pub reloading: Arc<tokio::sync::Mutex<()>>,
     pub own_writes: OwnWrites,
     /// See [`crate::Store::defer`].
@@ -47,11 +47,8 @@ impl StoreInner {
 
     /// Whether `resource` is left out of the initial load, and has not been loaded since.
     pub fn is_deferred(&self, resource: &Resource) -> bool {
-        !resource.is_loaded()
-            && self
-                .deferred
-                .get()
-                .is_some_and(|deferred| deferred.contains(&&*resource.spec().prefix))
+        let prefix = resource.spec().prefix.as_str();
+        !resource.is_loaded() && self.deferred.get().is_some_and(|deferred| deferred.contains(&prefix))
     }
 
     /// Returns the deferred resource to load next.

@@ -142,7 +142,8 @@ mod tests {
             assert_eq!(parse_flag(text), Ok(Release::new(36)), "{text}");
         }
         for text in ["", "1.20", "1.36.2", "wardle=1.36", "1.36,1.37"] {
-            assert!(parse_flag(text).is_err(), "{text}");
+            let error = parse_flag(text).unwrap_err().to_string();
+            assert!(error.contains("is not among the supported Kubernetes releases"), "{text}: {error}");
         }
     }
 

@@ -7,6 +7,11 @@
 //! - [`Resource`]: the in-memory objects of one key prefix, with snapshots and watches.
 //! - [`value`]: the stored format (`docs/architecture.md`, "Values").
 //!
+//! A change takes this path. `remote::session` receives and validates its event, and `apply` decodes it into a copy of
+//! the resource's state, which shares all unchanged objects with the old one. `resource::publish` then shows that state
+//! to observers, readers and watchers. Readers keep the state that they have taken, and `pinned` bounds what that costs.
+//! When memory is short, `pressure` evicts resources, and `read_through` fetches what is missing from the store.
+//!
 //! A module imports only modules that come before it in this list:
 //!
 //! 1. Data: `error`, `invariants`, `key`, `value`, `resource_metrics`, `slow_path`, `transform`, `object`, `memory`,
@@ -72,6 +77,7 @@ pub use observer::Observer;
 pub use past_objects::PastRange;
 pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
 pub use policy::{CachePolicy, Evictable};
+pub use read_through::Lookup;
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
 pub use repoll::repolled;
 pub use resource::{Resource, ResourceSpec};

@@ -16,8 +16,9 @@ pub(crate) const OBJECT_OVERHEAD_BYTES: usize = 300;
 /// The parts of the memory that a front-end has for data. `docs/limits.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryShares {
-    /// The heap of a front-end without data.
+    /// The heap of a front-end without data, in bytes.
     base: usize,
+    /// The bytes beyond `base`, of which all shares are fractions.
     data: usize,
 }
 
@@ -119,7 +120,7 @@ pub(crate) type HeapMeter = Box<dyn Fn() -> usize + Send + Sync>;
 /// The budget of one store.
 pub(crate) struct MemoryBudget {
     shares: RwLock<MemoryShares>,
-    /// Without one, the estimates stand for the heap.
+    /// Without a meter, the estimates stand for the heap.
     pub meter: OnceLock<HeapMeter>,
     measured: AtomicUsize,
     pub objects: Total,

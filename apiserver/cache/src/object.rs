@@ -81,7 +81,9 @@ impl Object {
         let (document, json_len) = json_line(head, revision, tail);
         let SelectableAttributes { deleting, owned, labels, fields: values } =
             SelectableAttributes::read(&document, fields);
-        let mut text = String::with_capacity(key.len() + labels.len() + values.iter().map(|v| v.len()).sum::<usize>());
+
+        let values_len: usize = values.iter().map(String::len).sum();
+        let mut text = String::with_capacity(key.len() + labels.len() + values_len);
         text.extend([key, &labels]);
 
         let mut field_starts = Vec::with_capacity(values.len());
@@ -315,7 +317,9 @@ pub fn limit_encodings(bytes: usize) {
 /// Joins the parts of a stored value around a resourceVersion. Also returns the length without the newline.
 fn json_line(head: &str, revision: u64, tail: &str) -> (Arc<Document>, u32) {
     let revision = value::revision_member(revision);
-    (Document::new([head, &revision, tail, "\n"].concat()), (head.len() + revision.len() + tail.len()) as u32)
+    let json_len = head.len() + revision.len() + tail.len();
+    let document = Document::new([head, &revision, tail, "\n"].concat());
+    (document, json_len as u32)
 }
 
 struct DocumentText(Arc<Document>);

@@ -119,8 +119,9 @@ impl ObjectTree {
         match &*self.node {
             Node::Branch(children) => children.iter().map(|child| child.bytes_not_in(other)).sum(),
             Node::Leaf(objects) => {
-                let counterpart = objects.first().map(|first| other.leaf(other.rank(first.key())).0);
-                if counterpart.is_some_and(|leaf| Arc::ptr_eq(&leaf.node, &self.node)) {
+                let Some(first) = objects.first() else { return 0 };
+                let (counterpart, _) = other.leaf(other.rank(first.key()));
+                if Arc::ptr_eq(&counterpart.node, &self.node) {
                     return 0;
                 }
 
@@ -284,12 +285,13 @@ mod tests {
                 if revision == cut {
                     kept = Some((set.clone(), versions(&set)));
                 }
-                let (key, revision) = (format!("ns/{key:04}"), revision as u64);
-                let before = match put {
+                let key = format!("ns/{key:04}");
+                let revision = revision as u64;
+                let (before, expected) = match put {
                     true => (set.insert(object(&key, revision)), model.insert(key, revision)),
                     false => (set.remove(&key), model.remove(&key)),
                 };
-                prop_assert_eq!(before.0.map(|o| o.revision()), before.1);
+                prop_assert_eq!(before.map(|o| o.revision()), expected);
                 prop_assert_eq!(set.len(), model.len());
             }
             check(&set);

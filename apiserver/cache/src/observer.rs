@@ -55,9 +55,9 @@ impl Observers {
 
     pub fn changed(&self, changes: &[Change]) {
         for observer in &*self.0.read() {
-            changes
-                .iter()
-                .for_each(|change| observer.changed(change.before.as_ref(), change.after.as_ref()));
+            for change in changes {
+                observer.changed(change.before.as_ref(), change.after.as_ref());
+            }
         }
     }
 }

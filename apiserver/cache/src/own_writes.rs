@@ -6,12 +6,17 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// More are unseen only while events do not arrive at all.
+/// The oldest write is forgotten beyond this number, which is reached only while no events arrive at all.
 const WRITES_MAX: usize = 1024;
 
-/// Revisions and keys, about in the order of revisions.
+/// The writes are in the order of their results, which is only about that of their revisions.
 #[derive(Default)]
-pub(crate) struct OwnWrites(Mutex<VecDeque<(u64, Bytes)>>);
+pub(crate) struct OwnWrites(Mutex<VecDeque<Write>>);
+
+struct Write {
+    revision: u64,
+    key: Bytes,
+}
 
 impl OwnWrites {
     pub fn record(&self, revision: u64, key: Bytes) {
@@ -19,7 +24,7 @@ impl OwnWrites {
         if writes.len() == WRITES_MAX {
             writes.pop_front();
         }
-        writes.push_back((revision, key));
+        writes.push_back(Write { revision, key });
     }
 
     /// Returns the latest write of `key`, unless an earlier call has found that the caches have `reached` it.
@@ -31,12 +36,8 @@ impl OwnWrites {
 
         let key = key();
         let reached = reached();
-        let latest = writes
-            .iter()
-            .filter(|(_, written)| *written == key)
-            .map(|(revision, _)| *revision)
-            .max();
-        writes.retain(|(revision, _)| *revision > reached);
+        let latest = writes.iter().filter(|write| write.key == key).map(|write| write.revision).max();
+        writes.retain(|write| write.revision > reached);
         latest
     }
 }

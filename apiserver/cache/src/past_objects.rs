@@ -31,10 +31,9 @@ impl Resource {
         let _one_at_a_time = timeout_at(deadline, self.shared.loading.lock())
             .await
             .map_err(|_| StoreError::Deadline)?;
-        if let Some(snapshot) = self
-            .if_cached(|resource| resource.existing_snapshot(revision))
-            .unwrap_or(Ok(None))?
-        {
+
+        let existing = self.if_cached(|resource| resource.existing_snapshot(revision));
+        if let Some(snapshot) = existing.unwrap_or(Ok(None))? {
             return Ok(snapshot);
         }
 
@@ -140,10 +139,10 @@ impl PastRange {
 
         let mut objects = Vec::with_capacity(kvs.len());
         for kv in &kvs {
-            objects.extend(
-                self.resource
-                    .decode_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?,
-            );
+            let object = self
+                .resource
+                .decode_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?;
+            objects.extend(object);
         }
         Ok(Some(Snapshot::from_sorted(objects, self.revision)))
     }

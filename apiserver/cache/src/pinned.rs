@@ -70,7 +70,8 @@ impl Drop for PinGuard {
         if !self.evicted.load(Ordering::Relaxed) {
             let released = ledger.release(self.key, |entry| entry.readers -= 1);
             // Freeing the objects takes too long to do it under the lock.
-            drop((ledger, released));
+            drop(ledger);
+            drop(released);
         }
     }
 }
@@ -115,13 +116,22 @@ struct PinKey {
 struct PinEntry {
     /// `None` for memory that is not a snapshot.
     snapshot: Option<Snapshot>,
+    /// A reference to [`Account::entries`].
     counted: Option<Arc<()>>,
     readers: usize,
+    /// When the last page was served, if the snapshot is kept for a continue token.
     retained_since: Option<Instant>,
     evicted: Arc<AtomicBool>,
-    /// Revision and size of the replaced versions that no newer snapshot contains.
-    replaced: Vec<(u64, usize)>,
+    /// The replaced versions that no newer snapshot contains.
+    replaced: Vec<Version>,
     /// The size of `replaced`, plus the bytes that the entry never shared with the cache.
+    bytes: usize,
+}
+
+/// What the ledger knows of an object version.
+#[derive(Clone, Copy)]
+struct Version {
+    revision: u64,
     bytes: usize,
 }
 
@@ -181,10 +191,9 @@ impl Account {
     pub fn retain(&self, snapshot: &Snapshot, current: &ResourceState) {
         self.with_entry(snapshot, current, |_, entry| {
             entry.retained_since = Some(Instant::now());
-            entry
-                .snapshot
-                .iter_mut()
-                .for_each(|held| held.revision = held.revision.max(snapshot.revision));
+            if let Some(held) = &mut entry.snapshot {
+                held.revision = held.revision.max(snapshot.revision);
+            }
         });
         if self.entry_count() > RETAINED_MAX {
             self.release_expired();
@@ -193,12 +202,8 @@ impl Account {
 
     /// Whether a response that is being sent holds a snapshot.
     pub fn has_readers(&self) -> bool {
-        self.budget
-            .0
-            .lock()
-            .entries
-            .range(account_keys(self.id))
-            .any(|(_, entry)| entry.readers > 0)
+        let ledger = self.budget.0.lock();
+        ledger.entries.range(account_keys(self.id)).any(|(_, entry)| entry.readers > 0)
     }
 
     fn entry_count(&self) -> usize {
@@ -219,6 +224,7 @@ impl Account {
         };
         let is_free = std::ptr::eq(&**state, current) || self.budget.0.lock().entries.contains_key(&key);
         let bytes = if is_free { 0 } else { state.objects.bytes_not_in(&current.objects) };
+
         let mut ledger = self.budget.0.lock();
         let entry = ledger.insert(key, Some(snapshot), bytes);
         entry.counted.get_or_insert_with(|| self.entries.clone());
@@ -261,7 +267,8 @@ impl Account {
         retained.truncate(expired.max(retained.len().saturating_sub(count)));
         let release = |(_, key)| ledger.release(key, |entry| entry.retained_since = None);
         let released: Vec<PinEntry> = retained.into_iter().filter_map(release).collect();
-        drop((ledger, released));
+        drop(ledger);
+        drop(released);
     }
 
     /// Records that the `added` versions replaced the `removed` ones in the cache.
@@ -281,8 +288,8 @@ impl Account {
 
         if self.entry_count() > 0 {
             let mut ledger = self.budget.0.lock();
-            ledger
-                .charge_newest(account_keys(self.id), removed.map(|object| (object.revision(), object.memory_bytes())));
+            let versions = removed.map(|object| Version { revision: object.revision(), bytes: object.memory_bytes() });
+            ledger.charge_newest(account_keys(self.id), versions);
             enforce(ledger);
         }
     }
@@ -296,7 +303,9 @@ fn enforce(mut ledger: MutexGuard<'_, Ledger>) {
         ledger.evictions += 1;
         evicted.push(entry);
     }
-    drop((ledger, evicted));
+
+    drop(ledger);
+    drop(evicted);
 }
 
 fn account_keys(account: u64) -> RangeInclusive<PinKey> {
@@ -318,14 +327,14 @@ impl Ledger {
     }
 
     /// Charges the newest entry among `keys` with those of `versions` that its snapshot contains.
-    fn charge_newest(&mut self, keys: RangeInclusive<PinKey>, versions: impl Iterator<Item = (u64, usize)>) {
-        let mut newest = self.entries.range_mut(keys).next_back();
-        for (revision, bytes) in versions {
-            if let Some((_, entry)) = newest.as_mut().filter(|(key, _)| revision <= key.changed) {
-                entry.replaced.push((revision, bytes));
-                entry.bytes += bytes;
-                self.pinned_bytes += bytes;
-            }
+    fn charge_newest(&mut self, keys: RangeInclusive<PinKey>, versions: impl Iterator<Item = Version>) {
+        let Some((key, entry)) = self.entries.range_mut(keys).next_back() else {
+            return;
+        };
+        for version in versions.filter(|version| version.revision <= key.changed) {
+            entry.replaced.push(version);
+            entry.bytes += version.bytes;
+            self.pinned_bytes += version.bytes;
         }
     }
 
@@ -349,6 +358,7 @@ impl Ledger {
 
     fn next_to_evict(&self) -> Option<PinKey> {
         let excess = self.pinned_bytes.checked_sub(self.budget_bytes())?;
+        // The largest pin is exempt from the budget, so that a single list always completes.
         if self.entries.values().any(|entry| entry.bytes >= excess) {
             return None;
         }

@@ -32,6 +32,7 @@ impl StoreInner {
             let Some((bytes, resource)) = hubs.filter(|(bytes, _)| *bytes > 0).max_by_key(|(bytes, _)| *bytes) else {
                 break;
             };
+            // Halving the largest ring leaves the history of quiet resources alone.
             resource.shared.hub.shrink_ring(bytes / 2, u64::MAX);
         }
     }

@@ -19,26 +19,47 @@ use crate::watch::Scope;
 /// A search in the store reads this many objects first, and then twice as many each time.
 const FIRST_BATCH_OBJECTS: usize = 16;
 
+/// What the cache alone can tell about an object.
+pub enum Lookup {
+    Found(Arc<Object>),
+    Absent,
+    /// Only the store can tell.
+    Unknown,
+}
+
+impl Lookup {
+    pub fn found(self) -> Option<Arc<Object>> {
+        match self {
+            Lookup::Found(object) => Some(object),
+            Lookup::Absent | Lookup::Unknown => None,
+        }
+    }
+}
+
 impl Resource {
-    /// Returns what `read` finds in the cache, unless the cache lacks the resource. It can be evicted at any moment.
+    /// Returns what `read` finds in the cache, unless the cache lacks the resource. That is checked again afterwards,
+    /// because the resource can be evicted at any moment.
     pub fn if_cached<T>(&self, read: impl FnOnce(&Self) -> T) -> Option<T> {
         self.is_cached().then(|| read(self)).filter(|_| self.is_cached())
     }
 
-    /// Returns what [`Resource::read`] would, or `None` if that needs the store.
-    pub fn look_up(&self, namespace: &str, name: &str) -> Option<Option<Arc<Object>>> {
-        self.look_up_metadata(namespace, name)
-            .filter(|found| found.as_deref().is_none_or(Object::has_body))
+    /// Returns what [`Resource::read`] would, unless that needs the store.
+    pub fn look_up(&self, namespace: &str, name: &str) -> Lookup {
+        match self.look_up_metadata(namespace, name) {
+            Lookup::Found(object) if !object.has_body() => Lookup::Unknown,
+            lookup => lookup,
+        }
     }
 
-    fn look_up_metadata(&self, namespace: &str, name: &str) -> Option<Option<Arc<Object>>> {
+    fn look_up_metadata(&self, namespace: &str, name: &str) -> Lookup {
         let look_up = |resource: &Self| match resource.peek(namespace, name) {
-            // Its key may be on its way from a KMS plugin, or have just arrived.
-            None if resource.unreadable(namespace, name).is_some() => None,
-            None => Some(resource.peek(namespace, name)),
-            found => Some(found),
+            Some(object) => Lookup::Found(object),
+            // The key that decrypts the value may be on its way from a KMS plugin.
+            None if resource.unreadable(namespace, name).is_some() => Lookup::Unknown,
+            // The value may have been repaired between the two reads above.
+            None => resource.peek(namespace, name).map_or(Lookup::Absent, Lookup::Found),
         };
-        self.if_cached(look_up).flatten()
+        self.if_cached(look_up).unwrap_or(Lookup::Unknown)
     }
 
     /// Returns the current version of an object. Linearizable after a fence.
@@ -69,8 +90,9 @@ impl Resource {
         deadline: Instant,
     ) -> Result<Option<Arc<Object>>, StoreError> {
         match self.look_up_metadata(namespace, name) {
-            Some(object) => Ok(object),
-            None => match Box::pin(self.read_from_store(namespace, name, deadline)).await? {
+            Lookup::Found(object) => Ok(Some(object)),
+            Lookup::Absent => Ok(None),
+            Lookup::Unknown => match Box::pin(self.read_from_store(namespace, name, deadline)).await? {
                 Some(DecodedValue::Object(object)) => Ok(Some(object)),
                 // If the cache knows of it, `check_readable` reports it.
                 Some(DecodedValue::Unreadable(value)) if !self.is_cached() => Err(value.error(&self.spec().prefix)),
@@ -128,7 +150,8 @@ impl Resource {
     /// Returns the first `limit` objects of [`Resource::for_each`] for which `is_wanted` holds.
     pub async fn find(
         &self,
-        (namespace, start): (&str, &str),
+        namespace: &str,
+        start: &str,
         limit: usize,
         is_wanted: impl Fn(&Object) -> bool,
     ) -> Result<Vec<Arc<Object>>, StoreError> {
@@ -211,7 +234,7 @@ impl Resource {
 
     /// Returns whether `namespace`, or any if it is empty, has an object.
     pub async fn has_objects(&self, namespace: &str) -> Result<bool, StoreError> {
-        Ok(!self.find((namespace, ""), 1, |_| true).await?.is_empty())
+        Ok(!self.find(namespace, "", 1, |_| true).await?.is_empty())
     }
 
     async fn read_from_store(
@@ -237,7 +260,7 @@ impl Resource {
     }
 }
 
-/// The current revision has been compacted meanwhile, and another attempt will use a later one.
+/// Makes the compaction of what was the current revision a transient error, because a retry will use a later one.
 fn transient(error: SnapshotError) -> StoreError {
     match error {
         SnapshotError::Store(error) => error,

@@ -1,4 +1,9 @@
 //! The gRPC store backend: an event session, a transaction stream, and reads of past revisions.
+//!
+//! Three loops run in the background. `session` follows the events of one member, and carries the fences.
+//! `write::stream` sends the transactions, normally to the same member. `survey` asks all members for their status, so
+//! that the other two can move to a nearer member or a new leader. They share what they learn through `members`, and
+//! `position` keeps them away from a member with another history.
 
 mod batching;
 mod clock_skew;
@@ -93,11 +98,9 @@ impl Backend for Remote {
 
         let writes = write::stream::run(self.writer.clone(), self.members.clone());
         // A transaction's event and result arrive together. Waking two tasks at once would wake a second thread.
-        tokio::spawn(
-            self.stop
-                .clone()
-                .run_until_cancelled_owned(futures_util::future::join(session, writes)),
-        );
+        let both = futures_util::future::join(session, writes);
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(both));
+
         let survey = survey::run(self.members.clone(), self.fences.clone(), self.contact.clone(), self.writer.clone());
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(survey));
     }

@@ -33,11 +33,9 @@ impl Resource {
             .flatten();
         let bytes = if read_ahead.is_some() { READ_AHEAD_BYTES } else { BATCH_BYTES };
 
-        let read = self
-            .shared
-            .event_reads
-            .join((range, bytes), self.clone().read_batch(store, range, bytes));
-        let batch = read.await.ok_or(WatchError::Closed)??;
+        let read = self.clone().read_batch(store, range, bytes);
+        let shared = self.shared.event_reads.join((range, bytes), read);
+        let batch = shared.await.ok_or(WatchError::Closed)??;
 
         let events = batch.events.iter().filter(|event| bucket.matches(event)).cloned().collect();
         Ok(Batch { events, reached: batch.reached, read_ahead })
@@ -130,6 +128,8 @@ impl Resource {
         if before.is_none() && after.is_none() {
             return Ok(None);
         }
-        Ok(Some(Arc::new(Event::new(event.revision, before, after).owning_after(self.is_evicted()))))
+
+        let decoded = Event::new(event.revision, before, after).owning_after(self.is_evicted());
+        Ok(Some(Arc::new(decoded)))
     }
 }

@@ -47,6 +47,7 @@ pub(crate) enum Residence {
     Loading,
     /// All objects are in memory, with or without their bodies.
     Cached,
+    /// No object is in memory. All are read from the store.
     Uncached,
 }
 
@@ -85,9 +86,9 @@ pub(crate) struct ResourceInner {
     pub loading: tokio::sync::Mutex<()>,
     /// Held while past events are read into the hub's index, so that watchers that resume together share a read.
     pub indexing: Arc<tokio::sync::Mutex<()>>,
-    /// By the addresses of the evicted objects.
+    /// The reads of bodies in progress, by the addresses of the evicted objects.
     pub body_reads: SharedReads<Vec<usize>, Result<Vec<Arc<Object>>, SnapshotError>>,
-    /// By their range and their size limit.
+    /// The reads of past events in progress, by their range and their size limit.
     pub event_reads: SharedReads<(Revisions, usize), Result<Arc<Batch>, WatchError>>,
 }
 
@@ -162,13 +163,9 @@ impl Resource {
 
     /// Like [`Resource::wait_loaded`], without a deadline.
     pub async fn loaded(&self) {
+        let mut residence = self.shared.residence.subscribe();
         // The sender lives as long as `self`.
-        let _ = self
-            .shared
-            .residence
-            .subscribe()
-            .wait_for(|residence| *residence != Residence::Loading)
-            .await;
+        let _ = residence.wait_for(|residence| *residence != Residence::Loading).await;
     }
 
     /// Adds an observer that is notified before readers see a change, starting with the current objects. For indexes,

@@ -19,7 +19,23 @@ struct RequestMetrics {
     seconds: Histogram,
 }
 
-const OPERATIONS: [&str; 3] = ["create", "update", "delete"];
+/// What a transaction does to its request's object.
+#[derive(Clone, Copy)]
+pub(crate) enum Operation {
+    Create,
+    Update,
+    Delete,
+}
+
+impl Operation {
+    fn label(self) -> &'static str {
+        match self {
+            Operation::Create => "create",
+            Operation::Update => "update",
+            Operation::Delete => "delete",
+        }
+    }
+}
 
 impl ResourceMetrics {
     /// `prefix` is `/registry/<group>/<plural>/`.
@@ -43,11 +59,11 @@ impl ResourceMetrics {
         metrics::counter!("apiserver_terminated_watchers_total", self.labels.iter()).increment(1);
     }
 
-    /// Records one store request. `operation` is an index into [`OPERATIONS`].
-    pub fn record_request(&self, operation: usize, since: Instant, failed: bool) {
-        let requests = self.requests[operation].get_or_init(|| {
+    /// Records one store request.
+    pub fn record_request(&self, operation: Operation, since: Instant, failed: bool) {
+        let requests = self.requests[operation as usize].get_or_init(|| {
             let mut labels = self.labels.to_vec();
-            labels.push(Label::new("operation", OPERATIONS[operation]));
+            labels.push(Label::new("operation", operation.label()));
             RequestMetrics {
                 total: metrics::counter!("etcd_requests_total", labels.iter()),
                 errors: metrics::counter!("etcd_request_errors_total", labels.iter()),

@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, Shared, WeakShared};
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
-/// It has no result if the runtime shuts down.
+/// A read has no result if the runtime shuts down.
 type Read<V> = BoxFuture<'static, Option<V>>;
 type InProgress<K, V> = Arc<Mutex<HashMap<K, WeakShared<Read<V>>>>>;
 
@@ -32,7 +32,7 @@ impl<K: Clone + Eq + Hash + Send + 'static, V: Clone + Send + Sync + 'static> Sh
         let registration = Registration { in_progress: self.0.clone(), key: key.clone() };
         let in_task = async move {
             let _registration = registration;
-            // In a task of its own, it does not keep its turn while a caller waits for its client.
+            // In a task of its own, the read does not hold its permit while a caller waits for its client.
             AbortOnDropHandle::new(tokio::spawn(read)).await.ok()
         };
 

@@ -1,5 +1,6 @@
 //! Resource size and watcher counts, for the work estimator of priority and fairness.
 
+use crate::memory::DataSize;
 use crate::resource::Resource;
 
 /// Maximum objects sampled for the size estimate.
@@ -7,7 +8,7 @@ const SAMPLE_MAX: usize = 32;
 
 impl Resource {
     /// Returns the object count and the total bytes of JSON, estimated from an evenly spread sample.
-    pub fn stats(&self) -> (u64, u64) {
+    pub fn stats(&self) -> DataSize {
         let state = self.shared.state.load();
         let objects = state.objects.len() as u64;
         let mut sampled = 0u64;
@@ -16,7 +17,9 @@ impl Resource {
             sampled += 1;
             bytes += object.json_len() as u64;
         }
-        (objects, bytes.checked_div(sampled).unwrap_or(0).saturating_mul(objects))
+
+        let average_bytes = bytes.checked_div(sampled).unwrap_or(0);
+        DataSize { objects, bytes: average_bytes.saturating_mul(objects) }
     }
 
     /// Counts the watchers that a change to this object may reach: those of the resource, its namespace and its name.

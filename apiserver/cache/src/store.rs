@@ -20,6 +20,7 @@ use crate::policy::CachePolicy;
 use crate::remote::Remote;
 use crate::remote::connect::Config;
 use crate::resource::{Resource, ResourceSpec};
+use crate::resource_metrics::Operation;
 use crate::transform::ValueTransformer;
 use crate::txn::{CommitOutcome, Expect, Txn};
 
@@ -209,11 +210,14 @@ impl Store {
     pub async fn commit(&self, mut txn: Txn, deadline: Instant) -> Result<CommitOutcome, StoreError> {
         self.inner.check_growth(&txn)?;
         self.inner.context.encrypt_puts(&mut txn)?;
+
         let absent = self.inner.context.absent_keys(&txn);
         let timer = RequestTimer::start(&txn, &self.inner);
         let key = object_key(&txn).cloned();
         let outcome = self.backend.commit(txn, deadline).await;
-        if let (Ok(CommitOutcome::Committed(revision)), Some(key)) = (&outcome, key)
+
+        if let Ok(CommitOutcome::Committed(revision)) = &outcome
+            && let Some(key) = key
             && *revision > self.revision()
         {
             self.inner.own_writes.record(*revision, key);
@@ -338,7 +342,7 @@ fn object_key(txn: &Txn) -> Option<&Bytes> {
 /// Times an in-flight transaction, attributed to the resource of its last operation, which writes the request's object.
 struct RequestTimer {
     resource: Option<Resource>,
-    operation: usize,
+    operation: Operation,
     since: std::time::Instant,
 }
 
@@ -348,14 +352,14 @@ impl RequestTimer {
             .compares
             .first()
             .is_some_and(|compare| compare.mod_revision == Expect::Absent.to_wire());
-        let (key, operation) = match txn.ops.last().and_then(|op| op.op.as_ref()) {
-            Some(Op::Put(put)) => (&put.key[..], usize::from(!creates)),
-            Some(Op::Delete(key)) => (&key[..], 2),
-            None => (&[][..], 1),
+        let operation = match txn.ops.last().and_then(|op| op.op.as_ref()) {
+            Some(Op::Delete(_)) => Operation::Delete,
+            _ if creates => Operation::Create,
+            _ => Operation::Update,
         };
 
         RequestTimer {
-            resource: store.resource_for_key(key),
+            resource: object_key(txn).and_then(|key| store.resource_for_key(key)),
             operation,
             since: std::time::Instant::now(),
         }

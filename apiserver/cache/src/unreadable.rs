@@ -22,18 +22,10 @@ impl Resource {
     /// # Errors
     /// [`StoreError::Unreadable`] if it is not.
     pub fn check_readable(&self, namespace: &str, name: &str) -> Result<(), StoreError> {
-        let set = self.shared.unreadable.current.read();
-        if set.is_empty() {
-            return Ok(());
+        match self.unreadable(namespace, name) {
+            Some(unreadable) => Err(unreadable.error(&self.spec().prefix)),
+            None => Ok(()),
         }
-
-        let key = if self.spec().namespaced {
-            [namespace, "/", name].concat()
-        } else {
-            name.to_owned()
-        };
-        set.get(&*key)
-            .map_or(Ok(()), |unreadable| Err(unreadable.error(&self.spec().prefix)))
     }
 
     /// Like [`Resource::check_readable`], for all keys of a namespace, or of all namespaces if it is empty.
@@ -97,12 +89,10 @@ impl Resource {
         if values.iter().any(|value| value.stored.is_none()) {
             tokio::spawn(self.clone().retry_from_store(values));
         } else {
-            self.repair(
-                values
-                    .iter()
-                    .filter_map(|value| self.decode_again(value, value.stored.as_ref()?))
-                    .collect(),
-            );
+            let repaired = values
+                .iter()
+                .filter_map(|value| self.decode_again(value, value.stored.as_ref()?));
+            self.repair(repaired.collect());
         }
     }
 
@@ -129,7 +119,7 @@ impl Resource {
         self.begin_to_fetch_key(stored);
         let key = [&self.spec().prefix, &*value.key].concat();
         let object = self
-            .decode(&value.key, key.as_bytes(), stored, (value.create_revision, value.revision))
+            .decode(&value.key, key.as_bytes(), stored, value.create_revision, value.revision)
             .ok()?;
         Some(self.kept_part(object))
     }
@@ -159,21 +149,16 @@ impl Resource {
     }
 
     pub(crate) fn drop_unreadable_values(&self) {
-        self.shared
-            .unreadable
-            .current
-            .write()
-            .values_mut()
-            .for_each(|value| value.stored = None);
+        for value in self.shared.unreadable.current.write().values_mut() {
+            value.stored = None;
+        }
     }
 
     fn begin_to_fetch_key(&self, stored: &Bytes) {
         let Some(store) = self.shared.store.upgrade() else { return };
-        drop(
-            store
-                .transformer
-                .get()
-                .map(|keys| keys.prepare(&self.spec().prefix, stored, Duration::ZERO)),
-        );
+        if let Some(transformer) = store.transformer.get() {
+            // The call begins the fetch. Its future would only wait for the result.
+            drop(transformer.prepare(&self.spec().prefix, stored, Duration::ZERO));
+        }
     }
 }

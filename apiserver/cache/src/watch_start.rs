@@ -78,11 +78,13 @@ impl Resource {
 
     /// Returns a cursor over the objects of a scope: one object, one node, one namespace, or all.
     fn scope_cursor(&self, snapshot: &Snapshot, scope: &Scope) -> SnapshotCursor {
-        match scope.key(self.spec().namespaced) {
-            Some(key) => snapshot.cursor_for_key(&key),
-            None => (self.node_cursor(snapshot, scope, ""))
-                .unwrap_or_else(|| snapshot.cursor(scope.namespace.as_deref().unwrap_or(""), "")),
+        if let Some(key) = scope.key(self.spec().namespaced) {
+            return snapshot.cursor_for_key(&key);
         }
+
+        let namespace = scope.namespace.as_deref().unwrap_or("");
+        self.node_cursor(snapshot, scope, "")
+            .unwrap_or_else(|| snapshot.cursor(namespace, ""))
     }
 }
 

@@ -122,7 +122,7 @@ impl CrdController {
         }
 
         caches::catch_up(&self.app).await?;
-        match self.app.resource(&kind)?.find(("", ""), 1, |_| true).await?.pop() {
+        match self.app.resource(&kind)?.find("", "", 1, |_| true).await?.pop() {
             Some(remaining) => Ok(Action::Poll(format!("waits for the finalizers of {}", remaining.key()))),
             None => self.remove_finalizer(crd).await,
         }
@@ -180,11 +180,7 @@ impl CrdController {
         let mut result = Ok(());
         let mut start = String::new();
 
-        while let Some(first) = objects
-            .find(("", &start), 1, |object| !waits_for_finalizers(object))
-            .await?
-            .pop()
-        {
+        while let Some(first) = objects.find("", &start, 1, |object| !waits_for_finalizers(object)).await?.pop() {
             let path = requests::collection_path(kind, first.namespace());
             // A failure in one namespace does not keep the objects of the others.
             result = result.and(requests::delete_collection(&client, &path, "").await);
@@ -201,7 +197,7 @@ impl CrdController {
     /// Without a served version there is no API path, and no client can remove finalizers.
     async fn delete_in_store(&self, objects: &Resource, crd: &Precondition) -> Result<(), ControllerError> {
         let mut start = String::new();
-        while let Some(object) = objects.find(("", &start), 1, |_| true).await?.pop() {
+        while let Some(object) = objects.find("", &start, 1, |_| true).await?.pop() {
             let txn = Txn::remove(objects.key(object.namespace(), object.name()), object.revision())
                 .expect(crd.key.clone(), Expect::ModRevision(crd.revision));
             self.app.store.commit(txn, caches::deadline()).await?;

@@ -217,7 +217,7 @@ async fn delete_all(
     }
 
     if !resource
-        .find((namespace, ""), 1, |object| needs_delete(&object.partial()))
+        .find(namespace, "", 1, |object| needs_delete(&object.partial()))
         .await?
         .is_empty()
     {

@@ -33,9 +33,13 @@ impl JsonLine {
             None => JsonLine::Whole(document),
             Some((template, None)) => JsonLine::Template(template),
             Some((template, Some(delta))) => {
-                let index = document.index().clone();
-                let len = document.text().len();
-                JsonLine::Replica(Box::new(Replica { template, delta, index, len }))
+                let replica = Replica {
+                    template,
+                    delta,
+                    index: document.index().clone(),
+                    len: document.text().len(),
+                };
+                JsonLine::Replica(Box::new(replica))
             }
         }
     }

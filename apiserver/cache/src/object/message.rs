@@ -12,7 +12,7 @@ use kuorum_schema::{Schema, Value, catalog, protobuf};
 
 use super::budget::{Budget, Reservation};
 use super::delta::Delta;
-use super::template::Template;
+use super::template::{SharedMessage, Template};
 use super::{Object, Piece};
 use crate::slow_path::SlowPath;
 
@@ -194,7 +194,7 @@ impl CachedMessage {
     fn for_each_piece<'o>(&'o self, object: &'o Object, range: Range<usize>, mut visit: impl FnMut(Piece<'o>)) {
         let shared = object.json_line.shared_template().and_then(|template| template.message.get());
         match shared {
-            Some((message, _)) => self.delta.for_each_part(range, |part| visit(Piece::of(part, message))),
+            Some(message) => self.delta.for_each_part(range, |part| visit(Piece::of(part, &message.bytes))),
             None => self
                 .delta
                 .for_each_part(range, |part| visit(Piece::of(part, object.json_line.base()))),
@@ -206,9 +206,11 @@ impl CachedMessage {
 fn shared_message<'t>(template: &'t Template, message: &[u8]) -> Option<&'t [u8]> {
     if template.message.get().is_none() {
         let reservation = BUDGET.reserve(message.len())?;
-        template.message.get_or_init(|| (Arc::new(message.into()), reservation));
+        template
+            .message
+            .get_or_init(|| SharedMessage { bytes: Arc::new(message.into()), _reservation: reservation });
     }
-    Some(template.message.get()?.0.as_slice())
+    Some(template.message.get()?.bytes.as_slice())
 }
 
 #[cfg(test)]

@@ -57,10 +57,10 @@ impl SelectableAttributes {
 
         let metadata = PartialObjectMetadata::of(&object).metadata();
         let mut labels = String::new();
-        metadata
-            .labels()
-            .iter()
-            .for_each(|(key, value)| push_label(&mut labels, key, value));
+        for (key, value) in metadata.labels().iter() {
+            push_label(&mut labels, key, value);
+        }
+
         SelectableAttributes {
             deleting: metadata.deletion_timestamp().is_some(),
             owned: !metadata.owner_references().is_empty(),

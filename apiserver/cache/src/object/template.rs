@@ -27,11 +27,16 @@ static TEMPLATES: LazyLock<Mutex<HashMap<u64, Weak<Template>>>> = LazyLock::new(
 pub(super) struct Template {
     pub document: Arc<Document>,
     /// The protobuf message of the first replica that was encoded.
-    pub message: OnceLock<(Arc<Vec<u8>>, Reservation)>,
+    pub message: OnceLock<SharedMessage>,
     shape: u64,
     /// Identifies the object that `document` is a version of.
     create_revision: u64,
     has_replicas: AtomicBool,
+}
+
+pub(super) struct SharedMessage {
+    pub bytes: Arc<Vec<u8>>,
+    pub _reservation: Reservation,
 }
 
 impl Template {
@@ -46,10 +51,13 @@ impl Template {
             return Some((template, Some(delta)));
         }
 
-        let document = document.clone();
-        let message = OnceLock::new();
-        let has_replicas = AtomicBool::new(false);
-        let template = Arc::new(Template { document, message, shape, create_revision, has_replicas });
+        let template = Arc::new(Template {
+            document: document.clone(),
+            message: OnceLock::new(),
+            shape,
+            create_revision,
+            has_replicas: AtomicBool::new(false),
+        });
         TEMPLATES.lock().insert(shape, Arc::downgrade(&template));
         Some((template, None))
     }
@@ -65,6 +73,7 @@ impl Template {
     }
 }
 
+/// Returns a hash that is equal among similar objects, or `None` for an object that is not worth sharing.
 fn shape(document: &Document) -> Option<u64> {
     let mut field_sets = SIZES.contains(&document.text().len()).then(|| document.field_sets())?;
     let first = field_sets.next()?;

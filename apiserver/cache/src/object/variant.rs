@@ -20,6 +20,7 @@ pub(super) struct CachedVariant {
     /// The value that defines the form.
     form: Weak<dyn Send + Sync>,
     json: Weak<Bytes>,
+    /// Keeps `json` alive while no request holds it, if the budget had room.
     retained: Option<(Variant, Reservation)>,
 }
 
@@ -54,10 +55,9 @@ impl Object {
     #[must_use]
     pub fn cache_variant<T: Send + Sync + 'static>(&self, form: &Arc<T>, json: Bytes) -> Variant {
         let mut variants = self.variants.get_or_init(Box::default).lock();
-        variants
-            .iter_mut()
-            .filter(|cached| cached.has_form(form))
-            .for_each(|replaced| replaced.retained = None);
+        for replaced in variants.iter_mut().filter(|cached| cached.has_form(form)) {
+            replaced.retained = None;
+        }
         variants.retain(|cached| cached.form.strong_count() > 0 && cached.json.strong_count() > 0);
 
         let json = Arc::new(json);

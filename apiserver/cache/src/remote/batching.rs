@@ -15,7 +15,7 @@ const BATCH_ENOUGH: usize = 8;
 /// The rate is high if requests are closer together than this on average: above 555 a second. Below that, a wait would
 /// add more to the latency than a round takes, to save a small part of a core.
 const HIGH_RATE_GAP: Duration = Duration::from_micros(1800);
-/// How many requests ahead of that rate are still taken for chance.
+/// This many requests may arrive ahead of that rate by chance, before the rate counts as high.
 const BURST: u32 = 16;
 /// No more than this many are remembered, so that the waits end soon after the load does.
 const BURST_MAX: u32 = 48;
@@ -59,11 +59,8 @@ impl Batcher {
 
     /// Is ready once `interval` has passed since the last message.
     pub fn poll_elapsed(&mut self, cx: &mut Context<'_>, interval: Duration) -> Poll<()> {
-        match self
-            .sent_at
-            .map(|sent_at| sent_at + interval)
-            .filter(|until| Instant::now() < *until)
-        {
+        let due = self.sent_at.map(|sent_at| sent_at + interval);
+        match due.filter(|until| Instant::now() < *until) {
             Some(until) => self.timer.get_or_insert_with(|| Box::pin(sleep_until(until))).as_mut().poll(cx),
             None => Poll::Ready(()),
         }

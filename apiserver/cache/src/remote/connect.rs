@@ -200,7 +200,8 @@ mod tests {
         for url in
             ["http://192.0.2.1:2379", "http://localhost.example:1", "http://127.0.0.1@example:1", "https://127.0.0.1:1"]
         {
-            assert!(PlainText::check(url).is_err(), "{url}");
+            let error = PlainText::check(url).unwrap_err().to_string();
+            assert!(error.ends_with("or all http:// on loopback"), "{error}");
         }
     }
 

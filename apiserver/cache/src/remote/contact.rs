@@ -85,8 +85,13 @@ impl LeaderContact {
             if let Ok(response) = tokio::time::timeout_at(until, &mut response).await {
                 return Some(response);
             }
+
             let heard_at = last_result().max(*self.progress.lock())?;
-            until = Some(deadline.min(heard_at + LEADER_TIMEOUT)).filter(|later| *later > until)?;
+            let extended = deadline.min(heard_at + LEADER_TIMEOUT);
+            if extended <= until {
+                return None;
+            }
+            until = extended;
         }
     }
 

@@ -71,10 +71,8 @@ impl Lineage {
             listed.chain([&report.url]).for_each(|url| self.record_own(members, url));
         }
 
-        Ok(reports
-            .iter()
-            .map(|report| report.history)
-            .max_by_key(|history| (history.id, history.cluster_id)))
+        let reported = reports.iter().map(|report| report.history);
+        Ok(reported.max_by_key(|history| (history.id, history.cluster_id)))
     }
 
     /// Records that `url` belongs to this front-end's store.
@@ -103,8 +101,10 @@ impl Lineage {
     pub async fn check(
         &self,
         members: &Members,
-        (own, revision): (HistoryIdentity, u64),
-        (url, other): (&str, HistoryIdentity),
+        own: HistoryIdentity,
+        revision: u64,
+        url: &str,
+        other: HistoryIdentity,
     ) -> Result<(), &'static str> {
         if other.first_revision <= revision && !self.is_predecessor(&other) {
             return Err("it is another cluster, a newly founded one, or an earlier state, and not a later restore");
@@ -148,12 +148,8 @@ impl Lineage {
         }
 
         let voters = |report: &&Report| report.members.iter().filter(|member| !member.learner).count();
-        if ours
-            .iter()
-            .map(voters)
-            .max()
-            .is_some_and(|voters| voters > 0 && 2 * ours.len() > voters)
-        {
+        let voter_count = ours.iter().map(voters).max().unwrap_or(0);
+        if voter_count > 0 && 2 * ours.len() > voter_count {
             return Err("a majority of this front-end's members still runs");
         }
 

@@ -35,11 +35,8 @@ pub(super) async fn query_all(members: &Members) -> Vec<MemberState> {
 pub(super) async fn size_bytes(members: &Members) -> Option<u64> {
     let channel = members.session().borrow().clone()?.channel;
     let mut client = ClusterClient::new(channel);
-    let status = tokio::time::timeout(TIMEOUT, client.status(StatusRequest {}))
-        .await
-        .ok()?
-        .ok()?
-        .into_inner();
+    let response = tokio::time::timeout(TIMEOUT, client.status(StatusRequest {})).await.ok()?;
+    let status = response.ok()?.into_inner();
     Some(status.db_size_bytes.max(status.db_in_use_bytes))
 }
 
@@ -61,18 +58,13 @@ pub(super) async fn query(
     timeout: Duration,
 ) -> Result<(StatusResponse, Vec<Member>), String> {
     let request = async {
-        let mut client = ClusterClient::new(members.connect(url).await.map_err(|_| format!("no connection to {url}"))?);
+        let channel = members.connect(url).await.map_err(|_| format!("no connection to {url}"))?;
+        let mut client = ClusterClient::new(channel);
+
         let to_message = |status: tonic::Status| status.message().to_owned();
         let status = client.status(StatusRequest {}).await.map_err(to_message)?.into_inner();
-        Ok((
-            status,
-            client
-                .member_list(MemberListRequest {})
-                .await
-                .map_err(to_message)?
-                .into_inner()
-                .members,
-        ))
+        let list = client.member_list(MemberListRequest {}).await.map_err(to_message)?.into_inner();
+        Ok((status, list.members))
     };
 
     tokio::time::timeout(timeout, request)

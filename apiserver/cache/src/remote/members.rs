@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use super::connect::{Config, ConnectError};
-use super::nearest::Reports;
+use super::nearest::{MemberAddress, Reports};
 
 /// How long a connection attempt may take, TLS included, before the next member is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -82,7 +82,9 @@ impl Members {
         self.channels.lock().retain(|url, _| is_known(url));
         self.reports().retain(is_known);
         self.has_several.store(current.members.len() > 1, Ordering::Relaxed);
-        if std::mem::replace(&mut *self.learned.lock(), learned.clone()) != learned {
+
+        let previous = std::mem::replace(&mut *self.learned.lock(), learned.clone());
+        if previous != learned {
             tracing::info!(urls = ?learned, "learned the members that --storage-servers does not name");
         }
     }
@@ -97,14 +99,13 @@ impl Members {
     }
 
     /// Returns the best member for a session, which may be the `current` one. See [`Reports::choose`].
-    pub fn choose(&self, current: Option<(u64, &str)>) -> Option<String> {
+    pub fn choose(&self, current: Option<MemberAddress<'_>>) -> Option<String> {
         let hint = self.leader.borrow().clone();
-        let leads = |(id, _): &(u64, &str)| *id == hint.member_id;
-        let leader = current
-            .filter(leads)
-            .or(hint.confirmed.then_some((hint.member_id, hint.url.as_str())));
+        let confirmed = hint.confirmed.then_some(MemberAddress { id: hint.member_id, url: &hint.url });
+        let leader = current.filter(|current| current.id == hint.member_id).or(confirmed);
+
         self.reports()
-            .choose(&self.config.members, leader, current.map(|(_, url)| url))
+            .choose(&self.config.members, leader, current.map(|current| current.url))
             .map(str::to_owned)
     }
 

@@ -26,6 +26,22 @@ const FAR: Duration = Duration::from_millis(1);
 const AVOIDED_MIN: Duration = Duration::from_secs(10);
 const AVOIDED_MAX: Duration = Duration::from_secs(160);
 
+/// A member, and one of the URLs at which it responds.
+#[derive(Clone, Copy)]
+pub(crate) struct MemberAddress<'a> {
+    pub id: u64,
+    pub url: &'a str,
+}
+
+/// Why the survey asks a member for its status.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// A regular request, which measures the member's distance and lag.
+    Sample,
+    /// An additional request during the search for a leader.
+    Search,
+}
+
 /// A member's response to the survey.
 pub(super) struct Answer {
     pub status: StatusResponse,
@@ -54,12 +70,24 @@ struct Report {
     round_trips: VecDeque<Duration>,
     /// The number of round trips that were ever sampled.
     samples: usize,
-    /// When the last regular request ended, and the front-end's revision before it.
-    sampled: Option<(Instant, u64)>,
+    sampled: Option<Sampled>,
     /// Whether the member still lacks events that the front-end had one request earlier.
     lags: bool,
-    /// Until when, and for how long.
-    avoided: Option<(Instant, Duration)>,
+    avoided: Option<Avoidance>,
+}
+
+/// The last regular request to a member.
+struct Sampled {
+    ended_at: Instant,
+    /// The front-end's revision before the request.
+    revision: u64,
+}
+
+/// The time for which a member is not chosen, after a session has failed there.
+#[derive(Clone, Copy)]
+struct Avoidance {
+    until: Instant,
+    duration: Duration,
 }
 
 impl Report {
@@ -77,18 +105,19 @@ impl Report {
 
     fn is_usable(&self) -> bool {
         let has_leader = self.answer.as_ref().is_some_and(|answer| answer.status.leader_id != 0);
-        has_leader && !self.lags && self.avoided.is_none_or(|(until, _)| until <= Instant::now())
+        has_leader && !self.lags && self.avoided.is_none_or(|avoided| avoided.until <= Instant::now())
     }
 }
 
 impl Reports {
     /// Returns whether the next regular request is due. A leader that others have named is to be confirmed soon.
     pub fn is_due(&self, url: &str, is_named_leader: bool) -> bool {
-        let Some(report @ Report { sampled: Some((sampled_at, _)), .. }) = self.0.get(url) else {
+        let Some(report @ Report { sampled: Some(sampled), .. }) = self.0.get(url) else {
             return true;
         };
         let is_hurried = report.is_being_measured() || (is_named_leader && report.answer.is_some());
-        sampled_at.elapsed() >= if is_hurried { SEARCH_INTERVAL / 2 } else { SURVEY_INTERVAL }
+        let interval = if is_hurried { SEARCH_INTERVAL / 2 } else { SURVEY_INTERVAL };
+        sampled.ended_at.elapsed() >= interval
     }
 
     /// Returns whether the next sample is to be refined by probes.
@@ -99,14 +128,13 @@ impl Reports {
     }
 
     /// Records the outcome of a request before which the front-end was at `revision`.
-    pub fn record(&mut self, url: &str, answer: Option<Answer>, is_sample: bool, revision: u64) {
+    pub fn record(&mut self, url: &str, answer: Option<Answer>, purpose: Purpose, revision: u64) {
         let report = self.0.entry(url.to_owned()).or_default();
-        if is_sample {
-            let earlier = report
-                .sampled
-                .replace((Instant::now(), revision))
-                .map_or(0, |(_, revision)| revision);
+        if purpose == Purpose::Sample {
+            let previous = report.sampled.replace(Sampled { ended_at: Instant::now(), revision });
+            let earlier = previous.map_or(0, |sampled| sampled.revision);
             report.lags = answer.as_ref().is_some_and(|answer| answer.status.revision < earlier);
+
             report.samples += usize::from(answer.is_some());
             report.round_trips.extend(answer.as_ref().map(|answer| answer.round_trip));
             if report.round_trips.len() > SAMPLES_MAX {
@@ -121,11 +149,11 @@ impl Reports {
         let report = self.0.entry(url.to_owned()).or_default();
         let now = Instant::now();
         let duration = match report.avoided {
-            Some((until, _)) if now < until => return,
-            Some((until, last)) if now < until + AVOIDED_MAX => (2 * last).min(AVOIDED_MAX),
+            Some(last) if now < last.until => return,
+            Some(last) if now < last.until + AVOIDED_MAX => (2 * last.duration).min(AVOIDED_MAX),
             _ => AVOIDED_MIN,
         };
-        report.avoided = Some((now + duration, duration));
+        report.avoided = Some(Avoidance { until: now + duration, duration });
     }
 
     pub fn retain(&mut self, is_known: impl Fn(&String) -> bool) {
@@ -150,39 +178,38 @@ impl Reports {
     pub fn choose<'a>(
         &'a self,
         named: &'a [String],
-        leader: Option<(u64, &'a str)>,
+        leader: Option<MemberAddress<'a>>,
         current: Option<&'a str>,
     ) -> Option<&'a str> {
         let is_named = |url: &str| named.iter().any(|named| named == url);
-        let named_leader = leader.and_then(|(id, url)| {
-            let is_leader = |url: &&str| {
-                self.0
-                    .get(*url)
-                    .and_then(|r| r.answer.as_ref())
-                    .is_some_and(|a| a.member_id() == id)
-            };
-            // The leader may have been confirmed at another of its addresses.
-            [url]
-                .into_iter()
-                .find(|url| is_named(url))
-                .or_else(|| named.iter().map(String::as_str).find(is_leader))
-        });
+        let named_leader = leader.and_then(|leader| self.named_url(named, leader));
 
         let mut choice = named_leader
             .or(current.filter(|url| is_named(url)))
             .or_else(|| self.nearest(is_named))
-            .or(leader.map(|(_, url)| url))
+            .or(leader.map(|leader| leader.url))
             .or(current)?;
+
+        // Staying takes only half the advantage that moving does, so that the session does not move back and forth.
         let is_undecided = self.0.get(choice).is_some_and(Report::is_being_measured);
         if let Some(current) = current.filter(|current| is_undecided || self.is_nearer(current, choice, 2)) {
             choice = current;
         }
 
-        Some(
-            self.nearest(|_| true)
-                .filter(|nearest| self.is_nearer(nearest, choice, 1))
-                .unwrap_or(choice),
-        )
+        let much_nearer = self.nearest(|_| true).filter(|nearest| self.is_nearer(nearest, choice, 1));
+        Some(much_nearer.unwrap_or(choice))
+    }
+
+    /// Returns the URL of `member` among the `named` ones, which need not be the URL at which it is known.
+    fn named_url<'a>(&self, named: &'a [String], member: MemberAddress<'a>) -> Option<&'a str> {
+        if named.iter().any(|url| url == member.url) {
+            return Some(member.url);
+        }
+
+        named.iter().map(String::as_str).find(|url| {
+            let answer = self.0.get(*url).and_then(|report| report.answer.as_ref());
+            answer.is_some_and(|answer| answer.member_id() == member.id)
+        })
     }
 
     fn nearest(&self, is_allowed: impl Fn(&str) -> bool) -> Option<&str> {
@@ -225,14 +252,17 @@ mod tests {
     fn measured(micros: [u64; 3]) -> Reports {
         let mut reports = Reports::default();
         for ((url, micros), id) in URLS.into_iter().zip(micros).zip(1..) {
-            (0..SAMPLES_MIN).for_each(|_| reports.record(url, Some(answer(id, micros)), true, 10));
+            (0..SAMPLES_MIN).for_each(|_| reports.record(url, Some(answer(id, micros)), Purpose::Sample, 10));
         }
         reports
     }
 
     fn choice(reports: &Reports, named: &[&str], current: &str) -> String {
         let named: Vec<String> = named.iter().map(|url| (*url).to_owned()).collect();
-        reports.choose(&named, Some((1, "leader")), Some(current)).unwrap().to_owned()
+        reports
+            .choose(&named, Some(MemberAddress { id: 1, url: "leader" }), Some(current))
+            .unwrap()
+            .to_owned()
     }
 
     #[test]
@@ -252,7 +282,7 @@ mod tests {
     #[test]
     fn load_does_not_make_the_leader_look_far() {
         let mut reports = measured([100; 3]);
-        (0..SAMPLES_MAX / 2).for_each(|_| reports.record("leader", Some(answer(1, 50_000)), true, 10));
+        (0..SAMPLES_MAX / 2).for_each(|_| reports.record("leader", Some(answer(1, 50_000)), Purpose::Sample, 10));
         assert_eq!(choice(&reports, &URLS, "leader"), "leader");
     }
 
@@ -261,7 +291,7 @@ mod tests {
         let mut reports = measured([100; 3]);
         for _ in 0..3 * SAMPLES_MAX {
             let micros = if reports.needs_probes("leader") { 100 } else { 2000 };
-            reports.record("leader", Some(answer(1, micros)), true, 10);
+            reports.record("leader", Some(answer(1, micros)), Purpose::Sample, 10);
             assert_eq!(choice(&reports, &URLS, "b"), "leader");
         }
     }
@@ -272,7 +302,7 @@ mod tests {
         assert_eq!(["leader", "b", "c"].map(|current| choice(&reports, &["b"], current)), ["b"; 3]);
         for _ in 0..SAMPLES_MIN {
             assert_eq!(choice(&reports, &["b", "alias"], "b"), "b", "the leader's named address is not measured yet");
-            reports.record("alias", Some(answer(1, 100)), true, 10);
+            reports.record("alias", Some(answer(1, 100)), Purpose::Sample, 10);
         }
         assert_eq!(choice(&reports, &["b", "alias"], "b"), "alias");
     }
@@ -289,7 +319,7 @@ mod tests {
         }
 
         for expected in ["b", "leader"] {
-            reports.record("b", Some(answer(2, 200)), true, 11);
+            reports.record("b", Some(answer(2, 200)), Purpose::Sample, 11);
             assert_eq!(choice(&reports, &URLS, "leader"), expected);
         }
     }

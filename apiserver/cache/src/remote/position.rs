@@ -54,6 +54,7 @@ impl Position {
             .map(|kv| Fingerprint::new(kv.mod_revision, &kv.key, &kv.value))
             .collect();
 
+        // A load from a member that reports no id must not erase the id that is known.
         let mut loaded = self.0.lock();
         let known = loaded
             .as_ref()

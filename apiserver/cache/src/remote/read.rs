@@ -109,11 +109,8 @@ impl Remote {
             }
         };
 
-        match self
-            .contact
-            .unless_silent(Instant::now() + DURATION_MAX, || None, Box::pin(attempts))
-            .await
-        {
+        let deadline = Instant::now() + DURATION_MAX;
+        match self.contact.unless_silent(deadline, || None, Box::pin(attempts)).await {
             Some(Ok(result)) => Ok(result),
             Some(Err(status)) if status.code() == Code::OutOfRange => {
                 // The session has not reported this compaction yet.

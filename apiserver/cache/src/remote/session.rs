@@ -1,4 +1,9 @@
 //! The store session: lists all objects once, then watches for events, failing over between members.
+//!
+//! Each attempt loads the caches if they need it (`load`), and opens a stream after their revision. One task handles its
+//! messages in order, so the caches have a fence's events when its readers wake up. The way in which a session ends
+//! decides on the next member, and on a reload. `refusal` handles members with another history, and `background` loads
+//! single resources meanwhile.
 
 mod background;
 mod listing;
@@ -13,6 +18,7 @@ use kuorum_proto::v1;
 use kuorum_proto::v1::session_response::Response;
 use kuorum_schema::features::Release;
 use tokio::time::{Instant, MissedTickBehavior};
+use tonic::transport::Channel;
 
 use self::background::BackgroundLoads;
 use super::contact::{LeaderContact, PROBE_INTERVAL};
@@ -20,6 +26,7 @@ use super::fence::Fences;
 use super::keyspace::Keyspace;
 use super::lineage::Lineage;
 use super::members::{Entrance, Members};
+use super::nearest::MemberAddress;
 use super::position::Position;
 use super::read_client::read_client;
 use super::rotation::Rotation;
@@ -82,18 +89,15 @@ pub(crate) async fn run(
     contact: Arc<LeaderContact>,
     writer: Arc<TxnWriter>,
 ) {
-    let position = writer.position.clone();
-    let keyspace = writer.keyspace.clone();
-    let lineage = Lineage::default();
     let mut session = Session {
         store,
         members,
         fences,
         contact,
+        position: writer.position.clone(),
+        keyspace: writer.keyspace.clone(),
         writer,
-        position,
-        keyspace,
-        lineage,
+        lineage: Lineage::default(),
         loaded: false,
         background: BackgroundLoads::default(),
     };
@@ -161,12 +165,16 @@ pub(crate) async fn run(
 /// The member of an open session.
 struct Current<'a> {
     url: &'a str,
+    channel: Channel,
+    /// The session delivers the events after this revision.
+    after_revision: u64,
     /// 0 until the member has accepted the session.
     id: u64,
     opened_at: Instant,
     heard_at: Instant,
     /// The leader that the member follows, and since when.
-    leader: (u64, Instant),
+    leader_id: u64,
+    leader_since: Instant,
 }
 
 struct Session {
@@ -178,11 +186,17 @@ struct Session {
     position: Arc<Position>,
     keyspace: Arc<Keyspace>,
     lineage: Lineage,
+    /// Whether events can bring the caches up to date. Otherwise the next attempt reloads them.
     loaded: bool,
     background: BackgroundLoads,
 }
 
 impl Session {
+    /// The session holds the store only briefly, so that dropping the store ends the session.
+    fn store(&self) -> Result<Arc<StoreInner>, SessionEnd> {
+        self.store.upgrade().ok_or(SessionEnd::Dropped)
+    }
+
     fn revision(&self) -> u64 {
         self.store.upgrade().map_or(0, |store| store.context.progress.revision())
     }
@@ -209,10 +223,12 @@ impl Session {
         }
 
         let after_revision = self.revision();
-        let position = self.position.with_fingerprints();
-        let prefix = self.keyspace.prefix.key("");
-        let kubernetes_minor = Release::LATEST.minor().into();
-        let open = v1::session_request::Open { prefix, after_revision, position, kubernetes_minor };
+        let open = v1::session_request::Open {
+            prefix: self.keyspace.prefix.key(""),
+            after_revision,
+            position: self.position.with_fingerprints(),
+            kubernetes_minor: Release::LATEST.minor().into(),
+        };
         let opening = client.session(Negotiation::request(self.fences.open(open)));
         let response = self
             .members
@@ -220,21 +236,18 @@ impl Session {
             .await
             .ok_or(SessionEnd::Move(None))??;
 
-        let mut responses = self
-            .store
-            .upgrade()
-            .ok_or(SessionEnd::Dropped)?
-            .context
-            .negotiation
-            .accept(response);
+        let mut responses = self.store()?.context.negotiation.accept(response);
 
         let opened_at = Instant::now();
         let mut member = Current {
             url,
+            channel,
+            after_revision,
             id: 0,
             opened_at,
             heard_at: opened_at,
-            leader: (0, opened_at),
+            leader_id: 0,
+            leader_since: opened_at,
         };
 
         let mut checks = tokio::time::interval_at(opened_at + SEARCH_INTERVAL, SEARCH_INTERVAL);
@@ -242,7 +255,7 @@ impl Session {
         let mut housekeeping = tokio::time::interval_at(opened_at + HOUSEKEEPING_INTERVAL, HOUSEKEEPING_INTERVAL);
         housekeeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
-        let registered = self.store.upgrade().ok_or(SessionEnd::Dropped)?.registered.clone();
+        let registered = self.store()?.registered.clone();
         let mut probe = tokio::time::interval(PROBE_INTERVAL);
         let reader = self.reader(&client);
 
@@ -258,11 +271,11 @@ impl Session {
                 _ = checks.tick() => {
                     self.check_member(&member)?;
                     // Late watchers add history without any event.
-                    self.store.upgrade().ok_or(SessionEnd::Dropped)?.limit_history();
+                    self.store()?.limit_history();
                     continue;
                 }
                 () = registered.notified(), if member.id != 0 => {
-                    let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
+                    let store = self.store()?;
                     store.resources().iter().for_each(Resource::retry_unreadable);
                     self.background.start(&store, &reader, self.position.history_only());
                     continue;
@@ -274,7 +287,7 @@ impl Session {
                     continue;
                 }
                 _ = housekeeping.tick() => {
-                    let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
+                    let store = self.store()?;
                     store.release_old_versions();
                     self.background.reconsider_evicted(&store);
                     registered.notify_one();
@@ -282,51 +295,64 @@ impl Session {
                 }
             };
 
-            let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
-            match message.response {
-                Some(Response::Events(batch)) => self.receive_events(&store, batch.events).await?,
-                Some(Response::FenceAck(ack)) => {
-                    store.context.progress.advance(ack.revision);
-                    store.context.progress.compact(ack.compact_revision);
-                    self.fences.acknowledged(ack.id, ack.revision);
-                }
-                Some(Response::FenceFailed(failed)) => return Err(SessionEnd::Fence(failed.message)),
-                Some(Response::Opened(opened)) => {
-                    member.id = opened.member_id;
-                    store.context.negotiation.set_request_limit(opened.request_bytes_max);
-                    self.lineage.record_own(&self.members, url);
-                    store.context.progress.compact(opened.compact_revision);
-                    self.members
-                        .set_session(Some(Entrance { url: url.to_owned(), channel: channel.clone() }));
-                    self.writer.clear_failure();
-                    store.context.progress.set_ready(true);
-                    metrics::counter!("kuorum_store_sessions_total").increment(1);
-
-                    // Resources may have been registered while there was no session.
-                    registered.notify_one();
-                    tracing::info!(%url, member = member.id, after_revision, "store session established");
-                }
-                Some(Response::Leader(reported)) => {
-                    member.leader = (reported.member_id, Instant::now());
-                    if reported.member_id == member.id && member.id != 0 {
-                        self.members.confirm_leader(member.id, reported.term, url);
-                    } else {
-                        self.members.set_leader_hint(&reported);
-                    }
-                }
-                Some(Response::FeatureLevel(level)) => store.context.negotiation.set_cluster_level(level),
-                Some(Response::MedianTimeMs(time_ms)) => self.fences.compare_clock(time_ms),
-                Some(Response::History(history)) => self.position.identify(history),
-                Some(Response::Members(current)) => self.members.learn(&current),
-                Some(Response::Compacted(compacted)) => {
-                    store.context.progress.compact(compacted.compact_revision);
-                    return Err(SessionEnd::Compacted);
-                }
-                // The codec has unwrapped it.
-                Some(Response::Compressed(_)) | None => {}
-            }
+            self.handle(&mut member, message).await?;
             member.heard_at = Instant::now();
         }
+    }
+
+    async fn handle(&mut self, member: &mut Current<'_>, message: v1::SessionResponse) -> Result<(), SessionEnd> {
+        let store = self.store()?;
+        match message.response {
+            Some(Response::Events(batch)) => self.receive_events(&store, batch.events).await?,
+            Some(Response::FenceAck(ack)) => {
+                store.context.progress.advance(ack.revision);
+                store.context.progress.compact(ack.compact_revision);
+                self.fences.acknowledged(ack.id, ack.revision);
+            }
+            Some(Response::FenceFailed(failed)) => return Err(SessionEnd::Fence(failed.message)),
+            Some(Response::Opened(opened)) => {
+                member.id = opened.member_id;
+                self.begin_service(&store, member, &opened);
+            }
+            Some(Response::Leader(reported)) => {
+                member.leader_id = reported.member_id;
+                member.leader_since = Instant::now();
+                if reported.member_id == member.id && member.id != 0 {
+                    self.members.confirm_leader(member.id, reported.term, member.url);
+                } else {
+                    self.members.set_leader_hint(&reported);
+                }
+            }
+            Some(Response::FeatureLevel(level)) => store.context.negotiation.set_cluster_level(level),
+            Some(Response::MedianTimeMs(time_ms)) => self.fences.compare_clock(time_ms),
+            Some(Response::History(history)) => self.position.identify(history),
+            Some(Response::Members(current)) => self.members.learn(&current),
+            Some(Response::Compacted(compacted)) => {
+                store.context.progress.compact(compacted.compact_revision);
+                return Err(SessionEnd::Compacted);
+            }
+            // The codec has unwrapped it.
+            Some(Response::Compressed(_)) | None => {}
+        }
+        Ok(())
+    }
+
+    /// Directs writes and reads to a member that has accepted the session.
+    fn begin_service(&mut self, store: &StoreInner, member: &Current<'_>, opened: &v1::session_response::Opened) {
+        let url = member.url;
+        store.context.negotiation.set_request_limit(opened.request_bytes_max);
+        self.lineage.record_own(&self.members, url);
+        store.context.progress.compact(opened.compact_revision);
+
+        let entrance = Entrance { url: url.to_owned(), channel: member.channel.clone() };
+        self.members.set_session(Some(entrance));
+        self.writer.clear_failure();
+        store.context.progress.set_ready(true);
+        metrics::counter!("kuorum_store_sessions_total").increment(1);
+
+        // Resources may have been registered while there was no session.
+        store.registered.notify_one();
+        tracing::info!(%url, member = member.id, after_revision = member.after_revision, "store session established");
     }
 
     /// Applies a batch of events. No part of an invalid batch reaches the caches or the position.
@@ -364,8 +390,12 @@ impl Session {
         }
 
         self.fences.set_compression(self.members.reports().is_far(member.url));
-        let may_move = member.opened_at.elapsed() >= MOVE_INTERVAL;
-        match may_move.then(|| self.members.choose(Some((member.id, member.url)))).flatten() {
+        if member.opened_at.elapsed() < MOVE_INTERVAL {
+            return Ok(());
+        }
+
+        let current = MemberAddress { id: member.id, url: member.url };
+        match self.members.choose(Some(current)) {
             Some(url) if url != member.url => Err(SessionEnd::Move(Some(url))),
             _ => Ok(()),
         }
@@ -375,9 +405,9 @@ impl Session {
     fn leader_ahead_of(&self, member: &Current<'_>, waited: Duration) -> Option<String> {
         let leader = self.members.leader().borrow().clone();
         let round_trip = self.members.reports().recent_round_trip(&leader, waited)?;
-        let is_behind = if member.leader.0 == leader.member_id {
+        let is_behind = if member.leader_id == leader.member_id {
             // A fence takes two round trips, and may wait as long for that of another front-end.
-            waited.min(member.leader.1.elapsed()) >= 2 * SILENCE + 4 * round_trip
+            waited.min(member.leader_since.elapsed()) >= 2 * SILENCE + 4 * round_trip
         } else {
             waited.min(member.opened_at.elapsed()) >= SILENCE
         };

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::contact::LeaderContact;
 use super::fence::Fences;
 use super::members::Members;
-use super::nearest::Answer;
+use super::nearest::{Answer, Purpose};
 use super::position::Position;
 use super::write::TxnWriter;
 
@@ -63,7 +63,8 @@ pub(super) async fn run(
                     let is_named_leader = !hint.confirmed && hint.url == url;
                     let is_due = members.reports().is_due(&url, is_named_leader);
                     if (is_searching || is_due) && asked.insert(url.clone()) {
-                        requests.push(ask(&members, &contact, &writer.position, url, is_due));
+                        let purpose = if is_due { Purpose::Sample } else { Purpose::Search };
+                        requests.push(ask(&members, &contact, &writer.position, url, purpose));
                     }
                 }
             }
@@ -72,7 +73,7 @@ pub(super) async fn run(
 }
 
 /// Records what the member at `url` says, unless it belongs to another cluster. Returns the URL.
-async fn ask(members: &Members, contact: &LeaderContact, position: &Position, url: String, is_sample: bool) -> String {
+async fn ask(members: &Members, contact: &LeaderContact, position: &Position, url: String, purpose: Purpose) -> String {
     let revision = position.revision();
     let answer = tokio::time::timeout(STATUS_TIMEOUT, query(members, &url)).await;
     if matches!(answer, Ok(None)) {
@@ -90,15 +91,16 @@ async fn ask(members: &Members, contact: &LeaderContact, position: &Position, ur
         members.confirm_leader(status.leader_id, status.term, &url);
     }
 
-    let needs_probes = is_sample && members.reports().needs_probes(&url);
-    if let Some(answer) = answer
-        .as_mut()
-        .filter(|answer| needs_probes && answer.round_trip < PROBES_TIMEOUT)
+    let needs_probes = purpose == Purpose::Sample && members.reports().needs_probes(&url);
+    if needs_probes
+        && let Some(answer) = &mut answer
+        && answer.round_trip < PROBES_TIMEOUT
     {
+        // Probes that fail or time out leave the round trip that is known so far.
         let _ = tokio::time::timeout(PROBES_TIMEOUT, probe(members, &url, &mut answer.round_trip)).await;
     }
 
-    members.reports().record(&url, answer, is_sample, revision);
+    members.reports().record(&url, answer, purpose, revision);
     url
 }
 

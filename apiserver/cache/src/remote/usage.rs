@@ -14,13 +14,18 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 const ROWS: u32 = 5;
 
 /// The last report, and when it arrived. The lock is held during a scan, so that only one runs.
-pub(super) type LastUsage = tokio::sync::Mutex<Option<(Instant, Box<UsageReport>)>>;
+pub(super) type LastUsage = tokio::sync::Mutex<Option<ReceivedUsage>>;
+
+pub(super) struct ReceivedUsage {
+    at: Instant,
+    report: Box<UsageReport>,
+}
 
 impl Remote {
     pub(super) async fn recent_usage(&self) -> Result<UsageReport, String> {
         let mut last = self.last_usage.lock().await;
-        if let Some((_, report)) = last.as_ref().filter(|(at, _)| at.elapsed() < REPORT_LIFETIME) {
-            return Ok(UsageReport::clone(report));
+        if let Some(received) = last.as_ref().filter(|received| received.at.elapsed() < REPORT_LIFETIME) {
+            return Ok(UsageReport::clone(&received.report));
         }
 
         let fetched = tokio::time::timeout(TIMEOUT, self.fetch_usage()).await;
@@ -30,7 +35,7 @@ impl Remote {
                 tonic::Code::Unimplemented => "the member runs an earlier release".to_owned(),
                 _ => status.message().to_owned(),
             })?;
-        *last = Some((Instant::now(), Box::new(report.clone())));
+        *last = Some(ReceivedUsage { at: Instant::now(), report: Box::new(report.clone()) });
         Ok(report)
     }
 

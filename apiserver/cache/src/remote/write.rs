@@ -89,6 +89,36 @@ impl WriterState {
         let unsent = self.unsent();
         unsent > 0 && self.batcher.is_complete(unsent, self.pending.len() - unsent)
     }
+
+    /// Marks the transactions of the next message as sent, and drops those whose callers have left.
+    fn take_batch(&mut self) -> Vec<v1::Txn> {
+        let mut txns = Vec::new();
+        let mut bytes = 0;
+        let mut abandoned = Vec::new();
+
+        for (seq, pending) in self.pending.range(self.sent_through + 1..) {
+            if txns.len() >= BATCH_TXNS_MAX || (bytes + pending.bytes > BATCH_BYTES_MAX && !txns.is_empty()) {
+                break;
+            }
+
+            self.sent_through = *seq;
+            // A caller that gives up closes its receiver and then reads this flag. With the opposite order here, it never
+            // reports as unwritten a transaction that is sent.
+            pending.maybe_applied.store(true, Ordering::SeqCst);
+            if pending.done.is_closed() {
+                abandoned.push(*seq);
+                continue;
+            }
+
+            bytes += pending.bytes;
+            txns.push(pending.txn.clone());
+        }
+
+        for seq in abandoned {
+            self.pending.remove(&seq);
+        }
+        txns
+    }
 }
 
 struct PendingTxn {
@@ -103,6 +133,13 @@ struct PendingTxn {
     is_last_attempt: bool,
 }
 
+/// What may have become of the transactions that a stream has carried without a result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unanswered {
+    MaybeProposed,
+    NotProposed,
+}
+
 impl TxnWriter {
     pub fn new(
         client_id: [u8; 16],
@@ -110,9 +147,8 @@ impl TxnWriter {
         position: Arc<Position>,
         keyspace: Arc<Keyspace>,
     ) -> Self {
-        let client_id = bytes::Bytes::copy_from_slice(&client_id);
         TxnWriter {
-            client_id,
+            client_id: bytes::Bytes::copy_from_slice(&client_id),
             contact,
             position,
             keyspace,
@@ -140,9 +176,8 @@ impl TxnWriter {
         if received.is_none() {
             self.withdraw(seq);
             // A rejection in transit would turn an unknown outcome into a definite "not written".
-            received = tokio::time::timeout_at(deadline.min(Instant::now() + RESPONSE_GRACE), &mut receiver)
-                .await
-                .ok();
+            let grace_end = deadline.min(Instant::now() + RESPONSE_GRACE);
+            received = tokio::time::timeout_at(grace_end, &mut receiver).await.ok();
         }
 
         match received {
@@ -269,8 +304,8 @@ impl TxnWriter {
         WriteRequests { writer: self.clone(), stream: state.stream, is_first: true }
     }
 
-    /// Ends the stream. `proposed` is true if transactions sent on it may have been proposed.
-    fn close(&self, last_error: &str, proposed: bool) {
+    /// Ends the stream. The next one sends the pending transactions again.
+    fn close(&self, last_error: &str, unanswered: Unanswered) {
         metrics::counter!("kuorum_store_write_streams_lost_total").increment(1);
         let mut state = self.state.lock();
         state.stream += 1;
@@ -280,7 +315,7 @@ impl TxnWriter {
 
         let sent_through = std::mem::take(&mut state.sent_through);
         for (_, pending) in state.pending.range_mut(..=sent_through) {
-            pending.unknown |= proposed && pending.maybe_applied.load(Ordering::SeqCst);
+            pending.unknown |= unanswered == Unanswered::MaybeProposed && pending.maybe_applied.load(Ordering::SeqCst);
             pending.maybe_applied.store(pending.unknown, Ordering::SeqCst);
         }
 
@@ -339,7 +374,9 @@ impl TxnWriter {
             decided = true;
             if let Some(pending) = state.pending.remove(&result.seq) {
                 // A leader checks the quota before it looks for an earlier attempt, which may have been applied.
-                if let (true, Outcome::Rejected(rejected)) = (pending.unknown, &mut outcome) {
+                if pending.unknown
+                    && let Outcome::Rejected(rejected) = &mut outcome
+                {
                     rejected.set_code(RejectedCode::OutcomeUnknown);
                 }
                 // A caller that timed out has dropped its receiver.
@@ -380,6 +417,7 @@ async fn to_commit_outcome(
             let code = rejected.code();
             let message = rejected.message;
             Err(match code {
+                // Both quotas have one code, so the start of the message is part of the protocol.
                 RejectedCode::NoSpace if message.starts_with(QUOTA_EXCEEDED) => StoreError::OverPrefixQuota(message),
                 RejectedCode::NoSpace => StoreError::NoSpace(message),
                 RejectedCode::TooLarge => StoreError::TooLarge(message),
@@ -417,29 +455,7 @@ impl Stream for WriteRequests {
         }
 
         state.batcher.record_send(state.pending.len());
-        let mut txns = Vec::new();
-        let mut bytes = 0;
-        let mut abandoned = Vec::new();
-
-        for (seq, pending) in state.pending.range(state.sent_through + 1..) {
-            if txns.len() >= BATCH_TXNS_MAX || (bytes + pending.bytes > BATCH_BYTES_MAX && !txns.is_empty()) {
-                break;
-            }
-
-            state.sent_through = *seq;
-            pending.maybe_applied.store(true, Ordering::SeqCst);
-            if pending.done.is_closed() {
-                abandoned.push(*seq);
-                continue;
-            }
-
-            bytes += pending.bytes;
-            txns.push(pending.txn.clone());
-        }
-
-        for seq in abandoned {
-            state.pending.remove(&seq);
-        }
+        let txns = state.take_batch();
         if txns.is_empty() {
             state.waker = Some(cx.waker().clone());
             return Poll::Pending;

@@ -39,25 +39,26 @@ impl Resource {
             return DecodedValue::Foreign;
         };
 
-        self.decode(name, key, value, (created, modified)).map_or_else(
-            |error| {
-                let prefix = &spec.prefix;
-                let reason = error.to_string();
-                tracing::error!(
-                    key = name,
-                    prefix,
-                    reason,
-                    "stored value is unreadable; requests for it fail until it is repaired or deleted"
-                );
+        let reason = match self.decode(name, key, value, created, modified) {
+            Ok(object) => return DecodedValue::Object(object),
+            Err(error) => error.to_string(),
+        };
+        tracing::error!(
+            key = name,
+            prefix = spec.prefix,
+            reason,
+            "stored value is unreadable; requests for it fail until it is repaired or deleted"
+        );
 
-                // The value is a slice of a larger message.
-                let stored = (!self.drops_bodies()).then(|| Bytes::copy_from_slice(value));
-                let revision = modified;
-                let create_revision = created;
-                DecodedValue::Unreadable(Unreadable { key: name.into(), revision, reason, create_revision, stored })
-            },
-            DecodedValue::Object,
-        )
+        // The value is a slice of a larger message, which a clone would keep in memory.
+        let stored = (!self.drops_bodies()).then(|| Bytes::copy_from_slice(value));
+        DecodedValue::Unreadable(Unreadable {
+            key: name.into(),
+            revision: modified,
+            reason,
+            create_revision: created,
+            stored,
+        })
     }
 
     /// `name` is `key` without the resource's prefix.
@@ -66,10 +67,12 @@ impl Resource {
         name: &str,
         key: &[u8],
         value: &Bytes,
-        (created, modified): (u64, u64),
+        created: u64,
+        modified: u64,
     ) -> Result<Arc<Object>, TransformerError> {
         let (plaintext, key_tag) = self.decrypt(key, value)?;
-        Ok(Arc::new(Object::decode(name, &plaintext, created, modified, &self.spec().fields)?.with_key_tag(key_tag)))
+        let object = Object::decode(name, &plaintext, created, modified, &self.spec().fields)?;
+        Ok(Arc::new(object.with_key_tag(key_tag)))
     }
 
     /// Decrypts a stored value, returning its plaintext and key tag.

@@ -84,12 +84,13 @@ impl Resource {
     fn reset_hub(&self, revision: u64, publish: impl FnOnce()) {
         self.shared.hub.reset(revision, WatchError::Closed, || {
             publish();
-            // Their revisions may be those of another history.
+
+            // The reads in progress may be of another history with the same revisions.
             self.shared.event_reads.forget_all();
             self.shared.body_reads.forget_all();
-            self.shared
-                .had_unreadable
-                .store(!self.shared.unreadable.is_empty(), Ordering::Relaxed);
+
+            let has_unreadable = !self.shared.unreadable.is_empty();
+            self.shared.had_unreadable.store(has_unreadable, Ordering::Relaxed);
         });
     }
 
@@ -126,7 +127,8 @@ impl Resource {
 
         let removed = changes.iter().filter_map(|change| change.before.as_ref());
         let added = changes.iter().filter_map(|change| change.after.as_ref());
-        // Only now, so that no reader finds a repaired object neither among the objects nor among the unreadable values.
+
+        // A repaired value is removed after the swap, so that readers always find either it or its object.
         self.shared
             .unreadable
             .remove_repaired(added.clone().map(|object| (object.key(), object.revision())));

@@ -173,7 +173,8 @@ impl EventCursor {
     }
 }
 
-/// The agents of all nodes may each watch a label of their own.
+/// Returns whether many other watchers are likely to have missed the same revisions. A label's bucket counts even with
+/// one watcher, because the agents of all nodes may each watch a label of their own.
 fn is_one_of_many(key: &BucketKey, bucket: &Bucket) -> bool {
     matches!(key, BucketKey::Label { .. }) || bucket.watchers() >= SHARED_PASS_WATCHERS_MIN
 }

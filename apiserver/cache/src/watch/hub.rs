@@ -150,7 +150,8 @@ impl Hub {
         let mut state = self.state.lock();
         let bucket = state.buckets.entry(&key).clone();
         let (slot, position) = bucket.join();
-        (Subscription { key, bucket, slot, position, joined: state.recent.newest() }, read_state())
+        let subscription = Subscription { key, bucket, slot, position, joined: state.recent.newest() };
+        (subscription, read_state())
     }
 
     /// Moves a watcher whose next events were evicted to the end of its bucket.
@@ -243,12 +244,8 @@ impl Buckets {
         }
 
         if event.has_unknown_past() {
-            return self
-                .by_field
-                .iter()
-                .flat_map(HashMap::values)
-                .chain(self.by_label.values())
-                .for_each(visit);
+            let by_field = self.by_field.iter().flat_map(HashMap::values);
+            return by_field.chain(self.by_label.values()).for_each(visit);
         }
 
         if !self.by_label.is_empty() {
@@ -258,14 +255,14 @@ impl Buckets {
         for (index, buckets) in self.by_field.iter().enumerate().filter(|(_, buckets)| !buckets.is_empty()) {
             let value = object.field(index);
             buckets.get(value).into_iter().for_each(&mut visit);
-            let earlier = event
-                .before()
-                .map(|before| before.field(index))
-                .filter(|earlier| *earlier != value);
-            earlier
-                .and_then(|earlier| buckets.get(earlier))
-                .into_iter()
-                .for_each(&mut visit);
+
+            // The watchers of the previous value see the object leave.
+            if let Some(before) = event.before()
+                && before.field(index) != value
+                && let Some(bucket) = buckets.get(before.field(index))
+            {
+                visit(bucket);
+            }
         }
     }
 

@@ -26,6 +26,14 @@ struct Entry {
     hashes: Option<[u32; 3]>,
 }
 
+/// A position in [`Entry::hashes`].
+#[derive(Clone, Copy)]
+pub(super) enum Column {
+    Key,
+    Namespace,
+    Node,
+}
+
 pub(super) struct EventIndex {
     node_field: Option<usize>,
     entries: VecDeque<Entry>,
@@ -86,10 +94,10 @@ impl EventIndex {
     /// Adds `older`, which ends at `up_to`, as far as there is room, unless this index no longer begins there.
     pub fn prepend(&mut self, older: EventIndex, up_to: u64) {
         if self.horizon == up_to {
-            std::mem::replace(self, older)
-                .entries
-                .into_iter()
-                .for_each(|entry| self.push_entry(entry));
+            let newer = std::mem::replace(self, older);
+            for entry in newer.entries {
+                self.push_entry(entry);
+            }
         }
     }
 
@@ -104,15 +112,10 @@ impl EventIndex {
             .map_or(range, |entry| range.until(entry.revision))
             .up_to;
 
-        let mut matching = (self
-            .entries
-            .range(first..)
-            .take_while(|entry| entry.revision <= end)
-            .enumerate())
-        .filter(|(_, entry)| {
-            wanted
-                .zip(entry.hashes)
-                .is_none_or(|((column, hash), hashes)| hashes[column] == hash)
+        let examined = self.entries.range(first..).take_while(|entry| entry.revision <= end);
+        let mut matching = examined.enumerate().filter(|(_, entry)| match (wanted, entry.hashes) {
+            (Some((column, hash)), Some(hashes)) => hashes[column as usize] == hash,
+            _ => true,
         });
         let Some((mut last, entry)) = matching.next() else {
             return Revisions { after: end, up_to: end };
@@ -131,12 +134,12 @@ impl EventIndex {
 }
 
 /// Returns which of an entry's hashes identifies the events of `bucket`, and the text to compare it with.
-pub(super) fn indexed_text(bucket: &BucketKey, node_field: Option<usize>) -> Option<(usize, &str)> {
+pub(super) fn indexed_text(bucket: &BucketKey, node_field: Option<usize>) -> Option<(Column, &str)> {
     match bucket {
-        BucketKey::Object(key) => Some((0, key)),
-        BucketKey::Namespace(namespace) => Some((1, namespace)),
-        BucketKey::Field(field, node) if Some(*field) == node_field => Some((2, node)),
-        BucketKey::Label { namespace, .. } if !namespace.is_empty() => Some((1, namespace)),
+        BucketKey::Object(key) => Some((Column::Key, key)),
+        BucketKey::Namespace(namespace) => Some((Column::Namespace, namespace)),
+        BucketKey::Field(field, node) if Some(*field) == node_field => Some((Column::Node, node)),
+        BucketKey::Label { namespace, .. } if !namespace.is_empty() => Some((Column::Namespace, namespace)),
         BucketKey::Field(..) | BucketKey::Label { .. } | BucketKey::All => None,
     }
 }

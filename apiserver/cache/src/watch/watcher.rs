@@ -201,7 +201,8 @@ impl Watcher {
         let events = self.take_backlog(limits);
         *examined += events.len();
         let revision = events.last().map_or(0, |event| event.revision());
-        Poll::Ready(Ok((encode_events(&events, &self.selection, self.after, format), revision)))
+        let bytes = encode_events(&events, &self.selection, self.after, format);
+        Poll::Ready(Ok((bytes, revision)))
     }
 
     fn set_backlog(&mut self, batch: Batch) {
@@ -213,7 +214,9 @@ impl Watcher {
         let events = whole_revisions(self.backlog.iter().take(limits.events), limits);
         self.backlog.drain(..events.len());
         if self.backlog.is_empty() {
-            (self.backlog, self.read_ahead) = Default::default();
+            // An idle watcher keeps neither the capacity nor the permit.
+            self.backlog = VecDeque::new();
+            self.read_ahead = None;
         }
         events
     }
@@ -233,12 +236,10 @@ impl Watcher {
 
         let mut initial = self.initial.clone();
         let mut objects: Vec<_> = std::iter::from_fn(|| initial.as_mut()?.next_object().cloned()).collect();
-        objects.extend(
-            self.backlog
-                .iter()
-                .flat_map(|event| event.objects(self.selection.filter.is_some()))
-                .cloned(),
-        );
+        let is_filtered = self.selection.filter.is_some();
+        for event in &self.backlog {
+            objects.extend(event.objects(is_filtered).cloned());
+        }
         Poll::Ready(Ok(objects))
     }
 

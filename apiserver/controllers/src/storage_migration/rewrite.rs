@@ -90,7 +90,7 @@ impl Progress {
                     }
             };
 
-            let batch = resource.find(("", &self.done_until), BATCH_SIZE, is_next).await?;
+            let batch = resource.find("", &self.done_until, BATCH_SIZE, is_next).await?;
             let Some(last) = batch.last() else {
                 // Snapshots omit the objects that cannot be decrypted.
                 resource.check_all_readable("")?;

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_cache::Object;
+use kuorum_cache::{Lookup, Object};
 
 use super::epoch::AdmissionEpoch;
 use super::transaction::{AttemptError, PreconditionReason, Transaction};
@@ -48,8 +48,8 @@ impl<'a> Observed<'a> {
         Observed {
             objects,
             namespaced_name: Some((namespace, name)),
-            is_unknown: cached.is_none(),
-            object: cached.flatten(),
+            is_unknown: matches!(cached, Lookup::Unknown),
+            object: cached.found(),
             confirmed: objects.request.fenced,
             epoch: AdmissionEpoch::default(),
             lock: None,

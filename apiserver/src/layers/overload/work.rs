@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::request::options::ListOptions;
-use kuorum_cache::Resource;
+use kuorum_cache::{DataSize, Resource};
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use kuorum_fairness::work::{ListStats, write_work};
@@ -44,8 +44,8 @@ fn list_work(request: &Request, level_seats_max: u32) -> Work {
 
     // A resource that is not cached is taken to be as large as the cache.
     let cache_bytes = || request.app.store.memory_shares().objects() as u64;
-    let (objects, bytes) = if resource.is_uncached() {
-        (cache_bytes() >> 10, cache_bytes())
+    let DataSize { objects, bytes } = if resource.is_uncached() {
+        DataSize { objects: cache_bytes() >> 10, bytes: cache_bytes() }
     } else {
         resource.stats()
     };

@@ -53,7 +53,10 @@ struct Load {
 enum Outcome {
     Installed,
     /// The objects of an evicted resource, and their revision. The session installs them, because it feeds their hub.
-    Listed(Vec<DecodedValue>, u64),
+    Listed {
+        values: Vec<DecodedValue>,
+        revision: u64,
+    },
     TooLarge,
     Failed,
 }
@@ -77,15 +80,13 @@ impl BackgroundLoads {
 
             let reader = Reader { idle_timeout: IDLE_TIMEOUT, ..reader.clone() };
             let task = tokio::spawn(load(reader, range, resource.clone(), store.context.progress.revision()));
-            let task = AbortOnDropHandle::new(task);
-            let backlog_bytes_max = BACKLOG_BYTES_MAX.min(store.context.memory.shares().transient());
             self.running.push(Load {
                 resource,
                 cause,
-                task,
+                task: AbortOnDropHandle::new(task),
                 backlog: Vec::new(),
                 backlog_bytes: 0,
-                backlog_bytes_max,
+                backlog_bytes_max: BACKLOG_BYTES_MAX.min(store.context.memory.shares().transient()),
             });
         }
     }
@@ -101,10 +102,8 @@ impl BackgroundLoads {
     /// Keeps the events of the resources that are being loaded.
     pub fn record(&mut self, events: &[v1::Event]) {
         for load in &mut self.running {
-            for event in events
-                .iter()
-                .filter(|event| event.key.starts_with(load.resource.spec().prefix.as_bytes()))
-            {
+            let prefix = load.resource.spec().prefix.as_bytes();
+            for event in events.iter().filter(|event| event.key.starts_with(prefix)) {
                 load.backlog_bytes += size_of_val(event) + event.key.len() + event.value.len();
                 load.backlog.push(event.clone());
             }
@@ -125,7 +124,7 @@ impl BackgroundLoads {
         let Load { resource, backlog, .. } = self.running.swap_remove(index);
         match outcome.unwrap_or(Outcome::Failed) {
             Outcome::Installed => {}
-            Outcome::Listed(values, revision) => {
+            Outcome::Listed { values, revision } => {
                 tracing::info!(prefix = resource.spec().prefix, "a resource fits into memory again");
                 resource.install(values, revision);
             }
@@ -157,7 +156,7 @@ async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since
         }
     };
     if resource.is_loaded() {
-        return Outcome::Listed(values, revision);
+        return Outcome::Listed { values, revision };
     }
 
     let objects = values.len();
@@ -207,5 +206,6 @@ async fn list(reader: &Reader, range: v1::RangeRequest, resource: &Resource, sin
 
 async fn fits_again(reader: &Reader, resource: &Resource) -> Result<bool, Status> {
     let room = reader.store.upgrade().map_or(0, |store| store.room_for_return());
-    Ok(reader.count(&resource.spec().prefix, room + 1).await?.cached_bytes() < room as u64)
+    let size = reader.count(&resource.spec().prefix, room + 1).await?;
+    Ok(size.cached_bytes() < room as u64)
 }

@@ -39,12 +39,10 @@ impl Session {
     pub(super) async fn reload(&mut self, client: &mut ReadClient) -> Result<(), SessionEnd> {
         let position = match self.position.with_fingerprints() {
             Some(position) => Some(position),
-            None => self
-                .lineage
-                .first(&self.members)
-                .await
-                .map_err(SessionEnd::OtherHistory)?
-                .map(start_of),
+            None => {
+                let agreed = self.lineage.first(&self.members).await.map_err(SessionEnd::OtherHistory)?;
+                agreed.map(start_of)
+            }
         };
         self.load(client, position).await
     }
@@ -68,7 +66,7 @@ impl Session {
             return Err(SessionEnd::OtherHistory(message));
         }
 
-        let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
+        let store = self.store()?;
         // Continue tokens from before a restore expire before the objects are replaced.
         store.context.progress.compact(history.first_revision.max(restored_at));
         let is_restored = self.position.history().is_some() && restored_at > self.revision();
@@ -77,11 +75,10 @@ impl Session {
             resource.replace(listing.take(&resource), revision);
         }
 
-        store
-            .resources()
-            .iter()
-            .filter(|resource| resource.is_uncached())
-            .for_each(|r| r.start_uncached(revision));
+        for resource in store.resources().into_iter().filter(Resource::is_uncached) {
+            resource.start_uncached(revision);
+        }
+
         store.context.progress.advance(revision);
         if self.position.conflicts_with(Some(history)) || is_restored {
             self.writer.fail_pending();
@@ -102,23 +99,24 @@ impl Session {
         reader: Reader,
         position: Option<v1::Position>,
     ) -> Result<(Vec<Resource>, Listing), SessionEnd> {
-        let reloading = self.store.upgrade().ok_or(SessionEnd::Dropped)?.reloading.clone();
+        let reloading = self.store()?.reloading.clone();
         let _reloading = reloading.lock().await;
 
         let mut shortages = 0;
         loop {
-            let mut resources = self.store.upgrade().ok_or(SessionEnd::Dropped)?.resources();
+            let mut resources = self.store()?.resources();
             let total = resources.len();
 
             // The others are loaded in the background, if at all.
             resources.retain(|resource| resource.is_cached() || self.is_needed_at_once(resource));
-            match self.list(&reader, &resources, resources.len() == total, position.clone()).await {
+            let is_everything = resources.len() == total;
+            match self.list(&reader, &resources, is_everything, position.clone()).await {
                 Ok(listing) => return Ok((resources, listing)),
                 Err(LoadError::Status(status)) => return Err(status.into()),
                 Err(LoadError::TooLarge) => {}
             }
 
-            // One that is empty now may have grown.
+            // `make_room` skips a resource whose cache is empty, although it may have grown in the store.
             for resource in resources {
                 resource.evict().await;
             }
@@ -130,6 +128,8 @@ impl Session {
         resource.policy() == CachePolicy::Always && self.store.upgrade().is_some_and(|s| !s.is_deferred(resource))
     }
 
+    /// The first range fixes the revision. It has either all keys, or only the cluster's state, and then a range for
+    /// each resource follows.
     async fn list(
         &self,
         reader: &Reader,
@@ -162,12 +162,10 @@ impl Session {
     }
 
     pub(super) fn reader(&self, client: &ReadClient) -> Reader {
-        let store = self.store.clone();
-        let keyspace = self.keyspace.clone();
         Reader {
             client: client.clone(),
-            store,
-            keyspace,
+            store: self.store.clone(),
+            keyspace: self.keyspace.clone(),
             contact: self.contact.clone(),
             idle_timeout: IDLE_TIMEOUT,
         }

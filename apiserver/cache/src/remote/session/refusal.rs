@@ -61,7 +61,7 @@ impl Session {
         own: HistoryIdentity,
         other: HistoryIdentity,
     ) -> Result<(), SessionEnd> {
-        if let Err(reason) = self.lineage.check(&self.members, (own, self.revision()), (url, other)).await {
+        if let Err(reason) = self.lineage.check(&self.members, own, self.revision(), url, other).await {
             return Err(SessionEnd::OtherHistory(format!(
                 "the member has {other}, but this front-end has {own} and does not follow it: {reason}; bring back the \
                  right members, or restart this front-end to accept that history"
@@ -86,7 +86,7 @@ impl Session {
     /// Stops serving from caches that hold changes which the store has lost. The next load resumes service.
     fn leave_service(&mut self) -> Result<(), SessionEnd> {
         self.loaded = false;
-        let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
+        let store = self.store()?;
         store.context.progress.set_ready(false);
         for resource in store.resources() {
             resource.shared.hub.reset(self.revision(), WatchError::HistoryLost, || {});

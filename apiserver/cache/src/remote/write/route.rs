@@ -35,9 +35,8 @@ struct Failure {
 
 impl Route {
     pub fn new() -> Self {
-        let rotation = Rotation::new(BACKOFF_MIN, BACKOFF_MAX);
         Self {
-            rotation,
+            rotation: Rotation::new(BACKOFF_MIN, BACKOFF_MAX),
             failure: None,
             detour: DETOUR_MIN,
             is_returning: false,
@@ -45,10 +44,8 @@ impl Route {
     }
 
     pub async fn next(&mut self, members: &Members) -> String {
-        if self
-            .failure
-            .as_ref()
-            .is_some_and(|failure| Some(&failure.url) == self.entrance(members).as_ref())
+        if let Some(failure) = &self.failure
+            && self.entrance(members).as_ref() == Some(&failure.url)
         {
             self.rotation.pause(members).await;
         }
@@ -62,14 +59,13 @@ impl Route {
     /// Returns the session's member, unless the others are to be tried.
     fn entrance(&self, members: &Members) -> Option<String> {
         let url = members.entrance()?;
+        let Some(failure) = self.failure.as_ref().filter(|failure| failure.url == url) else {
+            return Some(url);
+        };
+
         let hint = members.leader().borrow().clone();
-        let is_given_up = self
-            .failure
-            .as_ref()
-            .filter(|failure| failure.url == url)
-            .is_some_and(|failure| {
-                failure.give_up_at <= Instant::now() || (hint.confirmed && hint.url != url && hint != failure.leader)
-            });
+        let has_new_leader = hint.confirmed && hint.url != url && hint != failure.leader;
+        let is_given_up = has_new_leader || failure.give_up_at <= Instant::now();
         (!is_given_up).then_some(url)
     }
 

@@ -10,8 +10,8 @@ use kuorum_proto::v1::store_client::StoreClient;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Streaming};
 
-use super::TxnWriter;
 use super::route::Route;
+use super::{TxnWriter, Unanswered};
 use crate::remote::MESSAGE_BYTES_MAX;
 use crate::remote::contact::PROBE_INTERVAL;
 use crate::remote::members::Members;
@@ -34,11 +34,16 @@ enum StreamEnd {
     Returned,
 }
 
+/// The last member that has failed during an outage.
+struct BrokenMember {
+    url: String,
+    reason: String,
+}
+
 /// Runs until the store is dropped.
 pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
     let mut route = Route::new();
-    // The last member that failed during this outage, and why.
-    let mut broken: Option<(String, String)> = None;
+    let mut broken: Option<BrokenMember> = None;
 
     loop {
         wait_for_work(&writer, &members).await;
@@ -56,7 +61,9 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
             () = session_leaves(&writer, &members, &url) => StreamEnd::Moved,
             () = detour_ends(&writer, &members, &url, route.detour) => StreamEnd::Returned,
         };
-        broken.take_if(|_| attempt.has_worked);
+        if attempt.has_worked {
+            broken = None;
+        }
 
         let is_referred = match &end {
             StreamEnd::NotLeader { leader, .. } => !leader.client_urls.is_empty(),
@@ -65,27 +72,31 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
         route.record_end(&members, &url, attempt.has_worked, is_referred);
 
         match end {
-            StreamEnd::Moved => writer.close("the session has moved to another member", true),
+            StreamEnd::Moved => writer.close("the session has moved to another member", Unanswered::MaybeProposed),
             StreamEnd::Returned => {
-                writer.close("the writes are returning to the session's member", true);
+                writer.close("the writes are returning to the session's member", Unanswered::MaybeProposed);
                 route.record_return();
             }
-            StreamEnd::Superseded => writer.close("the store has a new leader", true),
+            StreamEnd::Superseded => writer.close("the store has a new leader", Unanswered::MaybeProposed),
             StreamEnd::NotLeader { leader, reason } => {
-                writer.close(&explain(&leader, reason, broken.as_ref()), false);
+                writer.close(&explain(&leader, reason, broken.as_ref()), Unanswered::NotProposed);
                 members.clear_leader_hint(&url);
                 members.set_leader_hint(&leader);
             }
             StreamEnd::Broken(reason) => {
                 // An outage is logged once, not on every attempt.
                 if broken.is_none() {
-                    tracing::warn!(%url, reason = %reason, "store write stream lost; reconnecting and resending pending transactions");
+                    tracing::warn!(
+                        %url,
+                        %reason,
+                        "store write stream lost; reconnecting and resending pending transactions"
+                    );
                 }
 
-                writer.close(&reason, true);
+                writer.close(&reason, Unanswered::MaybeProposed);
                 members.clear_leader_hint(&url);
                 members.discard(&url);
-                broken = Some((url, reason));
+                broken = Some(BrokenMember { url, reason });
             }
         }
     }
@@ -128,9 +139,10 @@ async fn detour_ends(writer: &TxnWriter, members: &Members, url: &str, duration:
 }
 
 /// Returns why the writes wait, after a member has refused them.
-fn explain(leader: &v1::Leader, reason: String, broken: Option<&(String, String)>) -> String {
-    match (leader.client_urls.first(), broken.filter(|(url, _)| leader.client_urls.contains(url))) {
-        (_, Some((url, failure))) => format!("the leader at {url} is unreachable: {failure}"),
+fn explain(leader: &v1::Leader, reason: String, broken: Option<&BrokenMember>) -> String {
+    let broken_leader = broken.filter(|member| leader.client_urls.contains(&member.url));
+    match (leader.client_urls.first(), broken_leader) {
+        (_, Some(member)) => format!("the leader at {} is unreachable: {}", member.url, member.reason),
         (Some(url), None) => format!("the leader at {url} is not responding"),
         (None, None) if reason.is_empty() => "the store has no leader".to_owned(),
         (None, None) => reason,
@@ -156,11 +168,11 @@ impl Attempt<'_> {
         };
         // A follower notices a new leader by itself.
         if response.metadata().contains_key(FORWARD_KEY) {
-            return self.receive(response.into_inner(), false).await;
+            return self.receive(response).await;
         }
 
         members
-            .unless_superseded(url, self.receive(response.into_inner(), true))
+            .unless_superseded(url, self.receive(response))
             .await
             .unwrap_or(StreamEnd::Superseded)
     }
@@ -184,7 +196,11 @@ impl Attempt<'_> {
             .map_err(|status| StreamEnd::Broken(failure_reason(&status)))
     }
 
-    async fn receive(&mut self, mut responses: Streaming<v1::WriteResponse>, mut confirms_leader: bool) -> StreamEnd {
+    async fn receive(&mut self, response: Response<Streaming<v1::WriteResponse>>) -> StreamEnd {
+        // A member that decides a transaction without forwarding it is the leader.
+        let mut confirms_leader = !response.metadata().contains_key(FORWARD_KEY);
+        let mut responses = response.into_inner();
+
         let mut proven = std::pin::pin!(tokio::time::sleep(PROVEN_AFTER));
         loop {
             let message = tokio::select! {
