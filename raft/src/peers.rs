@@ -56,8 +56,10 @@ pub(crate) struct Peers {
 struct PeerState {
     /// Why the last append failed.
     error: Option<String>,
-    /// The conflict with which the last append was rejected, and how often it was repeated.
-    conflict: Option<(LogId, u32)>,
+    /// The conflict with which the last append was rejected.
+    conflict: Option<LogId>,
+    /// How often that conflict was repeated.
+    conflict_repeats: u32,
     short_of_disk: bool,
     responded_at: Option<Instant>,
     /// When the peer last reported that an append is still arriving.
@@ -120,15 +122,18 @@ impl Peers {
     pub(crate) fn record_append(&self, id: NodeId, conflict: Option<LogId>) {
         let mut states = self.states.lock();
         let peer = states.entry(id).or_default();
-        let repeated = peer.conflict.filter(|(last, _)| Some(*last) == conflict);
-        peer.conflict = conflict.map(|at| (at, repeated.map_or(0, |(_, repeats)| repeats.saturating_add(1))));
+        let is_repeated = conflict.is_some() && conflict == peer.conflict;
+        peer.conflict_repeats = if is_repeated { peer.conflict_repeats.saturating_add(1) } else { 0 };
+        peer.conflict = conflict;
         peer.error = None;
     }
 
     /// Returns whether the peer's log lacks entries that it has acknowledged.
     pub(crate) fn has_reverted(&self, id: NodeId) -> bool {
-        let conflict = self.states.lock().get(&id).and_then(|peer| peer.conflict);
-        conflict.is_some_and(|(_, repeats)| repeats >= REVERTED_AFTER_REPEATS)
+        let states = self.states.lock();
+        states
+            .get(&id)
+            .is_some_and(|peer| peer.conflict_repeats >= REVERTED_AFTER_REPEATS)
     }
 
     /// Records an append received from the peer as leader.

@@ -218,11 +218,8 @@ fn confirm_reads(
     peers: Arc<Peers>,
 ) -> impl Stream<Item = Result<v1::AppendResponse, Status>> {
     requests.take_until(peers.saved_vote.closed()).map(move |request| {
-        let result = match peers
-            .saved_vote
-            .newer_than(sender_vote(request?.vote, from)?)
-            .map_err(stopped)?
-        {
+        let vote = sender_vote(request?.vote, from)?;
+        let result = match peers.saved_vote.newer_than(vote).map_err(stopped)? {
             Some(newer) => AppendResult::HigherVote(vote_to_wire(newer)),
             None => AppendResult::Matched(v1::append_response::Matched::default()),
         };
@@ -360,7 +357,7 @@ impl v1::raft_server::Raft for RaftService {
 
         // Spawned so that it outlives a disconnected sender: the outcome is still recorded, and a fully received
         // snapshot is still installed.
-        let installing = tokio::spawn(self.receiver.clone().install((from, name), vote, snapshot_header, stream));
+        let installing = tokio::spawn(self.receiver.clone().install(from, name, vote, snapshot_header, stream));
         let response = installing.await.map_err(|e| Status::internal(e.to_string()))??;
         Ok(Response::new(vote_to_wire(response)))
     }

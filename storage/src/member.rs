@@ -221,8 +221,9 @@ impl Member {
 
     /// Starts the disk monitor, which rejects puts while the disk is almost full. See [`crate::tasks::disk`].
     pub fn start_disk_monitor(&self, config: &Config, preallocate: bool) {
-        let parts = (self.node.disk().clone(), self.store.clone());
-        let monitor = DiskMonitor::new(&self.directory, config.disk_reserve_bytes, parts, preallocate);
+        let status = self.node.disk().clone();
+        let store = self.store.clone();
+        let monitor = DiskMonitor::new(&self.directory, config.disk_reserve_bytes, status, store, preallocate);
         kuorum_raft::threads::spawn(monitor.run(self.stop.clone()));
     }
 

@@ -30,10 +30,10 @@ mod time_search;
 #[cfg(test)]
 mod tests;
 
-pub use apply::{Applier, TxnEvents, validate_txn};
+pub use apply::{Applier, Space, TxnEvents, validate_txn};
 pub use audit::audit;
 pub use blob::{BLOB_BYTES_MIN, delete_keys_without_blob};
-pub use change_log::{ChangeLogReader, prefix_end, revision_at};
+pub use change_log::{ChangeLogReader, EventQuery, prefix_end, revision_at};
 pub use charge::{Charge, charges};
 pub use clients::{CLIENT_ID_BYTES, CLIENT_IDLE_MS, ClientTable, RecordedOutcome, idle_clients};
 pub use compact::{CLEAN_EVENTS_MAX, clean, compaction_target, delete_change_log};

@@ -98,13 +98,11 @@ fn txn_bytes(txn: &TxnEvents) -> usize {
 
 impl Hub {
     pub fn new(progress: Progress) -> Self {
-        let floor = progress.revision;
-        let newest = progress.revision;
         let ring = Ring {
             txns: VecDeque::new(),
             bytes: 0,
-            floor,
-            newest,
+            floor: progress.revision,
+            newest: progress.revision,
             subscriptions: Vec::new(),
         };
         Self {
@@ -169,13 +167,9 @@ impl Hub {
     /// ones that have nothing for the subscription may be left out. `after` must not decrease between calls.
     pub fn read_after(&self, subscription: &Subscription, after: u64, bytes_max: usize) -> RingRead {
         let ring = self.ring.read();
-        let after = after.max(
-            subscription
-                .first_unread
-                .load(Ordering::Relaxed)
-                .saturating_sub(1)
-                .min(ring.newest),
-        );
+        let first_unread = subscription.first_unread.load(Ordering::Relaxed);
+        let skippable_up_to = first_unread.saturating_sub(1).min(ring.newest);
+        let after = after.max(skippable_up_to);
         if after < ring.floor {
             return RingRead::Behind;
         }
@@ -183,7 +177,6 @@ impl Hub {
         let first = ring.txns.partition_point(|r| r.revision <= after);
         let mut txns = Vec::new();
         let mut bytes = 0;
-        let mut up_to = ring.newest.max(after);
         for txn in ring.txns.range(first..) {
             if bytes >= bytes_max {
                 break;
@@ -192,12 +185,9 @@ impl Hub {
             txns.push(txn.clone());
         }
 
-        if let Some(last) = txns.last() {
-            up_to = last.revision;
-        }
-        subscription
-            .first_unread
-            .store(if up_to < ring.newest { up_to + 1 } else { u64::MAX }, Ordering::Relaxed);
+        let up_to = txns.last().map_or(ring.newest.max(after), |last| last.revision);
+        let first_unread = if up_to < ring.newest { up_to + 1 } else { u64::MAX };
+        subscription.first_unread.store(first_unread, Ordering::Relaxed);
         RingRead::Events { txns, up_to }
     }
 

@@ -72,6 +72,7 @@ impl Failover {
                 tracing::info!("leader {} is gone, as a quorum confirms: starting an election", member.name);
                 // This is openraft's only way to an election that voters join despite the leader's lease.
                 let election = TransferLeaderRequest::new(leader.into(), self.transport.id, None);
+                // If the core declines, the election timeout still applies.
                 let _ = self.raft.handle_transfer_leader(election).await;
                 return;
             }
@@ -97,7 +98,7 @@ impl Failover {
         let Ok(client) = self.transport.dedicated(leader.node_id, member) else {
             return false;
         };
-        self.ask(client, (leader.node_id, member), leader)
+        self.ask(client, leader.node_id, member, leader)
             .await
             .is_err_and(|status| is_refusal(&status))
     }
@@ -110,10 +111,8 @@ impl Failover {
             .iter()
             .filter(|(id, _)| is_asked(**id))
             .map(|(id, member)| async move {
-                let response = self
-                    .ask(self.transport.control(*id, member).ok()?, (*id, member), leader)
-                    .await
-                    .ok()?;
+                let client = self.transport.control(*id, member).ok()?;
+                let response = self.ask(client, *id, member, leader).await.ok()?;
                 response.lost.then(|| (*id, response.last.map(LogId::from)))
             });
 
@@ -128,7 +127,8 @@ impl Failover {
     async fn ask(
         &self,
         mut client: RaftClient<Channel>,
-        (id, member): (NodeId, &Member),
+        id: NodeId,
+        member: &Member,
         leader: Vote,
     ) -> Result<v1::LeaderLostResponse, Status> {
         let request = self

@@ -39,11 +39,8 @@ impl Tail {
     /// Appends an entry. If it is not contiguous, the cached entries are dropped first; they are on disk or were purged
     /// by a snapshot install.
     pub(crate) fn push(&mut self, entry: Entry) {
-        if self
-            .entries
-            .back()
-            .is_some_and(|last| last.log_id.index + 1 != entry.log_id.index)
-        {
+        let next_index = self.entries.back().map(|last| last.log_id.index + 1);
+        if next_index.is_some_and(|next| next != entry.log_id.index) {
             self.clear();
         }
 
@@ -81,19 +78,13 @@ impl Tail {
         let offset = usize::try_from(start.checked_sub(self.first_index()?)?).ok()?;
         let count = usize::try_from(end.saturating_sub(start)).unwrap_or(usize::MAX);
         let mut bytes = 0;
-        Some(
-            self.entries
-                .iter()
-                .skip(offset)
-                .take(count)
-                .take_while(|entry| {
-                    let fits = bytes == 0 || bytes < bytes_max;
-                    bytes += entry_size(entry);
-                    fits
-                })
-                .cloned()
-                .collect(),
-        )
+        let in_range = self.entries.iter().skip(offset).take(count);
+        let within_limit = in_range.take_while(|entry| {
+            let fits = bytes == 0 || bytes < bytes_max;
+            bytes += entry_size(entry);
+            fits
+        });
+        Some(within_limit.cloned().collect())
     }
 
     fn clear(&mut self) {

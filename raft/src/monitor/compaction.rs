@@ -102,21 +102,29 @@ impl SnapshotTrigger {
 pub(super) struct PurgeTrigger {
     /// The last purge index passed to openraft.
     requested: Option<u64>,
-    /// The first entry retained for a follower, and the appended byte count when retention began.
-    retained: Option<(u64, u64)>,
-    /// The end of each snapshot since the last that is [`KEPT_BYTES_MAX`] old, and the appended byte count at its time.
-    snapshots: VecDeque<(u64, u64)>,
+    /// The first entry retained for a follower, as of when retention began.
+    retained: Option<LogMark>,
+    /// The end of each snapshot since the last that is [`KEPT_BYTES_MAX`] old.
+    snapshots: VecDeque<LogMark>,
+}
+
+/// A log index whose age is measured in appended bytes.
+#[derive(Clone, Copy)]
+struct LogMark {
+    index: u64,
+    /// The bytes that had been appended when the mark was set.
+    appended_bytes: u64,
 }
 
 impl PurgeTrigger {
     /// Returns the first entry to keep for followers that are briefly disconnected.
     fn first_kept(&mut self, policy: &SnapshotPolicy, snapshot_end: u64, appended_bytes: u64) -> u64 {
-        if self.snapshots.back().is_none_or(|(end, _)| *end < snapshot_end) {
-            self.snapshots.push_back((snapshot_end, appended_bytes));
+        if self.snapshots.back().is_none_or(|end| end.index < snapshot_end) {
+            self.snapshots.push_back(LogMark { index: snapshot_end, appended_bytes });
         }
 
         let by_count = snapshot_end.saturating_sub(policy.keep);
-        let is_past = |(end, at): &(u64, u64)| *end <= by_count || appended_bytes - at >= KEPT_BYTES_MAX;
+        let is_past = |end: &LogMark| end.index <= by_count || appended_bytes - end.appended_bytes >= KEPT_BYTES_MAX;
         while self.snapshots.get(1).is_some_and(is_past) {
             self.snapshots.pop_front();
         }
@@ -124,7 +132,7 @@ impl PurgeTrigger {
         self.snapshots
             .front()
             .filter(|first| is_past(first))
-            .map_or(by_count, |(end, _)| by_count.max(*end))
+            .map_or(by_count, |end| by_count.max(end.index))
     }
 
     /// Returns the index to purge up to, if it has advanced.
@@ -136,11 +144,13 @@ impl PurgeTrigger {
         appended_bytes: u64,
     ) -> Option<u64> {
         let end = self.first_kept(policy, next_index(status.snapshot), appended_bytes);
-        let since = self.retained.map_or(appended_bytes, |(_, since)| since);
-        self.retained = needed_from.map(|index| (index + 1, since)).filter(|(first, _)| *first < end);
+        let since = self.retained.map_or(appended_bytes, |first| first.appended_bytes);
+        self.retained = needed_from
+            .map(|index| LogMark { index: index + 1, appended_bytes: since })
+            .filter(|first| first.index < end);
 
         let end = match self.retained {
-            Some((first, since)) if appended_bytes - since < RETAINED_BYTES_MAX => first,
+            Some(first) if appended_bytes - since < RETAINED_BYTES_MAX => first.index,
             _ => end,
         };
         let upto = end.checked_sub(1)?;

@@ -57,10 +57,25 @@ pub(crate) struct LagTracker {
     followers: BTreeMap<NodeId, MemberProgress>,
 }
 
+/// What a member has received so far. A change of either number is progress.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Position {
+    entries: u64,
+    snapshot_bytes: u64,
+}
+
+impl Position {
+    fn new(entries: u64, transfer: Option<&Transfer>) -> Self {
+        Self {
+            entries,
+            snapshot_bytes: transfer.map_or(0, |transfer| transfer.bytes_done),
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct MemberProgress {
-    /// Entries and snapshot bytes received so far.
-    position: (u64, u64),
+    position: Position,
     /// When `position` last changed or no entries were missing.
     progressed_at: Option<Instant>,
     /// When this member was first observed.
@@ -71,7 +86,7 @@ struct MemberProgress {
 
 impl MemberProgress {
     /// Returns how long the member has been missing entries without progress.
-    fn idle_time(&mut self, position: (u64, u64), missing: u64, now: Instant) -> Duration {
+    fn idle_time(&mut self, position: Position, missing: u64, now: Instant) -> Duration {
         if self.position != position || missing == 0 {
             self.position = position;
             self.progressed_at = Some(now);
@@ -95,9 +110,7 @@ impl LagTracker {
         let entries = committed.saturating_sub(applied);
 
         let receiving = transfers.iter().find(|transfer| transfer.direction == Direction::Receiving);
-        let idle = self
-            .local
-            .idle_time((applied, receiving.map_or(0, |transfer| transfer.bytes_done)), entries, now);
+        let idle = self.local.idle_time(Position::new(applied, receiving), entries, now);
 
         // No member can catch up without a leader, which is reported separately.
         let stalled = entries > 0 && status.leader.is_some() && is_stalled(idle, receiving);
@@ -122,7 +135,7 @@ impl LagTracker {
                 let sending = transfers.iter().find(|t| t.direction == Direction::Sending && t.peer == *id);
                 let entries = next_index(status.last_log_index).saturating_sub(matched);
                 let progress = self.followers.entry(*id).or_default();
-                let error = progress.stall_reason((matched, entries), sending, peers, *id, now);
+                let error = progress.stall_reason(matched, entries, sending, peers, *id, now);
                 progress.log_transition(&member.name, error.as_deref());
                 Follower { id: *id, name: member.name.clone(), entries, error }
             })
@@ -138,13 +151,14 @@ impl MemberProgress {
     /// Returns why replication is stalled to a follower that has the log below `matched` and lacks `entries`.
     fn stall_reason(
         &mut self,
-        (matched, entries): (u64, u64),
+        matched: u64,
+        entries: u64,
         sending: Option<&Transfer>,
         peers: &Peers,
         id: NodeId,
         now: Instant,
     ) -> Option<String> {
-        let idle = self.idle_time((matched, sending.map_or(0, |transfer| transfer.bytes_done)), entries, now);
+        let idle = self.idle_time(Position::new(matched, sending), entries, now);
         // Ignore responses from an earlier term of leadership.
         let first_seen = *self.first_seen.get_or_insert(now);
         let last_contact = peers

@@ -150,6 +150,13 @@ enum Traffic {
     Reads,
 }
 
+/// A pre-vote asks whether a vote would be granted, and changes no state.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ElectionPhase {
+    PreVote,
+    Vote,
+}
+
 /// A client for one peer, owned by one task.
 pub(crate) struct Peer {
     transport: Arc<Transport>,
@@ -265,12 +272,12 @@ impl Peer {
     async fn request_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        pre: bool,
+        phase: ElectionPhase,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let message = v1::VoteRequest {
             vote: Some(vote_to_wire(rpc.vote)),
             last: rpc.last_log_id.map(id_to_wire),
-            pre,
+            pre: phase == ElectionPhase::PreVote,
             leader_transfer: rpc.leadership_transfer_from.is_some(),
         };
 
@@ -347,7 +354,7 @@ impl NetVote<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(rpc, false).await
+        self.request_vote(rpc, ElectionPhase::Vote).await
     }
 
     async fn pre_vote(
@@ -355,7 +362,7 @@ impl NetVote<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(rpc, true).await
+        self.request_vote(rpc, ElectionPhase::PreVote).await
     }
 }
 

@@ -29,8 +29,10 @@ pub(super) struct Pacer {
     has_sent_entries: bool,
     /// When the last batch of entries was sent completely.
     caught_up_at: Option<Instant>,
-    /// When the commit index was last sent, and the bytes sent since.
-    announced: Option<(Instant, usize)>,
+    /// When the commit index was last sent.
+    announced_at: Option<Instant>,
+    /// The bytes that were sent since then.
+    unannounced_bytes: usize,
     /// The deferred commit update, and when it is due.
     commit_update: Option<(AppendRequest, Instant)>,
 }
@@ -77,14 +79,21 @@ impl Pacer {
             .is_some_and(|(commit, last)| commit.index >= last.index);
         let may_defer = !self.is_urgent && !is_committed;
 
-        match &mut self.announced {
-            Some((at, bytes)) if may_defer && now < *at + BATCH_INTERVAL && *bytes < APPLY_BATCH_BYTES => {
-                *bytes += request.encoded_len();
-                request.commit = None;
-            }
-            _ => (self.announced, self.is_urgent) = (Some((now, request.encoded_len())), false),
+        let is_recent = self.announced_at.is_some_and(|at| now < at + BATCH_INTERVAL);
+        if may_defer && is_recent && self.unannounced_bytes < APPLY_BATCH_BYTES {
+            self.unannounced_bytes += request.encoded_len();
+            request.commit = None;
+        } else {
+            self.record_announcement(now, request.encoded_len());
         }
         Some(request)
+    }
+
+    /// Records that the commit index is sent, along with `bytes` of entries.
+    fn record_announcement(&mut self, now: Instant, bytes: usize) {
+        self.announced_at = Some(now);
+        self.unannounced_bytes = bytes;
+        self.is_urgent = false;
     }
 
     pub(super) fn commit_update_due(&self) -> Option<Instant> {
@@ -96,8 +105,7 @@ impl Pacer {
         let (request, _) = self
             .commit_update
             .take_if(|(_, due)| is_last || self.is_urgent || *due <= now)?;
-        self.announced = Some((now, 0));
-        self.is_urgent = false;
+        self.record_announcement(now, 0);
         Some(request)
     }
 }

@@ -115,12 +115,14 @@ async fn transmit(
 
 /// Resolves when the transfer has made no progress for [`SEND_TIMEOUT`].
 async fn stalled(attempt: &Attempt) {
-    let mut last = (attempt.bytes_done(), Instant::now());
-    while last.1.elapsed() < SEND_TIMEOUT {
+    let mut last_done = attempt.bytes_done();
+    let mut progressed_at = Instant::now();
+    while progressed_at.elapsed() < SEND_TIMEOUT {
         tokio::time::sleep(SEND_POLL).await;
         let done = attempt.bytes_done();
-        if done != last.0 {
-            last = (done, Instant::now());
+        if done != last_done {
+            last_done = done;
+            progressed_at = Instant::now();
         }
     }
 }

@@ -103,7 +103,8 @@ impl Transfers {
     ) -> Arc<Attempt> {
         Arc::new(Attempt {
             transfers: self.clone(),
-            key: (direction, peer),
+            direction,
+            peer,
             name: name.to_owned(),
             last_index,
             bytes_total,
@@ -157,7 +158,8 @@ impl Transfers {
 #[derive(Debug)]
 pub(crate) struct Attempt {
     transfers: Arc<Transfers>,
-    key: (Direction, NodeId),
+    direction: Direction,
+    peer: NodeId,
     name: String,
     last_index: u64,
     bytes_total: u64,
@@ -174,8 +176,8 @@ impl Attempt {
         }
 
         let mut state = self.transfers.0.lock();
-        let previous = state.current.remove(&self.key).filter(|entry| !entry.is_expired());
-        if self.key.0 == Direction::Receiving {
+        let previous = state.current.remove(&self.key()).filter(|entry| !entry.is_expired());
+        if self.direction == Direction::Receiving {
             // Only one snapshot is received at a time, and the previous sender is no longer the leader.
             state.current.retain(|(direction, _), _| *direction == Direction::Sending);
         }
@@ -185,7 +187,7 @@ impl Attempt {
             let bytes = self.bytes_total;
             let last_index = self.last_index;
 
-            match self.key.0 {
+            match self.direction {
                 Direction::Sending => {
                     tracing::info!(
                         bytes,
@@ -214,15 +216,16 @@ impl Attempt {
             logged_at: previous.as_ref().and_then(|entry| entry.logged_at),
             error: previous.and_then(|entry| entry.error),
         };
-        state.current.insert(self.key, entry);
+        state.current.insert(self.key(), entry);
     }
 
     /// Adds to the count of transferred bytes.
     pub(crate) fn add(&self, bytes: usize) {
         self.bytes_done.fetch_add(bytes as u64, Ordering::Relaxed);
-        match self.key {
-            (Direction::Sending, peer) => ByteCounters::new(peer).record_sent(bytes),
-            (Direction::Receiving, peer) => ByteCounters::new(peer).record_received(bytes),
+        let counters = ByteCounters::new(self.peer);
+        match self.direction {
+            Direction::Sending => counters.record_sent(bytes),
+            Direction::Receiving => counters.record_received(bytes),
         }
     }
 
@@ -234,21 +237,26 @@ impl Attempt {
     pub(crate) fn succeed(&self) {
         self.finished.store(true, Ordering::Relaxed);
         let mut state = self.transfers.0.lock();
-        let Some(entry) = state.current.remove(&self.key) else { return };
-        state.counts.entry(self.key).or_default().succeeded += 1;
+        let Some(entry) = state.current.remove(&self.key()) else { return };
+        state.counts.entry(self.key()).or_default().succeeded += 1;
 
         let name = &self.name;
         let seconds = entry.started_at.elapsed().as_secs_f64();
         let seconds = (seconds * 10.0).round() / 10.0;
-        match self.key.0 {
+        match self.direction {
             Direction::Sending => {
-                state.installed.insert(self.key.1, self.last_index);
+                state.installed.insert(self.peer, self.last_index);
                 tracing::info!(seconds, last_index = self.last_index, "{name} has installed the snapshot");
             }
             Direction::Receiving => {
                 tracing::info!(seconds, last_index = self.last_index, "the snapshot from {name} is installed");
             }
         }
+    }
+
+    /// Returns its key in the [`TransferTable`].
+    fn key(&self) -> (Direction, NodeId) {
+        (self.direction, self.peer)
     }
 
     /// Returns whether `entry` belongs to this attempt and not to a newer one.
@@ -264,15 +272,15 @@ impl Attempt {
         }
 
         let mut state = self.transfers.0.lock();
-        state.counts.entry(self.key).or_default().failed += 1;
-        let Some(entry) = state.current.get_mut(&self.key).filter(|entry| self.owns(entry)) else {
+        state.counts.entry(self.key()).or_default().failed += 1;
+        let Some(entry) = state.current.get_mut(&self.key()).filter(|entry| self.owns(entry)) else {
             return;
         };
 
         if entry.logged_at.is_none_or(|logged_at| logged_at.elapsed() > LOG_INTERVAL) {
             entry.logged_at = Some(Instant::now());
             let name = &self.name;
-            match self.key.0 {
+            match self.direction {
                 Direction::Sending => tracing::warn!("failed to send snapshot to {name}, will retry: {reason}"),
                 Direction::Receiving => {
                     tracing::warn!("failed to receive snapshot from {name}, waiting for a retry: {reason}");
@@ -292,8 +300,8 @@ impl Drop for Attempt {
             return;
         }
         let mut state = self.transfers.0.lock();
-        if state.current.get(&self.key).is_some_and(|entry| self.owns(entry)) {
-            state.current.remove(&self.key);
+        if state.current.get(&self.key()).is_some_and(|entry| self.owns(entry)) {
+            state.current.remove(&self.key());
         }
     }
 }

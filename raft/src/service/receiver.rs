@@ -63,7 +63,8 @@ impl SnapshotReceiver {
     /// If the snapshot is incomplete, does not fit on disk or is superseded, or if the member has stopped.
     pub(super) async fn install(
         self,
-        sender: (NodeId, String),
+        from: NodeId,
+        name: String,
         vote: Vote,
         header: snapshot::SnapshotHeader,
         stream: Streaming<RaftSnapshotChunk>,
@@ -76,7 +77,7 @@ impl SnapshotReceiver {
         let checked = peers.commit_guard.check(&heartbeat, 0, &peers.saved_vote);
         checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
 
-        let local_vote = self.install_if_needed(sender, vote, header, stream).await?;
+        let local_vote = self.install_if_needed(from, name, vote, header, stream).await?;
         if local_vote > vote {
             return Ok(local_vote);
         }
@@ -95,7 +96,8 @@ impl SnapshotReceiver {
     /// Returns this member's vote.
     async fn install_if_needed(
         &self,
-        (from, name): (NodeId, String),
+        from: NodeId,
+        name: String,
         vote: Vote,
         header: snapshot::SnapshotHeader,
         stream: Streaming<RaftSnapshotChunk>,

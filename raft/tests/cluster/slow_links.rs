@@ -42,7 +42,8 @@ async fn a_snapshot_crosses_a_slow_link_once() {
     leader.node().snapshot().await.unwrap();
     until_true("the log to be purged", async || leader.log.purged_index() > Some(20)).await;
 
-    let (leader, before) = (leader.index, cluster.links.bytes_between(leader.index, lagging));
+    let leader = leader.index;
+    let before = cluster.links.bytes_between(leader, lagging);
     cluster.links.set_bandwidth(BYTES_PER_SECOND);
     cluster.restart(lagging).await;
     cluster.converge().await;

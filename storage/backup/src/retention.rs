@@ -15,20 +15,21 @@ const LEAP_MIN: Duration = Duration::from_secs(60);
 /// The wall clock, without the leaps ahead that it has made since the writer started.
 #[derive(Debug)]
 pub struct RetentionClock {
-    /// The wall clock showed this time at that instant.
-    anchor: (u64, Instant),
+    /// What the wall clock showed at `anchored_at`.
+    anchor_ms: u64,
+    anchored_at: Instant,
     ahead_since: Option<Instant>,
 }
 
 impl RetentionClock {
     pub fn new(time_ms: u64, now: Instant) -> Self {
-        Self { anchor: (time_ms, now), ahead_since: None }
+        Self { anchor_ms: time_ms, anchored_at: now, ahead_since: None }
     }
 
     /// Returns the time up to which moments have expired, and the size of a leap that has just been noticed. A leap is
     /// believed after it has lasted for the `retention`, because all moments before it have then expired anyway.
     pub fn cutoff_ms(&mut self, wall_ms: u64, now: Instant, retention: Duration) -> (u64, Option<Duration>) {
-        let steady_ms = self.anchor.0 + (now - self.anchor.1).as_millis() as u64;
+        let steady_ms = self.anchor_ms + (now - self.anchored_at).as_millis() as u64;
         let lead = Some(Duration::from_millis(wall_ms.saturating_sub(steady_ms))).filter(|lead| *lead >= LEAP_MIN);
         let noticed = lead.filter(|_| self.ahead_since.is_none());
         self.ahead_since = lead.map(|_| self.ahead_since.unwrap_or(now));

@@ -55,7 +55,7 @@ impl DamagedDatabase {
             _ => None,
         };
         let files: Vec<String> = match &original {
-            Some(original) => live_files(original)?.into_iter().map(|(name, _)| name).collect(),
+            Some(original) => live_files(original)?.into_iter().map(|file| file.name).collect(),
             None => table_files(&directory)?,
         };
 
@@ -90,13 +90,13 @@ impl DamagedDatabase {
         let Some(original) = &self.original else { return Ok(false) };
         let files = live_files(original)?;
         // Each file of level 0 holds the writes of one period. The deeper levels hold one state together.
-        let first = match files.iter().rposition(|(name, _)| !self.sound_files.contains(name)) {
+        let first = match files.iter().rposition(|file| !self.sound_files.contains(&file.name)) {
             None => 0,
-            Some(oldest_damaged) if files[oldest_damaged].1 == 0 => oldest_damaged + 1,
+            Some(oldest_damaged) if files[oldest_damaged].level == 0 => oldest_damaged + 1,
             Some(_) => return Ok(false),
         };
 
-        let names: Vec<String> = files.into_iter().skip(first).map(|(name, _)| name).collect();
+        let names: Vec<String> = files.into_iter().skip(first).map(|file| file.name).collect();
         let earlier = open_files(&self.directory, &names, &self.scratch.join("earlier"))?;
         let mut rows = seek(&earlier, b"");
         copy_rows(&mut rows, target)?;
@@ -165,12 +165,20 @@ fn tolerant_options() -> Options {
     options
 }
 
-/// Returns the name and level of each table file. RocksDB lists them from the newest data to the oldest.
-fn live_files(db: &DB) -> Result<Vec<(String, i32)>> {
+struct TableFile {
+    name: String,
+    level: i32,
+}
+
+/// Returns the table files. RocksDB lists them from the newest data to the oldest.
+fn live_files(db: &DB) -> Result<Vec<TableFile>> {
     let files = db.live_files().map_err(db_error("list table files"))?;
     Ok(files
         .into_iter()
-        .map(|file| (file.name.trim_start_matches('/').to_owned(), file.level))
+        .map(|file| TableFile {
+            name: file.name.trim_start_matches('/').to_owned(),
+            level: file.level,
+        })
         .collect())
 }
 

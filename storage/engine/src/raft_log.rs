@@ -120,6 +120,15 @@ struct LogFile {
     size: u64,
 }
 
+/// What recovery has found in a segment.
+struct SegmentEnd<'a> {
+    file: &'a Arc<LogFile>,
+    /// The offset after its last complete write.
+    end: usize,
+    /// Whether a partial write follows.
+    is_torn: bool,
+}
+
 impl LogFile {
     fn new(path: PathBuf, name: SegmentName) -> Result<Self> {
         let size = fs::metadata(&path).map_err(Error::io("stat", &path))?.len();
@@ -178,12 +187,8 @@ impl LogIndex {
     }
 
     fn append(&mut self, id: LogId, location: EntryLocation) -> Result<()> {
-        if let Some(expected) = self
-            .state
-            .last
-            .map(|last| last.index + 1)
-            .filter(|expected| *expected != id.index)
-        {
+        let expected = self.state.last.map_or(id.index, |last| last.index + 1);
+        if id.index != expected {
             return Err(Error::Corrupt(format!("raft log entry {expected} is missing, entry {} follows", id.index)));
         }
 
@@ -299,14 +304,13 @@ impl RaftLog {
         };
         let files: Vec<Arc<LogFile>> = contents.files.values().cloned().collect();
 
-        // For each segment: where its complete writes end, and whether a partial write follows.
         let mut ends = Vec::new();
         let mut acknowledged = self.watermark.read()?;
         for file in &files {
             let bytes = file.read(0, file.size as usize)?;
             let end = replay(&mut contents, file, &bytes, &mut self.written)?;
             let later_durable = record::durable_before(&bytes[end..], file.tag);
-            ends.push((file, end, later_durable.is_some()));
+            ends.push(SegmentEnd { file, end, is_torn: later_durable.is_some() });
             acknowledged = acknowledged.max(later_durable);
         }
 
@@ -321,16 +325,16 @@ impl RaftLog {
             return Err(Error::Corrupt(format!("raft log entry {begin} is missing, the first one is {first}")));
         }
 
-        if let Some((file, ..)) = ends.pop_if(|(_, end, _)| *end == 0) {
+        if let Some(SegmentEnd { file, .. }) = ends.pop_if(|segment| segment.end == 0) {
             // The last segment was created but holds no durable write, so the log ends in the previous one.
             contents.files.remove(&file.number);
             fs::remove_file(&file.path).map_err(Error::io("remove", &file.path))?;
         }
 
-        if let Some((file, end, more)) = ends.pop() {
+        if let Some(SegmentEnd { file, end, is_torn }) = ends.pop() {
             file.open_for_writing()?;
             self.end = end as u64;
-            if more {
+            if is_torn {
                 file.write(&vec![0; file.size as usize - end], self.end)?;
             }
 

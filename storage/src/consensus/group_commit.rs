@@ -87,10 +87,16 @@ pub fn cost(txn: &v1::Txn) -> usize {
 impl Submission {
     /// Creates the submission of a trusted client, which is a flow of its own, and fills entries by its bytes alone.
     pub fn new(client_id: Bytes, acked_below: u64, txn: v1::Txn, limits: Limits, reply: Reply) -> Self {
-        let flow = client_id.clone();
-        let cost = cost(&txn);
-        let size = txn.encoded_len();
-        Self { client_id, acked_below, txn, flow, cost, size, limits, reply }
+        Self {
+            flow: client_id.clone(),
+            cost: cost(&txn),
+            size: txn.encoded_len(),
+            client_id,
+            acked_below,
+            txn,
+            limits,
+            reply,
+        }
     }
 
     /// Moves it to the flow of a tenant. It then takes its whole cost of an entry, so that no tenant can make an entry
@@ -101,11 +107,8 @@ impl Submission {
 
     /// Returns the bytes that it needs of the store's quota.
     fn put_bytes(&self) -> u64 {
-        self.txn
-            .puts()
-            .next()
-            .filter(|_| self.limits != Limits::None)
-            .map_or(0, |_| self.txn.encoded_len() as u64)
+        let needs_room = self.limits != Limits::None && self.txn.puts().next().is_some();
+        if needs_room { self.txn.encoded_len() as u64 } else { 0 }
     }
 }
 
@@ -224,6 +227,7 @@ impl ProposeWorker {
         let lifts_alarm = group.iter().any(|submission| submission.limits == Limits::None) && self.quota.is_alarmed();
         if lifts_alarm {
             reject_no_space(&mut group, SPACE_EXCEEDED, |bytes| bytes > 0);
+            // If this fails, the members reject the put, and its submitter gets that error.
             let _ = tokio::time::timeout(STALLED_AFTER, self.quota.clear_alarm()).await;
         }
 
@@ -238,13 +242,15 @@ impl ProposeWorker {
 
     /// Rejects the puts for which the quota of a prefix has no room, and reserves room for the others.
     fn reject_over_prefix_quotas(&self, group: &mut Vec<Submission>) -> Option<Reservation> {
-        let mut reservation = Reservation::new(self.store.prefix_quotas().filter(|_| self.is_leader())?.clone());
+        let quotas = self.store.prefix_quotas().filter(|_| self.is_leader())?;
+        let mut reservation = Reservation::new(quotas.clone());
+
         for submission in std::mem::take(group) {
-            match if submission.limits == Limits::All {
-                reservation.add(&submission.txn)
-            } else {
-                Ok(())
-            } {
+            let reserved = match submission.limits {
+                Limits::All => reservation.add(&submission.txn),
+                Limits::Store | Limits::None => Ok(()),
+            };
+            match reserved {
                 Ok(()) => group.push(submission),
                 Err(exceeded) => submission
                     .reply
@@ -281,7 +287,13 @@ impl ProposeWorker {
         let Some(Ok(mut free)) = unless_stalled(&self.node, STALLED_AFTER, make_room).await else {
             return group.drain(..).for_each(reply_not_leader);
         };
-        reject_no_space(group, SPACE_EXCEEDED, |bytes| free.checked_sub(bytes).map(|left| free = left).is_none());
+        reject_no_space(group, SPACE_EXCEEDED, |bytes| {
+            let is_full = bytes > free;
+            if !is_full {
+                free -= bytes;
+            }
+            is_full
+        });
     }
 
     async fn propose(&self, group: Vec<Submission>, slot: Slot, reservation: Option<Reservation>) {

@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use super::{FIRST_REVISION_MAX, History};
 use crate::machine::Store;
-use crate::mvcc;
+use crate::mvcc::{self, EventQuery};
 use crate::tenant::PrefixRestriction;
 
 /// Maximum fingerprints checked per request. Each costs a few reads.
@@ -164,7 +164,8 @@ impl History {
 fn has_events(store: &Store, fingerprints: &[Fingerprint], prefix: &[u8]) -> mvcc::Result<bool> {
     for expected in fingerprints.chunk_by(|a, b| a.revision == b.revision) {
         let revision = expected[0].revision;
-        let txns = match store.change_log(prefix, revision.saturating_sub(1), revision, false, usize::MAX) {
+        let query = EventQuery::new(prefix, revision.saturating_sub(1), revision);
+        let txns = match store.change_log(query, usize::MAX) {
             Ok((txns, _)) => txns,
             Err(mvcc::Error::Compacted { .. }) => continue,
             Err(error) => return Err(error),

@@ -61,6 +61,13 @@ impl Origin {
     }
 }
 
+/// Why and when this member has rejected a peer.
+#[derive(Clone, Copy)]
+struct Rejection {
+    problem: &'static str,
+    at: Instant,
+}
+
 /// Stamps and checks one member's Raft requests.
 pub struct LeftoverCheck {
     store: Arc<Store>,
@@ -70,7 +77,7 @@ pub struct LeftoverCheck {
     /// The peers that have called before either had a history. They are of this restore, whatever the clocks say of
     /// the history that they begin.
     founders: Mutex<BTreeSet<NodeId>>,
-    last_rejection: Mutex<Option<(&'static str, Instant)>>,
+    last_rejection: Mutex<Option<Rejection>>,
 }
 
 impl LeftoverCheck {
@@ -124,16 +131,14 @@ impl LeftoverCheck {
         } else {
             return Ok(request);
         };
-        *self.last_rejection.lock() = Some((problem, Instant::now()));
+        *self.last_rejection.lock() = Some(Rejection { problem, at: Instant::now() });
         Err(Status::permission_denied(reason))
     }
 
     /// Describes why this member has recently rejected a peer.
     pub fn problem(&self) -> Option<&'static str> {
-        self.last_rejection
-            .lock()
-            .filter(|(_, at)| at.elapsed() < REPORT_TIME)
-            .map(|(problem, _)| problem)
+        let rejection = (*self.last_rejection.lock())?;
+        (rejection.at.elapsed() < REPORT_TIME).then_some(rejection.problem)
     }
 
     /// Runs until this member has a history. If that began before its restore, or seems to by this clock, its

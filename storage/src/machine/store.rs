@@ -18,8 +18,8 @@ use super::clock::Clock;
 use super::prefix_quota::PrefixQuotas;
 use crate::engine::{self, ClosedEngine, Engine, Read, RocksEngine, decode_applied};
 use crate::mvcc::{
-    self, Alarm, Bounds, ChangeLogReader, ExpiryScanner, HistoryRow, MvccState, ObjectCursor, RangeEntry, RangeReader,
-    TxnEvents, key,
+    self, Alarm, Bounds, ChangeLogReader, EventQuery, ExpiryScanner, HistoryRow, MvccState, ObjectCursor, RangeEntry,
+    RangeReader, TxnEvents, key,
 };
 use crate::watch::{Hub, Progress};
 
@@ -281,29 +281,22 @@ impl Store {
         })
     }
 
-    /// Returns the events in `(after, up_to]` under a prefix, in whole transactions up to about `bytes_max`, and the
+    /// Returns the events of a query, in whole transactions up to about `bytes_max`, and the
     /// revision up to which the result is complete.
     ///
     /// # Errors
     /// [`mvcc::Error::Compacted`] if `after` is below the compact revision.
-    pub fn change_log(
-        &self,
-        prefix: &[u8],
-        after: u64,
-        up_to: u64,
-        with_previous: bool,
-        bytes_max: usize,
-    ) -> mvcc::Result<(Vec<TxnEvents>, u64)> {
+    pub fn change_log(&self, query: EventQuery<'_>, bytes_max: usize) -> mvcc::Result<(Vec<TxnEvents>, u64)> {
         self.read(|view| {
             let (newest, compacted) = revisions(view)?;
-            let end = up_to.min(newest);
-            let mut reader = ChangeLogReader::new(view, prefix, (after, end), newest, compacted, with_previous)?;
+            let end = query.up_to.min(newest);
+            let mut reader = ChangeLogReader::new(view, query, newest, compacted)?;
             let mut batches = Vec::new();
             let mut bytes = 0;
 
             while bytes < bytes_max {
                 let Some(txn) = reader.next_txn()? else {
-                    return Ok((batches, end.max(after)));
+                    return Ok((batches, end.max(query.after)));
                 };
 
                 bytes += txn
@@ -346,15 +339,20 @@ impl Store {
         self.read(|view| Ok(load_applied(view)?.membership.membership))
     }
 
-    /// A hash of the state at a revision (0: the newest), that revision, and the compact revision.
+    /// Hashes the state at a revision (0: the newest).
     ///
     /// # Errors
     /// A revision that is compacted or in the future.
-    pub fn hash(&self, revision: u64) -> mvcc::Result<(u64, u64, u64)> {
+    pub fn hash(&self, revision: u64) -> mvcc::Result<v1::HashKvResponse> {
         self.read(|view| {
             let (newest, compacted) = revisions(view)?;
             let revision = if revision == 0 { newest } else { revision };
-            Ok((mvcc::hash_at(view, revision, newest, compacted)?, revision, compacted))
+            Ok(v1::HashKvResponse {
+                member_id: self.member_id.load(Ordering::Relaxed),
+                revision,
+                compact_revision: compacted,
+                hash: mvcc::hash_at(view, revision, newest, compacted)?,
+            })
         })
     }
 

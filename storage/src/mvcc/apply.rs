@@ -41,14 +41,27 @@ pub struct Applier<'a> {
     /// The last blob that this batch has read or written for each key.
     blobs: HashMap<Bytes, Bytes>,
     events: Vec<TxnEvents>,
-    /// The value of `change_log_bytes` after each change of this batch, with its revision.
-    change_log_marks: Vec<(u64, u64)>,
+    /// One for each change of this batch. A compaction in the same batch cannot read their event rows yet.
+    change_log_marks: Vec<ChangeLogMark>,
     /// The leader's wall clock in the command that is being applied.
     wall_time_ms: u64,
     alarms_changed: bool,
     /// If set, it collects the charge of each change, with its key.
     pub charges: Option<Vec<(Bytes, Charge)>>,
     scratch: Vec<u8>,
+}
+
+/// The value of `change_log_bytes` after a change.
+struct ChangeLogMark {
+    revision: u64,
+    bytes: u64,
+}
+
+/// Whether the alarm NOSPACE rejects puts. CORRUPT rejects none, because only the alarmed members stop serving.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Space {
+    Available,
+    Exceeded,
 }
 
 /// One decided operation.
@@ -91,9 +104,9 @@ impl<'a> Applier<'a> {
         self.wall_time_ms = command.wall_time_ms;
         match command.body {
             Some(command::Body::Batch(batch)) => {
-                let blocked = self.blocked();
+                let space = self.space();
                 let txns = batch.txns.into_iter();
-                Ok(CommandResult::Txns(txns.map(|t| self.client_txn(t, blocked)).collect::<Result<_>>()?))
+                Ok(CommandResult::Txns(txns.map(|t| self.client_txn(t, space)).collect::<Result<_>>()?))
             }
             Some(command::Body::Compact(compact)) => Ok(CommandResult::Compacted(self.compact(compact.revision)?)),
             Some(command::Body::Expire(expire)) => self.expire(expire.keys).map(|()| CommandResult::Done),
@@ -132,12 +145,15 @@ impl<'a> Applier<'a> {
         (self.batch, self.events)
     }
 
-    /// Returns the alarm that currently blocks puts. CORRUPT does not, because only the alarmed members stop serving.
-    fn blocked(&self) -> Option<&'static str> {
-        [Alarm::NO_SPACE].into_iter().find(|kind| self.state.has_alarm(kind))
+    fn space(&self) -> Space {
+        if self.state.has_alarm(Alarm::NO_SPACE) {
+            Space::Exceeded
+        } else {
+            Space::Available
+        }
     }
 
-    fn client_txn(&mut self, request: v1::command::ClientTxn, blocked: Option<&'static str>) -> Result<v1::TxnResult> {
+    fn client_txn(&mut self, request: v1::command::ClientTxn, space: Space) -> Result<v1::TxnResult> {
         let Some(txn) = request.txn else {
             return Ok(rejected(0, txn_result::rejected::Code::Unknown, "no transaction"));
         };
@@ -160,7 +176,7 @@ impl<'a> Applier<'a> {
             }
         }
 
-        if let Some((code, message)) = validate_txn(&txn, blocked) {
+        if let Some((code, message)) = validate_txn(&txn, space) {
             return Ok(rejected(seq, code, message));
         }
 
@@ -240,7 +256,8 @@ impl<'a> Applier<'a> {
                 },
             };
             events.push(v1::Event { time_ms: self.wall_time_ms, ..event });
-            self.change_log_marks.push((revision, self.state.change_log_bytes));
+            self.change_log_marks
+                .push(ChangeLogMark { revision, bytes: self.state.change_log_bytes });
         }
 
         let Some(revision) = events.last().map(|last| last.revision) else {
@@ -397,8 +414,8 @@ impl<'a> Applier<'a> {
         if revision == self.state.revision {
             return Ok(self.state.change_log_bytes);
         }
-        if let Some((_, bytes)) = self.change_log_marks.iter().rfind(|(r, _)| *r <= revision) {
-            return Ok(*bytes);
+        if let Some(mark) = self.change_log_marks.iter().rfind(|mark| mark.revision <= revision) {
+            return Ok(mark.bytes);
         }
 
         let revision = self.last_change_up_to(revision)?;
@@ -495,10 +512,7 @@ impl<'a> Applier<'a> {
 
 /// Returns the reason to reject a transaction before evaluating it, if any. All members must agree on it, so a new
 /// rule belongs before the proposal instead.
-pub fn validate_txn(
-    txn: &v1::Txn,
-    blocked: Option<&'static str>,
-) -> Option<(txn_result::rejected::Code, &'static str)> {
+pub fn validate_txn(txn: &v1::Txn, space: Space) -> Option<(txn_result::rejected::Code, &'static str)> {
     use txn_result::rejected::Code;
     if txn.ops.len() > TXN_OPS_MAX || txn.compares.len() > TXN_OPS_MAX {
         return Some((Code::TooLarge, "too many operations in one transaction"));
@@ -508,7 +522,7 @@ pub fn validate_txn(
     for op in &txn.ops {
         let key = match &op.op {
             Some(op::Op::Put(put)) => {
-                if blocked.is_some() {
+                if space == Space::Exceeded {
                     return Some((Code::NoSpace, "database space exceeded"));
                 }
                 if put.value.len() > VALUE_BYTES_MAX {

@@ -2,7 +2,7 @@
 
 use kuorum_raft::invariant::Violation;
 
-use super::{Bounds, ChangeLogReader, MvccState, Result, footprints};
+use super::{Bounds, ChangeLogReader, EventQuery, MvccState, Result, footprints};
 use crate::engine::{Error as EngineError, Read};
 
 /// Checks that the counters equal a recount, and that the change log and the rows of the keys describe the same changes.
@@ -31,7 +31,8 @@ pub fn audit(view: &dyn Read) -> Result<()> {
 /// Reads each event with its value and the previous one.
 fn count_events(view: &dyn Read, state: &MvccState) -> Result<u64> {
     let MvccState { revision, compact_revision, .. } = *state;
-    let mut reader = ChangeLogReader::new(view, b"", (compact_revision, revision), revision, compact_revision, true)?;
+    let query = EventQuery::new(b"", compact_revision, revision).with_previous();
+    let mut reader = ChangeLogReader::new(view, query, revision, compact_revision)?;
 
     let mut events = 0;
     while let Some(txn) = reader.next_txn()? {

@@ -26,7 +26,29 @@ pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     None
 }
 
-/// Walks the events in `(after, up_to]`. All reads must come from one view.
+/// Selects the events under `prefix` with revisions in `(after, up_to]`.
+#[derive(Debug, Clone, Copy)]
+pub struct EventQuery<'a> {
+    pub prefix: &'a [u8],
+    pub after: u64,
+    pub up_to: u64,
+    /// Whether each event also carries the value that it has replaced.
+    pub with_previous: bool,
+}
+
+impl<'a> EventQuery<'a> {
+    /// Selects events without their previous values.
+    pub fn new(prefix: &'a [u8], after: u64, up_to: u64) -> Self {
+        Self { prefix, after, up_to, with_previous: false }
+    }
+
+    #[must_use]
+    pub fn with_previous(self) -> Self {
+        Self { with_previous: true, ..self }
+    }
+}
+
+/// Walks the events of a query. All reads must come from one view.
 pub struct ChangeLogReader<'a> {
     view: &'a dyn Read,
     rows: Box<dyn Cursor + 'a>,
@@ -35,24 +57,17 @@ pub struct ChangeLogReader<'a> {
 }
 
 impl<'a> ChangeLogReader<'a> {
-    /// Creates a reader. `newest` and `compacted` are the view's revisions. `with_previous` adds each event's previous
-    /// value.
+    /// Creates a reader. `newest` and `compacted` are the view's revisions.
     ///
     /// # Errors
     /// If `after` is below the compact revision.
-    pub fn new(
-        view: &'a dyn Read,
-        prefix: &[u8],
-        range: (u64, u64),
-        newest: u64,
-        compacted: u64,
-        with_previous: bool,
-    ) -> Result<Self> {
-        let after = range.0;
-        let up_to = range.1.min(newest);
+    pub fn new(view: &'a dyn Read, query: EventQuery<'_>, newest: u64, compacted: u64) -> Result<Self> {
+        let EventQuery { prefix, after, up_to, with_previous } = query;
         if after < compacted {
             return Err(Error::Compacted { requested: after, compacted });
         }
+
+        let up_to = up_to.min(newest);
         let rows = view.cursor(&key::event(after.saturating_add(1), 0), &key::event(up_to.saturating_add(1), 0))?;
         Ok(Self { view, rows, prefix: prefix.to_vec(), with_previous })
     }

@@ -59,15 +59,17 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
 
 /// Deletes the whole change log, with the blobs to which only it refers.
 pub fn delete_change_log(view: &dyn Read, batch: &mut Batch) -> Result<()> {
-    let events = (key::event(0, 0), key::event(u64::MAX, u32::MAX));
-    let mut cursor = view.cursor(&events.0, &events.1)?;
+    let events_start = key::event(0, 0);
+    let events_end = key::event(u64::MAX, u32::MAX);
+    let mut cursor = view.cursor(&events_start, &events_end)?;
     while let Some((row_key, row)) = cursor.current()? {
         blob::delete_replaced(&EventRow::decode(row).ok_or_else(|| Error::bad_row("event", row_key))?, batch);
         cursor.advance()?;
     }
-    for (start, end) in [events, key::undo_table()] {
-        batch.delete_range(&start, &end);
-    }
+
+    let (undo_start, undo_end) = key::undo_table();
+    batch.delete_range(&events_start, &events_end);
+    batch.delete_range(&undo_start, &undo_end);
     Ok(())
 }
 
@@ -95,9 +97,10 @@ pub fn compaction_target(view: &dyn Read, keep_bytes: u64) -> Result<u64> {
         // This is above `middle` where revisions were skipped.
         let revision = key::event_revision(&row_key).ok_or_else(|| Error::bad_row("event", &row_key))?;
         if row.change_log_bytes >= floor {
-            (target, high) = (revision, middle)
+            target = revision;
+            high = middle;
         } else {
-            low = revision + 1
+            low = revision + 1;
         }
     }
     Ok(target)

@@ -73,7 +73,8 @@ impl Fixture {
         let view = self.engine.view();
         let newest = self.state.revision;
         let compacted = self.state.compact_revision;
-        let mut reader = ChangeLogReader::new(view.as_ref(), b"", (after, u64::MAX), newest, compacted, with_previous)?;
+        let query = EventQuery { prefix: b"", after, up_to: u64::MAX, with_previous };
+        let mut reader = ChangeLogReader::new(view.as_ref(), query, newest, compacted)?;
         let mut items = Vec::new();
         while let Some(txn) = reader.next_txn()? {
             items.push(txn);

@@ -18,7 +18,7 @@ use super::StoreService;
 use super::range::{self, CHUNK_BYTES_MAX, Responses, Sender};
 use super::status::{from_engine, from_join, from_mvcc};
 use crate::machine::Store;
-use crate::mvcc::Bounds;
+use crate::mvcc::{Bounds, EventQuery};
 use crate::timing::wall_clock_ms;
 use crate::tls::Role;
 
@@ -78,7 +78,7 @@ impl Now {
 /// passed the revision again would go on from it.
 fn fingerprint_at(store: &Store, revision: u64) -> Vec<Fingerprint> {
     let (txns, _) = store
-        .change_log(&[], revision.saturating_sub(1), revision, false, usize::MAX)
+        .change_log(EventQuery::new(&[], revision.saturating_sub(1), revision), usize::MAX)
         .unwrap_or_default();
     let last = txns.iter().flat_map(|txn| &txn.events).next_back();
     last.map(|event| Fingerprint::new(revision, &event.key, &event.value))
@@ -121,11 +121,8 @@ fn send_base(service: &StoreService, history: HistoryIdentity, sender: &Sender<C
     });
 
     let revision = scanned.map_err(from_mvcc)?;
-    if service
-        .history
-        .identity_of(service.store.history_row().map_err(from_engine)?)
-        .conflicts_with(&history)
-    {
+    let row = service.store.history_row().map_err(from_engine)?;
+    if service.history.identity_of(row).conflicts_with(&history) {
         return Err(Status::unavailable("a new history began during the read"));
     }
 

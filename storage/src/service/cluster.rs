@@ -215,6 +215,39 @@ impl ClusterService {
         Ok(self.members())
     }
 
+    async fn update(&self, message: &v1::Member) -> Result<v1::MemberListResponse, Unhandled> {
+        let stored = match self.membership().members.get(&message.id) {
+            Some(stored) if stored.name == message.name => stored.clone(),
+            Some(_) => return Err(Status::invalid_argument("a member's name cannot change").into()),
+            None => return Err(Status::not_found(format!("no member {:016x}", message.id)).into()),
+        };
+        check_peer_urls(&message.peer_urls)?;
+
+        // Operators, and members that predate directory ids, send 0.
+        let directory_id = if message.directory_id == 0 {
+            stored.directory_id
+        } else {
+            message.directory_id
+        };
+        if stored.has_other_directory(directory_id) {
+            let message = format!("the id of member {:?} belongs to another data directory", stored.name);
+            return Err(Status::failed_precondition(message).into());
+        }
+
+        if message.peer_urls != stored.peer_urls {
+            self.step_down_before_move(message.id).await?;
+        }
+
+        let member = Member {
+            peer_urls: message.peer_urls.clone(),
+            client_urls: message.client_urls.clone(),
+            directory_id,
+            ..stored
+        };
+        self.node.update_member(message.id, member).await?;
+        Ok(self.members())
+    }
+
     async fn require_nameless_members(&self) -> Result<(), Status> {
         let mut progress = self.store.hub().progress();
         let reached = progress.wait_for(|_| self.store.counters().feature_level >= NAMELESS_MEMBER_LEVEL);
@@ -427,31 +460,7 @@ impl Cluster for ClusterService {
     async fn member_update(&self, request: Request<v1::Member>) -> Result<Response<v1::MemberListResponse>, Status> {
         // A member may change only its own addresses. An operator may change any member's.
         authorize_update(&request)?;
-        handle_or_forward!(self, request, member_update, async |message: &v1::Member| {
-            let stored = match self.membership().members.get(&message.id) {
-                Some(stored) if stored.name == message.name => stored.clone(),
-                Some(_) => return Err(Status::invalid_argument("a member's name cannot change").into()),
-                None => return Err(Status::not_found(format!("no member {:016x}", message.id)).into()),
-            };
-            check_peer_urls(&message.peer_urls)?;
-            // Operators, and members that predate directory ids, send 0.
-            let directory_id = if message.directory_id == 0 {
-                stored.directory_id
-            } else {
-                message.directory_id
-            };
-            if stored.has_other_directory(directory_id) {
-                let message = format!("the id of member {:?} belongs to another data directory", stored.name);
-                return Err(Status::failed_precondition(message).into());
-            }
-            if message.peer_urls != stored.peer_urls {
-                self.step_down_before_move(message.id).await?;
-            }
-            let (peer_urls, client_urls) = (message.peer_urls.clone(), message.client_urls.clone());
-            let member = Member { peer_urls, client_urls, directory_id, ..stored };
-            self.node.update_member(message.id, member).await?;
-            Ok(self.members())
-        })
+        handle_or_forward!(self, request, member_update, async |message| self.update(message).await)
     }
 
     async fn move_leader(&self, request: Request<v1::MemberIdRequest>) -> Result<Response<v1::StatusResponse>, Status> {
@@ -484,9 +493,7 @@ impl Cluster for ClusterService {
         let hashed = kuorum_raft::threads::spawn_blocking(move || store.hash(revision))
             .await
             .map_err(from_join)?;
-        let (hash, revision, compact_revision) = hashed.map_err(from_mvcc)?;
-        let member_id = self.identity.member_id;
-        Ok(Response::new(v1::HashKvResponse { member_id, revision, compact_revision, hash }))
+        hashed.map(Response::new).map_err(from_mvcc)
     }
 
     async fn alarm(&self, request: Request<v1::AlarmRequest>) -> Result<Response<v1::AlarmResponse>, Status> {

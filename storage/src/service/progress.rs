@@ -63,12 +63,13 @@ pub(super) fn fill_status(node: &Node, status: &mut StatusResponse) {
 
     let (free, reserve) = node.disk().bytes();
     // `u64::MAX` means that the disk has not been measured yet.
-    (status.disk_free_bytes, status.disk_reserve_bytes) = if free == u64::MAX { (0, 0) } else { (free, reserve) };
-    status.errors.extend(
-        [stalled_disk(node), stalled_replication(node), full_disk(node)]
-            .into_iter()
-            .flatten(),
-    );
+    if free != u64::MAX {
+        status.disk_free_bytes = free;
+        status.disk_reserve_bytes = reserve;
+    }
+
+    let problems = [stalled_disk(node), stalled_replication(node), full_disk(node)];
+    status.errors.extend(problems.into_iter().flatten());
 
     let full = format!("{}:{}", node.id(), Alarm::NO_SPACE);
     if node.disk().get() != DiskSpace::Sufficient && !status.alarms.contains(&full) {

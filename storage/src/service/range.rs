@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::StoreService;
 use super::status::{from_engine, from_join, from_mvcc, from_read};
-use crate::mvcc::{self, Bounds, KEY_BYTES_MAX, RangeEntry};
+use crate::mvcc::{self, Bounds, EventQuery, KEY_BYTES_MAX, RangeEntry};
 use crate::tenant::PrefixRestriction;
 
 /// Maximum bytes of keys and values per message. A message is copied several times and should fit in the CPU cache.
@@ -23,7 +23,7 @@ const CHUNK_KEYS_MAX: usize = 4_096;
 /// Outgoing messages buffered per stream.
 const CHUNKS_AHEAD: usize = 8;
 /// How long a read waits for a revision that this member has not applied yet. Another member may be slightly ahead.
-pub(super) const FUTURE_WAIT: Duration = Duration::from_secs(3);
+const FUTURE_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -148,10 +148,10 @@ fn read_history(service: &StoreService, request: &HistoryRequest, sender: &Sende
     let mut room = if request.bytes_max == 0 { u64::MAX } else { request.bytes_max };
     while after < request.up_to_revision && room > 0 {
         // Each chunk uses a new view. A compaction in between causes an error, never a gap.
-        let (txns, reached) = service
-            .store
-            .change_log(&request.prefix, after, request.up_to_revision, true, room.min(CHUNK_BYTES_MAX as u64) as usize)
-            .map_err(from_mvcc)?;
+        let query = EventQuery::new(&request.prefix, after, request.up_to_revision).with_previous();
+        let chunk_bytes = room.min(CHUNK_BYTES_MAX as u64) as usize;
+        let (txns, reached) = service.store.change_log(query, chunk_bytes).map_err(from_mvcc)?;
+
         let events: Vec<_> = txns.into_iter().flat_map(|txn| txn.events).collect();
         room = room.saturating_sub(events.iter().map(Event::data_bytes).sum());
         if !events.is_empty() && blocking_send(sender, Ok(EventBatch { events })).is_err() {
@@ -163,7 +163,7 @@ fn read_history(service: &StoreService, request: &HistoryRequest, sender: &Sende
 }
 
 /// Waits briefly for `revision` to be applied. If it is not, the read itself reports the error.
-async fn wait_for_revision(service: &StoreService, revision: u64) {
+pub(super) async fn wait_for_revision(service: &StoreService, revision: u64) {
     let mut progress = service.store.hub().progress();
     let _ = tokio::time::timeout(FUTURE_WAIT, progress.wait_for(|p| p.revision >= revision)).await;
 }

@@ -20,7 +20,7 @@ use tonic::{Status, Streaming};
 
 use super::StoreService;
 use super::front_ends::Registration;
-use super::range::FUTURE_WAIT;
+use super::range::wait_for_revision;
 use super::status::from_mvcc;
 use super::store::corrupt_status;
 use super::version_guard::VersionGuard;
@@ -110,6 +110,13 @@ impl From<Disconnected> for SessionEnd {
     }
 }
 
+/// A fence that is acknowledged once the events up to `revision` have been sent.
+#[derive(Clone, Copy)]
+struct PendingAck {
+    id: u64,
+    revision: u64,
+}
+
 struct Session {
     service: StoreService,
     front_end: Registration,
@@ -119,10 +126,10 @@ struct Session {
     reported_level: u64,
     subscriber: Subscriber,
     /// Fences whose revision is known and not yet delivered, in the order of their revisions.
-    pending_acks: VecDeque<(u64, u64)>,
+    pending_acks: VecDeque<PendingAck>,
     /// The identity that the front-end was last sent.
     announced: HistoryIdentity,
-    /// Whether the front-end is far enough to have asked for compressed events.
+    /// Whether the front-end has asked for compressed events, as a distant one does.
     compresses: bool,
 }
 
@@ -133,7 +140,6 @@ impl Session {
         let subscriber =
             Subscriber::new(service.store.clone(), prefix, open.after_revision).on_behalf_of(restriction.clone());
 
-        let announced = HistoryIdentity::default();
         Self {
             service,
             front_end,
@@ -142,7 +148,7 @@ impl Session {
             reported_level: 0,
             subscriber,
             pending_acks: VecDeque::new(),
-            announced,
+            announced: HistoryIdentity::default(),
             compresses: false,
         }
     }
@@ -150,8 +156,7 @@ impl Session {
     async fn run(mut self, mut requests: Streaming<SessionRequest>, responses: &Sender) -> Result<(), SessionEnd> {
         // The front-end may come from a member that was slightly ahead of this one.
         let position = self.subscriber.position();
-        let mut progress = self.service.store.hub().progress();
-        let _ = tokio::time::timeout(FUTURE_WAIT, progress.wait_for(|p| p.revision >= position)).await;
+        wait_for_revision(&self.service, position).await;
         let current_progress = self.service.store.hub().current_progress();
         if position > current_progress.revision {
             let message =
@@ -314,8 +319,8 @@ impl Session {
     ) -> Result<(), SessionEnd> {
         match outcome {
             Ok(revision) => {
-                let index = self.pending_acks.partition_point(|(_, r)| *r <= revision);
-                self.pending_acks.insert(index, (id, revision));
+                let index = self.pending_acks.partition_point(|ack| ack.revision <= revision);
+                self.pending_acks.insert(index, PendingAck { id, revision });
             }
             Err(error) => {
                 let failed = FenceFailed { id, message: error.to_string() };
@@ -328,7 +333,9 @@ impl Session {
     /// Acknowledges the fences that the events sent so far cover.
     async fn acknowledge(&mut self, responses: &Sender) -> Result<(), SessionEnd> {
         let position = self.subscriber.position();
-        while let Some((id, _)) = self.pending_acks.front().copied().filter(|(_, revision)| *revision <= position) {
+        while let Some(&PendingAck { id, revision }) = self.pending_acks.front()
+            && revision <= position
+        {
             self.pending_acks.pop_front();
             let compact_revision = self.service.store.hub().current_progress().compact_revision;
             send(responses, ResponseKind::FenceAck(FenceAck { id, revision: position, compact_revision })).await?;

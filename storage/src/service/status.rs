@@ -5,7 +5,8 @@ use tonic::Status;
 
 use crate::{engine, mvcc};
 
-/// The messages of UNAVAILABLE for a request that did not reach a leader.
+/// The messages of UNAVAILABLE for a request that did not reach a leader. They are part of the protocol: members of
+/// earlier releases send and compare them, and give no other sign that a forwarded request is safe to repeat.
 pub const NO_LEADER: &str = "no leader";
 pub const LEADERSHIP_CHANGING: &str = "leadership is changing";
 

@@ -63,11 +63,8 @@ impl Subscriber {
     /// # Errors
     /// [`mvcc::Error::Compacted`] if the position was compacted.
     pub async fn next(&mut self) -> mvcc::Result<Option<Delivery>> {
-        match self
-            .store
-            .hub()
-            .read_after(&self.subscription, self.position, DELIVERY_BYTES_MAX)
-        {
+        let hub = self.store.hub();
+        match hub.read_after(&self.subscription, self.position, DELIVERY_BYTES_MAX) {
             RingRead::Events { up_to, .. } if up_to == self.position => Ok(None),
             RingRead::Events { txns, up_to } => {
                 let txn_ends = txns.iter().map(|txn| txn.revision).collect();
@@ -80,27 +77,26 @@ impl Subscriber {
                 self.position = up_to;
                 Ok(Some(Delivery { events, txn_ends, up_to }))
             }
-            RingRead::Behind => {
-                let store = self.store.clone();
-                let prefix = self.subscription.prefix.clone();
-                let after = self.position;
-                let read = move || store.change_log(&prefix, after, u64::MAX, false, DELIVERY_BYTES_MAX);
-                let (txns, up_to) =
-                    self.restriction.read_on(|tenant| &tenant.catch_ups, read).await.map_err(|e| {
-                        mvcc::Error::Engine(crate::engine::Error::Database {
-                            operation: "read history",
-                            message: e.to_string(),
-                        })
-                    })??;
-                self.position = up_to;
-
-                let txn_ends = txns.iter().map(|txn| txn.revision).collect();
-                Ok(Some(Delivery {
-                    events: txns.into_iter().flat_map(|txn| txn.events).collect(),
-                    txn_ends,
-                    up_to,
-                }))
-            }
+            RingRead::Behind => self.read_from_disk().await.map(Some),
         }
+    }
+
+    async fn read_from_disk(&mut self) -> mvcc::Result<Delivery> {
+        let store = self.store.clone();
+        let prefix = self.subscription.prefix.clone();
+        let after = self.position;
+        let read = move || store.change_log(mvcc::EventQuery::new(&prefix, after, u64::MAX), DELIVERY_BYTES_MAX);
+
+        let outcome = self.restriction.read_on(|tenant| &tenant.catch_ups, read).await;
+        let outcome = outcome.map_err(|error| crate::engine::Error::Database {
+            operation: "read history",
+            message: error.to_string(),
+        })?;
+        let (txns, up_to) = outcome?;
+        self.position = up_to;
+
+        let txn_ends = txns.iter().map(|txn| txn.revision).collect();
+        let events = txns.into_iter().flat_map(|txn| txn.events).collect();
+        Ok(Delivery { events, txn_ends, up_to })
     }
 }

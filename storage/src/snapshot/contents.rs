@@ -11,7 +11,7 @@ use super::decode::unpack;
 use super::scratch::Scratch;
 use super::{LocalSnapshot, SnapshotInfo};
 use crate::engine::{Error, Read, Result, RocksEngine};
-use crate::mvcc::{self, Bounds, ChangeLogReader, MvccState, ObjectCursor, RangeReader, prefix_end};
+use crate::mvcc::{self, Bounds, ChangeLogReader, EventQuery, MvccState, ObjectCursor, RangeReader, prefix_end};
 
 /// An unpacked snapshot file.
 pub struct Contents {
@@ -67,14 +67,8 @@ impl Contents {
     /// # Errors
     /// If `after` had been compacted.
     pub fn change_log(&self, prefix: &[u8], after: u64, up_to: u64) -> mvcc::Result<ChangeLogReader<'_>> {
-        ChangeLogReader::new(
-            &self.engine,
-            prefix,
-            (after, up_to),
-            self.info.revision,
-            self.info.compact_revision,
-            false,
-        )
+        let query = EventQuery::new(prefix, after, up_to);
+        ChangeLogReader::new(&self.engine, query, self.info.revision, self.info.compact_revision)
     }
 
     /// See [`mvcc::revision_at`].

@@ -37,7 +37,7 @@ impl Housekeeping {
 
     async fn check_corruption(&self) {
         let hashed = self.read("the data for the corruption check", |store| store.hash(0)).await;
-        let Some((local_hash, revision, _)) = hashed else {
+        let Some(v1::HashKvResponse { hash: local_hash, revision, .. }) = hashed else {
             return;
         };
 

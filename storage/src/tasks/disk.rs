@@ -59,8 +59,10 @@ pub struct DiskMonitor {
     low: bool,
     /// Whether that, or an ENOSPC, has raised the alarm.
     is_alarmed: bool,
-    /// The last compact revision and when it was first observed.
-    compacted: (u64, Instant),
+    /// The last compact revision.
+    compacted: u64,
+    /// When that was first observed.
+    compacted_at: Instant,
     /// The compact revision up to which disk space has been reclaimed.
     reclaimed: u64,
 }
@@ -71,14 +73,13 @@ impl DiskMonitor {
     pub fn new(
         directory: &DataDir,
         reserve_bytes: Option<u64>,
-        (status, store): (Arc<DiskStatus>, Arc<Store>),
+        status: Arc<DiskStatus>,
+        store: Arc<Store>,
         preallocate: bool,
     ) -> Self {
-        let data_dir = directory.root().to_owned();
-        let raft_log = directory.raft_log();
         Self {
-            data_dir,
-            raft_log,
+            data_dir: directory.root().to_owned(),
+            raft_log: directory.raft_log(),
             reserve_bytes,
             status,
             store,
@@ -86,7 +87,8 @@ impl DiskMonitor {
             ballast_is_due: true,
             low: false,
             is_alarmed: false,
-            compacted: (0, Instant::now()),
+            compacted: 0,
+            compacted_at: Instant::now(),
             reclaimed: 0,
         }
     }
@@ -191,11 +193,12 @@ impl DiskMonitor {
     /// a copy fits.
     fn reclaim_space(&mut self, free: u64) {
         let compacted = self.store.hub().current_progress().compact_revision;
-        if compacted != self.compacted.0 {
-            self.compacted = (compacted, Instant::now());
+        if compacted != self.compacted {
+            self.compacted = compacted;
+            self.compacted_at = Instant::now();
         }
 
-        let cleaned = self.compacted.1.elapsed() > CLEANED_AFTER;
+        let cleaned = self.compacted_at.elapsed() > CLEANED_AFTER;
         if compacted > self.reclaimed && cleaned && free > self.store.size_bytes() {
             self.reclaimed = compacted;
             let store = self.store.clone();

@@ -12,10 +12,9 @@ use crate::engine::Error;
 use crate::snapshot::{self, Builder, Contents, RestoreOptions};
 
 fn record(key: &str, mod_revision: u64, ttl_seconds: u64) -> Record {
-    let (key, value) = (key.to_owned().into(), format!("value of {key}").into());
     Record {
-        key,
-        value,
+        key: key.to_owned().into(),
+        value: format!("value of {key}").into(),
         create_revision: 2,
         mod_revision,
         version: 3,

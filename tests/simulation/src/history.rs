@@ -10,7 +10,7 @@ use kuorum_checker::register::{self, Call, Op, Outcome, Register, Value};
 use kuorum_checker::timeline::{Change, ListResult, Timeline, WatchLog};
 use kuorum_proto::v1::event::Kind;
 use kuorum_storage::engine::Read;
-use kuorum_storage::mvcc::{self, ChangeLogReader, MvccState};
+use kuorum_storage::mvcc::{self, ChangeLogReader, EventQuery, MvccState};
 use serde::Deserialize;
 
 use crate::report::{self, Check};
@@ -163,8 +163,8 @@ impl History {
     /// so only this makes the timeline complete.
     pub fn observe_applied(&mut self, state: &dyn Read, after: u64) -> mvcc::Result<()> {
         let MvccState { revision, compact_revision, .. } = MvccState::load_counters(state)?;
-        let range = (after.max(compact_revision), revision);
-        let mut reader = ChangeLogReader::new(state, REGISTERS.as_bytes(), range, revision, compact_revision, true)?;
+        let query = EventQuery::new(REGISTERS.as_bytes(), after.max(compact_revision), revision).with_previous();
+        let mut reader = ChangeLogReader::new(state, query, revision, compact_revision)?;
 
         while let Some(applied) = reader.next_txn()? {
             for event in &applied.events {

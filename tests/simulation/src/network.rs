@@ -104,7 +104,8 @@ impl Connections {
 
     fn count_attempt(&self) -> u32 {
         let (step, attempts) = &mut *self.attempts.lock();
-        (*step, *attempts) = (report::now(), if *step == report::now() { *attempts + 1 } else { 1 });
+        *attempts = if *step == report::now() { *attempts + 1 } else { 1 };
+        *step = report::now();
         *attempts
     }
 

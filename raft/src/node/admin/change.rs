@@ -65,14 +65,8 @@ impl Node {
     pub(in crate::node) async fn complete_joint_configurations(self) {
         let mut changes = self.raft().server_metrics();
         loop {
-            let is_joint = changes
-                .borrow_and_update()
-                .membership_config
-                .membership()
-                .get_joint_config()
-                .len()
-                > 1;
-
+            let stored = changes.borrow_and_update().membership_config.clone();
+            let is_joint = stored.membership().get_joint_config().len() > 1;
             if is_joint && self.is_leader() {
                 let completed = {
                     let _lock = self.membership_lock().lock().await;

@@ -124,7 +124,8 @@ async fn receive(
                 match pending.take() {
                     Some(mut earlier) => {
                         earlier.changes.append(&mut batch.changes);
-                        (batch.after_revision, batch.changes) = (earlier.after_revision, earlier.changes);
+                        batch.after_revision = earlier.after_revision;
+                        batch.changes = earlier.changes;
                     }
                     // The store has been idle since the previous frame.
                     None if batch.changes.is_empty() => due = Instant::now().max(due + interval),

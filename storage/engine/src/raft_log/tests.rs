@@ -234,7 +234,8 @@ fn bit_flip_is_detected_at_any_offset() {
     let (file, used) = tail(directory.path());
     let name = file.file_name().unwrap();
     let damaged = copy_of(directory.path());
-    let (file, intact) = (damaged.path().join(name), std::fs::read(&file).unwrap());
+    let intact = std::fs::read(&file).unwrap();
+    let file = damaged.path().join(name);
 
     for offset in (0..used as usize).step_by(41) {
         let mut bytes = intact.clone();
@@ -347,7 +348,8 @@ fn cut_power(random: &mut StdRng, before: &BTreeMap<PathBuf, Vec<u8>>, directory
         .rfind(|(name, _)| name.extension().is_some_and(|e| e == IN_USE))
         .unwrap();
     let old = before.get(name).or_else(|| gone(SPARE).next().map(|(_, bytes)| bytes));
-    let (mut bytes, old) = (bytes.clone(), old.cloned().unwrap_or_else(|| vec![0; bytes.len()]));
+    let old = old.cloned().unwrap_or_else(|| vec![0; bytes.len()]);
+    let mut bytes = bytes.clone();
     for (sector, old) in bytes.chunks_mut(SECTOR).zip(old.chunks(SECTOR)) {
         if sector.len() == old.len() && random.random() {
             sector.copy_from_slice(old);

@@ -27,15 +27,14 @@ impl<W: Write + Seek> Writer<W> {
         // The meta pages are written last.
         output.write_all(&vec![0; 2 * page_size])?;
 
-        let (leaf, leaves, buckets) = Default::default();
         Ok(Self {
             output,
             page_size,
             page_count: 2,
-            leaf,
+            leaf: Vec::new(),
             leaf_bytes: PAGE_HEADER_BYTES,
-            leaves,
-            buckets,
+            leaves: Vec::new(),
+            buckets: Vec::new(),
         })
     }
 

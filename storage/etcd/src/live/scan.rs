@@ -36,15 +36,14 @@ pub struct Scan<'a> {
 
 impl<'a> Scan<'a> {
     pub fn new(reader: &'a Reader, range: KeyRange, expected: RangeInclusive<u64>) -> Self {
-        let (page, received, ttl_by_lease) = Default::default();
         Self {
             reader,
             remaining: Some(range),
-            page,
+            page: Vec::new().into_iter(),
             page_keys: FIRST_PAGE_KEYS,
-            received,
+            received: 0,
             expected,
-            ttl_by_lease,
+            ttl_by_lease: HashMap::new(),
         }
     }
 

@@ -157,10 +157,9 @@ impl Fixture {
 }
 
 fn stored(key: &str, mod_revision: i64, lease: i64) -> KeyValue {
-    let (key, value) = (key.to_owned().into(), key.to_owned().into());
     KeyValue {
-        key,
-        value,
+        key: key.to_owned().into(),
+        value: key.to_owned().into(),
         create_revision: 2,
         mod_revision,
         version: 0,

@@ -17,10 +17,9 @@ use crate::{Error, Result, Source};
 type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
 fn record(key: &str, mod_revision: u64) -> Record {
-    let (key, value) = (key.to_owned().into(), key.repeat(100).into());
     Record {
-        key,
-        value,
+        key: key.to_owned().into(),
+        value: key.repeat(100).into(),
         create_revision: 2,
         mod_revision,
         version: 1,

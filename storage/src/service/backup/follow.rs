@@ -162,12 +162,8 @@ impl Feed {
         let after_revision = std::mem::replace(&mut self.position.revision, revision);
         // A history that began without an id gets one later.
         let history = self.service.history.identity();
-        if self
-            .position
-            .history
-            .replace(history)
-            .is_some_and(|earlier| earlier.conflicts_with(&history))
-        {
+        let earlier = self.position.history.replace(history);
+        if earlier.is_some_and(|earlier| earlier.conflicts_with(&history)) {
             return Err(Status::unavailable("a new history has begun"));
         }
 

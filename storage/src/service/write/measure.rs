@@ -13,7 +13,7 @@ use prost::Message;
 use crate::consensus::cost;
 use crate::engine::Read;
 use crate::machine::Store;
-use crate::mvcc::{self, KEY_BYTES_MAX, validate_txn};
+use crate::mvcc::{self, KEY_BYTES_MAX, Space, validate_txn};
 use crate::tenant::PrefixRestriction;
 
 /// Maximum size of a confined transaction, and so of the events of its revision: the largest value, and small ones.
@@ -51,7 +51,7 @@ pub(super) struct Measured {
 pub(super) fn validate(txn: &mut Txn, restriction: &PrefixRestriction) -> Result<(), Rejection> {
     let permitted = restriction.check_txn(txn).and_then(|()| restriction.claim_nested(txn));
     permitted.map_err(|denied| Rejection::new(Code::Unknown, denied.message()))?;
-    match validate_txn(txn, None) {
+    match validate_txn(txn, Space::Available) {
         Some((code, message)) => Err(Rejection::new(code, message)),
         None if txn.compares.iter().any(|compare| compare.key.len() > KEY_BYTES_MAX) => {
             Err(Rejection::new(Code::TooLarge, "the key of a compare is too large"))
