@@ -123,23 +123,16 @@ mod tests {
         assert_eq!(raft.election_timeout_min + raft.election_timeout_max, 1000);
         assert_eq!(2 * raft.election_timeout_max, 1500);
 
-        for invalid in [
-            NodeConfig { id: 0, ..config.clone() },
-            NodeConfig { cluster_id: 0, ..config.clone() },
-            NodeConfig {
-                election_timeout_min: Duration::from_millis(100),
-                ..config.clone()
-            },
-            NodeConfig {
-                election_timeout_max: Duration::from_millis(900),
-                ..config.clone()
-            },
-            NodeConfig {
-                heartbeat_interval: Duration::from_millis(500),
-                ..config.clone()
-            },
+        let millis = Duration::from_millis;
+        for (invalid, expected) in [
+            (NodeConfig { id: 0, ..config.clone() }, "must not be 0"),
+            (NodeConfig { cluster_id: 0, ..config.clone() }, "must not be 0"),
+            (NodeConfig { election_timeout_min: millis(100), ..config.clone() }, "less than half"),
+            (NodeConfig { election_timeout_max: millis(900), ..config.clone() }, "max(450)"),
+            (NodeConfig { heartbeat_interval: millis(500), ..config.clone() }, "heartbeat_interval(500)"),
         ] {
-            assert!(invalid.to_raft().is_err(), "{invalid:?}");
+            let error = invalid.to_raft().unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -350,9 +350,11 @@ mod tests {
         let file = |name: &str| v1::SnapshotFile { name: name.into(), size_bytes: 1 };
         assert!(check_files(&[file("000012.sst"), file("state/MANIFEST-000004"), file("OPTIONS_1")]).is_ok());
         for bad in ["", "..", "../x", "a/../../b", "a//b", "a/", "/etc/passwd", ".hidden", "a/.b", META_FILE, "a\0b"] {
-            assert!(check_files(&[file(bad)]).is_err(), "{bad:?}");
+            assert_eq!(check_files(&[file(bad)]), Err(format!("invalid file name {bad:?}")));
         }
-        assert!(check_files(&[file("a"), file("a")]).is_err());
-        assert!(check_files(&[file("a"), file("b"), file("a/b/c")]).is_err(), "a file cannot be a directory");
+        assert_eq!(check_files(&[file("a"), file("a")]).unwrap_err(), r#"duplicate file "a""#);
+
+        let nested = check_files(&[file("a"), file("b"), file("a/b/c")]);
+        assert_eq!(nested.unwrap_err(), r#"file "a/b/c" is below another file"#);
     }
 }

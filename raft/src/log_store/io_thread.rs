@@ -230,9 +230,13 @@ mod tests {
         let (io, thread) = LogIo::spawn(Box::new(disk.clone()), fatal.clone()).unwrap();
         io.write(append(0)).await.unwrap();
         disk.0.lock().failing = true;
-        io.write(append(1)).await.unwrap_err();
+        let error = io.write(append(1)).await.unwrap_err().to_string();
+        assert!(error.contains("injected disk failure"), "{error}");
+
         disk.0.lock().failing = false;
-        io.write(append(1)).await.unwrap_err();
+        let error = io.write(append(1)).await.unwrap_err().to_string();
+        assert!(error.contains("injected disk failure"), "{error}");
+
         assert!(fatal.borrow().as_deref().unwrap().contains("cannot write"));
 
         drop(io);

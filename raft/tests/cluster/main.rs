@@ -18,7 +18,7 @@ mod transfers;
 use std::{collections::BTreeMap, time::Duration};
 
 use harness::Cluster;
-use kuorum_raft::{AdminError, ProposeError, Status, ports::Member};
+use kuorum_raft::{AdminError, ProposeError, ReadError, Status, ports::Member};
 use kuorum_raft_testing::Fault;
 use kuorum_test_support::wait::{TIMEOUT, until_true};
 
@@ -200,7 +200,7 @@ async fn without_a_majority_nothing_is_read_or_written() {
     }
 
     let alone = cluster.member(leader);
-    assert!(alone.node().read_index().await.is_err());
+    assert!(matches!(alone.node().read_index().await, Err(ReadError::NoLeader(_))));
 
     // The leader may accept proposals until its lease expires, but must not acknowledge any.
     let proposal = alone.node().propose("x".into()).await.unwrap();
@@ -220,7 +220,7 @@ async fn disk_failure_is_fatal_only_to_that_member() {
     let mut fatal = leader.node().fatal();
     let reason = fatal.wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(reason.contains("cannot write the raft log"), "{reason}");
-    assert!(proposal.await.is_err());
+    assert!(matches!(proposal.await, Err(ProposeError::Stopped | ProposeError::OutcomeUnknown)));
 
     expected.extend(cluster.propose_many("b", 5).await);
     for member in cluster.running().filter(|member| member.node().fatal().borrow().is_none()) {
@@ -237,7 +237,7 @@ async fn state_machine_failure_is_fatal() {
         let leader = cluster.leader().await;
         leader.machine.fail_next_apply(fault);
         let proposal = leader.node().propose("unanswered".into()).await.unwrap();
-        assert!(proposal.await.is_err(), "{fault:?}");
+        assert!(matches!(proposal.await, Err(ProposeError::Stopped | ProposeError::OutcomeUnknown)), "{fault:?}");
 
         let mut fatal = leader.node().fatal();
         let reported = tokio::time::timeout(TIMEOUT, fatal.wait_for(Option::is_some));

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use kuorum_proto::release::Release;
+use kuorum_raft::ReadError;
 use kuorum_test_support::wait::{until_some, until_true};
 
 use crate::harness::Cluster;
@@ -38,7 +39,7 @@ async fn five_members_need_two_followers() {
     isolate(&cluster, 0, &[1, 2]);
     read(&cluster, 0).await;
     isolate(&cluster, 0, &[3]);
-    cluster.member(0).node().read_index().await.unwrap_err();
+    assert!(matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_))));
     cluster.stop().await;
 }
 
@@ -51,7 +52,7 @@ async fn a_learner_confirms_nothing() {
     cluster.member(0).node().add_learner(id, member).await.unwrap();
     cluster.converge().await;
     isolate(&cluster, 0, &[1, 2]);
-    cluster.member(0).node().read_index().await.unwrap_err();
+    assert!(matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_))));
     cluster.stop().await;
 }
 
@@ -75,7 +76,7 @@ async fn a_late_answer_does_not_confirm_a_later_read() {
     // That answer arrives during the next read, which reaches nobody.
     isolate(&cluster, 0, &[1, 2]);
     cluster.links.restore(1, 0);
-    leader.read_index().await.unwrap_err();
+    assert!(matches!(leader.read_index().await, Err(ReadError::NoLeader(_))));
     cluster.stop().await;
 }
 
@@ -126,7 +127,7 @@ async fn a_stopped_member_confirms_nothing_on_its_open_stream() {
     isolate(&cluster, 0, &[2]);
     read(&cluster, 0).await;
     cluster.member(1).node().halt().await;
-    cluster.member(0).node().read_index().await.unwrap_err();
+    assert!(matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_))));
     cluster.stop().await;
 }
 

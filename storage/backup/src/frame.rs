@@ -95,8 +95,9 @@ mod tests {
         for bit in 0..frame.len() * 8 {
             let mut flipped = frame.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert!(decode(&mut flipped.into()).is_err(), "{bit}");
-            assert!(decode(&mut frame.slice(..bit / 8)).is_err(), "{bit}");
+            let error = decode(&mut flipped.into()).unwrap_err();
+            assert!(error.starts_with("is damaged") || error == TRUNCATED, "{bit}: {error}");
+            assert_eq!(decode(&mut frame.slice(..bit / 8)), Err(TRUNCATED), "{bit}");
         }
     }
 }

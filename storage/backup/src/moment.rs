@@ -137,12 +137,11 @@ mod tests {
             assert!((before..=after).contains(&(parsed + seconds * 1000)), "{text}");
         }
 
-        for bad in ["1 month ago", "5 minutes ago ago"] {
-            assert!(parse_time(bad).is_err(), "{bad}");
+        for bad in ["1 month ago", "5 minutes ago ago", "ago", "10 ago", "-5m ago"] {
+            assert!(parse_time(bad).unwrap_err().contains("is not a duration"), "{bad}");
         }
-        for bad in ["", "ago", "10 ago", "-5m ago", "10m", "2026-12-25T10:15:00", "1969-01-01T00:00:00Z", "65000d ago"]
-        {
-            assert!(parse_time(bad).is_err(), "{bad}");
+        for bad in ["", "10m", "2026-12-25T10:15:00", "1969-01-01T00:00:00Z", "65000d ago"] {
+            assert!(parse_time(bad).unwrap_err().starts_with("expected a time"), "{bad}");
         }
         assert!(format_time(u64::MAX).starts_with("9999"));
     }

@@ -30,7 +30,8 @@ fn a_bare_retention_is_hours_or_revisions() {
     }
 
     for value in ["", "m", "5x", "-5m", "18446744073709551615h"] {
-        parse(&format!("--auto-compaction-retention={value}")).unwrap_err();
+        let error = parse(&format!("--auto-compaction-retention={value}")).unwrap_err();
+        assert!(error.contains("--auto-compaction-retention"), "{error}");
     }
 }
 
@@ -98,8 +99,14 @@ fn election_timeouts_have_etcds_limits() {
     for (heartbeat, election) in [(100, 1000), (1, 5), (200, 1000), (10_000, 50_000)] {
         check(heartbeat, election).unwrap();
     }
-    for (heartbeat, election) in [(0, 1000), (100, 499), (100, 50_001), (u64::MAX, 1000)] {
-        check(heartbeat, election).unwrap_err();
+    for (heartbeat, election, expected) in [
+        (0, 1000, "greater than 0"),
+        (100, 499, "at least 5 times"),
+        (100, 50_001, "at most 50000"),
+        (u64::MAX, 1000, "at least 5 times"),
+    ] {
+        let error = check(heartbeat, election).unwrap_err();
+        assert!(error.contains(expected), "{error}");
     }
 }
 
@@ -111,9 +118,12 @@ fn initial_cluster_must_name_this_member() {
     assert_eq!(config.initial_members().unwrap()["a"].len(), 2);
 
     config.name = "c".into();
-    assert!(config.initial_members().is_err());
+    let error = config.initial_members().unwrap_err().to_string();
+    assert!(error.contains("is not among"), "{error}");
+
     config.initial_cluster = "c".into();
-    assert!(config.initial_members().is_err());
+    let error = config.initial_members().unwrap_err().to_string();
+    assert!(error.contains("is not of the form name=url"), "{error}");
 }
 
 #[test]
@@ -126,6 +136,7 @@ fn prefix_quotas_are_unambiguous() {
     assert_eq!(rules, [("/blue/", false, 1), ("/", true, 2), ("/blue/", true, 0)]);
 
     for value in ["1000", "/a", "/a=", "/a=1GiB", "/a=-1", "=1", "/=1", "/a*=1", "/*/a=1", "/a=1,a/=2"] {
-        parse(&format!("--prefix-quota-bytes={value}")).unwrap_err();
+        let error = parse(&format!("--prefix-quota-bytes={value}")).unwrap_err();
+        assert!(error.contains("--prefix-quota-bytes"), "{error}");
     }
 }

@@ -301,7 +301,8 @@ mod tests {
         assert_eq!(save(false).unwrap(), 5);
 
         File::options().write(true).open(segment).unwrap().set_len(100).unwrap();
-        assert!(save(false).is_err());
+        let error = save(false).unwrap_err().to_string();
+        assert!(error.contains("its tail was truncated"), "{error}");
         assert_eq!(save(true).unwrap(), 3);
         assert_eq!(fs::read_dir(temporary.path()).unwrap().count(), 0);
     }
@@ -315,6 +316,6 @@ mod tests {
             |term, index| entries_after(log.reader().as_ref(), Some(entry(term, index).id)).map(|all| all.len());
         assert_eq!(after(2, 3).unwrap(), 2);
         assert_eq!(after(3, 3).unwrap(), 0, "the state is of a later term");
-        assert!(after(2, 1).is_err(), "entry 2 is missing");
+        assert_eq!(after(2, 1).unwrap_err().to_string(), "read the raft log: entry 2 is missing");
     }
 }

@@ -71,7 +71,8 @@ fn a_failed_restore_leaves_nothing() {
         initial_cluster: [("m1".into(), vec!["http://127.0.0.1:2380".into()])].into(),
         initial_cluster_token: "token".into(),
     };
-    snapshot::restore(&file, &options).unwrap_err();
+    let error = snapshot::restore(&file, &options).unwrap_err().to_string();
+    assert!(error.contains("is damaged or truncated"), "{error}");
     assert_eq!(entries(directory.path()), 1);
 }
 

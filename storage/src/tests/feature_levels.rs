@@ -172,7 +172,8 @@ fn level_is_not_applied_unless_the_format_was_written() {
     std::fs::rename(&path, &aside)
         .and_then(|()| std::fs::create_dir(&path))
         .unwrap();
-    machine.apply(&[entry(1, encode(raise_to(2)))]).unwrap_err();
+    let error = machine.apply(&[entry(1, encode(raise_to(2)))]).unwrap_err().to_string();
+    assert!(error.contains("FORMAT"), "{error}");
     drop(machine);
     std::fs::remove_dir(&path)
         .and_then(|()| std::fs::rename(&aside, &path))

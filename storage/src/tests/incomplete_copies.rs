@@ -149,7 +149,7 @@ fn a_snapshot_must_hold_the_entries_that_it_claims() {
     assert!(error.to_string().contains("but its metadata says"), "{error}");
 
     tear_manifest(&snapshot.join(STATE_FILES));
-    machine.install(&snapshot).unwrap_err();
+    assert_eq!(machine.install(&snapshot).unwrap_err().kind(), std::io::ErrorKind::InvalidData);
     assert_eq!(machine.applied().unwrap().log_id, Some(id(7)));
 }
 

@@ -88,6 +88,6 @@ mod tests {
         for (text, expected) in cases {
             assert_eq!(text.parse::<Prefix>().unwrap().as_str(), expected, "{text}");
         }
-        assert!("a".repeat(2000).parse::<Prefix>().is_err());
+        assert!("a".repeat(2000).parse::<Prefix>().unwrap_err().contains("must have at most"));
     }
 }

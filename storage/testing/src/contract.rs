@@ -377,7 +377,9 @@ async fn expiry(client: &Client) -> CheckResult {
 /// Invalid requests are rejected without side effects.
 async fn bad_requests(client: &Client) -> CheckResult {
     let future = client.range(0, prefix_range("/bad/", 1 << 60)).await;
-    ensure(future.is_err(), "a range in the future succeeded")?;
+    let code = future.err().map(|status| status.code());
+    ensure(code == Some(tonic::Code::Unavailable), format!("a range in the future gave {code:?}"))?;
+
     let empty = client.write(vec![], vec![put("", "")]).await?;
     ensure(matches!(empty, Outcome::Rejected(_)), format!("an empty key gave {empty:?}"))?;
     let twice = client.write(vec![], vec![put("/bad/a", "1"), put("/bad/a", "2")]).await?;

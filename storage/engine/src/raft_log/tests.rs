@@ -262,7 +262,11 @@ fn data_after_failed_fsync_is_rewritten_on_recovery() {
     let (mut log, _) = open(directory.path()).unwrap();
     log.write(&[entries(0..5)], true).unwrap();
     fake_disk::fail(true);
-    log.write(&[entries(5..8), LogOp::SaveVote(vote(9, 2))], true).unwrap_err();
+    let error = log
+        .write(&[entries(5..8), LogOp::SaveVote(vote(9, 2))], true)
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("injected fsync failure"), "{error}");
     drop(log);
 
     // The restarted process reads everything from the page cache, and its later votes rely on that data.
@@ -277,7 +281,7 @@ fn data_after_failed_fsync_is_rewritten_on_recovery() {
 
     // While the disk fails, the member does not start.
     fake_disk::fail(true);
-    assert!(open(directory.path()).is_err());
+    assert!(matches!(open(directory.path()), Err(Error::Io { operation: "sync", .. })));
 }
 
 #[test]

@@ -80,6 +80,11 @@ fn open(bytes: &[u8]) -> Result<Reader> {
     Reader::open(file(bytes).path())
 }
 
+/// Returns whether the contents are blamed, and not the reading of the file.
+fn is_refused(bytes: &[u8]) -> bool {
+    matches!(open(bytes), Err(Error::NotEtcd(_) | Error::Truncated { .. } | Error::Damaged(_)))
+}
+
 fn records(reader: &Reader, prefix: &[u8]) -> Vec<Record> {
     reader.records(prefix).collect::<Result<_>>().unwrap()
 }
@@ -196,7 +201,7 @@ fn a_truncated_snapshot_is_refused_unless_it_lost_exactly_its_hash() {
         .step_by(1024)
         .flat_map(|start| [start, start + 32, start + 100])
     {
-        assert!(open(&bytes[..length]).is_err(), "{length} bytes");
+        assert!(is_refused(&bytes[..length]), "{length} bytes");
     }
     assert!(matches!(open(&bytes[..bytes.len() - 1]), Err(Error::Truncated { .. })));
 
@@ -214,7 +219,7 @@ fn a_changed_byte_in_a_snapshot_is_refused() {
     let mut bytes = sample();
     for offset in (0..bytes.len()).rev().step_by(499) {
         bytes[offset] ^= 1;
-        assert!(open(&bytes).is_err(), "byte {offset}");
+        assert!(is_refused(&bytes), "byte {offset}");
         bytes[offset] ^= 1;
     }
 }
