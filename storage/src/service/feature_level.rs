@@ -13,6 +13,7 @@ use tonic::{Request, Status};
 
 use super::cluster::{ClusterService, Unhandled};
 use crate::consensus::propose;
+use crate::timing::RetryLog;
 
 /// Timeout for another member's status. Shorter than the default timeout of `ctl`.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -63,12 +64,14 @@ impl ClusterService {
         };
 
         let mut status = self.node.status();
+        let mut retries = RetryLog::default();
         while self.node.feature_level() < level {
             if !self.node.is_leader() {
                 if status.changed().await.is_err() {
                     return;
                 }
-            } else if self.commit_level(level).await.is_err() {
+            } else if let Err(error) = self.commit_level(level).await {
+                retries.record_failure("the founders' feature level was not committed", &error);
                 tokio::time::sleep(FOUNDER_RETRY).await;
             }
         }
