@@ -19,6 +19,9 @@ use crate::{
     wire::MissingField,
 };
 
+/// The highest term or index in a message. No cluster comes near it, and counting on from it does not overflow.
+pub(crate) const TERM_OR_INDEX_MAX: u64 = i64::MAX as u64;
+
 /// Maximum in-flight append requests per follower.
 const APPEND_WINDOW: usize = 64;
 /// Maximum in-flight payload bytes per follower. Bounds memory on the leader, and on a follower with a slow disk.
@@ -82,8 +85,21 @@ pub(crate) fn vote_to_wire(vote: Vote) -> v1::VoteState {
     ports::Vote::from(vote).into()
 }
 
-pub(crate) fn vote_from_wire(vote: Option<v1::VoteState>) -> Result<Vote, MissingField> {
-    Ok(ports::Vote::from(vote.ok_or(MissingField("vote"))?).into())
+pub(crate) fn vote_from_wire(vote: Option<v1::VoteState>) -> Result<Vote, InvalidVote> {
+    let vote = vote.ok_or(MissingField("vote"))?;
+    if vote.term > TERM_OR_INDEX_MAX {
+        return Err(InvalidVote::Term(vote.term));
+    }
+    Ok(ports::Vote::from(vote).into())
+}
+
+/// Why the vote in a request or a response is refused.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidVote {
+    #[error(transparent)]
+    Missing(#[from] MissingField),
+    #[error("term {0} is out of range")]
+    Term(u64),
 }
 
 fn entry_to_wire(entry: Entry) -> v1::LogEntry {

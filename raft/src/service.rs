@@ -19,11 +19,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 pub use self::progress::WithProgress;
-use self::{
-    progress::Arrivals,
-    receiver::SnapshotReceiver,
-    validate::{check_leader_log, check_range},
-};
+use self::{progress::Arrivals, receiver::SnapshotReceiver, validate::check_leader_log};
 use crate::{
     core_state,
     machine::Raft,
@@ -162,7 +158,6 @@ fn metadata_u64(metadata: &MetadataMap, key: &str) -> Result<u64, Status> {
 /// Decodes a vote and checks that it is for the sender itself.
 fn sender_vote(vote: Option<v1::VoteState>, from: NodeId) -> Result<Vote, Status> {
     let vote = vote_from_wire(vote).map_err(invalid)?;
-    check_range("term", vote.leader_id.term)?;
     match vote.leader_id.node_id == from {
         true => Ok(vote),
         false => Err(Status::permission_denied("the vote does not belong to the sender")),

@@ -207,7 +207,24 @@ pub(super) struct AppendSession<'p, S> {
 
 struct InflightRequest {
     bytes: usize,
+    /// The index of the entry before those that it carries.
+    prev: Option<u64>,
     last_entry: Option<u64>,
+}
+
+impl InflightRequest {
+    /// Refuses a response about entries after this request, which the leader's log may not have.
+    fn check(&self, response: v1::AppendResponse) -> Result<v1::AppendResponse, StreamError> {
+        let named = match &response.result {
+            Some(AppendResult::Matched(matched)) => matched.last.map(|id| id.index),
+            Some(AppendResult::Conflict(id)) => Some(id.index),
+            _ => None,
+        };
+        if named > self.last_entry.or(self.prev) {
+            return Err(StreamError::UnexpectedResponse);
+        }
+        Ok(response)
+    }
 }
 
 impl<'p, S> AppendSession<'p, S> {
@@ -291,8 +308,11 @@ impl<'p, S> AppendSession<'p, S> {
         }
 
         let last_entry = request.entries.last().and_then(|entry| Some(entry.id?.index));
-        self.inflight
-            .push_back(InflightRequest { bytes: request.encoded_len(), last_entry });
+        self.inflight.push_back(InflightRequest {
+            bytes: request.encoded_len(),
+            prev: request.prev.map(|id| id.index),
+            last_entry,
+        });
         let request = stream.complete(request, &self.reporter);
         // If this fails, the request gets no response, which ends the session.
         let _ = stream.requests.try_send(request);
@@ -338,6 +358,11 @@ where
                 response => break response,
             }
         };
+
+        let response = response.and_then(|response| {
+            let request = this.inflight.front().ok_or(StreamError::UnexpectedResponse)?;
+            request.check(response)
+        });
 
         let item = match response {
             Ok(response) => {
@@ -385,4 +410,26 @@ fn response_from_wire(response: v1::AppendResponse) -> AppendOutcome {
 
 fn is_progress_report(response: &v1::AppendResponse) -> bool {
     matches!(response.result, Some(AppendResult::Receiving(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_cannot_name_entries_that_were_not_sent() {
+        let id = |index| v1::LogId { term: 1, node_id: 1, index };
+        let matched = |index| AppendResult::Matched(v1::append_response::Matched { last: Some(id(index)) });
+        let check = |last_entry, result| {
+            let request = InflightRequest { bytes: 0, prev: Some(4), last_entry };
+            request.check(v1::AppendResponse { result: Some(result), short_of_disk: false })
+        };
+
+        check(None, matched(4)).unwrap();
+        check(Some(6), matched(6)).unwrap();
+        check(Some(6), AppendResult::Conflict(id(4))).unwrap();
+
+        assert!(matches!(check(None, matched(5)), Err(StreamError::UnexpectedResponse)));
+        assert!(matches!(check(Some(6), AppendResult::Conflict(id(7))), Err(StreamError::UnexpectedResponse)));
+    }
 }

@@ -121,7 +121,7 @@ impl CommitGuard {
             let mut entries = (0..=id.index)
                 .rev()
                 .take(DIGEST_ENTRIES_MAX)
-                .map_while(|index| log.read(index, index + 1, 0).ok()?.pop());
+                .map_while(|index| log.read(index, index.saturating_add(1), 0).ok()?.pop());
             let last = entries.next().filter(|entry| LogId::from(entry.id) == id)?;
             [last].into_iter().chain(entries).find_map(|entry| match entry.payload {
                 Payload::Command(command) => Some(xxh3_64_with_seed(&command, entry.id.index)),

@@ -3,17 +3,10 @@
 
 use tonic::Status;
 
-use crate::types::{LogId, Vote};
-
-/// The highest term or index. No cluster comes near it, and counting on from it does not overflow.
-const NUMBER_MAX: u64 = i64::MAX as u64;
-
-pub(super) fn check_range(name: &str, number: u64) -> Result<(), Status> {
-    if number > NUMBER_MAX {
-        return Err(Status::invalid_argument(format!("{name} {number} is out of range")));
-    }
-    Ok(())
-}
+use crate::{
+    network::TERM_OR_INDEX_MAX,
+    types::{LogId, Vote},
+};
 
 /// Checks that `vote` is that of an elected leader, whose log can hold `ids` in this order.
 pub(super) fn check_leader_log(vote: Vote, ids: impl IntoIterator<Item = LogId>) -> Result<(), Status> {
@@ -23,7 +16,9 @@ pub(super) fn check_leader_log(vote: Vote, ids: impl IntoIterator<Item = LogId>)
 
     let mut previous = None;
     for id in ids {
-        check_range("index", id.index)?;
+        if id.index > TERM_OR_INDEX_MAX {
+            return Err(Status::invalid_argument(format!("index {} is out of range", id.index)));
+        }
         if id.leader_id > vote.leader_id {
             return Err(Status::invalid_argument("an entry is newer than its sender's vote"));
         }
