@@ -330,7 +330,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
             return Ok(entries);
         }
 
-        // openraft postpones a purge until its closing replication tasks have stopped reading, but not a truncation. The
+        // openraft postpones a purge until its closing replication tasks stop reading, but not a truncation. The
         // task of a deposed leader may thus ask for entries that are gone. The trait forbids an empty result, but an
         // error would stop the member, whereas openraft discards whatever such a task has read.
         let may_be_removed = !self.contains(start) || self.appended_bytes() != appended_bytes;

@@ -4,7 +4,7 @@
 //! log IO thread owns the [`LogDisk`] and the apply worker owns the [`StateMachine`]. No openraft type appears here.
 //! `storage` provides the production implementations and `kuorum-raft-testing` those for tests.
 //!
-//! Both report damaged data with an error of the kind [`io::ErrorKind::InvalidData`].
+//! The log and the state machine report damaged data with an error of the kind [`io::ErrorKind::InvalidData`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -144,7 +144,7 @@ impl Tls {
         Ok(config)
     }
 
-    /// Identifies the server after an outgoing handshake. That has checked its chain and host as for any gRPC client, but
+    /// Identifies the server after an outgoing handshake. That has checked its chain and host as for any client, but
     /// its role and its revocation depend on the path to the CA, which is therefore built again.
     pub fn identify_server(&self, session: &CommonState) -> io::Result<Remote> {
         let chain = session.peer_certificates().unwrap_or_default();

@@ -72,7 +72,7 @@ impl SnapshotReceiver {
         let prev_log_id = header.meta.last_log_id;
         let heartbeat = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
 
-        // openraft would panic at a snapshot that contradicts a committed entry, as one from a rolled-back majority may.
+        // openraft would panic at a snapshot that contradicts a committed entry, as a rolled-back majority's may.
         let peers = &self.0.peers;
         let checked = peers.commit_guard.check(&heartbeat, 0, &peers.saved_vote);
         checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;

@@ -5,7 +5,7 @@ use kuorum_raft::invariant::Violation;
 use super::{Bounds, ChangeLogReader, EventQuery, MvccState, Result, footprints};
 use crate::engine::{Error as EngineError, Read};
 
-/// Checks that the counters equal a recount, and that the change log and the rows of the keys describe the same changes.
+/// Checks that the counters equal a recount, and that the change log and the keys' rows describe the same changes.
 ///
 /// # Errors
 /// The first difference, or a value that an event refers to and that is missing.
