@@ -13,15 +13,13 @@
 //! state. The checks that visit every object are in [`Store::check_invariants`](crate::Store::check_invariants).
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use parking_lot::Mutex;
+use kuorum_platform::log_throttle::Throttle;
 
-/// Clients can repeat a read that a faulty member answers, so the log gets at most one violation in this time.
-const LOG_INTERVAL: Duration = Duration::from_secs(1);
-
+/// Clients can repeat a read that a faulty member answers, and must not flood the log that way.
+static LOG: Throttle = Throttle::new(Duration::from_secs(1));
 static REPORTED: AtomicU64 = AtomicU64::new(0);
-static LOGGED_AT: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// A broken invariant, which shows a bug in this front-end or in a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,10 +49,7 @@ impl Violation {
     #[cold]
     pub(crate) fn report(&self) {
         let total = REPORTED.fetch_add(1, Ordering::Relaxed) + 1;
-
-        let mut logged_at = LOGGED_AT.lock();
-        if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-            *logged_at = Some(Instant::now());
+        if LOG.admit().is_some() {
             tracing::error!(violation = %self, total, "an invariant of the cache is broken; please report this bug");
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kuorum_platform::log_throttle::Throttle;
 use kuorum_proto::v1;
 use tokio::time::{Duration, sleep};
 
@@ -22,6 +23,9 @@ const INDEXING_BATCH_BYTES: usize = 2 << 20;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A pass for the index is abandoned after this many such reads.
 const INDEXING_FAILURES_MAX: usize = 5;
+
+/// During an outage, the reads of all late watchers fail.
+static FAILURE_LOG: Throttle = Throttle::new(Duration::from_secs(60));
 
 impl Resource {
     /// Reads the first events of `bucket` in `range`. While the store is unavailable, the batch makes no progress.
@@ -106,7 +110,9 @@ impl Resource {
             Ok(past) => Ok(past),
             Err(SnapshotError::Compacted { requested, oldest }) => Err(WatchError::Expired { requested, oldest }),
             Err(error) => {
-                tracing::debug!(prefix = self.spec().prefix, %error, "cannot read past events; retrying");
+                if let Some(suppressed) = FAILURE_LOG.admit() {
+                    tracing::warn!(prefix = self.spec().prefix, %error, suppressed, "cannot read past events; retrying");
+                }
                 sleep(RETRY_PAUSE).await;
                 Ok(PastEvents { events: Vec::new(), reached: after })
             }

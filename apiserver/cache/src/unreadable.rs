@@ -105,10 +105,15 @@ impl Resource {
         let mut repaired = Vec::new();
         for value in values {
             let key = [&self.spec().prefix, &*value.key].concat();
-            let Ok(current) = self.read_key(key, Instant::now() + BATCH_TIMEOUT).await else {
-                self.mark_for_retry();
-                break;
+            let current = match self.read_key(key, Instant::now() + BATCH_TIMEOUT).await {
+                Ok(current) => current,
+                Err(error) => {
+                    tracing::warn!(prefix = self.spec().prefix, %error, "cannot fetch an unreadable value; retrying");
+                    self.mark_for_retry();
+                    break;
+                }
             };
+
             let unchanged = current.filter(|kv| kv.mod_revision == value.revision);
             repaired.extend(unchanged.and_then(|kv| self.decode_again(&value, &kv.value)));
         }

@@ -1,17 +1,22 @@
 //! Records Events about objects.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
 
 use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_kinds::metadata::object_meta;
+use kuorum_platform::log_throttle::Throttle;
 use kuorum_schema::api::core_v1::{Event, EventSource, ObjectReference};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::{Value, object};
 
 /// The namespace of Events about cluster-scoped objects.
 const DEFAULT_NAMESPACE: &str = "default";
+
+/// Clients can create any number of objects that cause an Event.
+static FAILURE_LOG: Throttle = Throttle::new(Duration::from_secs(60));
 
 /// An Event of the type `Warning`.
 pub struct Warning<'a> {
@@ -31,8 +36,12 @@ impl Warning<'_> {
         };
         let path = format!("/api/v1/namespaces/{}/events", escape_segment(namespace));
 
-        if let Err(error) = client.post(&path, &self.event_about(object)).await {
-            tracing::debug!(reason = self.reason, %error, "an Event was not recorded");
+        // A conflict means that the Event has been recorded before.
+        if let Err(error) = client.post(&path, &self.event_about(object)).await
+            && error.code != 409
+            && let Some(suppressed) = FAILURE_LOG.admit()
+        {
+            tracing::warn!(reason = self.reason, %error, suppressed, "an Event was not recorded");
         }
     }
 

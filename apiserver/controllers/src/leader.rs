@@ -27,6 +27,9 @@ use crate::{ControllerError, caches};
 const LEASE_DURATION: Duration = Duration::from_secs(15);
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
+/// Failures to acquire the Lease are normal for a moment, such as while the store elects a leader. Those that last get
+/// a warning at this interval.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 /// The prefix of the terms' keys, which are named like their Leases.
@@ -110,10 +113,15 @@ impl Election<'_> {
         self.terms.loaded().await;
 
         let mut observed: Option<ObservedLease> = None;
+        let mut next_warning = Instant::now() + WARNING_INTERVAL;
         loop {
             match self.try_begin_term(&mut observed).await {
                 Ok(Some(term)) => return term,
-                Ok(None) => {}
+                Ok(None) => next_warning = Instant::now() + WARNING_INTERVAL,
+                Err(error) if Instant::now() >= next_warning => {
+                    tracing::warn!(lease = self.name, %error, "cannot acquire controller lease; retrying");
+                    next_warning = Instant::now() + WARNING_INTERVAL;
+                }
                 Err(error) => tracing::debug!(%error, "failed to acquire controller lease"),
             }
             tokio::time::sleep(RETRY_PERIOD).await;
@@ -152,7 +160,7 @@ impl Election<'_> {
                     Ordering::Greater => return Loss::SameIdentity,
                 },
                 Ok(None) => break,
-                Err(error) => tracing::debug!(%error, "failed to renew controller lease"),
+                Err(error) => tracing::warn!(lease = self.name, %error, "a renewal of the controller lease has failed"),
             }
         }
         Loss::NotRenewed
@@ -203,17 +211,27 @@ impl Election<'_> {
 
     /// Releases the lease, so that another front-end can take over immediately.
     async fn release(&self) {
+        if let Err(error) = self.try_release().await {
+            tracing::warn!(lease = self.name, %error, "failed to release controller lease; it will expire instead");
+        }
+    }
+
+    async fn try_release(&self) -> Result<(), LoopbackError> {
         let path = format!("{LEASES}/{}", self.name);
-        let Ok(mut lease) = self.client.get(&path).await else { return };
+        let mut lease = self.client.get(&path).await?;
         if Lease::of(&lease).spec().holder_identity().unwrap_or_default() != self.identity {
-            return;
+            return Ok(());
         }
 
         let spec = Lease::of_mut(&mut lease).spec_mut().or_insert();
         spec.holder_identity_mut().set("");
         spec.lease_duration_seconds_mut().set(1);
-        // Best effort: a conflict means that another front-end already holds the lease.
-        let _ = self.client.put(&path, &lease).await;
+
+        match self.client.put(&path, &lease).await {
+            // A conflict means that another front-end already holds the lease.
+            Err(error) if error.code != 409 => Err(error),
+            _ => Ok(()),
+        }
     }
 }
 

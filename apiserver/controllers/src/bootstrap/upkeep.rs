@@ -38,7 +38,15 @@ pub async fn reconcile_until_shutdown(app: Arc<App>, port: u16) {
 
     // If the last renewal fails, the status page shows this front-end as not responding instead of stopped.
     let last_renewal = tokio::time::timeout(DEREGISTER_TIMEOUT, identity::renew(&app, &client, port));
-    match tokio::join!(deregister, last_renewal).0 {
+    let (deregistered, renewed) = tokio::join!(deregister, last_renewal);
+
+    match renewed {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!(%error, "the identity Lease could not be marked as stopped"),
+        Err(_) => tracing::warn!("the identity Lease was not marked as stopped in time"),
+    }
+
+    match deregistered {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
             tracing::warn!(%error, "endpoint of this front-end could not be removed; it is removed when its lease expires")
