@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock;
+use kuorum_apiserver_core::last_change::LastChange;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError, Precondition, Term};
 use kuorum_cache::{CommitOutcome, Expect, Resource, ResourceSpec, Txn, value};
 use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
@@ -93,12 +94,6 @@ enum Loss {
     SameIdentity,
 }
 
-/// The last observed lease spec, and when it was first observed.
-struct ObservedLease {
-    spec: Value,
-    observed_at: Instant,
-}
-
 struct Election<'a> {
     app: &'a App,
     client: Client,
@@ -112,7 +107,7 @@ impl Election<'_> {
     async fn acquire(&self) -> u64 {
         self.terms.loaded().await;
 
-        let mut observed: Option<ObservedLease> = None;
+        let mut observed = LastChange::default();
         let mut next_warning = Instant::now() + WARNING_INTERVAL;
         loop {
             match self.try_begin_term(&mut observed).await {
@@ -128,7 +123,7 @@ impl Election<'_> {
         }
     }
 
-    async fn try_begin_term(&self, observed: &mut Option<ObservedLease>) -> Result<Option<u64>, ControllerError> {
+    async fn try_begin_term(&self, observed: &mut LastChange<Value>) -> Result<Option<u64>, ControllerError> {
         let Some(lease_revision) = self.try_acquire(observed).await? else {
             return Ok(None);
         };
@@ -153,7 +148,7 @@ impl Election<'_> {
         let mut renewed = Instant::now();
         while renewed.elapsed() < RENEW_DEADLINE {
             tokio::time::sleep(RETRY_PERIOD).await;
-            match self.try_acquire(&mut None).await {
+            match self.try_acquire(&mut LastChange::default()).await {
                 Ok(Some(_)) => match self.current_term().cmp(&term) {
                     Ordering::Equal => renewed = Instant::now(),
                     Ordering::Less => return Loss::Restored,
@@ -172,7 +167,7 @@ impl Election<'_> {
 
     /// Acquires or renews the lease if it is free, expired or already held, and returns its revision. Of concurrent
     /// writers, only one succeeds.
-    async fn try_acquire(&self, observed: &mut Option<ObservedLease>) -> Result<Option<u64>, LoopbackError> {
+    async fn try_acquire(&self, observed: &mut LastChange<Value>) -> Result<Option<u64>, LoopbackError> {
         let path = format!("{LEASES}/{}", self.name);
         let now = Timestamp { seconds: clock::unix_now(), nanos: 0 }.to_rfc3339_micro();
         let mut lease = match self.client.get(&path).await {
@@ -191,13 +186,10 @@ impl Election<'_> {
         };
 
         let spec = Lease::of(&lease).spec().to_value();
-        if observed.as_ref().is_none_or(|observed| observed.spec != spec) {
-            *observed = Some(ObservedLease { spec: spec.clone(), observed_at: Instant::now() });
-        }
+        observed.observe(spec.clone(), Instant::now());
 
-        let expired = observed
-            .as_ref()
-            .is_some_and(|observed| observed.observed_at.elapsed() >= lease_duration(LeaseSpec::of(&spec)));
+        let duration = lease_duration(LeaseSpec::of(&spec));
+        let expired = observed.age(Instant::now()).is_some_and(|age| age >= duration);
         let holder = LeaseSpec::of(&spec).holder_identity().unwrap_or_default();
         if !(holder.is_empty() || holder == self.identity || expired) {
             return Ok(None);

@@ -5,6 +5,7 @@
 
 // Basic types and observability
 pub mod clock;
+pub mod last_change;
 pub mod monitoring;
 pub mod status;
 pub mod tasks;

@@ -4,6 +4,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant, SystemTime};
 
+use kuorum_apiserver_core::last_change::LastChange;
+
 use super::decision::{Candidate, ELECTION_TIME};
 
 /// One reading of both clocks.
@@ -25,16 +27,13 @@ struct ObservedCandidate {
     renewal: ObservedTime,
 }
 
-#[derive(Default)]
-struct ObservedTime {
-    written: Option<SystemTime>,
-    changed_at: Option<Instant>,
-}
+/// A field with a time that another machine has written.
+type ObservedTime = LastChange<Option<SystemTime>>;
 
 impl ObservedElection {
     /// Returns when the Lease was renewed. A holder that is seen for the first time gets its whole duration.
     pub fn lease_renewed(&mut self, written: Option<SystemTime>, now: Now) -> Option<SystemTime> {
-        self.lease_renewal.observe(written, now)
+        local_time(&mut self.lease_renewal, written, now)
     }
 
     /// Rewrites the times of `candidates`, and forgets all other candidates.
@@ -44,8 +43,8 @@ impl ObservedElection {
             let mut observed = previous
                 .remove(&candidate.name)
                 .unwrap_or_else(|| ObservedCandidate::new(candidate, now));
-            candidate.pinged = observed.ping.observe(candidate.pinged, now);
-            candidate.renewed = observed.renewal.observe(candidate.renewed, now);
+            candidate.pinged = local_time(&mut observed.ping, candidate.pinged, now);
+            candidate.renewed = local_time(&mut observed.renewal, candidate.renewed, now);
             self.candidates.insert(candidate.name.clone(), observed);
         }
     }
@@ -58,21 +57,17 @@ impl ObservedCandidate {
         let age = stated_age.unwrap_or(Duration::ZERO).min(ELECTION_TIME);
         let renewed_at = now.monotonic.checked_sub(age).unwrap_or(now.monotonic);
         ObservedCandidate {
-            ping: ObservedTime { written: candidate.pinged, changed_at: None },
-            renewal: ObservedTime { written: candidate.renewed, changed_at: Some(renewed_at) },
+            ping: ObservedTime { value: candidate.pinged, at: None },
+            renewal: ObservedTime { value: candidate.renewed, at: Some(renewed_at.into()) },
         }
     }
 }
 
-impl ObservedTime {
-    /// Returns the local time at which the field took the value `written`, if it is set.
-    fn observe(&mut self, written: Option<SystemTime>, now: Now) -> Option<SystemTime> {
-        if written != self.written {
-            *self = ObservedTime { written, changed_at: Some(now.monotonic) };
-        }
-        let changed_at = written.and(self.changed_at)?;
-        now.wall.checked_sub(now.monotonic.saturating_duration_since(changed_at))
-    }
+/// Returns the local time at which `field` took the value `written`, if it is set.
+fn local_time(field: &mut ObservedTime, written: Option<SystemTime>, now: Now) -> Option<SystemTime> {
+    field.observe(written, now.monotonic.into());
+    let age = written.and(field.age(now.monotonic.into()))?;
+    now.wall.checked_sub(age)
 }
 
 #[cfg(test)]

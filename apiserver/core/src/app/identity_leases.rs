@@ -9,28 +9,20 @@ use kuorum_schema::request::identity_lease::IDENTITY_LABEL;
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant};
 
+use crate::last_change::LastChange;
+
 /// After three missed renewals, a front-end has probably crashed.
 pub const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// The last change of each identity Lease, by name.
+/// The last change of each identity Lease's revision, by name.
 #[derive(Default)]
-pub struct IdentityLeases(Mutex<HashMap<String, Observed>>);
-
-struct Observed {
-    revision: u64,
-    at: Instant,
-}
-
-impl Observed {
-    fn now(lease: &Object) -> Self {
-        Observed { revision: lease.revision(), at: Instant::now() }
-    }
-}
+pub struct IdentityLeases(Mutex<HashMap<String, LastChange<u64>>>);
 
 impl IdentityLeases {
     /// Returns for how long this front-end has seen the Lease unchanged.
     pub fn silence(&self, name: &str) -> Duration {
-        self.0.lock().get(name).map_or(Duration::ZERO, |observed| observed.at.elapsed())
+        let age = self.0.lock().get(name).and_then(|revision| revision.age(Instant::now()));
+        age.unwrap_or_default()
     }
 }
 
@@ -43,16 +35,16 @@ impl Observer for IdentityLeases {
         let mut leases = self.0.lock();
         let mut previous = std::mem::take(&mut *leases);
         for lease in objects.iter().filter(|lease| is_identity(lease)) {
-            let unchanged = previous
-                .remove(lease.name())
-                .filter(|observed| observed.revision == lease.revision());
-            leases.insert(lease.name().to_owned(), unchanged.unwrap_or_else(|| Observed::now(lease)));
+            let mut revision = previous.remove(lease.name()).unwrap_or_default();
+            revision.observe(lease.revision(), Instant::now());
+            leases.insert(lease.name().to_owned(), revision);
         }
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         if let Some(lease) = after.filter(|lease| is_identity(lease)) {
-            self.0.lock().insert(lease.name().to_owned(), Observed::now(lease));
+            let revision = LastChange { value: lease.revision(), at: Some(Instant::now()) };
+            self.0.lock().insert(lease.name().to_owned(), revision);
         } else if let Some(lease) = before.filter(|lease| is_identity(lease)) {
             self.0.lock().remove(lease.name());
         }
