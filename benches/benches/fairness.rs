@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
-use kuorum_fairness::{Fairness, Reason, Ticket, Work, bootstrap};
+use kuorum_fairness::{Fairness, Reason, RequestType, Ticket, Work, bootstrap};
 use kuorum_schema::json;
 use kuorum_schema::request::{Attributes, User};
 
@@ -79,7 +79,7 @@ fn bench(c: &mut Criterion) {
                 now += 1000;
                 let flow = fairness.classify(&request(&user)).expect("a flow");
                 let ticket = flow.arrive(now, Work::ONE, "jane@example.com", ()).expect("a seat");
-                ticket.leave(now, Reason::Cancelled, false)
+                ticket.leave(now, Reason::Cancelled, RequestType::Regular)
             })
         });
     }
@@ -104,7 +104,7 @@ fn bench(c: &mut Criterion) {
                 .iter_mut()
                 .position(|ticket| ticket.poll(now, waker))
                 .expect("an executing request");
-            tickets.swap_remove(at).leave(now, Reason::Cancelled, false);
+            tickets.swap_remove(at).leave(now, Reason::Cancelled, RequestType::Regular);
             tickets.extend(flow.arrive(now, Work::ONE, &user(arrived), ()).ok());
         })
     });

@@ -14,7 +14,16 @@ pub enum Phase {
     Validate,
 }
 
-const PHASES: [(Phase, &str); 2] = [(Phase::Admit, "admit"), (Phase::Validate, "validate")];
+impl Phase {
+    fn label(self) -> &'static str {
+        match self {
+            Phase::Admit => "admit",
+            Phase::Validate => "validate",
+        }
+    }
+}
+
+const PHASES: [Phase; 2] = [Phase::Admit, Phase::Validate];
 const OPERATIONS: [Operation; 4] = [Operation::Create, Operation::Update, Operation::Delete, Operation::Connect];
 const SERIES: usize = PHASES.len() * OPERATIONS.len() * 2;
 
@@ -44,7 +53,7 @@ impl Series {
             labels.extend([
                 Label::new("operation", operation.to_string()),
                 Label::new("rejected", rejected.to_string()),
-                Label::new("type", PHASES[phase as usize].1),
+                Label::new("type", phase.label()),
             ]);
             match plugin {
                 Some(_) => metrics::histogram!("apiserver_admission_controller_admission_duration_seconds", labels),
@@ -98,7 +107,7 @@ mod tests {
     #[test]
     fn each_series_has_a_distinct_index() {
         let mut indexes: Vec<usize> = Vec::new();
-        for (phase, _) in PHASES {
+        for phase in PHASES {
             for operation in OPERATIONS {
                 indexes.extend([false, true].map(|rejected| Series::index(phase, operation, rejected)));
             }

@@ -37,7 +37,13 @@ pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackE
     for group in built_in.filter(|group| group.name != "apiregistration.k8s.io") {
         let is_missing = |version: &str| existing.get("", &format!("{version}.{}", group.name)).is_none();
         for version in group.versions.iter().filter(|version| is_missing(&version.version)) {
-            create(client, "onstart", (&group.name, &version.version), (group.priority, version.priority)).await?;
+            let service = LocalService {
+                group: &group.name,
+                version: &version.version,
+                group_priority: group.priority,
+                version_priority: version.priority,
+            };
+            create(client, "onstart", service).await?;
         }
     }
 
@@ -57,18 +63,21 @@ async fn delete(client: &Client, service: &Value) -> Result<(), LoopbackError> {
     requests::delete(client, &format!("{PATH}/{}", escape_segment(object_meta(service).name())), service).await
 }
 
-/// Creates the APIService of a local group version unless it exists. `priorities` holds the group and version
-/// priorities.
-async fn create(
-    client: &Client,
-    managed: &str,
-    (group, version): (&str, &str),
-    priorities: (i32, i32),
-) -> Result<(), LoopbackError> {
+/// A group version that the front-ends serve themselves.
+struct LocalService<'a> {
+    group: &'a str,
+    version: &'a str,
+    group_priority: i32,
+    version_priority: i32,
+}
+
+/// Creates an APIService unless it exists. `managed` is the value of its [`AUTOMANAGED_LABEL`].
+async fn create(client: &Client, managed: &str, service: LocalService<'_>) -> Result<(), LoopbackError> {
+    let LocalService { group, version, group_priority, version_priority } = service;
     let mut spec = object!(APIServiceSpec {
         VERSION: version,
-        GROUP_PRIORITY_MINIMUM: priorities.0,
-        VERSION_PRIORITY: priorities.1
+        GROUP_PRIORITY_MINIMUM: group_priority,
+        VERSION_PRIORITY: version_priority
     });
     if !group.is_empty() {
         APIServiceSpec::of_mut(&mut spec).group_mut().set(group);
@@ -135,8 +144,14 @@ impl ApiServices {
     /// Creates, deletes or updates one APIService as needed.
     async fn sync(&self, name: &str) -> Result<(), ControllerError> {
         let Some(object) = self.services.get("", name) else {
-            if let Some(version) = name.split_once('.').filter(|_| self.is_custom(name)) {
-                create(&self.client, "true", (version.1, version.0), (GROUP_PRIORITY, VERSION_PRIORITY)).await?;
+            if let Some((version, group)) = name.split_once('.').filter(|_| self.is_custom(name)) {
+                let service = LocalService {
+                    group,
+                    version,
+                    group_priority: GROUP_PRIORITY,
+                    version_priority: VERSION_PRIORITY,
+                };
+                create(&self.client, "true", service).await?;
             }
             return Ok(());
         };

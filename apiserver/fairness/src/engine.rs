@@ -14,7 +14,7 @@ use kuorum_schema::request::Attributes;
 use parking_lot::Mutex;
 
 use crate::classify::{self, Classifier};
-use crate::flow_metrics::{FlowMetrics, LevelMetrics};
+use crate::flow_metrics::{FlowMetrics, LevelMetrics, RequestType};
 use crate::queue_set::{LeaveOutcome, QueueSet, Reason, RequestKey, RequestState, WakeList};
 use crate::retry_after::RetryAfter;
 use crate::seats::{self, Claim, Demand, Limits};
@@ -400,14 +400,14 @@ impl<D> Ticket<D> {
 
     /// Finishes the request, or cancels it for `reason` if it is still queued. If the result has a `release` time, the
     /// caller must call [`Level::release`] at that time.
-    pub fn leave(self, now: Nanos, reason: Reason, watch: bool) -> Departure {
+    pub fn leave(self, now: Nanos, reason: Reason, request_type: RequestType) -> Departure {
         let mut woken = WakeList::new();
         let outcome = self.flow.level.set.lock().leave(now, self.key, reason, &mut woken);
         woken.into_iter().for_each(Waker::wake);
 
         match outcome {
             Some((LeaveOutcome::Executed { executed, release }, _)) => {
-                self.flow.metrics.record_execution(executed, watch);
+                self.flow.metrics.record_execution(executed, request_type);
                 Departure::Executed { release }
             }
             Some((LeaveOutcome::Waiting { waited }, _)) => {

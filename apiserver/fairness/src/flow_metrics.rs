@@ -26,23 +26,30 @@ pub struct FlowMetrics {
     pub(crate) recorder: PrometheusRecorder,
     pub(crate) labels: [Label; 2],
     dispatched: Counter,
-    /// Rejection counters, indexed like `REASONS`.
+    /// Rejection counters, indexed by [`Reason`].
     rejected: [OnceLock<Counter>; 4],
-    /// Queue wait histograms: index 0 for rejected requests, 1 for dispatched requests.
+    /// Queue wait histograms, indexed by [`WaitEnd`].
     wait_duration: [OnceLock<Histogram>; 2],
-    /// Execution time histograms: index 0 for watches (until they are established), 1 for other requests.
+    /// Execution time histograms, indexed by [`RequestType`].
     execution_duration: [OnceLock<Histogram>; 2],
     seats: OnceLock<Histogram>,
     watchers: OnceLock<Histogram>,
 }
 
-/// The value of the `reason` label for each rejection reason.
-const REASONS: [(Reason, &str); 4] = [
-    (Reason::ConcurrencyLimit, "concurrency-limit"),
-    (Reason::QueueFull, "queue-full"),
-    (Reason::TimeOut, "time-out"),
-    (Reason::Cancelled, "cancelled"),
-];
+/// Which histogram gets a request's execution time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestType {
+    /// A watch executes only until it is established.
+    Watch,
+    Regular,
+}
+
+/// How a request has left its queue.
+#[derive(Clone, Copy)]
+enum WaitEnd {
+    Abandoned,
+    Dispatched,
+}
 
 impl FlowMetrics {
     pub(crate) fn new(schema: &str, level: &str) -> Self {
@@ -68,26 +75,34 @@ impl FlowMetrics {
     pub(crate) fn record_dispatch(&self, waited: Option<Nanos>) {
         self.dispatched.increment(1);
         if let Some(waited) = waited {
-            self.record_wait(waited, true);
+            self.record_wait(waited, WaitEnd::Dispatched);
         }
     }
 
     /// Records the wait of a request that timed out or was canceled in its queue.
     pub(crate) fn record_abandoned_wait(&self, waited: Nanos) {
-        self.record_wait(waited, false);
+        self.record_wait(waited, WaitEnd::Abandoned);
     }
 
     pub(crate) fn record_rejection(&self, reason: Reason) {
-        let index = REASONS.iter().position(|(candidate, _)| *candidate == reason).unwrap_or(0);
+        let label = match reason {
+            Reason::ConcurrencyLimit => "concurrency-limit",
+            Reason::QueueFull => "queue-full",
+            Reason::TimeOut => "time-out",
+            Reason::Cancelled => "cancelled",
+        };
         let register = |labels: Vec<Label>| counter!("apiserver_flowcontrol_rejected_requests_total", labels);
-        self.series(&self.rejected[index], Some(("reason", REASONS[index].1)), register)
+        self.series(&self.rejected[reason as usize], Some(("reason", label)), register)
             .increment(1);
     }
 
-    pub(crate) fn record_execution(&self, duration: Nanos, watch: bool) {
-        let label = ("type", if watch { "watch" } else { "regular" });
+    pub(crate) fn record_execution(&self, duration: Nanos, request_type: RequestType) {
+        let label = match request_type {
+            RequestType::Watch => "watch",
+            RequestType::Regular => "regular",
+        };
         let register = |labels: Vec<Label>| histogram!("apiserver_flowcontrol_request_execution_seconds", labels);
-        self.series(&self.execution_duration[usize::from(!watch)], Some(label), register)
+        self.series(&self.execution_duration[request_type as usize], Some(("type", label)), register)
             .record(Duration::from_nanos(duration));
     }
 
@@ -103,10 +118,13 @@ impl FlowMetrics {
             .record(watchers as f64);
     }
 
-    fn record_wait(&self, duration: Nanos, execute: bool) {
-        let label = ("execute", if execute { "true" } else { "false" });
+    fn record_wait(&self, duration: Nanos, end: WaitEnd) {
+        let label = match end {
+            WaitEnd::Abandoned => "false",
+            WaitEnd::Dispatched => "true",
+        };
         let register = |labels: Vec<Label>| histogram!("apiserver_flowcontrol_request_wait_duration_seconds", labels);
-        self.series(&self.wait_duration[usize::from(execute)], Some(label), register)
+        self.series(&self.wait_duration[end as usize], Some(("execute", label)), register)
             .record(Duration::from_nanos(duration));
     }
 

@@ -34,6 +34,7 @@ pub mod dump;
 pub mod scrape;
 
 pub use engine::{ADJUSTMENT_PERIOD, Departure, Fairness, Flow, Level, Throttled, Ticket};
+pub use flow_metrics::RequestType;
 pub use queue_set::Reason;
 pub use work::Work;
 

@@ -18,12 +18,21 @@ pub(crate) struct RetryAfter(Mutex<RejectionHistory>);
 
 #[derive(Debug)]
 struct RejectionHistory {
-    /// (second, rejections in that second) for the last 32 seconds.
-    history: VecDeque<(u64, u64)>,
+    /// The recent seconds that had rejections, oldest first.
+    history: VecDeque<PastSecond>,
+    /// The second that `rejected` counts.
     current: u64,
     rejected: u64,
+    /// The value of `Retry-After`.
     seconds: u64,
+    /// The second in which `seconds` was last doubled.
     last_raised: Option<u64>,
+}
+
+#[derive(Debug)]
+struct PastSecond {
+    second: u64,
+    rejected: u64,
 }
 
 impl Default for RejectionHistory {
@@ -54,13 +63,14 @@ impl RejectionHistory {
             return;
         }
         if self.rejected > 0 {
-            self.history.push_back((self.current, self.rejected));
+            self.history
+                .push_back(PastSecond { second: self.current, rejected: self.rejected });
         }
 
         while self
             .history
             .front()
-            .is_some_and(|(past_second, _)| second.saturating_sub(*past_second) > SECONDS_MAX)
+            .is_some_and(|past| second.saturating_sub(past.second) > SECONDS_MAX)
         {
             self.history.pop_front();
         }
@@ -70,9 +80,9 @@ impl RejectionHistory {
         let recent = self
             .history
             .iter()
-            .filter(|(past_second, _)| second.saturating_sub(*past_second) <= self.seconds);
+            .filter(|past| second.saturating_sub(past.second) <= self.seconds);
 
-        let rejected: u64 = recent.map(|(_, count)| count).sum();
+        let rejected: u64 = recent.map(|past| past.rejected).sum();
         let cooled_down = self
             .last_raised
             .is_none_or(|past_second| second.saturating_sub(past_second) >= self.seconds);

@@ -31,10 +31,25 @@ struct Rule {
     operations: Vec<String>,
     groups: Vec<String>,
     versions: Vec<String>,
-    /// Pairs of resource and subresource.
-    resources: Vec<(String, String)>,
+    resources: Vec<ResourcePattern>,
     names: Vec<String>,
     scope: Option<Scope>,
+}
+
+/// An entry of a rule's `resources`, such as `pods` or `*/status`.
+struct ResourcePattern {
+    resource: String,
+    subresource: String,
+}
+
+impl ResourcePattern {
+    fn parse(text: &str) -> Self {
+        let (resource, subresource) = text.split_once('/').unwrap_or((text, ""));
+        ResourcePattern {
+            resource: resource.to_owned(),
+            subresource: subresource.to_owned(),
+        }
+    }
 }
 
 impl MatchCriteria {
@@ -74,7 +89,7 @@ impl MatchCriteria {
         self.rules.iter().any(|rule| {
             rule.resources
                 .iter()
-                .any(|(resource, _)| matches_pattern(resource, review.kind.descriptor.plural))
+                .any(|pattern| matches_pattern(&pattern.resource, review.kind.descriptor.plural))
                 && (matches_any(&rule.groups, review.kind.descriptor.group) || rule.equivalent_kind(review).is_some())
         })
     }
@@ -190,14 +205,11 @@ pub async fn get_namespace(review: &Review<'_>) -> Result<Option<Arc<Object>>, A
 impl Rule {
     fn parse(rule: &NamedRuleWithOperations) -> Self {
         let list = |texts: Items<'_, &str>| texts.iter().map(str::to_owned).collect();
-        let resources = rule.resources().iter().map(|name| name.split_once('/').unwrap_or((name, "")));
         Rule {
             operations: list(rule.operations()),
             groups: list(rule.api_groups()),
             versions: list(rule.api_versions()),
-            resources: resources
-                .map(|(resource, subresource)| (resource.to_owned(), subresource.to_owned()))
-                .collect(),
+            resources: rule.resources().iter().map(ResourcePattern::parse).collect(),
             names: list(rule.resource_names()),
             scope: match rule.scope().unwrap_or_default() {
                 "Namespaced" => Some(Scope::Namespaced),
@@ -210,7 +222,7 @@ impl Rule {
     fn matches_ignoring_version(&self, review: &Review<'_>) -> bool {
         matches_any(&self.operations, review.operation.as_str())
             && self.scope.is_none_or(|scope| scope == review.kind.descriptor.scope)
-            && self.resources.iter().any(|(resource, subresource)| {
+            && self.resources.iter().any(|ResourcePattern { resource, subresource }| {
                 matches_pattern(resource, review.resource) && matches_pattern(subresource, review.subresource)
             })
             && (self.names.is_empty() || self.names.iter().any(|name| name == review.name))

@@ -60,8 +60,13 @@ impl Plugin for MutatingPolicies {
 }
 
 struct Mutations {
-    mutations: Vec<(Expression, Patcher)>,
+    mutations: Vec<CompiledMutation>,
     reinvoke_if_needed: bool,
+}
+
+struct CompiledMutation {
+    expression: Expression,
+    patcher: Patcher,
 }
 
 /// Applies the result of an expression to an object.
@@ -70,11 +75,15 @@ type Patcher = fn(&VersionedRequest, Value) -> Result<Value, String>;
 impl From<&Value> for Mutations {
     fn from(spec: &Value) -> Self {
         let spec = MutatingAdmissionPolicySpec::of(spec);
-        let mutation = |mutation: &Mutation| -> (Expression, Patcher) {
-            match mutation.patch_type() {
-                "JSONPatch" => (Expression::compile(mutation.json_patch().expression()), json_patch),
-                _ => (Expression::compile(mutation.apply_configuration().expression()), apply_configuration),
-            }
+        let mutation = |mutation: &Mutation| match mutation.patch_type() {
+            "JSONPatch" => CompiledMutation {
+                expression: Expression::compile(mutation.json_patch().expression()),
+                patcher: json_patch,
+            },
+            _ => CompiledMutation {
+                expression: Expression::compile(mutation.apply_configuration().expression()),
+                patcher: apply_configuration,
+            },
         };
         Mutations {
             mutations: spec.mutations().iter().map(mutation).collect(),
@@ -157,7 +166,7 @@ impl<'a> MutationPass<'a> {
     /// Applies the policy's mutations and returns whether the object changed.
     async fn apply(&mut self, review: &Review<'_>, invocation: &Invocation<'a, Mutations>) -> Result<bool, ApiError> {
         let mut changed = false;
-        for (expression, patcher) in &invocation.policy.rules.mutations {
+        for CompiledMutation { expression, patcher } in &invocation.policy.rules.mutations {
             let started = Instant::now();
             let versioned = self
                 .versions

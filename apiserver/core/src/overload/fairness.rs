@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use http::{HeaderName, HeaderValue, Method, Uri};
 use kuorum_fairness::spec::{CATCH_ALL, EXEMPT};
-use kuorum_fairness::{Departure, Flow, Level, Nanos, Reason, Throttled, Ticket, scrape};
+use kuorum_fairness::{Departure, Flow, Level, Nanos, Reason, RequestType, Throttled, Ticket, scrape};
 use kuorum_schema::Verb;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -108,7 +108,11 @@ impl Fairness {
     pub async fn acquire(&self, flow: &Classification, request: &SeatRequest<'_>) -> Result<Permit, Overloaded> {
         let flow = &flow.0;
         let info = request.info;
-        let watch = info.verb == Verb::Watch;
+        let request_type = if info.verb == Verb::Watch {
+            RequestType::Watch
+        } else {
+            RequestType::Regular
+        };
         let work = (request.work)(flow.level.request_seats_max(), &flow.metrics);
         let distinguisher = flow.distinguisher(&request.user.name, info.namespace);
         let detail = RequestDetail {
@@ -123,7 +127,12 @@ impl Fairness {
             Ok(ticket) => {
                 let executing = ticket.is_executing();
                 let counted = executing.then(|| self.executing.enter(info));
-                let permit = Permit { ticket: Some(ticket), clock: self.clock, watch, counted };
+                let permit = Permit {
+                    ticket: Some(ticket),
+                    clock: self.clock,
+                    request_type,
+                    counted,
+                };
                 if executing {
                     Ok(permit)
                 } else {
@@ -189,7 +198,7 @@ pub struct Permit {
     /// `None` once the request has released its seats or left its queue.
     ticket: Option<Ticket<RequestDetail>>,
     clock: Clock,
-    watch: bool,
+    request_type: RequestType,
     /// `None` until the request executes.
     counted: Option<CountGuard>,
 }
@@ -211,7 +220,7 @@ impl Permit {
     fn leave(&mut self, reason: Reason) -> Option<Departure> {
         let ticket = self.ticket.take()?;
         let level = ticket.flow().level.clone();
-        let departure = ticket.leave(self.clock.now(), reason, self.watch);
+        let departure = ticket.leave(self.clock.now(), reason, self.request_type);
         if let Departure::Executed { release: Some(release_time) } = departure {
             release_later(level, self.clock, release_time);
         }

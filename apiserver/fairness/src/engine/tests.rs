@@ -71,7 +71,10 @@ fn mandatory_objects_apply_before_configuration() {
     let rejection = flow.arrive(0, Work::ONE, "", "alice").err().unwrap();
     assert_eq!(rejection, Throttled { reason: Reason::ConcurrencyLimit, retry_after_seconds: 1 });
     for ticket in tickets {
-        assert_eq!(ticket.leave(SECOND, Reason::Cancelled, false), Departure::Executed { release: None });
+        assert_eq!(
+            ticket.leave(SECOND, Reason::Cancelled, RequestType::Regular),
+            Departure::Executed { release: None }
+        );
     }
 }
 
@@ -122,10 +125,13 @@ fn a_waiting_request_is_woken() {
     );
     assert_eq!(dump::queues(&fairness).lines().count(), 1 + 4);
 
-    first.leave(SECOND, Reason::Cancelled, false);
+    first.leave(SECOND, Reason::Cancelled, RequestType::Regular);
     assert_eq!(counter.0.load(Ordering::Relaxed), 1);
     assert!(second.poll(SECOND, &waker) && second.is_executing());
-    assert_eq!(second.leave(2 * SECOND, Reason::Cancelled, false), Departure::Executed { release: None });
+    assert_eq!(
+        second.leave(2 * SECOND, Reason::Cancelled, RequestType::Regular),
+        Departure::Executed { release: None }
+    );
 
     let text = render_metrics(&fairness);
     let labels = "flow_schema=\"s\",priority_level=\"l\"";
@@ -177,7 +183,7 @@ fn deleted_level_drains_its_requests() {
     fairness.adjust(2 * SECOND);
     assert!(level_exists());
 
-    ticket.leave(3 * SECOND, Reason::Cancelled, false);
+    ticket.leave(3 * SECOND, Reason::Cancelled, RequestType::Regular);
     fairness.adjust(4 * SECOND);
     assert!(!level_exists());
     // The level can be created again.
@@ -200,7 +206,7 @@ fn busy_levels_borrow_and_return_seats() {
     assert!(limit() > 250, "{} of 600 seats, {idle} before", limit());
 
     for ticket in tickets {
-        ticket.leave(11 * SECOND, Reason::Cancelled, false);
+        ticket.leave(11 * SECOND, Reason::Cancelled, RequestType::Regular);
     }
     for round in 2..200 {
         fairness.adjust(round * 10 * SECOND);
