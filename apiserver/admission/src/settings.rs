@@ -252,12 +252,13 @@ mod tests {
         assert_eq!(decode_strict::<TestConfiguration>(None, &[]).unwrap(), TestConfiguration { x: 0 });
         assert_eq!(read(json!({"apiVersion": "a/v1", "kind": "K", "x": 3})).unwrap(), TestConfiguration { x: 3 });
 
-        for bad in [
-            json!({"apiVersion": "a/v2", "kind": "K", "x": 3}),
-            json!([]),
-            json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1}),
+        for (bad, expected) in [
+            (json!({"apiVersion": "a/v2", "kind": "K", "x": 3}), "not one of: a/v1 K"),
+            (json!([]), "must be an object"),
+            (json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1}), "strict decoding error"),
         ] {
-            assert!(read(bad).is_err());
+            let error = read(bad).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
 
         let lenient = |settings: Value| decode_lenient::<TestConfiguration>(Some(&settings), &[("a/v1", "K")]);
@@ -265,7 +266,11 @@ mod tests {
             lenient(json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1})).unwrap(),
             TestConfiguration { x: 3 }
         );
-        assert!(lenient(json!({"apiVersion": "a/v2", "kind": "K", "x": 3})).is_err());
+
+        let error = lenient(json!({"apiVersion": "a/v2", "kind": "K", "x": 3}))
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains("not one of: a/v1 K"), "{error}");
     }
 
     #[test]

@@ -205,6 +205,8 @@ mod tests {
         ] {
             assert_eq!(parse(items).unwrap().enabled("namespace-controller"), expected, "{items:?}");
         }
-        assert!(parse(&["nonsense"]).is_err());
+
+        let error = parse(&["nonsense"]).err().unwrap();
+        assert!(error.contains("is not in the list of known controllers"), "{error}");
     }
 }

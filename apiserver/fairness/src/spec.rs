@@ -200,6 +200,8 @@ mod tests {
         let schema = FlowSchema::from_json(&schema).unwrap();
         assert_eq!((schema.precedence, schema.distinguisher), (1000, None));
         assert!(schema.rules().first().unwrap().resource_rules().is_empty());
-        assert!(FlowSchema::from_json(&json!({"metadata": {"name": "s"}})).is_err());
+
+        let error = FlowSchema::from_json(&json!({"metadata": {"name": "s"}})).unwrap_err();
+        assert!(error.contains("priorityLevelConfiguration is missing"), "{error}");
     }
 }

@@ -205,16 +205,18 @@ mod tests {
         for _ in 0..3 {
             assert_eq!(try_acquire("a", 0), Ok(()));
         }
-        assert_eq!(try_acquire("a", 0), Err("Too many requests: limit reached on type Namespace for key a".to_owned()));
+
+        let exhausted = Err("Too many requests: limit reached on type Namespace for key a".to_owned());
+        assert_eq!(try_acquire("a", 0), exhausted);
         assert_eq!(try_acquire("b", 0), Ok(()));
-        assert!(try_acquire("a", 499).is_err());
+        assert_eq!(try_acquire("a", 499), exhausted);
         assert!(try_acquire("a", 1000).is_ok());
 
         // Tokens never accumulate beyond the burst size.
         for _ in 0..3 {
             assert!(try_acquire("a", 1_000_000).is_ok());
         }
-        assert!(try_acquire("a", 1_000_000).is_err());
+        assert_eq!(try_acquire("a", 1_000_000), exhausted);
     }
 
     #[test]
@@ -231,10 +233,13 @@ mod tests {
     #[test]
     fn invalid_configuration_is_rejected() {
         assert!(EventRateLimit::new(None).unwrap().0.is_empty());
-        for bad in
-            [json!([]), json!([{"type": "Odd", "qps": 1, "burst": 1}]), json!([{"type": "User", "qps": 0, "burst": 1}])]
-        {
-            assert!(plugin(bad).is_err());
+        for (bad, expected) in [
+            (json!([]), "must not be empty"),
+            (json!([{"type": "Odd", "qps": 1, "burst": 1}]), "unknown variant `Odd`"),
+            (json!([{"type": "User", "qps": 0, "burst": 1}]), "qps and burst must be positive"),
+        ] {
+            let error = plugin(bad).err().unwrap().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 

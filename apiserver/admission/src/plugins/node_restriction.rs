@@ -457,8 +457,12 @@ mod tests {
     fn resource_slices_must_belong_to_the_node() {
         let slice_of = |node: &str| json!({"spec": {"nodeName": node}});
         assert!(admit_resource_slice(Operation::Create, "a", &slice_of("a"), None).is_ok());
-        assert!(admit_resource_slice(Operation::Create, "a", &slice_of("b"), None).is_err());
-        assert!(admit_resource_slice(Operation::Delete, "a", &Value::Null, Some(&slice_of("b"))).is_err());
+
+        let error = admit_resource_slice(Operation::Create, "a", &slice_of("b"), None).unwrap_err();
+        assert!(error.contains("can only create ResourceSlice"), "{error}");
+
+        let error = admit_resource_slice(Operation::Delete, "a", &Value::Null, Some(&slice_of("b"))).unwrap_err();
+        assert!(error.contains("can only delete ResourceSlice"), "{error}");
         assert!(admit_resource_slice(Operation::Update, "a", &slice_of("b"), Some(&slice_of("b"))).is_ok());
     }
 
@@ -475,6 +479,8 @@ mod tests {
         };
         assert_eq!(common_name(&request(&["system:node:a"])), Ok("system:node:a".to_owned()));
         assert_eq!(common_name(&request(&[])), Ok(String::new()));
-        assert!(common_name("!").is_err());
+
+        let not_base64 = STANDARD.decode("!").unwrap_err();
+        assert_eq!(common_name("!"), Err(not_base64.to_string()));
     }
 }

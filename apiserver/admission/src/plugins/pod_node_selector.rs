@@ -147,17 +147,26 @@ mod tests {
         let pod = |selector: Value| json!({"spec": {"nodeSelector": selector}});
         let selected = parse("zone=a").unwrap();
         assert!(check_conflict(Pod::of(&pod(json!({"disk": "ssd", "zone": "a"}))), &selected).is_ok());
-        assert!(check_conflict(Pod::of(&pod(json!({"zone": "b"}))), &selected).is_err());
+
+        let error = check_conflict(Pod::of(&pod(json!({"zone": "b"}))), &selected).unwrap_err();
+        assert!(error.contains("conflicts with its namespace node label selector"), "{error}");
         assert!(check_allowed(Pod::of(&pod(json!({"disk": "ssd"}))), &Labels::new()).is_ok());
         assert!(check_allowed(Pod::of(&pod(json!({"zone": "a"}))), &selected).is_ok());
-        assert!(check_allowed(Pod::of(&pod(json!({"zone": "a", "disk": "ssd"}))), &selected).is_err());
+
+        let error = check_allowed(Pod::of(&pod(json!({"zone": "a", "disk": "ssd"}))), &selected).unwrap_err();
+        assert!(error.contains("conflict with its namespace whitelist"), "{error}");
     }
 
     #[test]
     fn configuration_is_keyed_by_namespace() {
         let settings = json!({"podNodeSelectorPluginConfig": {"clusterDefaultNodeSelector": "a=b", "ns": "c=d"}});
         assert_eq!(PodNodeSelector::new(Some(&settings)).unwrap().0["ns"], "c=d");
-        assert!(PodNodeSelector::new(Some(&json!({"podNodeSelectorPluginConfig": 1}))).is_err());
+
+        let error = PodNodeSelector::new(Some(&json!({"podNodeSelectorPluginConfig": 1})))
+            .err()
+            .unwrap()
+            .to_string();
+        assert!(error.contains("invalid type"), "{error}");
     }
 
     #[test]

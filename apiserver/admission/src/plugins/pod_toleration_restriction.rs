@@ -172,7 +172,9 @@ mod tests {
         for annotation in ["", "null", "[]"] {
             assert!(parse(annotation).unwrap().is_empty(), "{annotation:?}");
         }
-        assert!(parse("{").is_err());
+
+        let error = parse("{").unwrap_err().status().message.clone();
+        assert!(error.contains("expected a sequence"), "{error}");
     }
 
     #[test]

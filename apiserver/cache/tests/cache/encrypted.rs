@@ -12,6 +12,7 @@ use kuorum_cache::{
     TransformerError, Txn, ValueTransformer, value,
 };
 use kuorum_cache_testing::InMemory;
+use kuorum_test_support::wait;
 use tokio::time::Instant;
 
 const SECRETS: &str = "/registry/core/secrets/";
@@ -217,7 +218,7 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
                 .put(key.clone(), foreign),
         )
         .await;
-    assert!(std::future::poll_fn(|cx| watcher.poll_chunk(cx, &lines, limits)).await.is_err());
+    assert_eq!(watcher.chunk(&lines, limits).await, Err(WatchError::Closed));
     assert!(unreadable(f.secrets.check_readable("default", "a")).contains("no matching key"));
     assert!(f.secrets.get("default", "a").is_none());
 
@@ -268,8 +269,6 @@ async fn an_unreadable_value_among_evicted_bodies_fails_alone_until_its_key_retu
 
     f.cipher.key.store(7, Ordering::SeqCst);
     f.store.retry_unreadable();
-    while secrets.check_all_readable("").is_err() {
-        tokio::task::yield_now().await;
-    }
+    wait::until_true("the repair", async || secrets.check_all_readable("").is_ok()).await;
     assert_eq!(secrets.read_all("", |_| true, deadline()).await.unwrap().len(), 4);
 }

@@ -8,11 +8,14 @@ use std::time::Duration;
 
 use crate::fake::{Cluster, ReadFault};
 use bytes::Bytes;
-use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
+use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{CommitOutcome, Config, Resource, ResourceSpec, Store, StoreError, Txn, value};
 use kuorum_cache_testing::InMemory;
 use kuorum_test_support::wait;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
+
+/// Long enough for large events on a slow simulated link.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub fn deadline() -> Instant {
     Instant::now() + Duration::from_secs(30)
@@ -41,11 +44,23 @@ pub async fn watch(resource: &Resource, start: WatchStart) -> Watcher {
     resource.watch(start, Scope::default(), None, deadline()).await.unwrap()
 }
 
+/// Skips the remaining events, and returns why the watch has ended.
+async fn end_of(watcher: &mut Watcher) -> WatchError {
+    let deadline = deadline();
+    loop {
+        let next = timeout_at(deadline, watcher.chunk(&JsonLines, ChunkLimits::default())).await;
+        if let Err(reason) = next.expect("the watch does not end") {
+            return reason;
+        }
+    }
+}
+
 /// Reads `count` events and returns each as `(type, name, revision)`.
 pub async fn read(watcher: &mut Watcher, count: usize) -> Vec<(String, String, u64)> {
     let mut seen = Vec::new();
     while seen.len() < count {
-        let chunk = watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();
+        let next = tokio::time::timeout(EVENT_TIMEOUT, watcher.chunk(&JsonLines, ChunkLimits::default())).await;
+        let chunk = next.expect("an event is missing").unwrap();
         for line in chunk.bytes.split(|b| *b == b'\n').filter(|line| !line.is_empty()) {
             let event: kuorum_schema::Value = serde_json::from_slice(line).unwrap();
             let meta = &event["object"]["metadata"];
@@ -207,12 +222,12 @@ async fn compacted_events_cause_relist() {
     cluster.set_down(&[]);
 
     // The watcher missed events, so it expires.
-    while watcher.chunk(&JsonLines, ChunkLimits::default()).await.is_ok() {}
+    assert!(matches!(end_of(&mut watcher).await, WatchError::Expired { .. }));
     assert_eq!(store.fence(deadline()).await, Ok(last));
     assert_eq!(resource.snapshot().len(), 6);
 
     let old = resource.watch(WatchStart::After(2), Scope::default(), None, deadline()).await;
-    assert!(old.is_err());
+    assert_eq!(old.err(), Some(WatchError::Expired { requested: 2, oldest: last }));
 }
 
 fn spec(prefix: &str) -> ResourceSpec {
@@ -258,7 +273,7 @@ async fn register_under_load(store: &Store) {
     // Registering again returns the same resource. Unregistering ends its watches and allows a new registration.
     assert_eq!(store.register(spec(PREFIX)).snapshot().len(), 200);
     store.unregister(PREFIX);
-    while watcher.chunk(&JsonLines, ChunkLimits::default()).await.is_ok() {}
+    assert_eq!(end_of(&mut watcher).await, WatchError::Closed);
     let reregistered = store.register(spec(PREFIX));
     reregistered.wait_loaded(deadline()).await.unwrap();
     assert_eq!(reregistered.snapshot().len(), 200);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchError, WatchStart, Watcher};
-use kuorum_cache::{Config, Resource, ResourceSpec, SnapshotError, Store, Txn, value};
+use kuorum_cache::{Config, Resource, ResourceSpec, SnapshotError, Store, StoreError, Txn, value};
 use tokio::time::Instant;
 
 use crate::fake::Cluster;
@@ -62,7 +62,7 @@ async fn nothing_of_the_old_history_outlives_a_restore() {
         cluster.restore(&[KEPT], 1000);
         cluster.set_down(&[]);
     });
-    assert!(outcome.is_err(), "{outcome:?}");
+    assert!(matches!(outcome, Err(StoreError::Unavailable(_) | StoreError::OutcomeUnknown(_))), "{outcome:?}");
 
     assert_expires(watcher).await;
     store

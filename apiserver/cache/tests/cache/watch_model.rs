@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchStart, Watcher};
+use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{
-    CachePolicy, CommitOutcome, Evictable, Field, Object, Resource, ResourceSpec, Snapshot, Store, Txn, value,
+    CachePolicy, CommitOutcome, Evictable, Field, Object, Resource, ResourceSpec, Snapshot, SnapshotError, Store, Txn,
+    value,
 };
 use kuorum_cache_testing::InMemory;
 use proptest::prelude::*;
@@ -126,7 +127,10 @@ struct ModelWatcher {
 impl ModelWatcher {
     /// Reads all events, and lets reads of the store run meanwhile.
     async fn catch_up(&mut self, events: usize) {
+        // A paused clock does not advance while this loop yields.
+        let started = std::time::Instant::now();
         while self.read(events) || self.watcher.synced_revision().is_none() {
+            assert!(started.elapsed() < Duration::from_secs(120), "the watcher does not catch up");
             tokio::task::yield_now().await;
         }
     }
@@ -482,11 +486,17 @@ async fn compacted_revisions_are_rejected() {
             .resource
             .watch(WatchStart::After(after), Scope::default(), None, deadline())
     };
-    assert!(watch(99).await.is_err());
+    assert_eq!(watch(99).await.err(), Some(WatchError::Expired { requested: 99, oldest: 100 }));
     assert!(watch(100).await.is_ok());
-    assert!(fixture.resource.snapshot_at(99, deadline()).await.is_err());
+    assert_eq!(
+        fixture.resource.snapshot_at(99, deadline()).await.err(),
+        Some(SnapshotError::Compacted { requested: 99, oldest: 100 })
+    );
     assert!(fixture.resource.snapshot_at(100, deadline()).await.is_ok());
-    assert!(fixture.resource.snapshot_at(20_001, deadline()).await.is_err());
+    assert_eq!(
+        fixture.resource.snapshot_at(20_001, deadline()).await.err(),
+        Some(SnapshotError::Future { requested: 20_001, current: 20_000 })
+    );
 }
 
 #[tokio::test]

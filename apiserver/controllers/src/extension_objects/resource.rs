@@ -258,7 +258,11 @@ mod tests {
         for frame in ["{\"a\"", ":1}\n\n{\"b\":2}\r\n{"] {
             split_events(&mut line, frame.as_bytes(), &mut keep).unwrap();
         }
-        assert!(split_events(&mut line, &vec![b' '; EVENT_BYTES_MAX], &mut keep).is_err());
+
+        let error = split_events(&mut line, &vec![b' '; EVENT_BYTES_MAX], &mut keep)
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains("a watch event is longer than"), "{error}");
         assert_eq!(events, [json!({"a": 1}), json!({"b": 2})]);
     }
 }

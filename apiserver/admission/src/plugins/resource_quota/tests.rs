@@ -217,7 +217,10 @@ fn usage_is_charged_up_to_the_hard_limit() {
     );
 
     let both = [with_used("0")[0].clone(), with_used("2")[0].clone()];
-    assert!(charge(config_map, &json!({}), None, &both, &[]).is_err());
+    assert_eq!(
+        charge(config_map, &json!({}), None, &both, &[]),
+        forbidden("exceeded quota: q, requested: configmaps=1, used: configmaps=2, limited: configmaps=2")
+    );
 }
 
 #[test]
@@ -341,7 +344,10 @@ fn scopes_match_pods() {
     let mut quota = quota(json!({"pods": "0"}), json!({"pods": "0"}));
     quota.scopes = vec![scoped("BestEffort", "Exists", &[]), scoped("PriorityClass", "In", &["high"])];
     assert_eq!(charge(pods(), &plain, None, std::slice::from_ref(&quota), &[]), Ok(vec![]));
-    assert!(charge(pods(), &high, None, &[quota], &[]).is_err());
+    assert_eq!(
+        charge(pods(), &high, None, &[quota], &[]),
+        forbidden("exceeded quota: q, requested: pods=1, used: pods=0, limited: pods=0")
+    );
 }
 
 #[test]
