@@ -9,7 +9,7 @@
 //!
 //! A change takes this path. `remote::session` receives and validates its event, and `apply` decodes it into a copy of
 //! the resource's state, which shares all unchanged objects with the old one. `resource::publish` then shows that state
-//! to observers, readers and watchers. Readers keep the state that they have taken, and `pinned` bounds what that costs.
+//! to observers, readers and watchers. Readers keep the state that they have taken, and `pinned` bounds the cost.
 //! When memory is short, `pressure` evicts resources, and `read_through` fetches what is missing from the store.
 //!
 //! A module imports only modules that come before it in this list:

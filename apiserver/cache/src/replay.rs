@@ -111,7 +111,8 @@ impl Resource {
             Err(SnapshotError::Compacted { requested, oldest }) => Err(WatchError::Expired { requested, oldest }),
             Err(error) => {
                 if let Some(suppressed) = FAILURE_LOG.admit() {
-                    tracing::warn!(prefix = self.spec().prefix, %error, suppressed, "cannot read past events; retrying");
+                    let prefix = &self.spec().prefix;
+                    tracing::warn!(prefix, %error, suppressed, "cannot read past events; retrying");
                 }
                 sleep(RETRY_PAUSE).await;
                 Ok(PastEvents { events: Vec::new(), reached: after })

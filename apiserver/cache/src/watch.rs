@@ -3,9 +3,9 @@
 //! An event is added only to the buckets that it may match (by object, field, label, namespace, or all), so its cost depends
 //! on the matching watchers. A watcher that falls behind the ring catches up from the store, and never delays others.
 //!
-//! The `hub` appends each `event` to the ring in `recent`, and to each matching `bucket`. A `watcher` takes events through
-//! its `cursor`, applies its `selection`, and encodes them. A cursor that is behind its bucket asks the `index` which
-//! revisions concern it, and reads only those.
+//! The `hub` appends each `event` to the ring in `recent`, and to each matching `bucket`. A `watcher` takes events
+//! through its `cursor`, applies its `selection`, and encodes them. A cursor that is behind its bucket asks the `index`
+//! which revisions concern it, and reads only those.
 
 mod bucket;
 mod cursor;

@@ -194,13 +194,7 @@ impl StorageVersionMigrator {
         let kinds = served.registry.group(group).into_iter().flat_map(|group| group.kinds());
         let versions = kinds.filter(|kind| kind.descriptor.plural == plural);
         let has_crd = || custom::crd_resource(&self.app).is_ok_and(|(_, crds)| crds.get("", &name).is_some());
-        let is_aggregated = || {
-            self.app
-                .extensions
-                .all()
-                .iter()
-                .any(|extension| extension.group_version().0 == group)
-        };
+        let is_aggregated = || self.app.extensions.all().iter().any(|extension| extension.group() == group);
 
         Err(match versions.min_by_key(|kind| kind.descriptor.storage.is_some()) {
             Some(kind) if kind.descriptor.is_stored() => return Ok(kind.clone()),

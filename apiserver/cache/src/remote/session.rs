@@ -1,7 +1,7 @@
 //! The store session: lists all objects once, then watches for events, failing over between members.
 //!
-//! Each attempt loads the caches if they need it (`load`), and opens a stream after their revision. One task handles its
-//! messages in order, so the caches have a fence's events when its readers wake up. The way in which a session ends
+//! Each attempt loads the caches if they need it (`load`), and opens a stream after their revision. One task handles
+//! its messages in order, so the caches have a fence's events when its readers wake up. The way in which a session ends
 //! decides on the next member, and on a reload. `refusal` handles members with another history, and `background` loads
 //! single resources meanwhile.
 

@@ -102,8 +102,9 @@ impl WriterState {
             }
 
             self.sent_through = *seq;
-            // A caller that gives up closes its receiver and then reads this flag. With the opposite order here, it never
-            // reports as unwritten a transaction that is sent.
+
+            // A caller that gives up closes its receiver and then reads this flag. The order here is the opposite, so
+            // the caller never reports a sent transaction as unwritten.
             pending.maybe_applied.store(true, Ordering::SeqCst);
             if pending.done.is_closed() {
                 abandoned.push(*seq);

@@ -95,14 +95,14 @@ impl ExtensionResource {
     }
 
     fn by_name_and_preference(&self, other: &Self) -> Ordering {
-        let by_version = || compare_versions(self.extension.group_version().1, other.extension.group_version().1);
+        let by_version = || compare_versions(self.extension.version(), other.extension.version());
         (self.group(), &self.plural)
             .cmp(&(other.group(), &other.plural))
             .then_with(by_version)
     }
 
     pub fn group(&self) -> &str {
-        self.extension.group_version().0
+        self.extension.group()
     }
 
     pub fn api_version(&self) -> String {

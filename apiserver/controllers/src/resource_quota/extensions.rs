@@ -81,7 +81,7 @@ impl ResourceQuotaController {
             .filter(|mirror| mirror.resource.namespaced)
         else {
             let extensions = self.app.extensions.all();
-            let mut servers = extensions.iter().filter(|extension| extension.group_version().0 == group);
+            let mut servers = extensions.iter().filter(|extension| extension.group() == group);
             let is_undiscovered = servers.any(|extension| !extension.documents.load().current);
             return recorded.copied().filter(|_| is_undiscovered && !self.app.serves(group, plural));
         };

@@ -47,6 +47,16 @@ impl Extension {
         (group, version)
     }
 
+    pub fn group(&self) -> &str {
+        let (group, _) = self.group_version();
+        group
+    }
+
+    pub fn version(&self) -> &str {
+        let (_, version) = self.group_version();
+        version
+    }
+
     /// Whether the `Available` condition is true or this front-end reaches the server itself, so that one partitioned
     /// front-end cannot block the others.
     pub fn is_available(&self) -> bool {
