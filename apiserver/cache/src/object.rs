@@ -33,6 +33,7 @@ use message::{CachedMessage, MessageLengths};
 pub use piece::{Piece, RetainedSource, Source};
 pub use selectable::Field;
 use selectable::SelectableAttributes;
+pub use template::TEMPLATE_SIZES;
 use variant::CachedVariant;
 pub use variant::Variant;
 

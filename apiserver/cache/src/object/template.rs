@@ -15,8 +15,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::budget::Reservation;
 use super::delta::Delta;
 
-/// Smaller objects would save little. Larger ones are mostly their own data.
-const SIZES: Range<usize> = 2 << 10..64 << 10;
+/// The lengths of JSON that may share a template. Smaller objects would save little, and larger ones are mostly their
+/// own data.
+pub const TEMPLATE_SIZES: Range<usize> = 2 << 10..64 << 10;
 /// An object that differs by more than one part in this many becomes a template itself.
 const DELTA_PART_MAX: usize = 3;
 
@@ -75,7 +76,7 @@ impl Template {
 
 /// Returns a hash that is equal among similar objects, or `None` for an object that is not worth sharing.
 fn shape(document: &Document) -> Option<u64> {
-    let mut field_sets = SIZES.contains(&document.text().len()).then(|| document.field_sets())?;
+    let mut field_sets = TEMPLATE_SIZES.contains(&document.text().len()).then(|| document.field_sets())?;
     let first = field_sets.next()?;
     Some(xxh3_64_with_seed(first.as_bytes(), field_sets.count() as u64))
 }

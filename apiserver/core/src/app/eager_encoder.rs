@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use kuorum_cache::{Object, Observer};
+use kuorum_cache::{Object, Observer, TEMPLATE_SIZES};
 use kuorum_schema::Schema;
 
 pub struct EagerEncoder(pub Arc<Schema>);
 
 impl Observer for EagerEncoder {
-    /// That would delay the start of the front-end, and is left to the module `warm_up`.
+    /// Encoding all objects here would delay the start of the front-end, and is left to the module `warm_up`.
     fn replaced(&self, _: &[Arc<Object>]) {}
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -20,8 +20,8 @@ impl Observer for EagerEncoder {
 }
 
 pub fn is_encoded_eagerly(object: &Object) -> bool {
-    /// Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
-    const SIZES: std::ops::Range<usize> = 2 << 10..64 << 10;
+    // Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
+    let has_medium_size = TEMPLATE_SIZES.contains(&object.json_len());
     // The version with a deletion timestamp is often the last one, and then no list will read it.
-    SIZES.contains(&object.json_len()) && !object.deleting() && object.has_body()
+    has_medium_size && !object.deleting() && object.has_body()
 }
