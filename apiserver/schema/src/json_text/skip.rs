@@ -5,8 +5,6 @@ use std::ops::Range;
 const ONES: u64 = 0x0101_0101_0101_0101;
 /// The rest of such a string is scanned in larger steps.
 const LONG_STRING_BYTES: usize = 128;
-/// Once in so many words, the rest of a string is skipped with vector instructions, which pay only for a long one.
-const SKIP_INTERVAL: usize = 128;
 
 /// Returns the length of the list or map at the start of `json`, or `None` if it does not end.
 pub(crate) fn container_len(json: &[u8]) -> Option<usize> {
@@ -61,14 +59,8 @@ fn find_bracket(json: &[u8], mut found: impl FnMut(usize, bool) -> bool) -> Opti
     // Each is 1 if the previous word ended within a string, or with a backslash that escapes the next byte.
     let mut in_string = 0;
     let mut escaping = 0;
-    let mut index = 0;
-
-    while index <= words.len() {
-        if index % SKIP_INTERVAL == SKIP_INTERVAL - 1 && (in_string, escaping) == (1, 0) {
-            index += memchr::memchr2(b'"', b'\\', &json[8 * index..])? / 8;
-        }
-
-        let word = u64::from_le_bytes(*words.get(index).unwrap_or(&last));
+    for (index, word) in words.iter().chain([&last]).enumerate() {
+        let word = u64::from_le_bytes(*word);
         let mut backslashes = bytes_equal(word, b'\\') & !escaping;
         if backslashes & (backslashes << 8) != 0 {
             (0..7).for_each(|byte| backslashes &= !((backslashes & (1 << (8 * byte))) << 8));
@@ -92,7 +84,6 @@ fn find_bracket(json: &[u8], mut found: impl FnMut(usize, bool) -> bool) -> Opti
             }
             brackets &= brackets - 1;
         }
-        index += 1;
     }
     None
 }
@@ -162,17 +153,6 @@ mod tests {
                     assert_eq!(container_len(format!("{json},[{json}]}}").as_bytes()), Some(json.len()), "{json}");
                     assert_eq!(container_len(&json.as_bytes()[..json.len() - 1]), None, "{json}");
                 }
-            }
-        }
-    }
-
-    #[test]
-    fn long_strings_end_at_every_alignment() {
-        for len in 8 * SKIP_INTERVAL - 30..8 * SKIP_INTERVAL + 30 {
-            for end in ["", r"\\", r#"\"]"#, r#"\nabcdefg\\\"]"#] {
-                let json = format!(r#"["{}{end}"]"#, "]".repeat(len));
-                assert_eq!(container_len(json.repeat(2).as_bytes()), Some(json.len()), "{len} {end}");
-                assert_eq!(container_len(&json.as_bytes()[..json.len() - 2]), None, "{len} {end}");
             }
         }
     }
