@@ -32,9 +32,22 @@ pub type Changes = Vec<(usize, Value)>;
 /// The objects of one resource in one namespace.
 #[derive(Default)]
 pub struct SharedObjects {
-    /// The key and revision of each value.
-    pub versions: Vec<(String, u64)>,
+    /// The version of each value, at the same index.
+    pub versions: Vec<Version>,
     pub values: Vec<Value>,
+}
+
+/// Identifies one state of a shared object.
+#[derive(Clone)]
+pub struct Version {
+    pub key: String,
+    pub revision: u64,
+}
+
+/// A shared object as a response of the store has shown it.
+struct Known {
+    revision: u64,
+    value: Value,
 }
 
 /// A write's change to shared objects, which can be applied to any version of them.
@@ -68,6 +81,7 @@ struct Write {
 #[derive(Default)]
 pub struct ChargeQueues {
     queues: Mutex<HashMap<String, mpsc::UnboundedSender<Write>>>,
+    /// How long the latest commit of this front-end took, with or without a charge.
     latency_micros: AtomicU64,
 }
 
@@ -129,7 +143,9 @@ pub fn is_outdated(store: &Store, compares: &[v1::Compare]) -> bool {
             .and_then(|key| key.strip_prefix(&resource.spec().prefix));
         match resource.if_cached(|resource| resource.peek_key(key?)) {
             Some(Some(object)) => object.revision() > compare.mod_revision,
+            // The cache has passed the expected revision, so the object was deleted since.
             Some(None) => (1..=reached).contains(&compare.mod_revision),
+            // The resource is not cached.
             None => false,
         }
     })

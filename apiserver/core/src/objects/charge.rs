@@ -9,7 +9,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 
 use super::{encode_for_store, fence, managed_fields, store_error};
-use crate::app::charges::{Changes, Charge, SharedObjects, is_outdated};
+use crate::app::charges::{Changes, Charge, SharedObjects, Version, is_outdated};
 use crate::context::{Request, ResourceRequest};
 use crate::status::ApiError;
 
@@ -99,9 +99,8 @@ impl Charge for StatusCharge {
                 return Err(super::unreadable(object, &"invalid JSON"));
             }
 
-            shared
-                .versions
-                .push((self.resource.key(object.namespace(), object.name()), object.revision()));
+            let key = self.resource.key(object.namespace(), object.name());
+            shared.versions.push(Version { key, revision: object.revision() });
             shared.values.push(value);
         }
         Ok(shared)

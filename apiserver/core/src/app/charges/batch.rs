@@ -9,7 +9,7 @@ use kuorum_proto::v1;
 use kuorum_schema::Value;
 use prost::Message;
 
-use super::{SharedObjects, Write};
+use super::{Known, SharedObjects, Version, Write};
 
 /// The size of the store's own batches. A larger write goes alone.
 const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -33,13 +33,20 @@ pub struct Batch {
     shared: SharedObjects,
     /// The original values of those that are charged, by index.
     originals: BTreeMap<usize, Value>,
+    /// The encoded size of the writes' operations.
     bytes: usize,
 }
 
 impl Batch {
     pub fn new(shared: SharedObjects) -> Self {
-        let (writes, keys, compares, originals) = Default::default();
-        Batch { writes, keys, compares, shared, originals, bytes: 0 }
+        Batch {
+            writes: Vec::new(),
+            keys: HashSet::new(),
+            compares: Vec::new(),
+            shared,
+            originals: BTreeMap::new(),
+            bytes: 0,
+        }
     }
 
     pub fn add(&mut self, write: Write) -> Added {
@@ -57,12 +64,18 @@ impl Batch {
             .cloned()
             .collect();
 
-        let charged = self.originals.len() + changes.iter().filter(|(i, _)| !self.originals.contains_key(i)).count();
+        // Each charged object adds one precondition and one operation. The store limits both lists separately.
+        let newly_charged = changes.iter().filter(|(index, _)| !self.originals.contains_key(index));
+        let charged = self.originals.len() + newly_charged.count();
+        let compare_count = charged + self.compares.len() + compares.len();
+        let op_count = charged + self.keys.len() + write.ops.len();
         let bytes = self.bytes + write.ops.iter().map(Message::encoded_len).sum::<usize>();
-        let entries = charged + (self.compares.len() + compares.len()).max(self.keys.len() + write.ops.len());
-        let must_end =
-            |first: &Write| first.goes_alone || write.goes_alone || entries > TXN_OPS_MAX || bytes > BATCH_BYTES_MAX;
-        if self.writes.first().is_some_and(must_end) {
+        let is_too_large = compare_count.max(op_count) > TXN_OPS_MAX || bytes > BATCH_BYTES_MAX;
+
+        // An empty batch takes any write.
+        if let Some(first) = self.writes.first()
+            && (first.goes_alone || write.goes_alone || is_too_large)
+        {
             return Added::NoRoom(write);
         }
 
@@ -86,22 +99,27 @@ impl Batch {
         let claims = parts().flat_map(|(_, claims)| claims).cloned().collect();
         let mut txn = Txn::from_parts(self.compares.clone(), claims);
         for (index, before) in &self.originals {
-            let (key, revision) = self.shared.versions[*index].clone();
-            txn = txn.and(Txn::update(key, revision, charge.encode(before, &mut self.shared.values[*index])));
+            let Version { key, revision } = self.shared.versions[*index].clone();
+            let charged = charge.encode(before, &mut self.shared.values[*index]);
+            txn = txn.and(Txn::update(key, revision, charged));
         }
-        Some(txn.and(Txn::from_parts(Vec::new(), parts().map(|(object, _)| object.clone()).collect())))
+
+        let objects = parts().map(|(object, _)| object.clone()).collect();
+        Some(txn.and(Txn::from_parts(Vec::new(), objects)))
     }
 
     /// Answers the writes of a transaction whose last change has `revision`, and returns the shared objects that it has
-    /// written, with their revisions. `step` is the distance between the revisions of two changes.
-    pub fn complete(mut self, revision: u64, step: u64) -> Vec<(String, (u64, Value))> {
+    /// written, by key. `step` is the distance between the revisions of two changes.
+    pub(super) fn complete(mut self, revision: u64, step: u64) -> Vec<(String, Known)> {
         let mut revisions = (0..).map(|later: u64| revision.saturating_sub(later * step));
         for (write, revision) in self.writes.into_iter().rev().zip(&mut revisions) {
             let _ = write.done.send(Ok(CommitOutcome::Committed(revision)));
         }
 
         let written = |(index, revision): (&usize, u64)| {
-            (self.shared.versions[*index].0.clone(), (revision, self.shared.values[*index].take()))
+            let key = self.shared.versions[*index].key.clone();
+            let value = self.shared.values[*index].take();
+            (key, Known { revision, value })
         };
         self.originals.keys().rev().zip(revisions).map(written).collect()
     }
@@ -114,7 +132,7 @@ impl Batch {
     /// Returns the key of the transaction's precondition at `index`, if it belongs to a shared object.
     pub fn shared_key(&self, index: usize) -> Option<&String> {
         let index = self.originals.keys().nth(index.checked_sub(self.compares.len())?)?;
-        Some(&self.shared.versions[*index].0)
+        Some(&self.shared.versions[*index].key)
     }
 }
 

@@ -1,4 +1,10 @@
 //! The task that commits the waiting writes of one namespace, one batch at a time. It ends when none is left.
+//!
+//! Each round gathers the writes that have arrived, applies their charges to the shared objects, and commits the
+//! [`Batch`]. If a precondition fails, only the writes that have it get the conflict, and the others join the next batch.
+//!
+//! The result of a commit can arrive before the caches show it. So that the next batch need not wait for them, the queue
+//! remembers the shared objects and the keys that it has written. Before it ends, it waits for the caches.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -8,12 +14,11 @@ use bytes::Bytes;
 use kuorum_cache::{CommitOutcome, Object, Store, StoreError};
 use kuorum_proto::codec::TXN_OPS_MAX;
 use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
-use kuorum_schema::Value;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, timeout_at};
 
 use super::batch::{Added, Batch};
-use super::{ChargeQueues, SharedObjects, Write, is_outdated};
+use super::{ChargeQueues, Known, SharedObjects, Write, is_outdated};
 
 /// How long the queue waits for the caches. Going on without them only risks a conflict.
 const CACHE_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -28,10 +33,16 @@ pub struct Queue {
     waiting: VecDeque<Write>,
     /// How many writes the next batch has if the clients of the last one return. `None` sends it at once.
     expected: Option<usize>,
-    /// The revisions and values of shared objects from the store's responses, which can precede the events.
-    latest: HashMap<String, (u64, Value)>,
-    /// The revision of the last commit, and the keys that its writes have changed.
-    committed: (u64, HashSet<Bytes>),
+    /// The shared objects from the store's responses, by key. They can be newer than those in the cache.
+    latest: HashMap<String, Known>,
+    last_commit: LastCommit,
+}
+
+#[derive(Default)]
+struct LastCommit {
+    revision: u64,
+    /// The keys that its writes have changed, until the caches show that.
+    unseen_keys: HashSet<Bytes>,
 }
 
 impl Queue {
@@ -42,17 +53,15 @@ impl Queue {
         first: Write,
         arrivals: UnboundedReceiver<Write>,
     ) -> Self {
-        let waiting = VecDeque::from([first]);
-        let (latest, committed) = Default::default();
         Queue {
             queues,
             store,
             prefix,
             arrivals,
-            waiting,
+            waiting: VecDeque::from([first]),
             expected: Some(0),
-            latest,
-            committed,
+            latest: HashMap::new(),
+            last_commit: LastCommit::default(),
         }
     }
 
@@ -67,10 +76,11 @@ impl Queue {
             // The next queue will know only what the caches show.
             tokio::select! {
                 Some(write) = self.arrivals.recv() => self.waiting.push_back(write),
-                _ = self.store.wait_for_revision(self.committed.0, Instant::now() + CACHE_WAIT_MAX) => {}
+                _ = self.store.wait_for_revision(self.last_commit.revision, Instant::now() + CACHE_WAIT_MAX) => {}
             }
             self.expected = Some(0);
 
+            // Writes are sent under this lock, so none can arrive between the check and the removal.
             let mut queues = self.queues.queues.lock();
             if self.waiting.is_empty() && self.arrivals.is_empty() {
                 queues.remove(&self.prefix);
@@ -90,6 +100,7 @@ impl Queue {
                 // A sequential client has returned.
                 (Some(1), 1) => return,
                 (None, _) | (_, TXN_OPS_MAX..) => return,
+                // Some clients of the last batch have not returned yet, which is worth a longer pause.
                 (Some(expected), waiting) if waiting < expected => latency / 8,
                 _ => latency / 64,
             };
@@ -107,8 +118,11 @@ impl Queue {
     async fn commit_batch(&mut self) {
         // Changes that share a revision can be lost to a watch, so a transaction then has only one request's object.
         let has_own_revisions = self.store.feature_level() >= REVISION_PER_CHANGE_LEVEL;
-        // Refused writes return to their requests when the outcome on which the refusal rests is known.
-        let (mut batch, _refused) = self.next_batch(if has_own_revisions { usize::MAX } else { 1 });
+        let writes_max = if has_own_revisions { usize::MAX } else { 1 };
+
+        // A refusal may rest on the batch's charges. So the refused writes are dropped, which returns them to their
+        // requests, only when the batch's outcome is known.
+        let (mut batch, _refused) = self.next_batch(writes_max);
         self.expected = None;
 
         let deadline = batch.writes.iter().map(|write| write.deadline).max();
@@ -122,7 +136,7 @@ impl Queue {
             Ok(CommitOutcome::Committed(revision)) => {
                 self.queues.record_latency(started.elapsed());
                 self.expected = (has_own_revisions && !was_full).then(|| batch.writes.len() + self.arrivals.len());
-                self.committed = (revision, std::mem::take(&mut batch.keys));
+                self.last_commit = LastCommit { revision, unseen_keys: std::mem::take(&mut batch.keys) };
                 self.latest.extend(batch.complete(revision, u64::from(has_own_revisions)));
             }
             Ok(CommitOutcome::Conflict { index, current, revision }) => {
@@ -137,8 +151,8 @@ impl Queue {
         let Some(shared) = self.read_shared() else {
             return (Batch::new(SharedObjects::default()), self.waiting.drain(..).collect());
         };
-        if self.store.revision() >= self.committed.0 {
-            self.committed.1.clear();
+        if self.store.revision() >= self.last_commit.revision {
+            self.last_commit.unseen_keys.clear();
         }
 
         let mut batch = Batch::new(shared);
@@ -148,7 +162,7 @@ impl Queue {
         {
             if write.done.is_closed() || write.deadline <= Instant::now() {
                 let _ = write.done.send(Err(StoreError::Deadline));
-            } else if is_outdated(&self.store, &write.compares) || write.keys().any(|k| self.committed.1.contains(k)) {
+            } else if self.would_conflict(&write) {
                 refused.push(write);
             } else {
                 match batch.add(write) {
@@ -164,11 +178,20 @@ impl Queue {
         (batch, refused)
     }
 
+    fn would_conflict(&self, write: &Write) -> bool {
+        is_outdated(&self.store, &write.compares) || write.keys().any(|key| self.last_commit.unseen_keys.contains(key))
+    }
+
+    /// Returns the newest known state of the shared objects. If they cannot be read, the writes return to their
+    /// requests, each of which reads them again and reports the error.
     fn read_shared(&self) -> Option<SharedObjects> {
         let mut shared = self.waiting.front()?.charge.read().ok()?;
-        for ((key, revision), value) in shared.versions.iter_mut().zip(&mut shared.values) {
-            if let Some(latest) = self.latest.get(key.as_str()).filter(|latest| latest.0 > *revision) {
-                (*revision, *value) = latest.clone();
+        for (version, value) in shared.versions.iter_mut().zip(&mut shared.values) {
+            if let Some(latest) = self.latest.get(&version.key)
+                && latest.revision > version.revision
+            {
+                version.revision = latest.revision;
+                value.clone_from(&latest.value);
             }
         }
         Some(shared)
@@ -181,16 +204,16 @@ impl Queue {
         for write in batch.writes.into_iter().rev() {
             match write.compares.iter().position(|compare| Some(compare) == failed.as_ref()) {
                 Some(index) => {
-                    let _ = write
-                        .done
-                        .send(Ok(CommitOutcome::Conflict { index, current: current.clone(), revision }));
+                    let conflict = CommitOutcome::Conflict { index, current: current.clone(), revision };
+                    let _ = write.done.send(Ok(conflict));
                 }
                 None => self.waiting.push_front(write),
             }
         }
 
         if let Some((key, current)) = shared_key.zip(current) {
-            self.latest.insert(key, (current.revision(), current.value()));
+            self.latest
+                .insert(key, Known { revision: current.revision(), value: current.value() });
         } else if !self.waiting.is_empty() {
             // The store names only the first failed precondition. The caches show all others at once.
             self.store.wait_for_revision(revision, Instant::now() + CACHE_WAIT_MAX).await;
@@ -203,6 +226,7 @@ impl Queue {
             StoreError::Unavailable(_) if writes.iter().any(|write| write.deadline > Instant::now()) => {
                 writes.extend(self.waiting.drain(..));
             }
+            // One write may be the cause, so each is tried again alone.
             StoreError::TooLarge(_)
             | StoreError::NoSpace(_)
             | StoreError::OverPrefixQuota(_)
