@@ -26,7 +26,7 @@ use crate::body::{Body, Payload};
 use crate::monitoring::excluded_time::ExcludedTime;
 use crate::overload::bodies::decoded_bytes;
 use crate::overload::cpu_isolation::LARGE_INPUT_BYTES;
-use crate::overload::fair_queue::{FairQueue, Permit};
+use crate::overload::fair_queue::{FairQueue, Permit, Urgency};
 use crate::overload::fairness::queue_deadline;
 use crate::overload::owner::Owner;
 use crate::overload::priority::Priority;
@@ -157,12 +157,12 @@ impl Request {
         Owner::of(&self.user, self.peer.address.ip())
     }
 
-    /// Asks to send a response of about `bytes`, which `continues` a list or not. Call it before encoding anything. If it
-    /// fails, the request gives up its seats and its snapshot, and runs again when its turn comes.
-    pub fn admit_response(&self, bytes: usize, continues: bool) -> Result<(), ApiError> {
+    /// Asks to send a response of about `bytes`. Call it before encoding anything. If it fails, the request gives up
+    /// its seats and its snapshot, and runs again when its turn comes.
+    pub fn admit_response(&self, bytes: usize, urgency: Urgency) -> Result<(), ApiError> {
         let queue = &self.app.overload.large_responses;
         match self.transfer.get().filter(|_| bytes >= LARGE_BYTES_MIN) {
-            Some(transfer) if !transfer.admit(queue, &self.owner(), bytes, continues) => {
+            Some(transfer) if !transfer.admit(queue, &self.owner(), bytes, urgency) => {
                 Err(ApiError::too_many_requests("too many large responses are being sent", 1))
             }
             _ => Ok(()),
@@ -198,22 +198,19 @@ impl Request {
         let owner = self.owner();
         let rejection = Overloaded::from(Cause::Memory);
         let turn = async {
-            let mut permit = queue.enqueue(&owner, bytes, false).ok_or(rejection)?;
+            let mut permit = queue.enqueue(&owner, bytes, Urgency::Normal).ok_or(rejection)?;
             timeout_at(queue_deadline(self.deadline), permit.granted())
                 .await
                 .map_err(|_| rejection)?;
             Ok(permit)
         };
 
-        self.app
-            .overload
-            .wait(|| owner.clone(), Cause::Memory, turn)
-            .await
-            .map_err(|_| {
-                self.mark_terminated();
-                self.add_response_header(CAUSE_HEADER, HeaderValue::from_static(Cause::Memory.name()));
-                ApiError::too_many_requests("too many large requests are in progress for this front-end's memory", 1)
-            })
+        let granted = self.app.overload.wait(|| owner.clone(), Cause::Memory, turn).await;
+        granted.map_err(|_| {
+            self.mark_terminated();
+            self.add_response_header(CAUSE_HEADER, HeaderValue::from_static(Cause::Memory.name()));
+            ApiError::too_many_requests("too many large requests are in progress for this front-end's memory", 1)
+        })
     }
 
     /// Runs the authorizers for this request, or for a further permission that it needs or asks about.
@@ -375,6 +372,7 @@ pub struct ConversionCache {
     pub held: Vec<kuorum_cache::Variant>,
     /// The conversions so far, with their results.
     pub done: Vec<(Conversion, Value)>,
+    /// The first conversion that the current round of field management has missed.
     pub needed: Option<Conversion>,
     /// Set when a call has failed, after which no other is made.
     pub has_failed: bool,

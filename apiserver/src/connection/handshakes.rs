@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use kuorum_apiserver_core::overload::cpu::TURNS_PER_CORE;
-use kuorum_apiserver_core::overload::fair_queue::{FairQueue, Limits};
+use kuorum_apiserver_core::overload::fair_queue::{FairQueue, Limits, Urgency};
 use kuorum_apiserver_core::overload::priority::Priority;
 use kuorum_apiserver_core::tls::TlsAcceptors;
 use socket2::SockRef;
@@ -24,10 +24,15 @@ use tokio_rustls::{Accept, LazyConfigAcceptor, StartHandshake};
 use super::HANDSHAKE_TIMEOUT;
 use super::unauthenticated::UNAUTHENTICATED;
 
-/// An address, a name of the serving certificates, and whether ALPN is offered. Behind a load balancer without the
-/// PROXY protocol, all clients have one address. Its health checks differ in offering no ALPN, and an administrator can
-/// choose another name.
-type Class = (IpAddr, Option<String>, bool);
+/// What tells clients apart before their handshake. Behind a load balancer without the PROXY protocol, all have one
+/// address. Its health checks differ in offering no ALPN, and an administrator can choose another name.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Class {
+    address: IpAddr,
+    /// The requested name, if a serving certificate has it.
+    server_name: Option<String>,
+    offers_alpn: bool,
+}
 
 /// The handshakes of one front-end.
 pub struct Handshakes {
@@ -64,7 +69,7 @@ impl Handshakes {
 
     /// Waits for a turn, and then does the expensive part. Returns `None` if the queue is full or the client has left.
     async fn sign(self: &Arc<Self>, start: StartHandshake<TcpStream>, client: IpAddr) -> Option<Accept<TcpStream>> {
-        let mut class_turn = self.by_class.enqueue(&self.class(client, &start), 1, false)?;
+        let mut class_turn = self.by_class.enqueue(&self.class(client, &start), 1, Urgency::Normal)?;
         if class_turn.granted().now_or_never().is_none() {
             // Waiting handshakes must not evict the connections that have completed theirs.
             if self.by_class.waiting() + self.by_address.waiting() > UNAUTHENTICATED.capacity() / 4 * 3 {
@@ -73,11 +78,12 @@ impl Handshakes {
             class_turn.granted().await;
         }
 
-        let mut turn = self.by_address.enqueue(&client, 1, false)?;
+        let mut turn = self.by_address.enqueue(&client, 1, Urgency::Normal)?;
         turn.granted().await;
         let this = self.clone();
         let signing = tokio::task::spawn_blocking(move || {
-            let _held = (class_turn, turn, Handle::current().block_on(this.threads.acquire()));
+            let _turns = (class_turn, turn);
+            let _thread = Handle::current().block_on(this.threads.acquire());
             (!is_closed(&start.io)).then(|| this.tls.acceptor().accept(start))
         });
         signing.await.ok().flatten()
@@ -87,7 +93,11 @@ impl Handshakes {
     fn class(&self, address: IpAddr, start: &StartHandshake<TcpStream>) -> Class {
         let hello = start.client_hello();
         let name = hello.server_name().filter(|name| self.tls.serves_name(name));
-        (address, name.map(str::to_owned), hello.alpn().is_some())
+        Class {
+            address,
+            server_name: name.map(str::to_owned),
+            offers_alpn: hello.alpn().is_some(),
+        }
     }
 }
 

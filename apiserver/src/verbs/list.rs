@@ -16,6 +16,7 @@ use kuorum_apiserver_core::body::delivery::SendLimits;
 use kuorum_apiserver_core::context::{OwnedRequest, ResourceRequest, Response};
 use kuorum_apiserver_core::objects::{fence, version};
 use kuorum_apiserver_core::overload::cpu_isolation;
+use kuorum_apiserver_core::overload::fair_queue::Urgency;
 use kuorum_apiserver_core::overload::transfer::LARGE_BYTES_MIN;
 use kuorum_apiserver_core::request::negotiate::{Format, View};
 use kuorum_apiserver_core::request::options::ListOptions;
@@ -201,7 +202,13 @@ impl Page {
             Items::Range(cursor) => cursor.json_bytes(LARGE_BYTES_MIN),
             Items::Selected(_) => self.items.total(Object::json_len),
         };
-        request.base.admit_response(bytes, !options.continue_token.is_empty())
+        // A later page goes first, because the earlier ones are wasted unless the list completes.
+        let urgency = if options.continue_token.is_empty() {
+            Urgency::Normal
+        } else {
+            Urgency::Urgent
+        };
+        request.base.admit_response(bytes, urgency)
     }
 
     fn is_larger_than(&self, limit: usize, size: impl Fn(&Object) -> usize) -> bool {

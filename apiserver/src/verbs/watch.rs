@@ -19,6 +19,7 @@ use kuorum_apiserver_core::body::delivery::SendLimits;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::version;
 use kuorum_apiserver_core::overload::cpu_isolation;
+use kuorum_apiserver_core::overload::fair_queue::Urgency;
 use kuorum_apiserver_core::overload::transfer::{LARGE_BYTES_MIN, Transfer};
 use kuorum_apiserver_core::request::negotiate;
 use kuorum_apiserver_core::request::options::ListOptions;
@@ -136,14 +137,13 @@ fn admit_initial_events(request: &ResourceRequest<'_>, watcher: &Watcher) -> Res
     let Some(objects) = watcher.initial() else { return Ok(None) };
     // The size of what is in the store is unknown. A kubelet watches single objects, each of which has a name.
     let is_unknown = watcher.reads_initial_from_store() && request.info.name().is_empty();
-    request.base.admit_response(
-        if is_unknown {
-            LARGE_BYTES_MIN
-        } else {
-            objects.json_bytes(LARGE_BYTES_MIN)
-        },
-        false,
-    )?;
+    let bytes = if is_unknown {
+        LARGE_BYTES_MIN
+    } else {
+        objects.json_bytes(LARGE_BYTES_MIN)
+    };
+
+    request.base.admit_response(bytes, Urgency::Normal)?;
     Ok(request.base.transfer.get().cloned())
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::fair_queue::{FairQueue, Limits};
+use super::fair_queue::{FairQueue, Limits, Urgency};
 use super::owner::Owner;
 use super::priority::Priority;
 
@@ -39,7 +39,7 @@ impl CpuQueues {
     /// Records how long a task currently waits for a worker.
     pub fn record_delay(&self, delay: Duration) {
         self.delay_micros.store(delay.as_micros() as u64, Ordering::Relaxed);
-        // Taking turns removes the delay, but not its cause.
+        // Taking turns shortens the run queues, so the CPU also counts as short while any request waits for its turn.
         let is_short = delay > DELAY_MAX || self.by_priority.iter().any(|queue| queue.waiting() > 0);
         self.is_short.store(is_short, Ordering::Relaxed);
     }
@@ -51,7 +51,7 @@ impl CpuQueues {
 
     /// Returns false if the owner's queue is full, or the turn has not come `until` then.
     pub async fn take_turn(&self, owner: &Owner, priority: Priority, until: Instant) -> bool {
-        let Some(mut turn) = self.by_priority[priority as usize].enqueue(owner, 1, false) else {
+        let Some(mut turn) = self.by_priority[priority as usize].enqueue(owner, 1, Urgency::Normal) else {
             return false;
         };
         let has_come = timeout_at(until, turn.granted()).await.is_ok();

@@ -1,4 +1,10 @@
 //! A semaphore whose owners take turns, and each have a limit and a queue of their own.
+//!
+//! With one queue for all, a client that sends a thousand requests would delay every other client by a thousand turns.
+//! Here the owners are served round-robin, one request at a time. An owner at its own limit leaves the round until it
+//! releases something. An owner that neither holds nor waits for anything has no state.
+//!
+//! The amounts have the caller's unit: bytes of memory, turns on the CPU, or responses.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::Hash;
@@ -20,6 +26,13 @@ pub struct Limits {
     pub per_owner: usize,
 }
 
+/// The order among the requests of one owner. It has no effect on other owners.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    Urgent,
+    Normal,
+}
+
 /// What a queue counts by.
 pub trait Key: Clone + Eq + Hash {}
 
@@ -30,7 +43,9 @@ pub struct FairQueue<K = Owner>(Arc<Mutex<State<K>>>);
 
 struct State<K> {
     limits: Limits,
+    /// The sum of the amounts that the accounts hold.
     held: usize,
+    /// The number of waiting requests in all accounts.
     waiting: usize,
     accounts: HashMap<K, Account>,
     /// The owners that have waiting requests, except for some that are at their own limit.
@@ -41,12 +56,22 @@ struct State<K> {
 #[derive(Default)]
 struct Account {
     held: usize,
-    waiting: BTreeMap<Position, (usize, oneshot::Sender<()>)>,
+    waiting: BTreeMap<Position, Waiter>,
+    /// Whether the owner is in `State::turns`.
     has_turn: bool,
 }
 
-/// Whether a request is ordinary, and its order of arrival.
-type Position = (bool, u64);
+struct Waiter {
+    amount: usize,
+    grant: oneshot::Sender<()>,
+}
+
+/// Sorts urgent requests first, and then by arrival.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    urgency: Urgency,
+    ticket: u64,
+}
 
 /// A position in the queue, and then a share of the limit. Released on drop.
 pub struct Permit<K: Key = Owner> {
@@ -59,8 +84,15 @@ pub struct Permit<K: Key = Owner> {
 
 impl<K: Key> FairQueue<K> {
     pub fn new(limits: Limits) -> Self {
-        let (accounts, turns) = Default::default();
-        FairQueue(Arc::new(Mutex::new(State { limits, held: 0, waiting: 0, accounts, turns, last_ticket: 0 })))
+        let state = State {
+            limits,
+            held: 0,
+            waiting: 0,
+            accounts: HashMap::new(),
+            turns: VecDeque::new(),
+            last_ticket: 0,
+        };
+        FairQueue(Arc::new(Mutex::new(state)))
     }
 
     pub fn set_limits(&self, limits: Limits) {
@@ -69,21 +101,24 @@ impl<K: Key> FairQueue<K> {
         state.dispatch();
     }
 
-    /// Asks for `amount`, which is at least 1. An urgent request precedes the others of its owner. Returns `None` if the
-    /// owner's queue is full.
-    pub fn enqueue(&self, owner: &K, amount: usize, is_urgent: bool) -> Option<Permit<K>> {
+    /// Asks for `amount`, which is at least 1. Returns `None` if the owner's queue is full.
+    pub fn enqueue(&self, owner: &K, amount: usize, urgency: Urgency) -> Option<Permit<K>> {
         let mut guard = self.0.lock();
         let state = &mut *guard;
         let account = state.accounts.entry(owner.clone()).or_default();
         // Urgent requests have room of their own.
-        if account.waiting.len() >= if is_urgent { 2 * WAITING_MAX } else { WAITING_MAX } {
+        let waiting_max = match urgency {
+            Urgency::Urgent => 2 * WAITING_MAX,
+            Urgency::Normal => WAITING_MAX,
+        };
+        if account.waiting.len() >= waiting_max {
             return None;
         }
 
         state.last_ticket += 1;
         let (grant, granted) = oneshot::channel();
-        let position = (!is_urgent, state.last_ticket);
-        account.waiting.insert(position, (amount, grant));
+        let position = Position { urgency, ticket: state.last_ticket };
+        account.waiting.insert(position, Waiter { amount, grant });
         state.waiting += 1;
         state.reconsider(owner);
         Some(Permit {
@@ -106,7 +141,7 @@ impl<K: Key> FairQueue<K> {
 }
 
 impl<K: Key> State<K> {
-    /// Follows a change of the owner's account.
+    /// After a change of its account, puts the owner into the round or forgets it, and grants what now fits.
     fn reconsider(&mut self, owner: &K) {
         match self.accounts.get_mut(owner) {
             Some(account) if account.has_turn => {}
@@ -120,18 +155,15 @@ impl<K: Key> State<K> {
         self.dispatch();
     }
 
-    /// A request that does not fit keeps its turn, or smaller ones would starve it.
+    /// Grants requests in turn, until one exceeds the total limit.
     fn dispatch(&mut self) {
         let fits = |held: usize, amount: usize, limit: usize| held == 0 || held.saturating_add(amount) <= limit;
         while let Some(owner) = self.turns.pop_front() {
             let Some(account) = self.accounts.get_mut(&owner) else { continue };
-            match account
-                .waiting
-                .first_entry()
-                .filter(|next| fits(account.held, next.get().0, self.limits.per_owner))
-            {
-                Some(next) if fits(self.held, next.get().0, self.limits.total) => {
-                    let (amount, grant) = next.remove();
+            let first = account.waiting.first_entry();
+            match first.filter(|next| fits(account.held, next.get().amount, self.limits.per_owner)) {
+                Some(next) if fits(self.held, next.get().amount, self.limits.total) => {
+                    let Waiter { amount, grant } = next.remove();
                     account.held += amount;
                     self.held += amount;
                     self.waiting -= 1;
@@ -139,6 +171,7 @@ impl<K: Key> State<K> {
                     let _ = grant.send(());
                     self.turns.push_back(owner);
                 }
+                // The request keeps its turn, or smaller ones would starve it.
                 Some(_) => return self.turns.push_front(owner),
                 None if account.held == 0 => drop(self.accounts.remove(&owner)),
                 None => account.has_turn = false,
@@ -183,7 +216,10 @@ impl<K: Key> Drop for Permit<K> {
 
         match account.waiting.remove(&self.position) {
             Some(_) => state.waiting -= 1,
-            None => (account.held, state.held) = (account.held - self.amount, state.held - self.amount),
+            None => {
+                account.held -= self.amount;
+                state.held -= self.amount;
+            }
         }
         state.reconsider(&self.owner);
     }
@@ -197,7 +233,7 @@ mod tests {
 
     fn enqueue(queue: &FairQueue, owner: u8, amount: usize) -> Permit {
         queue
-            .enqueue(&Owner::Address([192, 0, 2, owner].into()), amount, false)
+            .enqueue(&Owner::Address([192, 0, 2, owner].into()), amount, Urgency::Normal)
             .unwrap()
     }
 
@@ -236,10 +272,10 @@ mod tests {
     fn an_urgent_request_overtakes_its_owners_full_queue() {
         let queue = FairQueue::new(Limits { total: 2, per_owner: 1 });
         let owner = Owner::Address([192, 0, 2, 1].into());
-        let mut flood: Vec<_> = std::iter::from_fn(|| queue.enqueue(&owner, 1, false)).collect();
+        let mut flood: Vec<_> = std::iter::from_fn(|| queue.enqueue(&owner, 1, Urgency::Normal)).collect();
         assert_eq!(flood.len(), 1 + WAITING_MAX);
 
-        let mut urgent = queue.enqueue(&owner, 1, true).unwrap();
+        let mut urgent = queue.enqueue(&owner, 1, Urgency::Urgent).unwrap();
         assert!(is_granted(&mut enqueue(&queue, 2, 1)));
         flood.remove(0);
         assert!(is_granted(&mut urgent));

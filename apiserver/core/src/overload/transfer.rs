@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::fair_queue::{self, FairQueue, Limits};
+use super::fair_queue::{self, FairQueue, Limits, Urgency};
 use super::fairness::Permit;
 use super::owner::Owner;
 use crate::body::Body;
@@ -20,7 +20,7 @@ use crate::body::Body;
 /// client, and would gain nothing from the others' waiting.
 pub const LARGE_BYTES_MIN: usize = 1 << 20;
 
-/// An owner may have one large response in danger for each core.
+/// For each core, an owner may have one large response that is not yet known to finish in time.
 pub fn large_responses(cores: usize) -> FairQueue {
     FairQueue::new(Limits { total: usize::MAX, per_owner: cores })
 }
@@ -49,22 +49,24 @@ pub struct TransferGuard(pub Transfer);
 
 impl Transfer {
     /// Returns whether a large response of `bytes` may be sent now. Otherwise [`Transfer::take_postponed`] tells why not.
-    /// One that `continues` a list goes first, because the earlier pages are wasted unless the list completes.
-    pub fn admit(&self, queue: &FairQueue, owner: &Owner, bytes: usize, continues: bool) -> bool {
+    pub fn admit(&self, queue: &FairQueue, owner: &Owner, bytes: usize, urgency: Urgency) -> bool {
         let mut state = self.0.lock();
         state.unsent_bytes = bytes;
-        if state.turn.is_none() {
-            match queue
-                .enqueue(owner, 1, continues)
-                .map(|mut turn| (turn.granted().now_or_never(), turn))
-            {
-                Some((Some(()), turn)) => state.turn = Some(turn),
-                queued => {
-                    state.postponed = Some(queued.map_or(Postponed::QueueFull, |(_, turn)| Postponed::Queued(turn)))
-                }
-            }
+        if state.turn.is_some() {
+            return true;
         }
-        state.turn.is_some()
+
+        let Some(mut turn) = queue.enqueue(owner, 1, urgency) else {
+            state.postponed = Some(Postponed::QueueFull);
+            return false;
+        };
+        if turn.granted().now_or_never().is_none() {
+            state.postponed = Some(Postponed::Queued(turn));
+            return false;
+        }
+
+        state.turn = Some(turn);
+        true
     }
 
     pub fn take_postponed(&self) -> Option<Postponed> {
@@ -92,9 +94,10 @@ impl Transfer {
             let before = self.0.lock().unsent_bytes;
             tokio::time::sleep_until(deadline.min(Instant::now() + Duration::from_secs(1))).await;
             let mut state = self.0.lock();
-            let speed = before - state.unsent_bytes;
-            let seconds = (deadline - Instant::now()).as_secs() as usize;
-            if speed < LARGE_BYTES_MIN || state.unsent_bytes <= speed * seconds / 2 {
+            let bytes_per_second = before - state.unsent_bytes;
+            let seconds_left = (deadline - Instant::now()).as_secs() as usize;
+            let waits_for_client = bytes_per_second < LARGE_BYTES_MIN;
+            if waits_for_client || state.unsent_bytes <= bytes_per_second * seconds_left / 2 {
                 state.turn = None;
             }
         }
