@@ -25,8 +25,11 @@ pub struct Body(Inner);
 enum Inner {
     Empty,
     Full(Bytes),
-    /// Buffered parts, and the number of bytes remaining.
-    Chunks(VecDeque<Bytes>, u64),
+    /// Buffered parts, of which `remaining` bytes are left.
+    Chunks {
+        parts: VecDeque<Bytes>,
+        remaining: u64,
+    },
     /// Parts that are generated as the client reads (a LIST iterates over its snapshot).
     Pull(Box<dyn Iterator<Item = Bytes> + Send>),
     /// Like `Pull`, but each part consists of several slices, of which the large ones are shared with the cache.
@@ -47,8 +50,8 @@ impl Body {
 
     pub fn chunks(parts: impl IntoIterator<Item = Bytes>) -> Self {
         let parts: VecDeque<Bytes> = parts.into_iter().filter(|p| !p.is_empty()).collect();
-        let total = parts.iter().map(|p| p.len() as u64).sum();
-        Body(Inner::Chunks(parts, total))
+        let remaining = parts.iter().map(|p| p.len() as u64).sum();
+        Body(Inner::Chunks { parts, remaining })
     }
 
     /// Creates a lazy body that yields one part per poll. Parts of about 128 KiB keep framing and TLS cheap.
@@ -137,7 +140,7 @@ impl Body {
                 self.0 = Inner::Empty;
                 Some(bytes)
             }
-            Inner::Chunks(parts, remaining) => {
+            Inner::Chunks { parts, remaining } => {
                 let part = parts.pop_front();
                 *remaining -= part.as_ref().map_or(0, |p| p.len() as u64);
                 part
@@ -185,7 +188,7 @@ impl http_body::Body for Body {
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             Inner::Empty => true,
-            Inner::Chunks(parts, _) => parts.is_empty(),
+            Inner::Chunks { parts, .. } => parts.is_empty(),
             _ => false,
         }
     }
@@ -194,7 +197,7 @@ impl http_body::Body for Body {
         match &self.0 {
             Inner::Empty => SizeHint::with_exact(0),
             Inner::Full(b) => SizeHint::with_exact(b.len() as u64),
-            Inner::Chunks(_, remaining) => SizeHint::with_exact(*remaining),
+            Inner::Chunks { remaining, .. } => SizeHint::with_exact(*remaining),
             Inner::Pull(_) | Inner::Parts(_) | Inner::Stream(_) => SizeHint::default(),
         }
     }

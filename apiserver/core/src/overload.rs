@@ -1,4 +1,14 @@
 //! Decides which requests execute, wait or are rejected. `docs/decisions/overload.md` has the model.
+//!
+//! A request waits only for a resource that it needs, in this order:
+//!
+//! 1. [`cpu`]: a turn to start, while the CPU is short. Its share depends on its [`priority`].
+//! 2. [`fairness`]: its seats. With API Priority and Fairness off, `in_flight` admits or rejects it at once.
+//! 3. [`bodies`]: memory, for a large body or for objects that it reads from the store.
+//! 4. [`transfer`]: a turn to send a large response.
+//!
+//! All but the seats use a [`fair_queue`], which counts by [`owner`]. Once a request runs, [`cpu_isolation`] keeps its
+//! long polls from delaying others.
 
 pub mod bodies;
 pub mod cpu;
@@ -31,7 +41,7 @@ use fairness::{Classification, Fairness};
 use in_flight::InFlight;
 use owner::Owner;
 use request_counts::RequestCounts;
-use throttled::{Cause, Throttled};
+use throttled::{Cause, Outcome, Throttled};
 
 /// The response header that names the [`Cause`] of a 429.
 pub const CAUSE_HEADER: http::HeaderName = http::HeaderName::from_static("x-kuorum-throttled");
@@ -126,8 +136,10 @@ impl Overload {
                 (wait.await, since.elapsed() > cpu::DELAY_MAX)
             }
         };
-        if is_long || result.is_err() {
-            self.throttled.record(&owner(), cause, result.is_err());
+        match &result {
+            Err(_) => self.throttled.record(&owner(), cause, Outcome::Rejected),
+            Ok(_) if is_long => self.throttled.record(&owner(), cause, Outcome::Delayed),
+            Ok(_) => {}
         }
         result
     }

@@ -25,13 +25,11 @@ pub struct Overload<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Request> for Overload<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
-        let flow = request
-            .app
-            .overload
-            .fairness()
-            .and_then(|fairness| fairness.classify(&request.user, request.info()));
-        flow.iter()
-            .for_each(|flow| flow.emit_headers(|name, value| request.add_response_header(name, value)));
+        let fairness = request.app.overload.fairness();
+        let flow = fairness.and_then(|fairness| fairness.classify(&request.user, request.info()));
+        if let Some(flow) = &flow {
+            flow.emit_headers(|name, value| request.add_response_header(name, value));
+        }
 
         let result = self.admit_and_execute(request, payload, flow.as_ref()).await;
         request.release_body_memory();
@@ -98,6 +96,7 @@ async fn wait_for_cpu(request: &Request, flow: Option<&Classification>) -> Resul
     let owner = request.owner();
     let mut until = queue_deadline(request.deadline);
     if needs_node_graph(request) {
+        // After a timeout, authorization allows the request or responds with 429.
         let _ = timeout_at(until, request.app.wait_for_node_graph()).await;
         until = queue_deadline(request.deadline);
     }
@@ -108,12 +107,8 @@ async fn wait_for_cpu(request: &Request, flow: Option<&Classification>) -> Resul
     }
 
     let turn = async {
-        overload
-            .cpu
-            .take_turn(&owner, priority(request, flow), until)
-            .await
-            .then_some(())
-            .ok_or(Cause::Cpu.into())
+        let has_turn = overload.cpu.take_turn(&owner, priority(request, flow), until).await;
+        has_turn.then_some(()).ok_or(Cause::Cpu.into())
     };
     overload.wait(|| owner.clone(), Cause::Cpu, turn).await
 }
@@ -130,17 +125,13 @@ pub async fn pace_rejection(request: &ReceivedRequest) {
 
 async fn wait_for_seats(request: &Request, flow: Option<&Classification>) -> Result<Permit, Overloaded> {
     let overload = &request.app.overload;
-    let parts = request.parts();
-    let info = request.info();
-    let user = &request.user;
-    let deadline = request.deadline;
     let work = |seats_max, metrics: &FlowMetrics| work::estimate(request, seats_max, metrics);
     let asking = SeatRequest {
-        parts,
-        info,
-        user,
+        parts: request.parts(),
+        info: request.info(),
+        user: &request.user,
         classification: flow,
-        deadline,
+        deadline: request.deadline,
         work: &work,
     };
 

@@ -108,10 +108,23 @@ struct Parts {
 
 struct QueuedPart {
     delivery: Arc<Delivery>,
-    /// Identifies bytes that many responses share, such as a watch event.
-    buffer: (usize, usize),
-    /// When the response last made enough progress, and how much of it had been sent then.
-    progress: Option<(Instant, usize)>,
+    buffer: Buffer,
+    /// `None` until a sweep has seen the part.
+    progress: Option<Progress>,
+}
+
+/// Identifies memory, so that bytes that many responses share, such as a watch event, are counted once.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Buffer {
+    address: usize,
+    len: usize,
+}
+
+/// When a response last made enough progress, and how much of it had been sent then.
+#[derive(Clone, Copy)]
+struct Progress {
+    at: Instant,
+    sent_bytes: usize,
 }
 
 /// A response that is being sent.
@@ -174,7 +187,7 @@ impl Deliveries {
 impl Delivery {
     pub fn enqueue(self: &Arc<Self>, part: &impl Buf) -> QueuedPartGuard {
         self.queued_parts.fetch_add(1, Ordering::Relaxed);
-        let buffer = (part.chunk().as_ptr().addr(), part.remaining());
+        let buffer = Buffer { address: part.chunk().as_ptr().addr(), len: part.remaining() };
         let queue = &self.deliveries.0;
         let shard = SHARD.with(|shard| *shard);
         let mut parts = queue.shards[shard].0.lock();
@@ -238,11 +251,15 @@ impl Drop for QueuedPartGuard {
 impl QueuedPart {
     /// Returns for how long the response has not made enough progress.
     fn idle(&mut self, now: Instant) -> Duration {
-        let sent = self.delivery.sent_bytes.load(Ordering::Relaxed);
-        let enough = PROGRESS_BYTES_MIN.max(self.buffer.1 / PROGRESS_SHARE_MIN);
-        let progress = self.progress.take().filter(|(_, sent_before)| sent - sent_before < enough);
-        let (since, _) = *self.progress.insert(progress.unwrap_or((now, sent)));
-        now.saturating_duration_since(since)
+        let sent_bytes = self.delivery.sent_bytes.load(Ordering::Relaxed);
+        let enough = PROGRESS_BYTES_MIN.max(self.buffer.len / PROGRESS_SHARE_MIN);
+        match self.progress {
+            Some(last) if sent_bytes - last.sent_bytes < enough => now.saturating_duration_since(last.at),
+            _ => {
+                self.progress = Some(Progress { at: now, sent_bytes });
+                Duration::ZERO
+            }
+        }
     }
 }
 
@@ -269,32 +286,41 @@ impl Queue {
             }
         }
 
-        // Keep the newest parts, and abort the responses that have been stalled the longest.
-        stalled.sort_by_key(|part| part.progress.map(|(since, _)| since));
-        let mut kept = HashMap::new();
-        let mut bytes = 0;
-        let mut largest = 0;
-        let mut keep = |buffer @ (_, size): (usize, usize)| {
-            *kept.entry(buffer).or_insert_with(|| {
-                let fits = bytes + size - size.max(largest) <= budget_bytes;
-                if fits {
-                    bytes += size;
-                    largest = size.max(largest);
-                }
-                fits
-            })
-        };
-
-        for part in stalled.into_iter().rev() {
-            let held = (Arc::as_ptr(&part.delivery).addr(), part.delivery.limits.held_bytes);
-            if !(keep(held) && keep(part.buffer)) {
-                part.delivery.abort(AbortCause::StalledBudget, now, stats);
-            }
-        }
-
-        stats.stalled_bytes = bytes;
+        enforce_budget(stalled, budget_bytes, now, stats);
         has_parts
     }
+}
+
+/// Keeps the newest stalled parts that fit into the budget, and aborts the responses of the others.
+fn enforce_budget(mut stalled: Vec<&QueuedPart>, budget_bytes: usize, now: Instant, stats: &mut Stats) {
+    let mut kept = HashMap::new();
+    let mut bytes = 0;
+    let mut largest = 0;
+    let mut keep = |buffer: Buffer| {
+        let size = buffer.len;
+        *kept.entry(buffer).or_insert_with(|| {
+            let fits = bytes + size - size.max(largest) <= budget_bytes;
+            if fits {
+                bytes += size;
+                largest = size.max(largest);
+            }
+            fits
+        })
+    };
+
+    stalled.sort_by_key(|part| part.progress.map(|progress| progress.at));
+    for part in stalled.into_iter().rev() {
+        // What the body holds besides its parts counts once for each response.
+        let held = Buffer {
+            address: Arc::as_ptr(&part.delivery).addr(),
+            len: part.delivery.limits.held_bytes,
+        };
+        if !(keep(held) && keep(part.buffer)) {
+            part.delivery.abort(AbortCause::StalledBudget, now, stats);
+        }
+    }
+
+    stats.stalled_bytes = bytes;
 }
 
 #[cfg(test)]

@@ -39,8 +39,14 @@ impl<S: Sync + Send> FromRequest<S> for Payload {
 struct DrainOnDrop {
     incoming: Option<Incoming>,
     polled: bool,
-    /// Takes over an unread HTTP/1.1 body, and gets `None` for one that was read in part. Otherwise a task drains it.
-    unread: Option<oneshot::Sender<Option<Incoming>>>,
+    /// Hands an unfinished HTTP/1.1 body to its connection. For HTTP/2, a task drains it.
+    unread: Option<oneshot::Sender<Leftover>>,
+}
+
+/// A body that was dropped before its end.
+enum Leftover {
+    Untouched(Incoming),
+    PartlyRead,
 }
 
 impl http_body::Body for DrainOnDrop {
@@ -74,7 +80,12 @@ impl Drop for DrainOnDrop {
         };
 
         if let Some(unread) = self.unread.take() {
-            let _ = unread.send((!self.polled).then_some(incoming));
+            let leftover = if self.polled {
+                Leftover::PartlyRead
+            } else {
+                Leftover::Untouched(incoming)
+            };
+            let _ = unread.send(leftover);
         } else if !self.polled
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
@@ -102,8 +113,9 @@ impl Payload {
         let (sender, mut unread) = oneshot::channel();
         let is_reusable = async move {
             match unread.try_recv() {
-                Ok(Some(incoming)) => !expects_continue && drain(incoming).await,
-                Ok(None) => false,
+                Ok(Leftover::Untouched(incoming)) => !expects_continue && drain(incoming).await,
+                Ok(Leftover::PartlyRead) => false,
+                // The body has ended, or is still being read.
                 Err(_) => true,
             }
         };
@@ -114,7 +126,7 @@ impl Payload {
         Payload::from_network(incoming, None)
     }
 
-    fn from_network(incoming: Incoming, unread: Option<oneshot::Sender<Option<Incoming>>>) -> Self {
+    fn from_network(incoming: Incoming, unread: Option<oneshot::Sender<Leftover>>) -> Self {
         if http_body::Body::is_end_stream(&incoming) {
             return Payload(axum::body::Body::empty());
         }
@@ -169,6 +181,7 @@ impl Payload {
                         return Err(error);
                     }
                 }
+                // A buffer that grows by doubling could take twice the memory that was reserved.
                 all.reserve_exact((announced.lower() as usize).saturating_sub(all.len()));
             }
         }

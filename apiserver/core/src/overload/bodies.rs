@@ -1,5 +1,5 @@
-//! The memory of large request bodies, and of lists that are read from the store. A request body is charged twice, so
-//! that a slow upload holds only what it can fill.
+//! The memory of large request bodies, and of lists that are read from the store. A request body is charged in two
+//! steps: its size while it arrives, and several times that once it is decoded. A slow upload thus holds little.
 
 use kuorum_cache::MemoryShares;
 
@@ -19,8 +19,11 @@ pub struct BodyMemory {
 
 impl Default for BodyMemory {
     fn default() -> Self {
-        let [uploads, decoded] = [(); 2].map(|()| FairQueue::new(limits(BYTES_MAX)));
-        BodyMemory { uploads, decoded, lists: FairQueue::new(limits(usize::MAX)) }
+        BodyMemory {
+            uploads: FairQueue::new(limits(BYTES_MAX)),
+            decoded: FairQueue::new(limits(BYTES_MAX)),
+            lists: FairQueue::new(limits(usize::MAX)),
+        }
     }
 }
 

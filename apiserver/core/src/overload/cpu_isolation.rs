@@ -59,6 +59,7 @@ pub struct AccountId(usize);
 #[derive(Clone, Copy, Default)]
 struct Task {
     account: Option<AccountId>,
+    /// Whether all further polls belong in the pool.
     expensive: bool,
     /// Whether the task may stay on its worker although its user is heavy.
     tolerated: bool,
@@ -68,7 +69,14 @@ struct Task {
 struct TimeSlice {
     task: Task,
     ends: Instant,
-    in_pool: bool,
+    thread: Thread,
+}
+
+/// Where a poll runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Thread {
+    Worker,
+    Pool,
 }
 
 impl Executor {
@@ -161,7 +169,7 @@ impl Executor {
             match self.account_in_pool(task) {
                 Some(account) => (work, task, progress) = Box::pin(self.poll_in_pool(account, work, task)).await,
                 None => {
-                    (task, progress) = poll_fn(|cx| Poll::Ready(self.poll(&mut work, task, false, cx))).await;
+                    (task, progress) = poll_fn(|cx| Poll::Ready(self.poll(&mut work, task, Thread::Worker, cx))).await;
                     if progress.is_pending() {
                         futures_util::pending!();
                     }
@@ -188,7 +196,7 @@ impl Executor {
         let this = self.clone();
         let waker = Waker::from(wakeup.clone());
         let poll = move || {
-            let (task, progress) = this.poll(&mut work, task, true, &mut Context::from_waker(&waker));
+            let (task, progress) = this.poll(&mut work, task, Thread::Pool, &mut Context::from_waker(&waker));
             (work, task, progress)
         };
         let (work, task, progress) = self.pool.run(&self.accounts[account.0], poll).await;
@@ -199,16 +207,18 @@ impl Executor {
     }
 
     /// Polls `work` once on this thread, and records how long that took.
-    fn poll<F>(&self, work: &mut F, task: Task, in_pool: bool, cx: &mut Context<'_>) -> (Task, Poll<F::Output>)
+    fn poll<F>(&self, work: &mut F, task: Task, thread: Thread, cx: &mut Context<'_>) -> (Task, Poll<F::Output>)
     where
         F: Future + Unpin,
     {
         let started = Instant::now();
-        let slice = TimeSlice {
-            task,
-            ends: started + if in_pool { POOL_SLICE } else { WORKER_SLICE },
-            in_pool,
+        let length = match thread {
+            Thread::Worker => WORKER_SLICE,
+            Thread::Pool => POOL_SLICE,
         };
+        let slice = TimeSlice { task, ends: started + length, thread };
+
+        // The work changes its task's state through `SLICE`, so that state is read back after the poll.
         let (progress, task) = SLICE.sync_scope(Cell::new(slice), || (work.poll_unpin(cx), SLICE.with(Cell::get).task));
         if let Some(account) = task.account {
             self.accounts[account.0].record_poll(started.elapsed());
@@ -272,7 +282,7 @@ fn update_task(change: impl FnOnce(&mut Task)) {
 }
 
 async fn leave_worker() {
-    if SLICE.try_with(|slice| !slice.get().in_pool).unwrap_or(false) {
+    if SLICE.try_with(|slice| slice.get().thread == Thread::Worker).unwrap_or(false) {
         yield_once().await;
     }
 }

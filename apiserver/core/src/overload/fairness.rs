@@ -157,11 +157,9 @@ impl Fairness {
         let flow = self.engine.classify(&info.attributes(user))?;
         let is_default = matches!(flow.schema.as_str(), "global-default" | CATCH_ALL);
         if is_default && is_administrator(user) {
-            self.engine.flow(EXEMPT)
-        } else {
-            Some(flow)
+            return self.engine.flow(EXEMPT).map(Classification);
         }
-        .map(Classification)
+        Some(Classification(flow))
     }
 
     /// Records the rejection of a request that has waited in another queue than those for seats. Returns its

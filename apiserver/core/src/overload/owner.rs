@@ -14,6 +14,13 @@ pub enum Owner {
     Address(IpAddr),
 }
 
+/// What makes two owners the same. A user's groups and extras do not count.
+#[derive(PartialEq, Eq, Hash)]
+enum Key<'a> {
+    Name(&'a str),
+    Address(IpAddr),
+}
+
 impl Owner {
     pub fn of(user: &Arc<User>, address: IpAddr) -> Self {
         if user.is_anonymous() {
@@ -23,10 +30,10 @@ impl Owner {
         }
     }
 
-    fn key(&self) -> Result<&str, IpAddr> {
+    fn key(&self) -> Key<'_> {
         match self {
-            Owner::User(user) => Ok(&user.name),
-            Owner::Address(address) => Err(*address),
+            Owner::User(user) => Key::Name(&user.name),
+            Owner::Address(address) => Key::Address(*address),
         }
     }
 }

@@ -34,6 +34,13 @@ impl Cause {
     }
 }
 
+/// How a wait has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    Delayed,
+    Rejected,
+}
+
 #[derive(Clone, Copy)]
 pub struct Counts {
     pub delayed: u64,
@@ -51,10 +58,13 @@ impl Counts {
 pub struct Throttled(Mutex<HashMap<(Owner, Cause), Counts>>);
 
 impl Throttled {
-    pub fn record(&self, owner: &Owner, cause: Cause, is_rejected: bool) {
-        let result = if is_rejected { "rejected" } else { "delayed" };
+    pub fn record(&self, owner: &Owner, cause: Cause, outcome: Outcome) {
+        let result = match outcome {
+            Outcome::Delayed => "delayed",
+            Outcome::Rejected => "rejected",
+        };
         metrics::counter!("kuorum_throttled_requests_total", "cause" => cause.name(), "result" => result).increment(1);
-        if is_rejected && cause == Cause::Cpu {
+        if outcome == Outcome::Rejected && cause == Cause::Cpu {
             metrics::counter!("kuorum_shed_requests_total").increment(1);
         }
 
@@ -63,7 +73,10 @@ impl Throttled {
         let counts = entries
             .entry((owner.clone(), cause))
             .or_insert(Counts { delayed: 0, rejected: 0, last: now });
-        *if is_rejected { &mut counts.rejected } else { &mut counts.delayed } += 1;
+        match outcome {
+            Outcome::Delayed => counts.delayed += 1,
+            Outcome::Rejected => counts.rejected += 1,
+        }
         counts.last = now;
 
         if entries.len() > ENTRIES_MAX
