@@ -162,8 +162,8 @@ impl App {
         store.defer(loading::DEFERRED);
         store.register(release::resource_spec());
         for kind in registry.all_built_in_stored() {
-            caching::register(&store, &config, kind)
-                .add_event_handler(Arc::new(eager_encoder::EagerEncoder(kind.schema.clone())));
+            let resource = caching::register(&store, &config, kind);
+            resource.add_event_handler(Arc::new(eager_encoder::EagerEncoder(kind.schema.clone())));
         }
 
         let authorization = Authorization::from_config(&config)?;
@@ -273,14 +273,9 @@ impl App {
 
     /// Returns the most stable version in which a built-in resource is served.
     pub fn served_kind(&self, group: &str, plural: &str) -> Option<Arc<Kind>> {
-        self.kinds
-            .load()
-            .registry
-            .group(group)?
-            .kinds()
-            .iter()
-            .find(|kind| kind.descriptor.plural == plural)
-            .cloned()
+        let served = self.kinds.load();
+        let kinds = served.registry.group(group)?.kinds();
+        kinds.iter().find(|kind| kind.descriptor.plural == plural).cloned()
     }
 
     /// Handles one request. Errors are returned as responses.

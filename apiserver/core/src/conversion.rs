@@ -189,10 +189,8 @@ pub async fn convert_between(
         return Ok(object);
     }
     if to.conversion_webhook().is_some() {
-        return Ok(Box::pin(review::convert(request.base, to, vec![object], request.deadline))
-            .await?
-            .pop()
-            .unwrap_or_default());
+        let mut converted = Box::pin(review::convert(request.base, to, vec![object], request.deadline)).await?;
+        return Ok(converted.pop().unwrap_or_default());
     }
 
     if to.is_unstructured() {

@@ -123,6 +123,7 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
             .cloned()
     };
 
+    // The server's own requests also reach the built-in kinds that are turned off.
     let kind = find().or_else(|| {
         request.parts().extensions.get::<Loopback>()?;
         app.kinds

@@ -71,22 +71,23 @@ impl Documents {
             .get_or_init(|| encode(&groups::group_list(self.served().map(|group| &*group.group))))
     }
 
-    pub fn aggregated(&self, core: bool) -> &aggregated::Document {
-        let slot = if core { &self.aggregated_core } else { &self.aggregated_groups };
-        slot.get_or_init(|| {
-            let groups = self.served().filter(|group| group.group.name.is_empty() == core);
-            aggregated::Document::new(groups.map(|group| group.aggregated()))
-        })
+    /// Aggregated discovery at `/api`.
+    pub fn aggregated_core(&self) -> &aggregated::Document {
+        self.aggregated_core
+            .get_or_init(|| self.aggregate(|group| group.name.is_empty()))
     }
-}
 
-impl GroupDocuments {
-    fn aggregated(&self) -> &Bytes {
-        self.aggregated.get_or_init(|| aggregated::encode_group(&self.group))
+    /// Aggregated discovery at `/apis`.
+    pub fn aggregated_groups(&self) -> &aggregated::Document {
+        self.aggregated_groups
+            .get_or_init(|| self.aggregate(|group| !group.name.is_empty()))
     }
-}
 
-impl Documents {
+    fn aggregate(&self, is_included: impl Fn(&Group) -> bool) -> aggregated::Document {
+        let groups = self.served().filter(|documents| is_included(&documents.group));
+        aggregated::Document::new(groups.map(|documents| documents.aggregated()))
+    }
+
     /// The document at `/apis/<group>`, `/apis/<group>/<version>` or `/api/<version>`.
     pub fn get(&self, registry: &Registry, path: &str) -> Option<&Bytes> {
         let (name, version) = match path.strip_prefix("/apis/") {
@@ -110,6 +111,12 @@ impl Documents {
         let index = group.group.versions.iter().position(|existing| existing.version == version)?;
         let list = || encode(&groups::resource_list(&group.group, &group.group.versions[index], registry.features()));
         Some(group.versions[index].get_or_init(list))
+    }
+}
+
+impl GroupDocuments {
+    fn aggregated(&self) -> &Bytes {
+        self.aggregated.get_or_init(|| aggregated::encode_group(&self.group))
     }
 }
 

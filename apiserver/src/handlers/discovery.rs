@@ -104,7 +104,11 @@ pub async fn root(request: Request) -> Result<HandlerResponse, ApiError> {
     let merged = merged.as_ref().map(|merged| merged.discovery(documents));
     let aggregated = Offer { views: Views::Discovery, ..Offer::DOCUMENT };
     if let Ok(accept) = Accept::negotiate(headers, pretty, aggregated) {
-        let document = merged.map_or_else(|| documents.aggregated(path == "/api"), |merged| &merged.aggregated);
+        let document = match merged {
+            Some(merged) => &merged.aggregated,
+            None if path == "/api" => documents.aggregated_core(),
+            None => documents.aggregated_groups(),
+        };
         return Ok(HandlerResponse(aggregated_response(document, headers, &accept)));
     }
 

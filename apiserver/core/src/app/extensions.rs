@@ -21,9 +21,14 @@ const WAITING_MAX: usize = 1024;
 #[derive(Default)]
 pub struct Extensions {
     all: ArcSwap<Vec<Arc<Extension>>>,
-    /// The most recently merged documents, and the served kinds that they were built from.
-    merged: Mutex<Option<(Arc<ServedKinds>, Arc<MergedDocuments>)>>,
+    merged: Mutex<Option<Merged>>,
     changes: watch::Sender<()>,
+}
+
+/// The most recently merged documents, and the served kinds that they were built from.
+struct Merged {
+    kinds: Arc<ServedKinds>,
+    documents: Arc<MergedDocuments>,
 }
 
 /// One APIService. It is replaced when its spec changes.
@@ -108,12 +113,16 @@ impl Extensions {
             .collect();
 
         let mut last = self.merged.lock();
-        last.take_if(|(kinds, merged)| !Arc::ptr_eq(kinds, served) || !merged.is_built_from(&parts));
-        (!parts.is_empty()).then(|| {
-            last.get_or_insert_with(|| (served.clone(), Arc::new(MergedDocuments::new(parts))))
-                .1
-                .clone()
-        })
+        last.take_if(|merged| !Arc::ptr_eq(&merged.kinds, served) || !merged.documents.is_built_from(&parts));
+        if parts.is_empty() {
+            return None;
+        }
+
+        let merged = last.get_or_insert_with(|| Merged {
+            kinds: served.clone(),
+            documents: Arc::new(MergedDocuments::new(parts)),
+        });
+        Some(merged.documents.clone())
     }
 
     fn parse_api_service(&self, object: &Object) -> Option<Arc<Extension>> {

@@ -165,8 +165,8 @@ impl VersionKey<'_> {
             tracing::warn!("{warning}");
         }
 
-        let obstacles =
-            obstacles(&self.app.store.members().await, self.app.config.etcd_prefix.as_str(), cluster, requested);
+        let members = self.app.store.members().await;
+        let obstacles = obstacles(&members, self.app.config.etcd_prefix.as_str(), cluster, requested);
         if !obstacles.is_empty() {
             return Err(refusal(obstacles.join("; ")));
         }
@@ -183,7 +183,8 @@ impl VersionKey<'_> {
     /// Fails if this front-end may no longer serve the cluster, after a restore or a raise by a newer kuorum.
     async fn check(&self) -> Result<(), ReleaseError> {
         let served = self.app.features().release();
-        if self.cached()?.0.release == served {
+        let (cached, _) = self.cached()?;
+        if cached.release == served {
             return Ok(());
         }
 
@@ -246,9 +247,12 @@ impl VersionKey<'_> {
 
     /// Commits `txn` with the key. Returns whether the preconditions held.
     async fn write(&self, txn: Txn, release: Release) -> Result<bool, StoreError> {
-        let guard = (release != Release::BASELINE).then(|| format!("/registry/{VERSION_GUARD_KEY}"));
-        let put = |txn: Txn, key: String| txn.put(key.clone(), stored_value(&key, release));
-        self.commit([KEY.to_owned()].into_iter().chain(guard).fold(txn, put)).await
+        let mut txn = txn.put(KEY, stored_value(KEY, release));
+        if release != Release::BASELINE {
+            let guard = format!("/registry/{VERSION_GUARD_KEY}");
+            txn = txn.put(guard.clone(), stored_value(&guard, release));
+        }
+        self.commit(txn).await
     }
 
     /// Commits `txn`, and waits until the cache has the outcome. Returns whether the preconditions held.

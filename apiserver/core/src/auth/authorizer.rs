@@ -210,6 +210,7 @@ impl GraphObserver {
     fn references_may_differ(&self, before: Option<&Arc<Object>>, after: &Object) -> bool {
         let Some(before) = before else { return true };
         let has_mutable_references = |pod: &Object| {
+            // This copies a Pod that shares a template, in which a field's name can span two pieces.
             let json = pod.json();
             MUTABLE_REFERENCES
                 .iter()

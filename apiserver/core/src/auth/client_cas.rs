@@ -47,11 +47,11 @@ fn check_separate(
         .front_proxy
         .as_ref()
         .is_some_and(|proxy| proxy.allowed_names.is_empty());
-    match clients
-        .zip(proxy)
-        .filter(|_| allows_any_name)
-        .and_then(|(clients, proxy)| proxy.trusted_ca_in(clients))
-    {
+    if !allows_any_name {
+        return Ok(());
+    }
+
+    match clients.zip(proxy).and_then(|(clients, proxy)| proxy.trusted_ca_in(clients)) {
         Some(subject) => Err(TlsError::SharedCa { subject: subject.to_owned() }),
         None => Ok(()),
     }

@@ -79,7 +79,10 @@ fn check_issuer(config: &Config, issuer: &JwtSpec) -> Result<(), ConfigError> {
 fn dropped_restriction(config: &Config, issuer: &JwtSpec) -> Option<&'static str> {
     let flags = &config.authentication;
     let has_rule = |required: (&str, &str)| {
-        let is_same = |rule: &ClaimRule| matches!(rule, ClaimRule::Required { claim, value } if (claim.as_str(), value.as_str()) == required);
+        let is_same = |rule: &ClaimRule| match rule {
+            ClaimRule::Required { claim, value } => (claim.as_str(), value.as_str()) == required,
+            _ => false,
+        };
         issuer.claim_rules.iter().any(is_same)
     };
 

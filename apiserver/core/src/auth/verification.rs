@@ -64,9 +64,8 @@ impl<T: Clone> CachedVerification<T> {
             .and_then(read);
 
         let path = verified.ok().or_else(|| last.take()?.path);
-        last.insert(Cached { generation, expires, result, path, spared_by: None })
-            .result
-            .clone()
+        let cached = last.insert(Cached { generation, expires, result, path, spared_by: None });
+        cached.result.clone()
     }
 
     /// Whether the path that [`Self::verify`] has found is revoked.

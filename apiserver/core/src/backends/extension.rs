@@ -84,7 +84,8 @@ impl ExtensionEndpoint<'_> {
     pub async fn stream_as(&self, user: &User, path: &str, accept: &'static str) -> Result<Incoming, CallError> {
         let url = self.url(path)?;
         let mut request = http::Request::new(Body::default());
-        (*request.uri_mut(), *request.headers_mut()) = (url.clone(), request_headers(user, accept)?);
+        *request.uri_mut() = url.clone();
+        *request.headers_mut() = request_headers(user, accept)?;
         request.extensions_mut().insert(kuorum_outbound::LongRunning);
 
         let response = self.client.stream(request).await;
@@ -186,14 +187,16 @@ fn set_identity_headers(headers: &mut HeaderMap, user: &User) -> Result<(), http
 /// Proxies an authorized request to the extension API server.
 pub async fn forward(request: &Request, extension: &Extension, payload: Payload) -> Result<Response, ApiError> {
     let resolved = resolve(&request.app, extension).ok().filter(|_| extension.is_available());
-    let (Some(ExtensionEndpoint { client, address }), Ok(_waiting)) = (resolved, extension.waiting.try_acquire())
-    else {
+    let Some(ExtensionEndpoint { client, address }) = resolved else {
+        return Ok(respond::extension_unavailable());
+    };
+    let Ok(_waiting) = extension.waiting.try_acquire() else {
         return Ok(respond::extension_unavailable());
     };
 
     let path = format!("/{}", encode_path(request.info().path.trim_start_matches('/')));
-    let mut outgoing =
-        proxy::forwarded_request(request, &format!("https://{address}{path}{}", request.query().encode()), payload)?;
+    let url = format!("https://{address}{path}{}", request.query().encode());
+    let mut outgoing = proxy::forwarded_request(request, &url, payload)?;
     let headers = outgoing.headers_mut();
     headers.remove(HOST);
     headers.insert(&AUDIT_ID, request.id.clone());

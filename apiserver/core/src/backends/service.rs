@@ -34,13 +34,9 @@ impl ServiceRef {
     }
 
     pub fn service(&self, app: &App) -> Option<Value> {
-        Some(
-            app.resource_named("", "v1", "services")
-                .ok()?
-                .1
-                .get(&self.namespace, &self.name)?
-                .value(),
-        )
+        let (_, services) = app.resource_named("", "v1", "services").ok()?;
+        let service = services.get(&self.namespace, &self.name)?;
+        Some(service.value())
     }
 
     /// Returns the name of the referenced port in `service`.
@@ -110,11 +106,8 @@ pub fn ready_endpoints(slices: &[Value], port_name: &str) -> Vec<String> {
             .endpoints()
             .iter()
             .filter(|endpoint| endpoint.conditions().ready() != Some(false));
-        addresses.extend(
-            ready
-                .filter_map(|endpoint| endpoint.addresses().first())
-                .map(|host| host_port(host, port)),
-        );
+        let hosts = ready.filter_map(|endpoint| endpoint.addresses().first());
+        addresses.extend(hosts.map(|host| host_port(host, port)));
     }
     addresses
 }

@@ -89,10 +89,11 @@ pub async fn convert(
     let labels = [("result", result), ("failure_type", failure)];
     metrics::counter!("apiserver_conversion_webhook_request_total", &labels).increment(1);
     metrics::histogram!("apiserver_conversion_webhook_duration_seconds", &labels).record(started.elapsed());
+    let (_, from_version) = group_version(PartialObjectMetadata::of(first).api_version()).unwrap_or_default();
     metrics::histogram!(
         "apiserver_crd_conversion_webhook_duration_seconds",
         "crd_name" => format!("{}.{}", to.descriptor.plural, to.descriptor.group),
-        "from_version" => group_version(PartialObjectMetadata::of(first).api_version()).unwrap_or_default().1.to_owned(),
+        "from_version" => from_version.to_owned(),
         "to_version" => to.descriptor.version,
         "succeeded" => conversion.is_ok().to_string(),
     )
@@ -118,13 +119,8 @@ impl ConversionWebhook {
         span.set_text("resource", to.descriptor.plural);
         span.set_number("objects", objects.len() as u64);
 
-        let call = self.server.as_ref().map_err(String::clone)?.post(
-            request,
-            review.to_string().into(),
-            TIMEOUT,
-            deadline,
-            &span,
-        );
+        let server = self.server.as_ref().map_err(String::clone)?;
+        let call = server.post(request, review.to_string().into(), TIMEOUT, deadline, &span);
         let response_review = call.await.map_err(|error| error.map(|failure| failure.message))?;
         Ok(self.converted_objects(&review, &response_review)?)
     }

@@ -138,10 +138,9 @@ impl CrdReconciler<'_> {
             // End the watches, so that clients reconnect and get the new schema.
             self.app.crds.cancel_schema_token(&name);
             if !self.served.contains_key(&name) {
-                before
-                    .kinds
-                    .iter()
-                    .for_each(|kind| self.app.store.unregister(&kind.storage_prefix));
+                for kind in &before.kinds {
+                    self.app.store.unregister(&kind.storage_prefix);
+                }
                 monitoring::remove_crd(&name);
             }
         }
@@ -218,12 +217,8 @@ impl CrdReconciler<'_> {
         }
 
         let mut crd = object.value();
-        for version in CustomResourceDefinition::of_mut(&mut crd)
-            .spec_mut()
-            .or_insert()
-            .versions_mut()
-            .items()
-        {
+        let spec = CustomResourceDefinition::of_mut(&mut crd).spec_mut().or_insert();
+        for version in spec.versions_mut().items() {
             if hidden.contains(&version.name()) {
                 version.served_mut().set(false);
             }

@@ -69,9 +69,15 @@ pub struct Discovery {
 struct MergedGroup {
     name: String,
     priority: i64,
+    /// Whether an extension API server serves one of the versions.
     extended: bool,
-    /// The versions in aggregated discovery format, with their priorities.
-    versions: Vec<(i64, Value)>,
+    versions: Vec<MergedVersion>,
+}
+
+struct MergedVersion {
+    priority: i64,
+    /// The version in aggregated discovery format.
+    document: Value,
 }
 
 impl MergedDocuments {
@@ -123,6 +129,7 @@ impl MergedDocuments {
                     extended: false,
                     versions: priorities
                         .zip(APIGroupDiscovery::of(&document).versions().as_slice().iter().cloned())
+                        .map(|(priority, document)| MergedVersion { priority, document })
                         .collect(),
                 }
             })
@@ -140,13 +147,8 @@ impl MergedDocuments {
             };
 
             group.extend(part);
-            groups.insert(
-                groups
-                    .iter()
-                    .position(|other| other.rank() > group.rank())
-                    .unwrap_or(groups.len()),
-                group,
-            );
+            let successor = groups.iter().position(|other| other.rank() > group.rank());
+            groups.insert(successor.unwrap_or(groups.len()), group);
         }
         groups
     }
@@ -219,16 +221,17 @@ impl MergedGroup {
             version[APIVersionDiscovery::RESOURCES] = part.resources.as_slice().into();
         }
 
-        self.versions.retain(|(_, existing)| name_of(existing) != part.version);
-        self.versions.push((part.version_priority, version));
+        self.versions.retain(|existing| existing.name() != part.version);
         self.versions
-            .sort_by(|a, b| b.0.cmp(&a.0).then_with(|| compare_versions(name_of(&a.1), name_of(&b.1))));
+            .push(MergedVersion { priority: part.version_priority, document: version });
+        self.versions
+            .sort_by(|a, b| b.priority.cmp(&a.priority).then_with(|| compare_versions(a.name(), b.name())));
         self.priority = self.priority.max(part.group_priority);
         self.extended = true;
     }
 
     fn to_api_group(&self) -> Value {
-        let names = self.versions.iter().map(|(_, version)| name_of(version));
+        let names = self.versions.iter().map(MergedVersion::name);
         let versions: Vec<Value> = names
             .map(|name| {
                 object!(GroupVersionForDiscovery {
@@ -246,13 +249,15 @@ impl MergedGroup {
     }
 
     fn aggregated(&self) -> Bytes {
-        let versions: Vec<&Value> = self.versions.iter().map(|(_, version)| version).collect();
+        let versions: Vec<&Value> = self.versions.iter().map(|version| &version.document).collect();
         encode(&object!(APIGroupDiscovery { METADATA: ObjectMeta { NAME: self.name }, VERSIONS: versions }))
     }
 }
 
-fn name_of(version: &Value) -> &str {
-    APIVersionDiscovery::of(version).version()
+impl MergedVersion {
+    fn name(&self) -> &str {
+        APIVersionDiscovery::of(&self.document).version()
+    }
 }
 
 /// Inlines references to shared parameters, which are not copied into the merged document.

@@ -71,6 +71,11 @@ impl V2Fragment {
     }
 }
 
+fn hash_fragments(fragments: &[&V2Fragment]) -> Arc<str> {
+    let parts = fragments.iter().flat_map(|fragment| [&fragment.paths, &fragment.definitions]);
+    hash_parts(&parts.collect::<Vec<_>>())
+}
+
 /// The paths and definitions that extension API servers add to the v2 document.
 #[derive(Default)]
 pub struct ExtensionSpecs {
@@ -164,22 +169,9 @@ impl Documents {
         let mut descriptions = Descriptions::new(self.0.features);
         let mut fragments = inner.fragments(encoding, &mut descriptions);
         let hash = inner.v2_hash.get_or_init(|| match encoding {
-            Encoding::Json => hash_parts(
-                &fragments
-                    .iter()
-                    .flat_map(|fragment| [&fragment.paths, &fragment.definitions])
-                    .collect::<Vec<_>>(),
-            ),
+            Encoding::Json => hash_fragments(&fragments),
             // Both encodings use the hash of the JSON.
-            Encoding::Protobuf => {
-                let fragments = inner.fragments(Encoding::Json, &mut descriptions);
-                hash_parts(
-                    &fragments
-                        .iter()
-                        .flat_map(|fragment| [&fragment.paths, &fragment.definitions])
-                        .collect::<Vec<_>>(),
-                )
-            }
+            Encoding::Protobuf => hash_fragments(&inner.fragments(Encoding::Json, &mut descriptions)),
         });
         fragments.extend(extensions.map(|extensions| extensions.fragment(encoding)));
 

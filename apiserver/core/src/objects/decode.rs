@@ -316,7 +316,8 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
         return kind.check_convertible(&decoded.value, old).map(|()| decoded);
     };
 
-    let version = registry.known_kind(gvk.0, gvk.1, gvk.2);
+    let (patched_group, patched_version, patched_kind) = gvk;
+    let version = registry.known_kind(patched_group, patched_version, patched_kind);
     let Some(version) = version.filter(|other| other.storage_prefix == kind.storage_prefix) else {
         return Err(wrong_kind_message(gvk, expected, decode));
     };
@@ -352,7 +353,7 @@ fn wrong_version_error(
     if let Some(kind) = registry.known_kind(group, version, expected.kind)
         && let Ok(decoded) = decode(body, format, &kind.schema, &Value::Null)
     {
-        let _ = apply_field_validation(&decoded, FieldValidation::Warn, warnings);
+        decoded.strict_errors.iter().for_each(|error| add_warnings(error, warnings));
     }
     expected.version_mismatch(api_version)
 }

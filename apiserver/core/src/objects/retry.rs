@@ -147,13 +147,8 @@ impl<'a> Observed<'a> {
     /// Lets queued writers go first, so that new ones cannot starve them. The wait is bounded because they may all be
     /// slow; a writer that then conflicts queues without a bound.
     async fn yield_to_queue(&mut self) {
-        if self
-            .objects
-            .request
-            .app
-            .key_locks
-            .is_contended(|| self.key().unwrap_or_default())
-        {
+        let locks = &self.objects.request.app.key_locks;
+        if locks.is_contended(|| self.key().unwrap_or_default()) {
             let _ = tokio::time::timeout(HOLD_TIME_MAX, self.acquire_lock(self.key())).await;
             self.catch_up();
         }
@@ -202,7 +197,7 @@ impl<'a> Observed<'a> {
     }
 
     fn name(&self) -> &str {
-        self.namespaced_name.unwrap_or_default().1
+        self.namespaced_name.map_or("", |(_, name)| name)
     }
 }
 
@@ -237,8 +232,12 @@ where
         };
         let is_overtaken = reason == PreconditionReason::Object
             && current.as_ref().map(|object| object.revision()) > observed.revision();
-        attempts += usize::from(!is_overtaken || observed.is_past_deadline());
-        (contended, observed) = (reason, observed.recover(reason, current).await?);
+        if !is_overtaken || observed.is_past_deadline() {
+            attempts += 1;
+        }
+
+        contended = reason;
+        observed = observed.recover(reason, current).await?;
     }
 
     let descriptor = &observed.objects.request.kind.descriptor;

@@ -51,13 +51,12 @@ impl ObjectStorage<'_> {
             return Ok(());
         }
 
-        let key = self.etcd_key().len();
-        let bytes = if self.stored.is_served_by_extension_server() {
+        let object_bytes = if self.stored.is_served_by_extension_server() {
             json.len()
         } else {
             self.protobuf_bytes(json)
-        } + 3 * key
-            + FRAME_BYTES;
+        };
+        let bytes = object_bytes + 3 * self.etcd_key().len() + FRAME_BYTES;
         if bytes > MESSAGE_BYTES_MAX {
             return Err(ApiError::plain_500(format!(
                 "rpc error: code = ResourceExhausted desc = trying to send message larger than max ({bytes} vs. {MESSAGE_BYTES_MAX})"

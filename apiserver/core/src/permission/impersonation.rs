@@ -91,10 +91,8 @@ impl Mode {
                     .extra
                     .get(NODE_NAME_KEY)
                     .filter(|_| split_username(&caller.name).is_some());
-                name_only
-                    && node_name(requested).is_some_and(|node| {
-                        caller_nodes.is_some_and(|caller_nodes| caller_nodes[..] == [node.to_owned()])
-                    })
+                let is_callers_node = |node: &str| caller_nodes.is_some_and(|nodes| *nodes == [node]);
+                name_only && node_name(requested).is_some_and(is_callers_node)
             }
             Mode::ArbitraryNode => name_only && node_name(requested).is_some(),
             Mode::ServiceAccount => name_only && split_username(&requested.name).is_some(),
@@ -326,12 +324,8 @@ impl ModeCheck<'_> {
 
             let many =
                 extra.len() >= WILDCARD_THRESHOLD || extra.values().map(Vec::len).sum::<usize>() >= WILDCARD_THRESHOLD;
-            if many
-                && self
-                    .authorize(&Attributes { subresource: "*", name: "*", ..base })
-                    .await
-                    .is_ok()
-            {
+            let wildcard = Attributes { subresource: "*", name: "*", ..base };
+            if many && self.authorize(&wildcard).await.is_ok() {
                 return Ok(());
             }
         }

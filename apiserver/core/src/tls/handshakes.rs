@@ -26,7 +26,8 @@ impl TlsAcceptor {
     /// Computes the key exchange and the signature, and returns the rest of the handshake.
     pub fn accept(&self, start: StartHandshake<TcpStream>) -> Accept<TcpStream> {
         let in_client_order = prefers_chacha(start.client_hello().cipher_suites());
-        start.into_stream(if in_client_order { &self.client_order } else { &self.server_order }.clone())
+        let config = if in_client_order { &self.client_order } else { &self.server_order };
+        start.into_stream(config.clone())
     }
 }
 
@@ -44,8 +45,13 @@ pub struct TlsAcceptors {
     /// The client CA and the front proxy CA.
     client_cas: Vec<Arc<ClientCa>>,
     protocols: Protocols,
-    /// The acceptor, and the CA generations that it was built for.
-    current: ArcSwap<(Vec<u64>, TlsAcceptor)>,
+    current: ArcSwap<Built>,
+}
+
+/// An acceptor, and the generations of the client CAs that it was built for.
+struct Built {
+    generations: Vec<u64>,
+    acceptor: TlsAcceptor,
 }
 
 impl TlsAcceptors {
@@ -70,7 +76,7 @@ impl TlsAcceptors {
 
         let generations = generations(&client_cas);
         let acceptor = build_acceptor(&certificates, &client_cas, &protocols)?;
-        let current = ArcSwap::from_pointee((generations, acceptor));
+        let current = ArcSwap::from_pointee(Built { generations, acceptor });
         Ok(TlsAcceptors { certificates, client_cas, protocols, current })
     }
 
@@ -83,18 +89,18 @@ impl TlsAcceptors {
     pub fn acceptor(&self) -> TlsAcceptor {
         let current = self.current.load();
         let generations = generations(&self.client_cas);
-        if current.0 == generations {
-            return current.1.clone();
+        if current.generations == generations {
+            return current.acceptor.clone();
         }
 
         match build_acceptor(&self.certificates, &self.client_cas, &self.protocols) {
             Ok(acceptor) => {
-                self.current.store(Arc::new((generations, acceptor.clone())));
+                self.current.store(Arc::new(Built { generations, acceptor: acceptor.clone() }));
                 acceptor
             }
             Err(error) => {
                 tracing::error!(%error, "TLS settings failed to reload; handshakes still name the previous client CAs");
-                current.1.clone()
+                current.acceptor.clone()
             }
         }
     }

@@ -17,13 +17,15 @@ impl SniCertificates {
     pub fn new(pairs: &[(SniCertKey, Arc<CertifiedKey>)]) -> Self {
         let mut names = HashMap::new();
         for (_, key) in pairs.iter().rev().filter(|(spec, _)| spec.names.is_empty()) {
-            certificate_names(key)
-                .into_iter()
-                .for_each(|name| drop(names.insert(name, key.clone())));
+            for name in certificate_names(key) {
+                names.insert(name, key.clone());
+            }
         }
 
         for (spec, key) in pairs.iter().rev() {
-            spec.names.iter().for_each(|name| drop(names.insert(name.clone(), key.clone())));
+            for name in &spec.names {
+                names.insert(name.clone(), key.clone());
+            }
         }
         SniCertificates(names)
     }
