@@ -6,7 +6,7 @@ use http::StatusCode;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::{ObjectStorage, version};
 use kuorum_apiserver_core::request::negotiate::{Format, View};
-use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_apiserver_core::response::render::{Columns, Renderer};
 use kuorum_apiserver_core::response::served_json::changed_json;
 use kuorum_apiserver_core::response::{api_response, respond};
 use kuorum_apiserver_core::status::ApiError;
@@ -39,9 +39,8 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
 
     let objects = ObjectStorage::new(request)?;
     let mut reservation = Reservation::Empty;
-    reservation
-        .resize(request, objects.evicted_bytes(request.info.name()).min(PAGE_BYTES))
-        .await?;
+    let evicted_bytes = objects.evicted_bytes(request.info.name());
+    reservation.resize(request, evicted_bytes.min(PAGE_BYTES)).await?;
 
     let object = find(&objects).await?;
     let mut response = render(&objects, object)?;
@@ -63,12 +62,12 @@ fn render(objects: &ObjectStorage<'_>, object: Arc<Object>) -> Result<Response, 
 
     if accept.format == Format::Protobuf && accept.view != View::PartialObjectMetadataList {
         let mut out = Vec::with_capacity(object.json_len() + 64);
-        Renderer::for_request(request)?.write_single(&object, true, 0, &mut out);
+        Renderer::for_request(request)?.write_single(&object, Columns::Included, 0, &mut out);
         return Ok(respond::with_bytes(StatusCode::OK, out, accept.format.content_type()));
     }
     if matches!(accept.view, View::Table | View::PartialObjectMetadata) {
         let mut out = Vec::with_capacity(object.json_len().min(4096));
-        Renderer::for_request(request)?.write_single(&object, true, clock::unix_now(), &mut out);
+        Renderer::for_request(request)?.write_single(&object, Columns::Included, clock::unix_now(), &mut out);
         return Ok(respond::json(StatusCode::OK, out, accept));
     }
 

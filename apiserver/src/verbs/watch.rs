@@ -24,7 +24,7 @@ use kuorum_apiserver_core::overload::transfer::{LARGE_BYTES_MIN, Transfer};
 use kuorum_apiserver_core::request::negotiate;
 use kuorum_apiserver_core::request::options::ListOptions;
 use kuorum_apiserver_core::response::protobuf;
-use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_apiserver_core::response::render::{Columns, Renderer};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_core::{clock, custom};
 use kuorum_cache::watch::{Chunk, ChunkLimits, EventType, Format, JsonLines, WatchError, WatchStart, Watcher};
@@ -269,7 +269,7 @@ impl Stream for EventStream {
                 }
                 Poll::Ready(Err(error)) => {
                     this.ended = true;
-                    let format = this.encoder.formats[0].renderer.format();
+                    let format = this.encoder.first_format.renderer.format();
                     return Poll::Ready(error.map(|error| error_event(&error, format)));
                 }
                 Poll::Pending => {}
@@ -301,7 +301,7 @@ impl EventStream {
             .synced_revision()
             .filter(|_| self.bookmarks.is_some() && !self.store.is_stale())?;
         self.shares_write = true;
-        Some(self.encoder.bookmark(revision, false))
+        Some(self.encoder.bookmark(revision, Bookmark::Progress))
     }
 
     /// Whether the watch must end despite pending events. For a lagging client the stream is never idle, so the timer
@@ -321,15 +321,24 @@ impl EventStream {
 
         self.initial_bookmark = false;
         let mut bytes = Vec::from(chunk.bytes);
-        bytes.extend_from_slice(&self.encoder.bookmark(revision, true));
+        bytes.extend_from_slice(&self.encoder.bookmark(revision, Bookmark::InitialEventsEnd));
         Some(Bytes::from(bytes))
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Bookmark {
+    /// Tells the client where it can resume.
+    Progress,
+    /// Also tells it that it has all objects of a streamed list.
+    InitialEventsEnd,
+}
+
 /// Encodes events for one client.
 struct EventEncoder {
-    /// The formats of the first event and of later ones.
-    formats: [RenderedFormat; 2],
+    first_format: RenderedFormat,
+    later_format: RenderedFormat,
+    /// Whether the events carry the stored JSON, and need neither of those formats.
     verbatim: bool,
     /// Nothing has been written yet.
     first: bool,
@@ -338,23 +347,25 @@ struct EventEncoder {
 impl EventEncoder {
     fn new(renderer: Renderer) -> Self {
         let renderer = Arc::new(renderer);
-        let format = |first| RenderedFormat { renderer: renderer.clone(), first };
+        let format = |columns| RenderedFormat { renderer: renderer.clone(), columns };
         let verbatim = renderer.is_verbatim() && renderer.format() != negotiate::Format::Cbor;
         EventEncoder {
             verbatim,
-            formats: [format(true), format(false)],
+            first_format: format(Columns::Included),
+            later_format: format(Columns::Omitted),
             first: true,
         }
     }
 
     fn format(&self) -> &dyn Format {
-        match (self.verbatim, self.first) {
-            (true, _) => &JsonLines,
-            (false, true) => &self.formats[0],
-            (false, false) => &self.formats[1],
-        }
+        if self.verbatim { &JsonLines } else { self.rendered_format() }
     }
 
+    fn rendered_format(&self) -> &RenderedFormat {
+        if self.first { &self.first_format } else { &self.later_format }
+    }
+
+    /// A chunk has one format, so a rendered first event gets a chunk of its own.
     fn limits(&self) -> ChunkLimits {
         match !self.verbatim && self.first {
             true => ChunkLimits { events: 1, ..ChunkLimits::default() },
@@ -363,23 +374,27 @@ impl EventEncoder {
     }
 
     /// Encodes a BOOKMARK event, whose object only has a `resourceVersion`.
-    fn bookmark(&mut self, revision: u64, initial_end: bool) -> Bytes {
-        let renderer = &*self.formats[0].renderer;
+    fn bookmark(&mut self, revision: u64, bookmark: Bookmark) -> Bytes {
+        let renderer = &*self.first_format.renderer;
         // In a Table, the annotation that ends the initial events is in the row's object.
-        let renderer = if initial_end { &renderer.with_row_metadata() } else { renderer };
-        let object = bookmark_object(renderer.kind(), revision, initial_end);
+        let renderer = if bookmark == Bookmark::InitialEventsEnd {
+            &renderer.with_row_metadata()
+        } else {
+            renderer
+        };
+        let object = bookmark_object(renderer.kind(), revision, bookmark);
         let mut out = Vec::with_capacity(object.len() + 64);
         write_event("BOOKMARK", renderer.format(), &mut out, |out| {
-            renderer.write_single_json(&object, self.first, clock::unix_now(), out);
+            renderer.write_single_json(&object, self.rendered_format().columns, clock::unix_now(), out);
         });
         self.first = false;
         Bytes::from(out)
     }
 }
 
-fn bookmark_object(kind: &Kind, revision: u64, initial_end: bool) -> Vec<u8> {
+fn bookmark_object(kind: &Kind, revision: u64, bookmark: Bookmark) -> Vec<u8> {
     let mut metadata = object!(ObjectMeta { RESOURCE_VERSION: revision.to_string() });
-    if initial_end {
+    if bookmark == Bookmark::InitialEventsEnd {
         metadata["annotations"] = json!({ "k8s.io/initial-events-end": "true" });
     }
     kind.encode_blank(metadata)
@@ -388,17 +403,17 @@ fn bookmark_object(kind: &Kind, revision: u64, initial_end: bool) -> Vec<u8> {
 /// An event format that differs from the stored JSON.
 struct RenderedFormat {
     renderer: Arc<Renderer>,
-    first: bool,
+    columns: Columns,
 }
 
 impl Format for RenderedFormat {
     fn id(&self) -> u64 {
-        self.renderer.id().rotate_left(1) ^ u64::from(self.first) | 2
+        self.renderer.id().rotate_left(1) ^ u64::from(self.columns == Columns::Included) | 2
     }
 
     fn line(&self, kind: EventType, object: &Object, out: &mut Vec<u8>) {
         write_event(kind.as_str(), self.renderer.format(), out, |out| {
-            self.renderer.write_single(object, self.first, clock::unix_now(), out);
+            self.renderer.write_single(object, self.columns, clock::unix_now(), out);
         });
     }
 }

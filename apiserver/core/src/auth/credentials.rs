@@ -12,6 +12,7 @@ use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::RequestHeaderNames;
+use crate::request::query::unescape_path;
 use crate::request::upgrade::is_websocket;
 
 const IMPERSONATE: &str = "impersonate-";
@@ -81,7 +82,8 @@ fn split_off(headers: &mut HeaderMap, belongs: impl Fn(&str) -> bool) -> HeaderM
     let mut removed = HeaderMap::new();
     for name in names {
         if let http::header::Entry::Occupied(entry) = headers.entry(&name) {
-            for value in entry.remove_entry_mult().1 {
+            let (_, values) = entry.remove_entry_mult();
+            for value in values {
                 removed.append(&name, value);
             }
         }
@@ -166,7 +168,7 @@ pub(super) fn extra(headers: &HeaderMap, prefix: &str) -> BTreeMap<String, Vec<S
     let mut extra: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for name in headers.keys() {
         let Some(key) = name.as_str().strip_prefix(prefix) else { continue };
-        let key = crate::request::query::unescape(key, false).map_or_else(|| key.to_owned(), |k| k.into_owned());
+        let key = unescape_path(key).map_or_else(|| key.to_owned(), |k| k.into_owned());
         extra
             .entry(key)
             .or_default()

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use http::request::Parts;
 
 use super::info::{RequestInfo, request_info};
-use super::query::{Query, unescape};
+use super::query::{Query, unescape_path};
 
 struct Source {
     parts: Parts,
@@ -30,7 +30,7 @@ self_cell::self_cell! {
 
 impl RequestHead {
     pub fn parse(parts: Parts) -> Self {
-        let path = unescape(parts.uri.path(), false);
+        let path = unescape_path(parts.uri.path());
         let malformed_path = path.is_none();
         let decoded_path = if let Some(Cow::Owned(decoded)) = path {
             Some(decoded)

@@ -20,7 +20,7 @@ impl<'a> Query<'a> {
                 continue;
             }
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            if let (Some(key), Some(value)) = (unescape(key, true), unescape(value, true)) {
+            if let (Some(key), Some(value)) = (unescape_query(key), unescape_query(value)) {
                 pairs.push((key, value));
             }
         }
@@ -95,9 +95,26 @@ pub fn parse_uint(text: &str) -> Result<u64, String> {
         .map_err(|_| format!("strconv.ParseUint: parsing {text:?}: value out of range"))
 }
 
-/// Percent-decodes (in a query `+` is a space). `None` for a bad escape or bytes that are not UTF-8.
-pub fn unescape(text: &str, query: bool) -> Option<Cow<'_, str>> {
-    if !text.bytes().any(|b| b == b'%' || (query && b == b'+')) {
+/// Percent-decodes a path. Returns `None` for a bad escape or bytes that are not UTF-8.
+pub fn unescape_path(text: &str) -> Option<Cow<'_, str>> {
+    unescape(text, Component::Path)
+}
+
+/// Like [`unescape_path`], but `+` is a space.
+fn unescape_query(text: &str) -> Option<Cow<'_, str>> {
+    unescape(text, Component::Query)
+}
+
+/// The part of a URL that a text belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Component {
+    Path,
+    Query,
+}
+
+fn unescape(text: &str, component: Component) -> Option<Cow<'_, str>> {
+    let plus_is_space = component == Component::Query;
+    if !text.bytes().any(|b| b == b'%' || (plus_is_space && b == b'+')) {
         return Some(Cow::Borrowed(text));
     }
 
@@ -114,7 +131,7 @@ pub fn unescape(text: &str, query: bool) -> Option<Cow<'_, str>> {
                 out.push((high * 16 + low) as u8);
                 index += 3;
             }
-            b'+' if query => {
+            b'+' if plus_is_space => {
                 out.push(b' ');
                 index += 1;
             }

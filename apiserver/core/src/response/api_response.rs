@@ -7,7 +7,7 @@ use kuorum_schema::codec::stored;
 
 use crate::context::{ResourceRequest, Response};
 use crate::request::negotiate::{Format, View};
-use crate::response::render::Renderer;
+use crate::response::render::{Columns, Renderer};
 use crate::response::respond;
 use crate::status::{ApiError, Status, StatusDetails, go_package};
 
@@ -38,7 +38,8 @@ fn cached_protobuf(request: &ResourceRequest<'_>, json: &[u8]) -> Option<Vec<u8>
     }
 
     let mut body = Vec::new();
-    Renderer::for_request(request).ok()?.write_single(&object, true, 0, &mut body);
+    let renderer = Renderer::for_request(request).ok()?;
+    renderer.write_single(&object, Columns::Included, 0, &mut body);
     Some(body)
 }
 

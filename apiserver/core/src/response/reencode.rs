@@ -71,13 +71,8 @@ impl<I: Iterator<Item = Vec<u8>> + Send + 'static> List<I> {
             _ => [b"[", &item[..], b"]"].concat(),
         });
 
-        yaml(
-            before
-                .into_iter()
-                .chain(items)
-                .chain(after)
-                .map(|json| String::from_utf8_lossy(&json).into()),
-        )
+        let documents = before.into_iter().chain(items).chain(after);
+        yaml(documents.map(|json| String::from_utf8_lossy(&json).into()))
     }
 
     pub fn into_cbor(self) -> Body {

@@ -33,13 +33,20 @@ pub struct Renderer {
     omitted_prefix: OnceLock<String>,
 }
 
+/// Whether a Table has its column definitions. In a watch, only the first event needs them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Columns {
+    Included,
+    Omitted,
+}
+
 /// How to send a list item as a slice of its stored JSON.
 pub struct VerbatimItems {
     /// The beginning of the stored JSON that `head` replaces.
     pub stored_prefix: String,
     /// A comma, and the beginning of an item.
     pub head: String,
-    /// Otherwise it is only for the objects of [`Renderer::is_complete`].
+    /// Whether any object may be sent this way. Otherwise only those may for which [`Renderer::is_complete`] holds.
     pub is_for_all: bool,
 }
 
@@ -211,11 +218,8 @@ impl Renderer {
         match self.view {
             View::Object => {
                 let json = self.json(object);
-                match json.strip_prefix(
-                    self.omitted_prefix
-                        .get_or_init(|| self.kind.prefix_omitted_in_lists())
-                        .as_bytes(),
-                ) {
+                let omitted = self.omitted_prefix.get_or_init(|| self.kind.prefix_omitted_in_lists());
+                match json.strip_prefix(omitted.as_bytes()) {
                     Some(rest) => {
                         out.push(b'{');
                         out.extend_from_slice(rest);
@@ -248,18 +252,14 @@ impl Renderer {
 
     fn write_row(&self, json: &[u8], stored: &[u8], metadata: &str, now_unix: i64, out: &mut Vec<u8>) {
         // All versions of a built-in kind are printed from the storage version.
-        let printed = parse_own(if self.kind.descriptor.hooks.to_storage.is_some() {
-            stored
-        } else {
-            json
-        });
+        let has_own_conversion = self.kind.descriptor.hooks.to_storage.is_some();
+        let printed = parse_own(if has_own_conversion { stored } else { json });
         let row = table::Row { printed, served: own_text(json), metadata };
         row.write(&self.kind, self.view_version, self.include, now_unix, out);
     }
 
-    /// Appends a standalone object, for a GET or a watch event. `columns` says whether a Table includes its column
-    /// definitions; in a watch only the first event does.
-    pub fn write_single(&self, object: &Object, columns: bool, now_unix: i64, out: &mut Vec<u8>) {
+    /// Appends a standalone object, for a GET or a watch event.
+    pub fn write_single(&self, object: &Object, columns: Columns, now_unix: i64, out: &mut Vec<u8>) {
         if self.format == Format::Protobuf {
             let (api_version, kind) = self.type_meta();
             let message = self.message(object);
@@ -275,11 +275,11 @@ impl Renderer {
     }
 
     /// Like [`Renderer::write_single`], for an object that is not stored (a bookmark).
-    pub fn write_single_json(&self, json: &[u8], columns: bool, now_unix: i64, out: &mut Vec<u8>) {
+    pub fn write_single_json(&self, json: &[u8], columns: Columns, now_unix: i64, out: &mut Vec<u8>) {
         self.write_view(json, json, columns, now_unix, out);
     }
 
-    fn write_view(&self, json: &[u8], stored: &[u8], columns: bool, now_unix: i64, out: &mut Vec<u8>) {
+    fn write_view(&self, json: &[u8], stored: &[u8], columns: Columns, now_unix: i64, out: &mut Vec<u8>) {
         if self.format == Format::Protobuf {
             let mut view = Vec::new();
             let json = match self.view {
@@ -298,9 +298,9 @@ impl Renderer {
             View::Object => out.extend_from_slice(json),
             View::Table => {
                 let revision = partial::resource_version(stored);
-                let columns =
-                    columns || self.kind.descriptor.hooks.table.is_some_and(|printer| printer.repeats_columns);
-                table::write_head(self.view_version, &revision, columns.then_some(&*self.kind), out);
+                let is_repeated = self.kind.descriptor.hooks.table.is_some_and(|printer| printer.repeats_columns);
+                let has_columns = columns == Columns::Included || is_repeated;
+                table::write_head(self.view_version, &revision, has_columns.then_some(&*self.kind), out);
                 let metadata = partial::metadata(&self.kind, stored);
                 self.write_row(json, stored, &metadata, now_unix, out);
                 out.extend_from_slice(table::TAIL);

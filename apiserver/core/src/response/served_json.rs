@@ -24,10 +24,11 @@ pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
     codec::encode(&value, &kind.schema, &mut json);
 
     let renamed = in_api_version(kind, object);
-    if renamed
-        .as_ref()
-        .map_or_else(|| *json == *object.json(), |renamed| **renamed == json)
-    {
+    let is_unchanged = match &renamed {
+        Some(renamed) => **renamed == json,
+        None => *json == *object.json(),
+    };
+    if is_unchanged {
         object.set_unchanged_in(kind.schema_id());
         return renamed;
     }

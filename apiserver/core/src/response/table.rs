@@ -113,13 +113,8 @@ pub fn write_row(
     let mut printed = super::parse_own(json);
     kind.to_storage(&mut printed);
     let metadata = partial::metadata(kind, json);
-    Row { printed, served: super::own_text(json), metadata: &metadata }.write(
-        kind,
-        view_version,
-        include,
-        now_unix,
-        out,
-    );
+    let row = Row { printed, served: super::own_text(json), metadata: &metadata };
+    row.write(kind, view_version, include, now_unix, out);
 }
 
 /// The forms of an object that make up its row.

@@ -56,10 +56,8 @@ pub fn upgrade_log_if_requested(request: &ReceivedRequest, response: Response) -
 
     // An initial empty message signals that the stream is open.
     let with_empty_first_message = |body: Body| {
-        Body::relayed(
-            futures_util::stream::iter([Ok(Bytes::new())])
-                .chain(body.into_data_stream().map(|part| part.map(BodyPart::into_bytes))),
-        )
+        let parts = body.into_data_stream().map(|part| part.map(BodyPart::into_bytes));
+        Body::relayed(futures_util::stream::iter([Ok(Bytes::new())]).chain(parts))
     };
 
     let response = if is_websocket(&request.parts().headers) {
@@ -116,14 +114,8 @@ fn over_websocket(
 fn watch_handshake(request_headers: &HeaderMap) -> Result<Response, StatusCode> {
     let response = switching_protocols(request_headers, offered_protocols(request_headers).next())?;
     // Browsers always send `Origin`. Other clients can watch without a WebSocket.
-    if Url::parse(
-        request_headers
-            .get(ORIGIN)
-            .and_then(|origin| origin.to_str().ok())
-            .unwrap_or_default(),
-    )
-    .is_err()
-    {
+    let origin = request_headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
+    if Url::parse(origin.unwrap_or_default()).is_err() {
         return Err(StatusCode::FORBIDDEN);
     }
 
@@ -147,14 +139,11 @@ pub fn offered_protocols(request_headers: &HeaderMap) -> impl Iterator<Item = &s
 
 /// Builds the 101 response for an opening handshake, or returns the status code that rejects it.
 pub fn switching_protocols(request_headers: &HeaderMap, protocol: Option<&str>) -> Result<Response, StatusCode> {
-    let key = request_headers
-        .get(SEC_WEBSOCKET_KEY)
-        .filter(|_| {
-            request_headers
-                .get(SEC_WEBSOCKET_VERSION)
-                .is_some_and(|version| version == "13")
-        })
-        .ok_or(StatusCode::BAD_REQUEST)?;
+    let version = request_headers.get(SEC_WEBSOCKET_VERSION);
+    if version.is_none_or(|version| version != "13") {
+        return Err(StatusCode::BAD_REQUEST);
+    }
+    let key = request_headers.get(SEC_WEBSOCKET_KEY).ok_or(StatusCode::BAD_REQUEST)?;
 
     let mut response = http::Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)

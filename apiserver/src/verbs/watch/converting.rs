@@ -34,10 +34,9 @@ enum Phase {
 
 impl ConvertingWatch {
     pub fn new(request: &ResourceRequest<'_>) -> Self {
-        let (request, kind) = (request.base.clone(), request.kind.clone());
         ConvertingWatch {
-            request,
-            kind,
+            request: request.base.clone(),
+            kind: request.kind.clone(),
             phase: Phase::WaitingForEvents,
             converted: Vec::new(),
         }

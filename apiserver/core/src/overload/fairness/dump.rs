@@ -7,7 +7,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::{Clock, Fairness, RequestDetail};
 use crate::request::info::request_info;
-use crate::request::query::{Query, unescape};
+use crate::request::query::{Query, unescape_path};
 
 impl Fairness {
     /// Renders the named table, if it exists.
@@ -34,7 +34,7 @@ impl Clock {
 
 impl Describe for RequestDetail {
     fn describe(&self) -> RequestDetails {
-        let path = unescape(self.uri.path(), false).unwrap_or_default();
+        let path = unescape_path(self.uri.path()).unwrap_or_default();
         let query = Query::parse(self.uri.query().unwrap_or(""));
         let info = request_info(&self.method, &path, &query);
         let attributes = info.attributes(&self.user);

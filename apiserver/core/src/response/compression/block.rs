@@ -136,7 +136,8 @@ fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut BitWr
     let sizes = Code::new(literal_codes.len() as u32 - 257, 5).then(Code::new(distance_codes.len() as u32 - 1, 5));
     out.write(Code::new(0b100, 3).then(sizes).then(Code::new(15, 4)));
 
-    // The three repetitions are not used, and the 16 lengths have four bits each.
+    // The code lengths have a Huffman code of their own. Its three symbols for runs are not used, and those for the
+    // lengths 0 to 15 get four bits each.
     (0..19).for_each(|position| out.write(Code::new(if position < 3 { 0 } else { 4 }, 3)));
     for code in literal_codes.iter().chain(distance_codes) {
         out.write(Code::huffman(code.len, 4));

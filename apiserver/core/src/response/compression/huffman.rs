@@ -58,6 +58,7 @@ fn limited_lengths<const N: usize>(mut counts: [u32; N]) -> [u32; N] {
         if lengths.iter().all(|len| *len <= CODE_BITS_MAX) {
             return lengths;
         }
+        // More even counts give a shallower tree, and no used symbol drops to zero.
         counts = counts.map(|count| count.div_ceil(4));
     }
 }

@@ -28,9 +28,12 @@ pub struct Matcher {
 
 impl Matcher {
     pub fn new() -> Self {
-        let window = Vec::with_capacity(WINDOW_BYTES);
-        let positions = Box::new([0; _]);
-        Matcher { window, offset: 0, positions, last_distance: 0 }
+        Matcher {
+            window: Vec::with_capacity(WINDOW_BYTES),
+            offset: 0,
+            positions: Box::new([0; _]),
+            last_distance: 0,
+        }
     }
 
     /// Adds `input` to the block, as literals and matches.
@@ -41,6 +44,7 @@ impl Matcher {
 
         while let Some((found, distance)) = self.find_match(parsed) {
             let window = &self.window;
+            // The search takes steps, so the match may begin before the place where it was found.
             let preceding = (parsed.max(distance)..found)
                 .rev()
                 .take_while(|at| window[*at] == window[at - distance]);
@@ -71,7 +75,8 @@ impl Matcher {
         loop {
             let wanted = prefix(window, at)?;
             let position = self.offset.wrapping_add(at as u16);
-            let indexed = position.wrapping_sub(std::mem::replace(&mut self.positions[hash(wanted)], position));
+            let previous = std::mem::replace(&mut self.positions[hash(wanted)], position);
+            let indexed = position.wrapping_sub(previous);
             for distance in [self.last_distance, indexed.into()] {
                 if prefix(window, at.wrapping_sub(distance)) == Some(wanted) && (1..=DISTANCE_MAX).contains(&distance) {
                     return Some((at, distance));
