@@ -100,7 +100,7 @@ pub async fn serve(
     tls: Arc<Handshakes>,
     drain: Arc<Drain>,
 ) {
-    // Disable Nagle's algorithm so that small frames are not delayed.
+    // Disable Nagle's algorithm so that small frames are not delayed. A connection also works without these options.
     let _ = socket.set_nodelay(true);
     let _ = SockRef::from(&socket).set_tcp_keepalive(&TCP_KEEPALIVE);
 
@@ -242,7 +242,10 @@ async fn serve_http2(
         }
         let app = app.clone();
         let peer = client.clone();
-        async move { Ok::<_, Infallible>(outgoing::track(&app, app.handle(peer, request.map(Payload::from_http2)).await)) }
+        async move {
+            let response = app.handle(peer, request.map(Payload::from_http2)).await;
+            Ok::<_, Infallible>(outgoing::track(&app, response))
+        }
     });
 
     let (stream, flusher) = coalesce(stream);

@@ -133,10 +133,12 @@ async fn start_and_serve(
     let encryption = encryption::load(&config, &store).await?;
     let app = assemble(config, store, authentication.authenticator, external)?;
     app.shares_port.store(port.has_other_listener(), Ordering::Release);
-    auditor.iter().for_each(|auditor| drop(app.auditor.set(auditor.clone())));
-    encryption
-        .iter()
-        .for_each(|encryption| drop(app.encryption.set(encryption.clone())));
+    if let Some(auditor) = &auditor {
+        app.auditor.get_or_init(|| auditor.clone());
+    }
+    if let Some(encryption) = encryption {
+        app.encryption.get_or_init(|| encryption);
+    }
 
     let cpu = app.overload.cpu.clone();
     let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), move |delay| cpu.record_delay(delay))

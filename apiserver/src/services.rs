@@ -62,29 +62,28 @@ pub fn reallocate(
     old: Option<&Value>,
     transaction: &mut Transaction,
 ) -> Result<(), ApiError> {
+    // A dry run commits nothing, so it never gets here.
+    let dry_run = false;
     let requested = Service::of(requested).spec();
-    let cidr_preconditions = addresses::allocate(request, service, old, false).or_else(|_| {
+    let cidr_preconditions = addresses::allocate(request, service, old, dry_run).or_else(|_| {
         let ips: Vec<String> = requested.cluster_ips().iter().map(str::to_owned).collect();
         Service::of_mut(service).spec_mut().or_insert().cluster_ips_mut().set(ips);
-        addresses::allocate(request, service, old, false)
+        addresses::allocate(request, service, old, dry_run)
     })?;
 
     transaction.add(PreconditionReason::Address, cidr_preconditions);
-    ports::allocate(request, service, old, false).or_else(|_| {
+    ports::allocate(request, service, old, dry_run).or_else(|_| {
         let spec = Service::of_mut(service).spec_mut().or_insert();
-        for (port, _) in spec
-            .ports_mut()
-            .items()
-            .zip(requested.ports().iter())
-            .filter(|(_, r)| r.node_port() == 0)
-        {
-            port.node_port_mut().remove();
+        for (port, requested_port) in spec.ports_mut().items().zip(requested.ports().iter()) {
+            if requested_port.node_port() == 0 {
+                port.node_port_mut().remove();
+            }
         }
 
         if requested.health_check_node_port() == 0 {
             spec.health_check_node_port_mut().remove();
         }
-        ports::allocate(request, service, old, false)
+        ports::allocate(request, service, old, dry_run)
     })
 }
 

@@ -134,7 +134,8 @@ impl<'a> Write<'a> {
         };
 
         // Only an apply depends on the fields of other managers. Other writes go on while a conversion webhook is down.
-        let mut draft = conversion::with_conversions(self.request, self.manager.is_none(), build_draft).await?;
+        let needs_conversions = self.manager.is_none();
+        let mut draft = conversion::with_conversions(self.request, needs_conversions, build_draft).await?;
         draft.run_mutating_admission().await?;
         draft.replace_view_with_parent()?;
         draft.check_resource_version()?;

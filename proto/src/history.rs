@@ -16,7 +16,7 @@ impl HistoryIdentity {
     /// Returns a sentence that names two of the endpoints whose histories conflict, if there are any.
     pub fn find_conflict(endpoints: &[(&str, Self)]) -> Option<String> {
         let mut pairs = endpoints.iter().flat_map(|a| endpoints.iter().map(move |b| (a, b)));
-        let ((url, history), (other_url, other)) = pairs.find(|(a, b)| a.1.conflicts_with(&b.1))?;
+        let ((url, history), (other_url, other)) = pairs.find(|((_, a), (_, b))| a.conflicts_with(b))?;
         Some(format!("{url} has {history}, but {other_url} has {other}"))
     }
 }

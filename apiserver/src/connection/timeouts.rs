@@ -33,14 +33,13 @@ impl Timeouts {
     /// Returns a stream that records reads, and the timer that reacts to them.
     pub fn wrap<S>(self, stream: S) -> (ReadTracker<S>, HeaderTimer) {
         let has_read = Arc::new(AtomicBool::new(false));
-        (
-            ReadTracker { stream, has_read: has_read.clone() },
-            HeaderTimer {
-                timeouts: self,
-                has_read,
-                has_responded: AtomicBool::new(false),
-            },
-        )
+        let tracker = ReadTracker { stream, has_read: has_read.clone() };
+        let timer = HeaderTimer {
+            timeouts: self,
+            has_read,
+            has_responded: AtomicBool::new(false),
+        };
+        (tracker, timer)
     }
 }
 

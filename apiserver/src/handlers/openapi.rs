@@ -96,25 +96,30 @@ fn redirect(path: &str, hash: &str) -> Response {
     response
 }
 
-/// Returns the protobuf media type that clients request, and the one for the response, where `@` is not allowed.
-/// kubectl before 1.27 accepts only protobuf for v2.
-fn protobuf_types(path: &str) -> [&'static str; 2] {
+/// The two spellings of a protobuf media type. kubectl before 1.27 accepts only protobuf for v2.
+struct ProtobufTypes {
+    requested: &'static str,
+    /// A `Content-Type` must not contain `@`.
+    sent: &'static str,
+}
+
+fn protobuf_types(path: &str) -> ProtobufTypes {
     if path == "/openapi/v2" {
-        [
-            "application/com.github.proto-openapi.spec.v2@v1.0+protobuf",
-            "application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
-        ]
+        ProtobufTypes {
+            requested: "application/com.github.proto-openapi.spec.v2@v1.0+protobuf",
+            sent: "application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
+        }
     } else {
-        [
-            "application/com.github.proto-openapi.spec.v3@v1.0+protobuf",
-            "application/com.github.proto-openapi.spec.v3.v1.0+protobuf",
-        ]
+        ProtobufTypes {
+            requested: "application/com.github.proto-openapi.spec.v3@v1.0+protobuf",
+            sent: "application/com.github.proto-openapi.spec.v3.v1.0+protobuf",
+        }
     }
 }
 
 fn content_type(path: &str, encoding: Encoding) -> &'static str {
     match encoding {
-        Encoding::Protobuf => protobuf_types(path)[1],
+        Encoding::Protobuf => protobuf_types(path).sent,
         // kube-apiserver sets no content type for the index, so Go sniffs this one.
         Encoding::Json if path == "/openapi/v3" => "text/plain; charset=utf-8",
         Encoding::Json => "application/json",
@@ -133,10 +138,9 @@ fn negotiate_encoding(headers: &HeaderMap, path: &str) -> Option<Encoding> {
         if clause.matches_media_type("application/json") {
             return Some(Encoding::Json);
         }
-        protobuf_types(path)
-            .iter()
-            .any(|media| clause.matches_media_type(media))
-            .then_some(Encoding::Protobuf)
+        let ProtobufTypes { requested, sent } = protobuf_types(path);
+        let is_protobuf = clause.matches_media_type(requested) || clause.matches_media_type(sent);
+        is_protobuf.then_some(Encoding::Protobuf)
     })
 }
 

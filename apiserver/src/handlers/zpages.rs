@@ -158,13 +158,9 @@ impl Page {
         }
 
         let mut formats = vec![Format::Json, Format::Yaml];
-        formats.extend(
-            request
-                .app
-                .features()
-                .enabled(Gate::CBORServingAndStorage)
-                .then_some(Format::Cbor),
-        );
+        if request.app.features().enabled(Gate::CBORServingAndStorage) {
+            formats.push(Format::Cbor);
+        }
 
         let chosen = negotiate::clauses(header).iter().find_map(|clause| {
             match ["g", "v", "as"].map(|key| clause.parameter(key)) {

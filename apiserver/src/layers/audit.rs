@@ -33,9 +33,9 @@ impl<N: Stage<Request>> Stage<Request> for Audit<N> {
         };
 
         // Move the annotations of authentication to the record now, so that the first event has them.
-        drop(AnnotateOnDrop(request, &record));
+        move_annotations(request, &record);
         let work = async {
-            let _annotate = AnnotateOnDrop(request, &record);
+            let _annotate = AnnotateOnDrop { request, record: &record };
             self.0.run(request, payload).await
         };
         Box::pin(run_audited(record.clone(), request, work)).await
@@ -43,15 +43,20 @@ impl<N: Stage<Request>> Stage<Request> for Audit<N> {
 }
 
 /// Moves a request's annotations to its record when dropped, which also happens when the client disconnects.
-struct AnnotateOnDrop<'a>(&'a Request, &'a Record);
+struct AnnotateOnDrop<'a> {
+    request: &'a Request,
+    record: &'a Record,
+}
 
 impl Drop for AnnotateOnDrop<'_> {
     fn drop(&mut self) {
-        self.0
-            .annotations
-            .take()
-            .iter()
-            .for_each(|(key, value)| self.1.annotate(key, value));
+        move_annotations(self.request, self.record);
+    }
+}
+
+fn move_annotations(request: &Request, record: &Record) {
+    for (key, value) in request.annotations.take() {
+        record.annotate(&key, &value);
     }
 }
 
@@ -143,7 +148,7 @@ async fn record_response(record: Arc<Record>, info: &RequestInfo<'_>, mut respon
         None if wants_object || is_status => body_as_json(&mut response).map(Bytes::from),
         attached => attached,
     };
-    if let (true, Some(json)) = (wants_object, &json) {
+    if wants_object && let Some(json) = &json {
         record.set_response_object(json);
     }
 
@@ -176,12 +181,8 @@ fn body_as_json(response: &mut Response) -> Option<Vec<u8>> {
         Err(parts) => Body::chunks(parts),
     };
 
-    match header_text(response.headers(), CONTENT_TYPE.as_str())
-        .split(';')
-        .next()
-        .unwrap_or_default()
-        .trim()
-    {
+    let content_type = header_text(response.headers(), CONTENT_TYPE.as_str());
+    match content_type.split(';').next().unwrap_or_default().trim() {
         "application/json" => Some(bytes),
         "application/vnd.kubernetes.protobuf" => protobuf_as_json(&bytes),
         _ => None,

@@ -23,10 +23,10 @@ impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for E
 
             let headers = &request.parts().headers;
             let pretty = request.query().get("pretty");
-            let mut response = respond::from_error(
-                &error,
-                &Accept::for_errors(headers, pretty, request.app.features().enabled(Gate::CBORServingAndStorage)),
-            );
+            let offers_cbor = request.app.features().enabled(Gate::CBORServingAndStorage);
+            let accept = Accept::for_errors(headers, pretty, offers_cbor);
+
+            let mut response = respond::from_error(&error, &accept);
             if let Some(limits) = response.extensions_mut().get_mut::<SendLimits>() {
                 limits.deadline = Some(Instant::now() + request.app.config.request_timeout);
             }

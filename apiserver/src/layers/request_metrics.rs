@@ -71,8 +71,6 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
         let started = Instant::now();
         let mut response = self.next.run(request, payload).await;
-        let parts = request.parts();
-        let query = request.query();
         let info = request.info();
         let served = request.app.kinds.load();
         let kind = served
@@ -82,8 +80,8 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
             .map(|kind| &**kind);
 
         let completed = CompletedRequest {
-            parts,
-            query,
+            parts: request.parts(),
+            query: request.query(),
             info,
             kind,
             code: response.status(),
@@ -123,12 +121,15 @@ impl<N> RequestMetrics<N> {
             let elapsed = started.elapsed();
             series.total.increment(1);
             series.seconds.record(elapsed);
-            series
-                .sli_seconds
-                .iter()
-                .for_each(|sli| sli.record(elapsed.saturating_sub(excluded)));
-            series.bytes.iter().for_each(|sizes| sizes.record(bytes as f64));
-            series.running.iter().for_each(|running| running.decrement(1.0));
+            if let Some(sli) = &series.sli_seconds {
+                sli.record(elapsed.saturating_sub(excluded));
+            }
+            if let Some(sizes) = &series.bytes {
+                sizes.record(bytes as f64);
+            }
+            if let Some(running) = &series.running {
+                running.decrement(1.0);
+            }
         });
     }
 
@@ -151,13 +152,11 @@ impl<N> RequestMetrics<N> {
             return None;
         }
 
-        Some(
-            handles
-                .by_labels
-                .entry(id)
-                .or_insert_with(|| Arc::new(Series::new(labels, info)))
-                .clone(),
-        )
+        let series = handles
+            .by_labels
+            .entry(id)
+            .or_insert_with(|| Arc::new(Series::new(labels, info)));
+        Some(series.clone())
     }
 }
 

@@ -115,10 +115,8 @@ async fn drain(app: &App, connections: Connections, grace_period: Duration) {
     tracing::info!(connections = connections.count(), ?grace_period, "front-end is draining");
     connections.drain(grace_period).await;
     app.drain.cancel();
-    if timeout(app.config.request_timeout + REQUEST_GRACE, connections.closed())
-        .await
-        .is_err()
-    {
+    let limit = app.config.request_timeout + REQUEST_GRACE;
+    if timeout(limit, connections.closed()).await.is_err() {
         tracing::warn!(connections = connections.count(), "drain timed out; closing the remaining connections");
     }
 }

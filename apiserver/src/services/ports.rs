@@ -109,10 +109,11 @@ pub fn allocate(
         };
 
         let chosen = chosen.map_err(|error| match error {
-            AllocationError::Port(i, port, reason) => {
-                invalid(service, &[FieldError::invalid(format!("spec.ports[{i}].nodePort"), &port.into(), &reason)])
+            AllocationError::Unavailable { index, port, reason } => {
+                let field = format!("spec.ports[{index}].nodePort");
+                invalid(service, &[FieldError::invalid(field, &port.into(), &reason)])
             }
-            AllocationError::Duplicate(protocol, port) => {
+            AllocationError::Duplicate { protocol, port } => {
                 ApiError::plain_500(format!("duplicate nodePort: {{{protocol} {port}}}"))
             }
             AllocationError::Full(reason) => ApiError::internal(format!("failed to allocate a nodePort: {reason}")),
@@ -145,9 +146,16 @@ pub fn allocate(
 /// A failure to allocate node ports.
 enum AllocationError {
     /// The port at this index is unavailable.
-    Port(usize, i64, String),
+    Unavailable {
+        index: usize,
+        port: i64,
+        reason: String,
+    },
     /// The same node port is used twice for one protocol.
-    Duplicate(String, i64),
+    Duplicate {
+        protocol: String,
+        port: i64,
+    },
     Full(&'static str),
 }
 
@@ -164,7 +172,7 @@ fn init_node_ports(
     let requested: HashMap<i64, i64> = requested.map(|port| (port.port(), port.node_port())).collect();
     let mut chosen = Vec::with_capacity(ports.len());
 
-    for (i, port) in ports.iter().enumerate() {
+    for (index, port) in ports.iter().enumerate() {
         let number = port.port();
         let current = port.node_port();
         if current == 0 && !allocates {
@@ -175,7 +183,7 @@ fn init_node_ports(
         let mut take = |port| {
             allocator
                 .allocate(port)
-                .map_err(|reason| AllocationError::Port(i, port, reason))
+                .map_err(|reason| AllocationError::Unavailable { index, port, reason })
         };
 
         chosen.push(match by_number.get(&number).copied() {
@@ -204,19 +212,21 @@ fn update_node_ports(
 ) -> Result<Vec<i64>, AllocationError> {
     let mut chosen: Vec<i64> = Vec::with_capacity(ports.len());
     let mut seen = HashSet::new();
-    for (i, port) in ports.iter().enumerate() {
+    for (index, port) in ports.iter().enumerate() {
         let assigned = match port.node_port() {
             0 if !allocates => 0,
             0 => allocator.allocate_next().map_err(AllocationError::Full)?,
             current if before.contains(&current) || allocator.allocated.contains(&current) => current,
-            current => allocator
-                .allocate(current)
-                .map_err(|reason| AllocationError::Port(i, current, reason))?,
+            current => allocator.allocate(current).map_err(|reason| AllocationError::Unavailable {
+                index,
+                port: current,
+                reason,
+            })?,
         };
 
         let protocol = port.protocol();
         if assigned != 0 && !seen.insert((protocol, assigned)) {
-            return Err(AllocationError::Duplicate(protocol.to_owned(), assigned));
+            return Err(AllocationError::Duplicate { protocol: protocol.to_owned(), port: assigned });
         }
         chosen.push(assigned);
     }

@@ -106,12 +106,11 @@ async fn assign(
         }
     };
 
-    Write {
+    let write = Write {
         admission: None,
         ..Write::new(request, admission, options, WriteIntent::Update)
-    }
-    .run(&decode)
-    .await?;
+    };
+    write.run(&decode).await?;
     Ok(api_response::success(request, StatusCode::CREATED))
 }
 

@@ -31,32 +31,25 @@ pub async fn respond(
 ) -> Result<Response, ApiError> {
     let request = &ResourceRequest::new(base, kind);
     let info = base.info();
-    let Some(options_kind) = kind
-        .descriptor
-        .subresource(info.subresource())
-        .and_then(|subresource| subresource.kind)
-    else {
+    let subresource = kind.descriptor.subresource(info.subresource());
+    let Some((_, _, options_kind)) = subresource.and_then(|subresource| subresource.kind) else {
         return logs::stream_logs(request).await;
     };
     if request.query.get("dryRun").is_some() {
         return Err(ApiError::bad_request("dryRun is not supported"));
     }
 
-    let mut options = connect_options(request, options_kind.2)?;
+    let mut options = connect_options(request, options_kind)?;
     fence(request.app, request.deadline).await?;
-    let mut review = Review::new(request, Operation::Connect, false).with_object_kind("", "v1", options_kind.2);
+    let mut review = Review::new(request, Operation::Connect, false).with_object_kind("", "v1", options_kind);
     admission.admit(&mut review, Some(&mut options), None).await?;
     admission.validate(&review, Some(&options), None).await?;
     if info.subresource() == "proxy" {
         return proxies::proxy_request(request, PodProxyOptions::of(&options).path(), payload).await;
     }
 
-    if info.verb != Verb::Create
-        && request
-            .app
-            .features()
-            .enabled(Gate::AuthorizePodWebsocketUpgradeCreatePermission)
-    {
+    let features = request.app.features();
+    if info.verb != Verb::Create && features.enabled(Gate::AuthorizePodWebsocketUpgradeCreatePermission) {
         // A GET can open a WebSocket with the same effect as a POST, so it also requires the `create` permission.
         permission::authorize_in_handler(request.base, Verb::Create.as_str()).await?;
     }

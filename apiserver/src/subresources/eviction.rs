@@ -197,23 +197,19 @@ fn may_evict_unhealthy(budget: &PodDisruptionBudget) -> bool {
 /// Returns the budget with one disruption fewer, or fails with 429. Upstream: `checkAndDecrement`.
 fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Features) -> Result<Value, ApiError> {
     let name = budget.metadata().name();
-    let reject = |message: String, with_retry_after: bool| {
-        let error = ApiError::new(
+    let violation = |message: String| {
+        ApiError::new(
             StatusCode::TOO_MANY_REQUESTS,
             "TooManyRequests",
             "Cannot evict pod as it would violate the pod's disruption budget.",
         )
-        .with_cause("DisruptionBudget", message, "");
-        Err(if with_retry_after {
-            error.retry_after(RETRY_AFTER_SECONDS)
-        } else {
-            error
-        })
+        .with_cause("DisruptionBudget", message, "")
     };
 
     let observed_generation = budget.status().observed_generation();
     if observed_generation < budget.metadata().generation() {
-        return reject(format!("The disruption budget {name} is still being processed by the server."), true);
+        let cause = format!("The disruption budget {name} is still being processed by the server.");
+        return Err(violation(cause).retry_after(RETRY_AFTER_SECONDS));
     }
 
     if budget.status().disrupted_pods().len() > DISRUPTED_PODS_MAX {
@@ -232,7 +228,7 @@ fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Featur
 
     let allowed = budget.status().disruptions_allowed();
     if allowed <= 0 {
-        return reject(rejection_cause(budget, features), false);
+        return Err(violation(rejection_cause(budget, features)));
     }
 
     let mut decremented = budget.to_value();
@@ -269,13 +265,14 @@ fn rejection_cause(budget: &PodDisruptionBudget, features: Features) -> String {
     let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
     let is_detailed = features.has(Change::DETAILED_BUDGET_CAUSE);
 
-    match () {
-        () if reason == "SyncFailed" && is_detailed => format!("{prefix} because it failed sync: {message}"),
-        () if healthy <= desired || !is_detailed => {
-            format!("The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
-        }
-        () if failing.is_some() => format!("{prefix} ({reason}): {message}"),
-        () => prefix,
+    if reason == "SyncFailed" && is_detailed {
+        format!("{prefix} because it failed sync: {message}")
+    } else if healthy <= desired || !is_detailed {
+        format!("The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
+    } else if failing.is_some() {
+        format!("{prefix} ({reason}): {message}")
+    } else {
+        prefix
     }
 }
 

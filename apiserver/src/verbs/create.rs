@@ -24,11 +24,10 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         Ok(object)
     };
 
-    let written = Write {
+    let write = Write {
         manager: Some(&manager),
         ..Write::new(request, admission, &options, WriteIntent::Create)
-    }
-    .run(&decode)
-    .await?;
+    };
+    let written = write.run(&decode).await?;
     api_response::object(request, written.code, written.json)
 }

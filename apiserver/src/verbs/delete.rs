@@ -80,15 +80,14 @@ pub async fn delete_one(
         }
 
         let transaction = observed.transaction(objects.key_in(namespace, name));
-        DeleteAttempt {
+        let attempt = DeleteAttempt {
             objects,
             observed: &observed,
             current,
             options,
             admission: Some(admission),
-        }
-        .execute(decision, transaction)
-        .await
+        };
+        attempt.execute(decision, transaction).await
     })
     .await
 }
@@ -140,12 +139,8 @@ impl DeleteAttempt<'_> {
             DeleteDecision::Remove(None) => {
                 let encoded = objects.encode(&current.value).await?;
                 let revision = self.delete_key(transaction).await?;
-                Some(
-                    objects
-                        .response_json(&current.value, &encoded, revision)
-                        .await
-                        .map_err(AttemptError::Final)?,
-                )
+                let json = objects.response_json(&current.value, &encoded, revision).await;
+                Some(json.map_err(AttemptError::Final)?)
             }
             // Watchers see a pod terminating before it is deleted, even with a grace period of zero.
             DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked)) => {
@@ -155,12 +150,8 @@ impl DeleteAttempt<'_> {
                     revision = self.delete_marked(&marked, revision).await?;
                 }
 
-                Some(
-                    objects
-                        .response_json(&marked, &encoded, revision)
-                        .await
-                        .map_err(AttemptError::Final)?,
-                )
+                let json = objects.response_json(&marked, &encoded, revision).await;
+                Some(json.map_err(AttemptError::Final)?)
             }
         };
 
@@ -205,11 +196,8 @@ impl DeleteAttempt<'_> {
                 Err(AttemptError::Conflict { reason: PreconditionReason::Object, current }) => current,
                 outcome => return outcome,
             };
-            match stored
-                .map(|object| self.objects.decode(object))
-                .transpose()
-                .map_err(AttemptError::Final)?
-            {
+            let decoded = stored.map(|object| self.objects.decode(object)).transpose();
+            match decoded.map_err(AttemptError::Final)? {
                 Some(pod) if object_meta(&pod.value).uid() == uid => revision = pod.object.revision(),
                 _ => return Ok(revision),
             }

@@ -24,12 +24,13 @@ use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_apiserver_core::response::{compression, respond};
 use kuorum_apiserver_core::status::{ApiError, go_package};
 use kuorum_apiserver_core::{audit, conversion};
-use kuorum_cache::{Object, Pinned, Resource, Variant};
+use kuorum_cache::{Object, Pinned, Resource};
 
 use self::body::ListEncoder;
 use self::items::{Items, ListMeta};
 use self::reservation::Reservation;
 use self::scan::{Scan, Scanned};
+use self::streamed::LaterPage;
 use self::token::ContinueToken;
 use super::selection::Selection;
 
@@ -73,22 +74,32 @@ pub fn respond_in_pages(
         ..ListMeta::default()
     };
     let list = ListEncoder::new(Renderer::for_request(request)?, first.items, meta);
-    let later = Arc::new((OwnedRequest::from(request), selection));
+    let later = Arc::new(PagedList { request: OwnedRequest::from(request), selection });
     let pages = futures_util::stream::try_unfold(first.next, move |token| read_later_page(later.clone(), token));
     let response = respond::with_body(StatusCode::OK, streamed::body(list, pages), accept.format.content_type());
     Ok(with_memory(request, None, first.reservation, response))
 }
 
-/// Returns the objects from `token` on, their conversions, and the next token.
+/// What a streaming body needs to read further pages.
+struct PagedList {
+    request: OwnedRequest,
+    selection: Selection,
+}
+
+/// Returns the page that begins at `token`, and the next token.
 async fn read_later_page(
-    list: Arc<(OwnedRequest, Selection)>,
+    list: Arc<PagedList>,
     token: Option<ContinueToken>,
-) -> Result<Option<((Items, Vec<Variant>), Option<ContinueToken>)>, ApiError> {
-    let (Some(token), request) = (token, &list.0.as_request()) else {
-        return Ok(None);
+) -> Result<Option<(LaterPage, Option<ContinueToken>)>, ApiError> {
+    let Some(token) = token else { return Ok(None) };
+    let request = &list.request.as_request();
+
+    let page = read_next_page(request, &list.selection, &token).await?;
+    let later = LaterPage {
+        items: page.items,
+        conversions: conversion::take_held(request),
     };
-    let page = read_next_page(request, &list.1, &token).await?;
-    Ok(Some(((page.items, conversion::take_held(request)), page.next)))
+    Ok(Some((later, page.next)))
 }
 
 /// Reads the page after one that [`Page::is_cut`]. The caller keeps the reservation of the first page.
@@ -277,27 +288,24 @@ async fn read_page_into(
         .map(|token| format!("{prefix}{}", token.start))
         .unwrap_or_default();
 
-    let has_limit = options.limit > 0;
-    let limit = page_limit(resource, options);
     let scan = Scan {
         request,
         resource,
         selection,
         start,
-        limit,
-        has_limit,
+        limit: page_limit(resource, options),
+        has_limit: options.limit > 0,
         reservation: &mut reservation,
     };
 
     let scanned = scan.run(revision.filter(|revision| is_exact && *revision > 0)).await;
     let Scanned { revision, mut items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
-    let mut remaining = rest
-        .as_ref()
-        .and_then(|(_, unscanned)| *unscanned)
-        .filter(|_| selection.everything);
+    let mut remaining = rest.as_ref().and_then(|rest| rest.count).filter(|_| selection.everything);
 
-    let next = rest
-        .map(|(last, _)| ContinueToken::after(last.key().strip_prefix(&prefix).unwrap_or(last.key()), Some(revision)));
+    let next = rest.map(|rest| {
+        let key = rest.after.key();
+        ContinueToken::after(key.strip_prefix(&prefix).unwrap_or(key), Some(revision))
+    });
     if selection.needs_conversion(request) {
         let mut objects: Vec<_> = items.clone().collect();
         conversion::retain_listable(request, &mut objects);

@@ -153,10 +153,12 @@ impl<'a> Draft<'a> {
         use PreconditionReason::{Address, Crd, Namespace};
         let request = self.write.request;
         let old = self.old.map(|old| &*old.object);
+        let keep_managed_fields = self.write.manager.is_none();
+
         let mut rebuilds = 0;
         let revision = loop {
             self.objects
-                .enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none())
+                .enforce_size_limit(&mut self.object, encoded, old, keep_managed_fields)
                 .await?;
             transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
 

@@ -40,19 +40,13 @@ impl<'a> Draft<'a> {
         let schema = &write.request.kind.schema;
         let release = write.request.app.features().release();
         gated::drop_unknown(&mut object, schema, old.map_or(&Value::Null, |old| &old.value), release);
+        let restores_stored = write.request.kind.descriptor.hooks.restore_stored.is_some();
         Draft {
             had_labels: !object_meta(&object).labels().is_empty(),
             generated_name: false,
             mutated: false,
             unallocated: None,
-            undefaulted: write
-                .request
-                .kind
-                .descriptor
-                .hooks
-                .restore_stored
-                .is_some()
-                .then(|| object.clone()),
+            undefaulted: restores_stored.then(|| object.clone()),
             write,
             objects,
             object,
@@ -77,11 +71,8 @@ impl<'a> Draft<'a> {
             self.drop_server_fields();
         }
 
-        FieldManager::new(self.write.request, self.write.subresource).update(
-            self.old_value(),
-            &mut self.object,
-            manager,
-        );
+        let field_manager = FieldManager::new(self.write.request, self.write.subresource);
+        field_manager.update(self.old_value(), &mut self.object, manager);
     }
 
     /// Runs the mutating plugins, policies and webhooks.
@@ -196,14 +187,12 @@ impl<'a> Draft<'a> {
         let meta = object_meta_mut(&mut self.object);
         meta.uid_mut().set(new_uid());
         meta.creation_timestamp_mut().set(time.as_str());
-        request
-            .kind
-            .early_warnings(&self.object)
-            .into_iter()
-            .for_each(|warning| request.warnings.add(warning));
-        request
-            .kind
-            .prepare_create(&mut self.object, &Context { had_labels: self.had_labels, ..context });
+        for warning in request.kind.early_warnings(&self.object) {
+            request.warnings.add(warning);
+        }
+
+        let context = Context { had_labels: self.had_labels, ..context };
+        request.kind.prepare_create(&mut self.object, &context);
     }
 
     /// Runs the kind's validation and adds its warnings.

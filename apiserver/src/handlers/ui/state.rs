@@ -29,6 +29,8 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
     // Summing a million objects takes too long for a worker thread.
     let gathering = tokio::task::spawn_blocking(move || {
         let unbuilt_gates = app.config.unbuilt_gates(app.features().release());
+        let metrics = monitoring::render();
+        let requests = kuorum_schema::value::to_value(request_stats(&metrics)).map_err(ApiError::internal)?;
         Ok(json!({
             "version": git_version(app.features().release()),
             "address": app.external_address,
@@ -37,7 +39,7 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
             "faultTolerance": fault_tolerance(&members),
             "frontEnds": front_ends(&app, &members)?,
             "certificates": certificates(&app, &members),
-            "requests": kuorum_schema::value::to_value(request_stats(&monitoring::render())).map_err(ApiError::internal)?,
+            "requests": requests,
             "backups": backups(&members),
             "clockWarnings": clock_warnings(&members),
             "failedReloads": failed_reloads(&members),
@@ -131,24 +133,28 @@ fn clock_warnings(members: &[MemberState]) -> Value {
     statuses.flat_map(|status| status.clock_warnings()).collect()
 }
 
+/// What the members report about one backup.
+struct BackupState {
+    lag_ms: u64,
+    connected: bool,
+}
+
 /// Lists the continuous backups. Former leaders have outdated reports, so the lowest lag counts.
 fn backups(members: &[MemberState]) -> Value {
-    let mut lags = BTreeMap::new();
-    for backup in members
-        .iter()
-        .flat_map(|member| &member.status)
-        .flat_map(|status| &status.backups)
-    {
-        let (lag_ms, connected) = lags.entry(backup.name.as_str()).or_insert((backup.lag_ms, false));
-        *lag_ms = backup.lag_ms.min(*lag_ms);
-        *connected = *connected || backup.connected;
+    let statuses = members.iter().flat_map(|member| &member.status);
+    let mut by_name = BTreeMap::new();
+    for backup in statuses.flat_map(|status| &status.backups) {
+        let first = BackupState { lag_ms: backup.lag_ms, connected: backup.connected };
+        let state = by_name.entry(backup.name.as_str()).or_insert(first);
+        state.lag_ms = state.lag_ms.min(backup.lag_ms);
+        state.connected |= backup.connected;
     }
 
-    let entry = |(name, (lag_ms, connected)): (&str, (u64, bool))| {
+    let entry = |(name, BackupState { lag_ms, connected }): (&str, BackupState)| {
         let is_behind = lag_ms > BACKUP_LAG_MAX_MS;
         json!({"name": name, "lagMs": lag_ms, "isConnected": connected, "isBehind": is_behind})
     };
-    lags.into_iter().map(entry).collect()
+    by_name.into_iter().map(entry).collect()
 }
 
 /// Lists the front-ends from their identity Leases.

@@ -30,26 +30,16 @@ impl Kubelet {
 
         let (_, nodes) = request.app.resource_named("", "v1", "nodes")?;
         // kube-apiserver's error reports the node's name as a pod here.
-        Kubelet::for_node(
-            &request.app,
-            &nodes
-                .get("", name)
-                .ok_or_else(|| ApiError::not_found("", "pods", name))?
-                .value(),
-        )
+        let node = nodes.get("", name).ok_or_else(|| ApiError::not_found("", "pods", name))?;
+        Kubelet::for_node(&request.app, &node.value())
     }
 
     pub fn for_node(app: &App, node: &Value) -> Result<Self, ApiError> {
         let node = Node::of(node);
         let addresses = node.status().addresses();
         let find_by_type = |kind: &String| addresses.iter().find(|address| address.r#type() == *kind);
-        let Some(address) = app
-            .config
-            .backends
-            .kubelet_preferred_address_types
-            .iter()
-            .find_map(find_by_type)
-        else {
+        let preferred_types = &app.config.backends.kubelet_preferred_address_types;
+        let Some(address) = preferred_types.iter().find_map(find_by_type) else {
             let listed = addresses.iter().map(|a| format!("{{{} {}}}", a.r#type(), a.address()));
             let listed = listed.collect::<Vec<_>>().join(" ");
             return Err(ApiError::plain_500(format!("no preferred addresses found; known addresses: [{listed}]")));

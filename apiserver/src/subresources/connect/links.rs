@@ -98,15 +98,9 @@ impl LinkRewriter {
             }
         });
 
-        Ok(Response::from_parts(
-            parts,
-            Body::full(
-                rewritten
-                    .await
-                    .map_err(ApiError::internal)?
-                    .map_err(|error| unreadable(&error))?,
-            ),
-        ))
+        let rewritten = rewritten.await.map_err(ApiError::internal)?;
+        let page = rewritten.map_err(|error| unreadable(&error))?;
+        Ok(Response::from_parts(parts, Body::full(page)))
     }
 
     fn rewrite_gzipped_page(&self, compressed: &[u8]) -> std::io::Result<Vec<u8>> {
@@ -142,7 +136,9 @@ impl LinkRewriter {
             .filter(|(_, tags)| tags.contains(&name.as_str()))
             .map(|(link, _)| *link)
             .collect();
-        links.first()?;
+        if links.is_empty() {
+            return None;
+        }
 
         let mut tag = format!("<{name}");
         let mut end = 0;

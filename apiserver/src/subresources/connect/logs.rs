@@ -69,11 +69,9 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
     }
 
     if !kubelet_response.status().is_success() {
-        return Err(kubelet_error(
-            request,
-            kubelet_response.status(),
-            proxy::read_error_body(base, kubelet_response.into_body()).await,
-        ));
+        let code = kubelet_response.status();
+        let text = proxy::read_error_body(base, kubelet_response.into_body()).await;
+        return Err(kubelet_error(request, code, text));
     }
 
     // As in kube-apiserver, an interrupted log ends without an error.
@@ -81,8 +79,8 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
         .into_body()
         .into_data_stream()
         .scan((), |(), part| std::future::ready(part.ok()));
-    let response = respond::with_bytes(StatusCode::OK, "", "text/plain")
-        .map(|_| Body::stream(lines.take_until(request.app.drain.clone().cancelled_owned())));
+    let body = Body::stream(lines.take_until(request.app.drain.clone().cancelled_owned()));
+    let response = respond::with_body(StatusCode::OK, body, "text/plain");
     Ok(websocket::upgrade_log_if_requested(base, response))
 }
 

@@ -41,15 +41,9 @@ pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: P
     let parts = request.base.parts();
     let ProxyTarget { client, scheme, address } = resolve_target(request)?;
     let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    let prefix = encode_path(
-        request
-            .info
-            .path
-            .trim_end_matches('/')
-            .strip_suffix(request.info.rest())
-            .unwrap_or_default()
-            .trim_end_matches('/'),
-    );
+    let requested_path = request.info.path.trim_end_matches('/');
+    let proxy_path = requested_path.strip_suffix(request.info.rest()).unwrap_or_default();
+    let prefix = encode_path(proxy_path.trim_end_matches('/'));
 
     let upgrades = is_upgrade(&parts.headers);
     if path.is_empty() && !upgrades && matches!(parts.method, Method::GET | Method::HEAD) {
@@ -85,14 +79,13 @@ pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: P
         response.headers_mut().append(CACHE_CONTROL, entry);
     }
 
-    LinkRewriter {
+    let rewriter = LinkRewriter {
         prefix,
         server: address,
         front_end: front_end_host,
         client_accepts_gzip: accepts_gzip(request.headers),
-    }
-    .rewrite(response)
-    .await
+    };
+    rewriter.rewrite(response).await
 }
 
 fn resolve_target<'a>(request: &ResourceRequest<'a>) -> Result<ProxyTarget<'a>, ApiError> {

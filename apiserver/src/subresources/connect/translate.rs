@@ -106,13 +106,12 @@ type ToClient = SplitSink<Socket, Message>;
 impl TranslatedSession {
     async fn run(&self, socket: Socket, first_channel: u8) {
         let (mut to_client, mut from_client) = socket.split();
+        // An empty message tells the client that the session is open. If the client has left, the relay notices.
         let _ = to_client.send(Message::binary(vec![first_channel])).await;
         let drain = &self.request.app.drain;
         let result = drain.run_until_cancelled(self.relay(&mut to_client, &mut from_client)).await;
-        let status = match result
-            .unwrap_or_else(|| Err("this front-end is shutting down".to_owned()))
-            .and_then(|raw_status| exit_status(&raw_status))
-        {
+        let result = result.unwrap_or_else(|| Err("this front-end is shutting down".to_owned()));
+        let status = match result.and_then(|raw_status| exit_status(&raw_status)) {
             Ok(status) => status,
             Err(error) => {
                 let mut status = kuorum_schema::value::to_value(ApiError::internal(error).status()).unwrap_or_default();
@@ -146,7 +145,9 @@ impl TranslatedSession {
         let (control_sender, control_frames) = mpsc::channel(2 * STREAM_TYPES.len());
         tokio::select! {
             raw_status = self.forward_to_client(from_kubelet, to_client, control_sender) => raw_status,
-            _ = self.forward_to_kubelet(from_client, to_kubelet, control_frames) => Err("the client disconnected".to_owned()),
+            _ = self.forward_to_kubelet(from_client, to_kubelet, control_frames) => {
+                Err("the client disconnected".to_owned())
+            }
         }
     }
 
@@ -302,12 +303,8 @@ fn exit_status(raw_status: &[u8]) -> Result<Value, String> {
     if raw_status.is_empty() || Status::of(&status).status() == "Success" {
         return Ok(object!(Status { METADATA: {}, STATUS: "Success" }));
     }
-    let Some(cause) = Status::of(&status)
-        .details()
-        .causes()
-        .iter()
-        .find(|cause| cause.reason() == "ExitCode")
-    else {
+    let causes = Status::of(&status).details().causes();
+    let Some(cause) = causes.iter().find(|cause| cause.reason() == "ExitCode") else {
         return Err(status[Status::MESSAGE]
             .as_str()
             .map_or_else(|| String::from_utf8_lossy(raw_status).into_owned(), str::to_owned));

@@ -134,7 +134,7 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
                 // The new deadline has already passed. Move it to now, and keep a grace period so that the kubelet
                 // still sees it.
                 let (ends, period) = if ends < now { (now, period.min(1)) } else { (ends, period) };
-                set_deletion(object, ends, period, false);
+                set_deletion(object, ends, period);
                 Grace::Seconds(period)
             }
             _ => Grace::Pending,
@@ -150,7 +150,8 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
     }
 
     let period = at_least_one_if_negative(period);
-    set_deletion(object, now.saturating_add(period), period, true);
+    set_deletion(object, now.saturating_add(period), period);
+    increment_generation(object);
     Grace::Seconds(period)
 }
 
@@ -161,18 +162,25 @@ fn at_least_one_if_negative(seconds: i64) -> i64 {
 /// Marks an object of a kind without graceful deletion. Upstream: `markAsDeleting`.
 fn mark_deleting(object: &mut Value, now: i64) {
     let deleted = Timestamp::parse(object_meta(object).deletion_timestamp().unwrap_or_default()).ok();
-    let first = deleted.is_none();
     let deletion_time = deleted.map_or(now, |t| t.seconds.min(now));
-    set_deletion(object, deletion_time, 0, first);
+    set_deletion(object, deletion_time, 0);
+    if deleted.is_none() {
+        increment_generation(object);
+    }
 }
 
-/// Sets the deletion timestamp and grace period. The first time, also increments a non-zero generation.
-fn set_deletion(object: &mut Value, deletion_time: i64, grace_seconds: i64, first: bool) {
+/// Sets the deletion timestamp and grace period.
+fn set_deletion(object: &mut Value, deletion_time: i64, grace_seconds: i64) {
     let meta = object_meta_mut(object);
     meta.deletion_timestamp_mut().set(timestamp(deletion_time));
     meta.deletion_grace_period_seconds_mut().set(grace_seconds);
+}
+
+/// The start of a deletion counts as a new generation, for objects that have generations.
+fn increment_generation(object: &mut Value) {
+    let meta = object_meta_mut(object);
     let generation = meta.generation();
-    if first && generation > 0 {
+    if generation > 0 {
         meta.generation_mut().set(generation + 1);
     }
 }

@@ -15,6 +15,7 @@ use super::protobuf_body::ProtobufList;
 
 /// A list up to this size is sent as one buffer with a `Content-Length`.
 const BUFFERED_BYTES_MAX: usize = 128 << 10;
+const TRAILER: &[u8] = b"]}";
 
 /// Encodes a list incrementally.
 pub struct ListEncoder {
@@ -50,16 +51,13 @@ impl ListEncoder {
             _ => items,
         };
 
-        let verbatim = renderer.verbatim_items();
-        let now_unix = clock::unix_now();
-        let state = EncoderState::Begin;
         ListEncoder {
+            verbatim: renderer.verbatim_items(),
             renderer,
-            verbatim,
             items,
             meta,
-            now_unix,
-            state,
+            now_unix: clock::unix_now(),
+            state: EncoderState::Begin,
             expects_pages: false,
             copied_bytes: 0,
         }
@@ -91,7 +89,7 @@ impl ListEncoder {
     pub fn into_items(self) -> reencode::List<impl Iterator<Item = Vec<u8>> + Send + 'static> {
         let mut envelope = Vec::new();
         self.write_header(&mut envelope);
-        self.write_trailer(true, &mut envelope);
+        envelope.extend_from_slice(self.empty_trailer());
 
         let ListEncoder { renderer, items, now_unix, .. } = self;
         let items_key = if renderer.view() == View::Table { "rows" } else { "items" };
@@ -186,14 +184,15 @@ impl ListEncoder {
                 renderer.write_item(object, now_unix, out.copied());
             });
 
-            self.state = match (has_item, first) {
-                (true, _) => EncoderState::Later,
-                (false, _) if self.expects_pages => return,
-                (false, first) => {
-                    self.write_trailer(first, out.copied());
-                    EncoderState::Done
-                }
-            };
+            if has_item {
+                self.state = EncoderState::Later;
+            } else if self.expects_pages {
+                return;
+            } else {
+                let trailer = if first { self.empty_trailer() } else { TRAILER };
+                out.copied().extend_from_slice(trailer);
+                self.state = EncoderState::Done;
+            }
         }
     }
 
@@ -233,8 +232,9 @@ impl ListEncoder {
         }
     }
 
-    fn write_trailer(&self, empty: bool, out: &mut Vec<u8>) {
-        out.extend_from_slice(if empty && self.is_null_if_empty() { b"null}" } else { b"]}" });
+    /// Returns the end of a list without items.
+    fn empty_trailer(&self) -> &'static [u8] {
+        if self.is_null_if_empty() { b"null}" } else { TRAILER }
     }
 
     /// Whether upstream appends the items to a nil slice, as it does for metadata and for kinds without a printer.

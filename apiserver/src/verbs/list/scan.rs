@@ -35,9 +35,17 @@ pub(super) struct Scan<'a> {
 pub(super) struct Scanned {
     pub revision: u64,
     pub items: Items,
-    /// The last of the items, if more objects follow, and the number of those if it is known.
-    pub rest: Option<(Arc<Object>, Option<usize>)>,
+    /// `None` for the last page.
+    pub rest: Option<Rest>,
     pub pinned: Option<Pinned>,
+}
+
+/// The objects that follow a page.
+pub(super) struct Rest {
+    /// The last object of the page.
+    pub after: Arc<Object>,
+    /// How many follow, if that is known. Selectors have not been applied to them.
+    pub count: Option<usize>,
 }
 
 impl Scan<'_> {
@@ -89,13 +97,13 @@ impl Scan<'_> {
         let resource = self.resource;
         let scope = &self.selection.scope;
         let namespace = scope.namespace.as_deref().unwrap_or("");
-        match &scope.name {
+        let readable = match &scope.name {
             Some(name) if !namespace.is_empty() || !resource.spec().namespaced => {
                 resource.check_readable(namespace, name)
             }
             _ => resource.check_all_readable(namespace),
-        }
-        .is_err()
+        };
+        readable.is_err()
     }
 
     async fn in_snapshot(&self, snapshot: Snapshot) -> Result<Scanned, ApiError> {
@@ -163,12 +171,12 @@ impl Scan<'_> {
     }
 
     /// Limits `cursor` to its first `count` objects, and returns [`Scanned::rest`].
-    fn end_page(&self, cursor: &mut SnapshotCursor, count: usize) -> Option<(Arc<Object>, Option<usize>)> {
+    fn end_page(&self, cursor: &mut SnapshotCursor, count: usize) -> Option<Rest> {
         let remaining = cursor.truncate(count);
         let last = cursor.last().filter(|_| remaining > 0)?;
         // Later pages read the same snapshot.
         self.resource.retain(cursor.snapshot());
-        Some((last.clone(), Some(remaining)))
+        Some(Rest { after: last.clone(), count: Some(remaining) })
     }
 
     /// Reads until the page is full and one more object shows that it is not the last.
@@ -206,7 +214,7 @@ impl Scan<'_> {
             let unscanned = batch.len() - selected.scanned;
             if unscanned > 0 || (bytes >= bytes_max && !range.is_exhausted()) {
                 let remaining = resource.is_cached().then(|| unscanned + range.estimate_remaining());
-                rest = objects.last().map(|last| (last.clone(), remaining));
+                rest = objects.last().map(|last| Rest { after: last.clone(), count: remaining });
             }
         }
 
@@ -248,6 +256,7 @@ async fn select(
     let converts = selection.reads_served_fields && selection.needs_conversion(request);
     let mut selected = Selected::default();
     let mut bytes = 0;
+    // This keeps the conversions of the current batch alive while its objects are matched.
     let mut _batch = Vec::new();
 
     while selected.objects.len() < limit && selected.bytes < bytes_max {

@@ -12,12 +12,16 @@ use kuorum_cache::Variant;
 use super::body::ListEncoder;
 use super::items::Items;
 
-/// Encodes the items of `list`, and then those of `pages`, which come with their conversions. A page that cannot be read
-/// aborts the response, because a clean end would make the list look complete.
-pub fn body(
-    mut list: ListEncoder,
-    pages: impl Stream<Item = Result<(Items, Vec<Variant>), ApiError>> + Send + 'static,
-) -> Body {
+/// A page after the first.
+pub struct LaterPage {
+    pub items: Items,
+    /// The results of the conversion webhook, which must stay alive until the items are encoded.
+    pub conversions: Vec<Variant>,
+}
+
+/// Encodes the items of `list`, and then those of `pages`. A page that cannot be read aborts the response, because a
+/// clean end would make the list look complete.
+pub fn body(mut list: ListEncoder, pages: impl Stream<Item = Result<LaterPage, ApiError>> + Send + 'static) -> Body {
     list.expect_pages();
     let state = (list, Box::pin(pages), Vec::new());
     Body::relayed(stream::try_unfold(state, async |(mut list, mut pages, mut converted)| {
@@ -28,7 +32,7 @@ pub fn body(
             }
 
             let page = pages.try_next().await.map_err(|error| io::Error::other(error.to_string()))?;
-            list.continue_with(page.map(|(items, conversions)| {
+            list.continue_with(page.map(|LaterPage { items, conversions }| {
                 converted = conversions;
                 items
             }));

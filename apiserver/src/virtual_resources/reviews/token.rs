@@ -32,13 +32,8 @@ pub async fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Val
 
     // For a blank token, upstream reports the anonymous user as authenticated. Callers take that for a valid token.
     let Some(token) = as_bearer_token(token) else { return Ok(value) };
-    match request
-        .app
-        .authenticator
-        .tokens
-        .review(token, &requested, &request.user.name)
-        .await
-    {
+    let tokens = &request.app.authenticator.tokens;
+    match tokens.review(token, &requested, &request.user.name).await {
         Ok(identity) => {
             status.authenticated_mut().set(true);
             status.user_mut().set(user_info(&identity.user));
