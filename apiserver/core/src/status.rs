@@ -35,6 +35,8 @@ pub struct Status {
     /// Set if `message` may quote an object.
     #[serde(skip)]
     message_without_values: Option<Cow<'static, str>>,
+    #[serde(skip)]
+    advice: Option<&'static str>,
 }
 
 /// The `metadata` of a Status. It is empty except for the continue token of an expired list.
@@ -100,6 +102,7 @@ impl Status {
             details: None,
             code: 0,
             message_without_values: None,
+            advice: None,
         }
     }
 
@@ -288,7 +291,9 @@ impl ApiError {
 
     /// 500 for a write that the store has no room for.
     pub fn no_space() -> Self {
-        Self::plain_500(NO_SPACE)
+        let mut error = Self::plain_500(NO_SPACE);
+        error.0.advice = Some("the store is full: `kuorum ctl usage` shows what fills it");
+        error
     }
 
     /// The same for a write that the cluster's own quota has no room for, with the store's explanation.
@@ -298,10 +303,7 @@ impl ApiError {
 
     /// Returns advice to send as a warning, for an error whose message clients match on.
     pub fn advice(&self) -> Option<&'static str> {
-        self.0
-            .message
-            .ends_with(NO_SPACE)
-            .then_some("the store is full: `kuorum ctl usage` shows what fills it")
+        self.0.advice
     }
 
     /// 503: nothing was done, and the client should retry after `seconds`.
