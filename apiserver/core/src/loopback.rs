@@ -172,8 +172,11 @@ impl Client {
 
         let response = self.app.handle(self.peer.clone(), request).await;
         let status = response.status();
-        let bytes = response.into_body().collect().await.map(|b| b.to_bytes()).unwrap_or_default();
-        let value = kuorum_schema::codec::parse(&bytes).unwrap_or_default();
+        let collected = response.into_body().collect().await;
+        let collected = collected.map_err(|cause| error(500, format!("the response is incomplete: {cause}")))?;
+
+        // Some responses, such as a 429, are plain text.
+        let value = kuorum_schema::codec::parse(&collected.to_bytes()).unwrap_or_default();
         if status.is_success() {
             return Ok(value);
         }
