@@ -106,7 +106,8 @@ mod tests {
         let truncated = compressed.slice(..compressed.len() - 3);
         for received in [wrap(oversized.into()), wrap(truncated), with_another_field.into(), FIELD_KEY.to_vec().into()]
         {
-            assert!(decompress(received.clone()).is_err(), "{received:?}");
+            let error = decompress(received.clone()).unwrap_err();
+            assert_eq!(error.code(), tonic::Code::InvalidArgument, "{received:?}");
         }
     }
 }

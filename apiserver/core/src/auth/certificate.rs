@@ -150,7 +150,8 @@ mod tests {
             let mut der = certificate(&[(kind, "broken")]).to_vec();
             let subject = der.windows(6).rposition(|part| part == b"broken").unwrap();
             der[subject] = 0xff;
-            assert!(Subject::parse(&der.into()).is_err());
+            let error = Subject::parse(&der.into()).err();
+            assert_eq!(error.as_deref(), Some("x509: invalid attribute value in the subject"));
         }
     }
 
@@ -163,11 +164,7 @@ mod tests {
                 .unwrap()
                 .is_none()
         );
-        assert!(
-            Subject::parse(&certificate(&[(DnType::CommonName, "a"), (uid(), "")]))
-                .unwrap()
-                .user()
-                .is_err()
-        );
+        let empty_uid = Subject::parse(&certificate(&[(DnType::CommonName, "a"), (uid(), "")])).unwrap();
+        assert_eq!(empty_uid.user().unwrap_err(), "UID cannot be an empty string");
     }
 }

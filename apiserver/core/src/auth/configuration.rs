@@ -127,6 +127,10 @@ mod tests {
         AuthenticationFile::load(config, file.path()).map(|(file, _)| file)
     }
 
+    fn error_message<T>(result: Result<T, ConfigError>) -> String {
+        result.map(drop).unwrap_err().to_string()
+    }
+
     #[test]
     fn a_reload_cannot_change_anonymous_access() {
         let config = Config::default();
@@ -150,8 +154,10 @@ mod tests {
     #[test]
     fn the_file_cannot_enable_the_anonymous_access_that_the_flag_disables() {
         let config = Config { anonymous_auth: false, ..Config::default() };
-        assert!(load(&config, "anonymous: {enabled: true}").is_err());
-        assert!(load(&config, "anonymous: {enabled: true, conditions: [{path: /livez}]}").is_err());
+        for body in ["anonymous: {enabled: true}", "anonymous: {enabled: true, conditions: [{path: /livez}]}"] {
+            let error = error_message(load(&config, body));
+            assert!(error.contains("--anonymous-auth flag cannot be set"), "{error}");
+        }
         assert!(load(&config, "anonymous: {enabled: false}").is_ok());
     }
 
@@ -180,7 +186,8 @@ mod tests {
             assert!(load(&config, &lax).err().is_some_and(|error| error.to_string().contains(flag)), "{flag}");
             assert_eq!(load(&config, &strict).is_ok(), is_in_strict, "{flag}");
             let without_issuers = load(&config, "jwt: []").unwrap();
-            assert!(without_issuers.reload(&config, text(&lax).as_bytes()).is_err(), "{flag}");
+            let error = error_message(without_issuers.reload(&config, text(&lax).as_bytes()));
+            assert!(error.contains(&format!("--{flag} would not be enforced")), "{error}");
         }
     }
 }

@@ -119,8 +119,9 @@ mod tests {
 
         let verification = CachedVerification::default();
         let at = |now: i64| verification.verify(&chain, &ca, now, |_| Ok(now));
-        assert!(at(begins - 1).is_err());
-        assert!(at(begins).is_err(), "the failure is cached");
+        let too_early = at(begins - 1).unwrap_err();
+        assert!(too_early.contains("is before"), "{too_early}");
+        assert_eq!(at(begins), Err(too_early), "the failure is cached");
 
         let verified = begins + FAILURE_SECONDS;
         assert_eq!(at(verified), Ok(verified));

@@ -402,7 +402,8 @@ mod tests {
         assert_eq!(negotiate_view(&v2.replace("json", "vnd.kubernetes.protobuf"), offer).unwrap().0, Format::Protobuf);
         assert_eq!(negotiate_view(&old, offer), None);
         assert_eq!(negotiate_view("application/json", offer), None);
-        assert!(Accept::negotiate(&HeaderMap::new(), None, offer).is_err());
+        let error = Accept::negotiate(&HeaderMap::new(), None, offer).unwrap_err();
+        assert_eq!(error.code(), http::StatusCode::NOT_ACCEPTABLE);
     }
 
     #[test]

@@ -84,8 +84,12 @@ mod tests {
         assert_eq!((plain.cert, plain.key, plain.names.len()), ("foo.crt".into(), "foo.key".into(), 0));
         let named = SniCertKey::parse("foo.crt, foo.key:*.Foo.com,foo.com").unwrap();
         assert_eq!(named.names, ["*.foo.com", "foo.com"]);
-        for bad in ["", "foo.crt", "a,b,c", "a,b:", "a,b:x,,y"] {
-            assert!(SniCertKey::parse(bad).is_err(), "{bad}");
+        for bad in ["", "foo.crt", "a,b,c"] {
+            let error = SniCertKey::parse(bad).unwrap_err();
+            assert_eq!(error, "expected comma separated certificate and key file paths", "{bad}");
+        }
+        for bad in ["a,b:", "a,b:x,,y"] {
+            assert_eq!(SniCertKey::parse(bad).unwrap_err(), "empty name in domain patterns", "{bad}");
         }
     }
 }

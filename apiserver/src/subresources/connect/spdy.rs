@@ -106,6 +106,6 @@ mod tests {
         );
         assert_eq!(read_frame(&mut from).await.unwrap(), Frame::Data { stream: 3, bytes: Vec::new(), last: true });
         assert_eq!(read_frame(&mut from).await.unwrap(), Frame::Ping(2));
-        assert!(read_frame(&mut from).await.is_err());
+        assert_eq!(read_frame(&mut from).await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }
 }

@@ -220,13 +220,13 @@ mod tests {
         assert_eq!(read("uid=&resourceVersion=").unwrap(), DeleteOptions::default());
         assert_eq!(read("uid=a").unwrap().uid.as_deref(), Some("a"));
         assert_eq!(read("propagationPolicy=Orphan").unwrap().propagation_policy, Some(PropagationPolicy::Orphan));
-        assert!(
-            read("propagationPolicy=Sideways")
-                .unwrap_err()
-                .to_string()
-                .contains(r#""Orphan", "nil""#)
-        );
-        assert!(read("orphanDependents=true&propagationPolicy=Orphan").is_err());
-        assert!(read("dryRun=Maybe").is_err());
+        for (query, expected) in [
+            ("propagationPolicy=Sideways", r#""Orphan", "nil""#),
+            ("orphanDependents=true&propagationPolicy=Orphan", "cannot be both set"),
+            ("dryRun=Maybe", "dryRun: Unsupported value"),
+        ] {
+            let error = read(query).unwrap_err().to_string();
+            assert!(error.contains(expected), "{query}: {error}");
+        }
     }
 }

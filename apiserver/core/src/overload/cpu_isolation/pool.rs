@@ -134,7 +134,7 @@ mod tests {
         drop(cancelled);
         drop(running);
         let running = light.try_recv().unwrap();
-        assert!(heavy.try_recv().is_err());
+        assert!(matches!(heavy.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
 
         drop(running);
         drop(heavy.try_recv().unwrap());

@@ -97,7 +97,7 @@ async fn a_loop_moves_to_the_pool_and_stops_when_its_client_leaves() {
 
     has_moved.await.unwrap();
     client.abort();
-    assert!(dropped.await.is_err());
+    assert!(matches!(dropped.await, Err(tokio::sync::oneshot::error::RecvError { .. })));
 }
 
 #[tokio::test]
@@ -108,7 +108,8 @@ async fn a_loop_stops_at_its_deadline() {
         }
     };
     let limited = tokio::time::timeout(5 * POOL_SLICE, endless);
-    assert!(request(executor(), "a", limited).await.is_err());
+    let outcome = request(executor(), "a", limited).await;
+    assert!(matches!(outcome, Err(tokio::time::error::Elapsed { .. })));
 }
 
 #[tokio::test]
