@@ -13,9 +13,6 @@ use crate::MESSAGE_BYTES_MAX;
 
 /// Shorter messages have too few repetitions.
 const COMPRESSED_BYTES_MIN: usize = 1024;
-/// A longer message is compressed only if a sample of it shrinks.
-const SAMPLED_BYTES_MIN: usize = 64 << 10;
-const SAMPLE_BYTES: usize = 8 << 10;
 /// The encoded key of the field `compressed`.
 const FIELD_KEY: [u8; 2] = [0xfa, 0x7f];
 const ACCEPTS: &str = "kuorum-accepts-lz4";
@@ -31,18 +28,13 @@ pub fn is_accepted(metadata: &MetadataMap) -> bool {
 
 /// Returns the value of the field `compressed` for `message`, unless that would save little, as with encrypted values.
 pub fn compress(message: &impl Message) -> Option<Bytes> {
-    let encoded = (message.encoded_len() >= COMPRESSED_BYTES_MIN).then(|| message.encode_to_vec())?;
-    if is_incompressible(&encoded) { None } else { shrink(&encoded) }
-}
+    let length = message.encoded_len();
+    if length < COMPRESSED_BYTES_MIN {
+        return None;
+    }
 
-/// Returns whether `bytes` are long, and a sample of them does not shrink.
-pub fn is_incompressible(bytes: &[u8]) -> bool {
-    bytes.len() >= SAMPLED_BYTES_MIN && shrink(&bytes[bytes.len() / 2..][..SAMPLE_BYTES]).is_none()
-}
-
-fn shrink(bytes: &[u8]) -> Option<Bytes> {
-    let compressed = lz4_flex::block::compress_prepend_size(bytes);
-    (compressed.len() < bytes.len() - bytes.len() / 8).then(|| compressed.into())
+    let compressed = lz4_flex::block::compress_prepend_size(&message.encode_to_vec());
+    (compressed.len() < length - length / 8).then(|| compressed.into())
 }
 
 /// Returns the encoded message within `received` if that is compressed, and otherwise `received` itself.
@@ -77,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_large_message_is_compressed_and_restored() {
-        for count in [500, SAMPLED_BYTES_MIN] {
+        for count in [500, 50_000] {
             let message = append(b"repeated ".repeat(count));
             let sent = wrap(compress(&message).unwrap());
             assert!(sent.len() < count / 5, "{} bytes", sent.len());
