@@ -157,10 +157,12 @@ mod tests {
         };
 
         let v3 = protobuf_types("/openapi/v3/api/v1");
-        assert_eq!(v3.map(|media| negotiated(media, "/openapi/v3/api/v1")), [Some(Encoding::Protobuf); 2]);
-        assert_eq!(negotiated(v3[0], "/openapi/v2"), None);
+        for media in [v3.requested, v3.sent] {
+            assert_eq!(negotiated(media, "/openapi/v3/api/v1"), Some(Encoding::Protobuf));
+        }
+        assert_eq!(negotiated(v3.requested, "/openapi/v2"), None);
         assert_eq!(
-            negotiated(&format!("{};q=0.5,application/json", v3[0]), "/openapi/v3/api/v1"),
+            negotiated(&format!("{};q=0.5,application/json", v3.requested), "/openapi/v3/api/v1"),
             Some(Encoding::Json)
         );
         assert_eq!(negotiated("*/*", "/openapi/v2"), Some(Encoding::Json));

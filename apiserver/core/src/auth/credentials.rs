@@ -256,7 +256,11 @@ mod tests {
         assert_eq!(take(&format!("ä,{token}"), true).0, Some(Ok("secret".to_owned())));
         assert_eq!(take("a,b", true), (None, "a,b".to_owned()));
         assert_eq!(take(&token, true).0, Some(Err("missing additional subprotocol")));
-        assert!(matches!(take(&format!("a,{token},{token}"), true).0, Some(Err(_))));
-        assert!(matches!(take(&format!("a,{WEBSOCKET_BEARER}!!"), true).0, Some(Err(_))));
+        for (protocols, error) in [
+            (format!("a,{token},{token}"), "multiple base64.bearer.authorization tokens specified"),
+            (format!("a,{WEBSOCKET_BEARER}!!"), "invalid base64.bearer.authorization token encoding"),
+        ] {
+            assert_eq!(take(&protocols, true).0, Some(Err(error)));
+        }
     }
 }
