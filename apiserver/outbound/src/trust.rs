@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_certificates::ciphers::Protocols;
-use kuorum_certificates::{BundleError, Identity, Roots};
+use kuorum_certificates::{Identity, Roots};
 use kuorum_platform::reloading::Reloading;
 use kuorum_tls::{KeyPair, LoadError, Pem, load_server_ca};
 use rustls::ClientConfig;
@@ -13,8 +13,6 @@ use rustls::ClientConfig;
 pub enum TrustError {
     #[error(transparent)]
     Load(#[from] LoadError),
-    #[error(transparent)]
-    BadCa(#[from] BundleError),
     #[error("server {0}")]
     BadServer(String),
     #[error("credentials contain characters that are invalid in an HTTP header")]

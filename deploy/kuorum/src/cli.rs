@@ -11,7 +11,7 @@ use kuorum_apiserver_options::observability::Process;
 use kuorum_schema::features::Release;
 
 use crate::drop_in::{self, Program, assets, tables, unsupported};
-use crate::runtime::{self, install_crypto, serve};
+use crate::runtime::{self, serve};
 use crate::settings::Environment;
 use crate::{check, completion, dev, kubeconfig, logging, manual, pki, probe, servers, settings, standalone};
 
@@ -236,19 +236,13 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
         Command::Standalone(args) => serve(runtime::member(), standalone::run(*args, &warnings)),
         Command::Apiserver(args) => serve(runtime::front_end(), servers::apiserver(*args, &warnings)),
         Command::Storage(args) => serve(runtime::member(), servers::storage(*args, &warnings)),
-        Command::Ctl(args) => {
-            install_crypto();
-            kuorum_ctl::run(*args)
-        }
+        Command::Ctl(args) => kuorum_ctl::run(*args),
         Command::Check(args) => serve(runtime::member(), check::run(args, parse_server)),
         Command::Assets(args) => assets::run(args),
         Command::Man(args) => manual::run(&args, self::command()),
         Command::Pki(args) => pki::run(args),
         Command::Kubeconfig(args) => kubeconfig::run(args),
-        Command::Probe(args) => {
-            install_crypto();
-            probe::run(&args)
-        }
+        Command::Probe(args) => probe::run(&args),
         Command::Version(args) => {
             print_version(&args);
             Ok(())

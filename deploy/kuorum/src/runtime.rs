@@ -46,7 +46,6 @@ pub fn member() -> tokio::runtime::Builder {
 
 /// Runs a server on the runtime that `builder` describes.
 pub fn serve(mut builder: tokio::runtime::Builder, server: impl Future<Output = Result<()>>) -> Result<()> {
-    install_crypto();
     raise_file_limit();
     let runtime = builder.enable_all().build().context("start the runtime")?;
     let result = runtime.block_on(server);
@@ -60,10 +59,4 @@ fn raise_file_limit() {
     use nix::sys::resource::{Resource::RLIMIT_NOFILE, getrlimit, setrlimit};
     // On failure, the operator's limit stays in effect.
     let _ = getrlimit(RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(RLIMIT_NOFILE, hard, hard));
-}
-
-/// Installs the process-wide rustls crypto provider, which tonic uses.
-pub fn install_crypto() {
-    // An error means that a provider is already installed.
-    let _ = kuorum_certificates::provider().install_default();
 }

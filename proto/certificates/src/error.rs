@@ -47,7 +47,8 @@ pub enum VerificationError {
 }
 
 /// Formats a Unix time as RFC 3339.
-struct Rfc3339Time(i64);
+#[derive(Debug)]
+pub struct Rfc3339Time(pub i64);
 
 impl fmt::Display for Rfc3339Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

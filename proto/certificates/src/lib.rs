@@ -36,7 +36,7 @@ mod path;
 pub mod tls;
 
 pub use certificate::{Purpose, Summary, check_syntax, summarize};
-pub use error::VerificationError;
+pub use error::{Rfc3339Time, VerificationError};
 pub use identity::{Identity, IdentityError, identity};
 pub use path::VerifiedPath;
 pub use provider::provider;

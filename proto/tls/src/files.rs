@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use kuorum_certificates::{BundleError, Identity, IdentityError, Roots, summarize};
+use kuorum_certificates::{BundleError, Identity, IdentityError, Rfc3339Time, Roots, summarize};
 use kuorum_platform::reloading::{Contents, ReadError, Reloading, SharedValues, WatchedFiles};
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::pem::Pem;
 
@@ -17,7 +16,7 @@ pub enum LoadError {
     #[error("certificate {} with the key {}: {reason}", pair.certificate, pair.key)]
     KeyPair { pair: Box<KeyPair>, reason: IdentityError },
     #[error("certificate {certificate} is not yet valid: it begins at {not_before}; check the clocks, and renew it")]
-    NotYetValid { certificate: Pem, not_before: String },
+    NotYetValid { certificate: Pem, not_before: Rfc3339Time },
     #[error("CA {ca}: {reason}")]
     Ca { ca: Pem, reason: BundleError },
 }
@@ -64,7 +63,7 @@ impl KeyPair {
         if now < not_before {
             let error = LoadError::NotYetValid {
                 certificate: self.certificate.clone(),
-                not_before: format_time(not_before),
+                not_before: Rfc3339Time(not_before),
             };
             if current.is_some_and(|current| validity(current).contains(&now)) {
                 return Err(error);
@@ -79,11 +78,6 @@ impl KeyPair {
 fn validity(identity: &Identity) -> std::ops::RangeInclusive<i64> {
     let leaf = identity.cert.first().and_then(|leaf| summarize(leaf).ok());
     leaf.map_or(0..=0, |leaf| leaf.not_before..=leaf.not_after)
-}
-
-fn format_time(seconds: i64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
-    time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default()
 }
 
 /// Loads the CAs with which a client verifies its servers, and follows their file. As in client-go, certificates that

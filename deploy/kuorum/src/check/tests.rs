@@ -9,7 +9,6 @@ use super::*;
 const REFUSED: (Severity, &str) = (Blocker, "--teleport");
 
 async fn report_of(path: &Path) -> Result<Report> {
-    crate::runtime::install_crypto();
     let command = CheckArgs::augment_args(clap::Command::new("check"));
     let args = CheckArgs::from_arg_matches(&command.try_get_matches_from([Path::new("check"), path])?)?;
     check(&args, crate::cli::parse_server).await

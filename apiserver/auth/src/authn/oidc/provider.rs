@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use kuorum_certificates::Roots;
 use kuorum_outbound::egress::Network;
-use kuorum_outbound::{CallError, Client, Route, TrustError};
+use kuorum_outbound::{CallError, Client, LoadError, Pem, Route, TrustError};
 use kuorum_schema::Value;
 use kuorum_schema::request::{GuardError, Undecided};
 use tokio::sync::Mutex;
@@ -72,7 +72,10 @@ impl Provider {
         );
 
         let roots = match ca_pem {
-            Some(pem) => Arc::new(Roots::from_pem(pem.as_bytes())?),
+            Some(pem) => {
+                let invalid = |reason| LoadError::Ca { ca: Pem::Text(pem.into()), reason };
+                Arc::new(Roots::from_pem(pem.as_bytes()).map_err(invalid)?)
+            }
             None => Roots::system(),
         };
 
