@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use crate::object::Object;
 
 const MIB: usize = 1 << 20;
-/// What a cached object costs beyond its JSON (`docs/performance.md`).
+/// What a cached object costs beyond its JSON (`docs/hardware.md`).
 pub(crate) const OBJECT_OVERHEAD_BYTES: usize = 300;
 
 /// The parts of the memory that a front-end has for data. `docs/limits.md` lists them.

@@ -15,7 +15,7 @@ use limit::Limit;
 pub use pressure::{relieve_pressure, restore_evicted};
 
 const MIB: u64 = 1 << 20;
-/// The memory of a front-end without objects (`docs/performance.md`).
+/// The memory of a front-end without objects (`docs/hardware.md`).
 const BASE_BYTES: u64 = 32 * MIB;
 /// The part of that which is code and stacks.
 const OUTSIDE_HEAP_BYTES: u64 = 16 * MIB;
