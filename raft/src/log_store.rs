@@ -170,6 +170,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         self.peers.commit_guard.set_log_end(last + 1);
 
+        let first = entries[0].log_id.index;
+        self.peers.apply_backlog.record_append(first..=last, bytes as u64);
+
         let shared = self.reader.shared.clone();
         let pending = self.peers.log_writes.begin();
         let done = move |result: io::Result<()>| {

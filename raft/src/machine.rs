@@ -71,7 +71,10 @@ impl Machine {
         self.peers
             .announcements
             .set_cluster_level(self.machine.get_mut().feature_level());
-        self.applied_below.send_replace(applied.map_or(0, |id| id.index + 1));
+
+        let applied_below = applied.map_or(0, |id| id.index + 1);
+        self.applied_below.send_replace(applied_below);
+        self.peers.apply_backlog.record_applied_below(applied_below);
     }
 
     fn start_build(&mut self) -> io::Result<PendingSnapshot> {

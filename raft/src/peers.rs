@@ -2,6 +2,7 @@
 //! leader's streams and snapshot transfers. It stays readable while the Raft core is blocked.
 
 pub(crate) mod announcements;
+mod apply_backlog;
 pub(crate) mod byte_counters;
 mod commit_guard;
 pub(crate) mod leader_link;
@@ -22,8 +23,8 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
 use self::{
-    announcements::Announcements, commit_guard::CommitGuard, leader_link::LeaderLink, log_writes::LogWrites,
-    removals::Removals, saved_vote::SavedVote, transfer::Transfers,
+    announcements::Announcements, apply_backlog::ApplyBacklog, commit_guard::CommitGuard, leader_link::LeaderLink,
+    log_writes::LogWrites, removals::Removals, saved_vote::SavedVote, transfer::Transfers,
 };
 use crate::{
     damage::Damage,
@@ -42,6 +43,7 @@ pub(crate) struct Peers {
     /// Free space on the local disk.
     pub(crate) disk: Arc<DiskStatus>,
     pub(crate) log_writes: Arc<LogWrites>,
+    pub(crate) apply_backlog: ApplyBacklog,
     pub(crate) leader: LeaderLink,
     pub(crate) saved_vote: SavedVote,
     pub(crate) commit_guard: CommitGuard,

@@ -239,6 +239,10 @@ impl IncomingAppends {
 
         let prev_digest = message.prev_digest;
         let request = append_from_wire(message, self.from)?;
+        if !request.entries.is_empty() {
+            Self::wait_for_apply(&self.peers).await;
+        }
+
         let checked = self.peers.commit_guard.check(&request, prev_digest, &self.peers.saved_vote);
         checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
         self.peers.record_leader_contact(self.from, Instant::now());
@@ -249,6 +253,17 @@ impl IncomingAppends {
 
         request.leader_commit.iter().for_each(|id| self.peers.record_commit(id.index));
         Ok(Some(request))
+    }
+
+    /// Waits while the state machine is far behind, unless the member stops. Heartbeats and reads have another
+    /// connection, so they do not wait behind this stream.
+    async fn wait_for_apply(peers: &Peers) {
+        let committed = peers.commit_guard.committed().map_or(0, |id| id.index);
+        tokio::select! {
+            biased;
+            () = peers.apply_backlog.wait_for_room(committed) => {}
+            () = peers.saved_vote.closed() => {}
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of replication in batches to the followers that a commit does not need.
 
+use bytes::Bytes;
 use kuorum_test_support::wait::until_true;
 
 use crate::harness::Cluster;
@@ -26,5 +27,30 @@ async fn either_follower_takes_over_when_the_disk_of_the_other_hangs() {
     }
 
     cluster.converge().await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_whose_state_machine_hangs_takes_a_bounded_backlog_and_confirms_reads() {
+    let mut cluster = Cluster::start_without_timeouts(3).await;
+    let hang = cluster.member(1).machine.hang();
+    let log = cluster.member(1).log.clone();
+    let applied = cluster.member(0).node().read_index().await.unwrap();
+    let backlog_mib = || log.last_index().unwrap_or(0).saturating_sub(applied);
+
+    let command = Bytes::from(vec![0; 1 << 20]);
+    for _ in 0..64 {
+        cluster.propose(command.clone()).await;
+    }
+    until_true("the backlog to reach its limit", async || backlog_mib() >= 32).await;
+
+    cluster.kill(2).await;
+    assert_eq!(cluster.member(0).node().read_index().await.unwrap(), applied + 64);
+    // The appends that were in flight come on top of the limit.
+    assert!(backlog_mib() <= 48, "{} MiB", backlog_mib());
+
+    drop(hang);
+    cluster.converge().await;
+    assert_eq!(cluster.member(1).machine.commands().len(), 64);
     cluster.stop().await;
 }
