@@ -9,12 +9,13 @@ use std::sync::Arc;
 use self::infer::{CheckError, CheckedTypes, Checker};
 use crate::budget::Budget;
 use crate::declarations::Extensions;
+use crate::libraries::Libraries;
 use crate::parse::{self, Parsed};
 use crate::schema::Schema;
 use crate::types::Ty;
 pub use crate::types::Type;
 
-/// The variables that an expression may reference.
+/// The variables and functions that an expression may reference.
 #[derive(Default)]
 pub struct Scope<'a> {
     /// Variables of type `dyn`.
@@ -25,6 +26,7 @@ pub struct Scope<'a> {
     pub variables: Option<&'a Variables>,
     /// Variables that hold Kubernetes objects: the variable name, the kind and its schema.
     pub kinds: &'a [(&'a str, &'a str, Arc<Schema>)],
+    pub libraries: Libraries,
 }
 
 /// The types of a policy's variables. Every expression that is checked shares them instead of copying them.
@@ -60,7 +62,7 @@ pub fn check(source: &str, scope: &Scope) -> Result<Type, String> {
 
 /// Like [`check`], but also requires one of the `expected` result types, unless that list is empty.
 pub fn check_type(source: &str, scope: &Scope, expected: &[Type]) -> Result<Type, String> {
-    let (parsed, checked) = compile(source, scope.variables(), Extensions::Mutations)?;
+    let (parsed, checked) = compile(source, scope.variables(), Extensions::Mutations, scope.libraries)?;
     let inferred = &checked.types[parsed.root.id];
     let actual = inferred.to_public();
     if expected.is_empty() || expected.iter().any(|expected| actual.satisfies(expected)) {
@@ -92,10 +94,11 @@ pub(crate) fn compile(
     source: &str,
     variables: Vec<(&str, Ty)>,
     extensions: Extensions,
+    libraries: Libraries,
 ) -> Result<(Parsed, CheckedTypes), String> {
     let failed = |reason: String| format!("compilation failed: {reason}");
     let parsed = parse::parse(source, extensions).map_err(failed)?;
-    let (checked, mut errors) = Checker::new(parsed.node_count, variables, extensions).run(&parsed.root);
+    let (checked, mut errors) = Checker::new(parsed.node_count, variables, extensions, libraries).run(&parsed.root);
     if errors.is_empty() {
         let units = if extensions.is_for_devices() {
             DEVICE_PATTERNS_COST_MAX

@@ -266,10 +266,6 @@ const FUNCTIONS: &[(&str, &str, Cost)] = &[
     ("reason error", "decision.() string", ONE),
 ];
 
-/// The functions that recent releases introduced. New expressions may use one only from the next release on, so that
-/// whatever is stored can still be evaluated after a downgrade. Upstream: `IntroducedVersion` in `baseOpts`.
-const INTRODUCED: &[(&str, Release)] = &[("includes", Release::new(37))];
-
 /// Available only in mutating policies.
 const ESCAPE_KEY: (&str, &str, Cost) = ("jsonpatch.escapeKey", "(string) string", Cost::Copy);
 
@@ -317,8 +313,7 @@ pub fn overloads(function: &str, extensions: Extensions) -> &'static [Overload] 
     }
 
     let is_extra = function == ESCAPE_KEY.0 && extensions != Extensions::Mutations;
-    let is_too_new = INTRODUCED.contains(&(function, Release::LATEST));
-    if (is_extra || is_too_new) && extensions != Extensions::Stored {
+    if is_extra && extensions != Extensions::Stored {
         return &[];
     }
     DECLARED.get(function).map_or(&[], Vec::as_slice)
@@ -457,8 +452,6 @@ mod tests {
             ("ip.isCanonical", Extensions::None, true),
             ("math.greatest", Extensions::None, false),
             ("math.greatest", Extensions::Stored, true),
-            ("includes", Extensions::None, false),
-            ("includes", Extensions::Stored, true),
             ("base64.encode", Extensions::None, false),
             ("jsonpatch.escapeKey", Extensions::None, false),
             ("jsonpatch.escapeKey", Extensions::Mutations, true),

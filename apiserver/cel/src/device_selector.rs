@@ -9,6 +9,7 @@ use kuorum_schema::features::{Features, Gate};
 use crate::check::{self, Type};
 use crate::cost;
 use crate::declarations::Extensions;
+use crate::libraries::Libraries;
 use crate::types::Ty;
 
 /// The maximum number of a device's attributes and capacities, and so of their domains.
@@ -53,7 +54,8 @@ fn compile(source: &str, features: Features) -> Result<(Ty, u64), String> {
         true => (Type::Dyn, Extensions::ListAttributes(features.release())),
         false => (Type::ProtobufAny, Extensions::Bindings),
     };
-    let (parsed, checked) = check::compile(source, vec![("device", device(attribute, features))], extensions)?;
+    let variables = vec![("device", device(attribute, features))];
+    let (parsed, checked) = check::compile(source, variables, extensions, Libraries::for_new_expressions(features))?;
     Ok((checked.types[parsed.root.id].clone(), cost::estimate(&parsed.root, &checked, &size_max)))
 }
 

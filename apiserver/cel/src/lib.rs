@@ -23,6 +23,7 @@ mod value;
 mod declarations;
 mod functions;
 mod json;
+mod libraries;
 
 // From source to result.
 pub mod check;
@@ -40,6 +41,7 @@ mod rule;
 pub use activation::Activation;
 pub use budget::Budget;
 pub use error::Error;
+pub use libraries::Libraries;
 pub use program::Program;
 pub use rule::Rule;
 pub use schema::{Kind, ListKind, Schema};

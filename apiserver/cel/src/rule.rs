@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::check::{self, Type};
 use crate::cost;
 use crate::declarations::Extensions;
+use crate::libraries::Libraries;
 use crate::program::{OLD_SELF, Program, rule_variables};
 use crate::schema::{Kind, Schema, field_by_cel_name};
 
@@ -24,8 +25,14 @@ impl Rule {
     ///
     /// # Errors
     /// All compilation errors, with kube-apiserver's messages.
-    pub fn check(source: &str, schema: &Arc<Schema>, old_is_optional: bool) -> Result<Rule, String> {
-        let (parsed, checked) = check::compile(source, rule_variables(schema, old_is_optional), Extensions::None)?;
+    pub fn check(
+        source: &str,
+        schema: &Arc<Schema>,
+        old_is_optional: bool,
+        libraries: Libraries,
+    ) -> Result<Rule, String> {
+        let variables = rule_variables(schema, old_is_optional);
+        let (parsed, checked) = check::compile(source, variables, Extensions::None, libraries)?;
         let program = Program::assemble(source, parsed, &checked);
         if let Some(reason) = program.constant_error() {
             return Err(format!("program instantiation failed: {reason}"));

@@ -9,6 +9,7 @@ use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::info::group_version;
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_cache::Resource;
+use kuorum_cel::Libraries;
 use kuorum_cel::Schema;
 use kuorum_cel::check::{self, Scope, Type};
 use kuorum_kinds::builtin::admissionregistration_v1::variables;
@@ -88,6 +89,7 @@ fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Va
             names: variables::untyped(true),
             typed: variables::typed(true),
             kinds: &kinds,
+            libraries: Libraries::ALL,
             ..Scope::default()
         };
 

@@ -138,7 +138,7 @@ pub struct ServedKinds {
 impl ServedKinds {
     fn built_in(config: &Config, release: Release) -> Result<Self, AppError> {
         let apis = config.apis()?;
-        let features = config.gates()?.apply(release);
+        let features = config.features(release);
         let registry = Registry::build(features, &|descriptor| apis.serves(descriptor, features))?;
         Ok(ServedKinds { documents: Documents::new(&registry, None), registry })
     }

@@ -9,6 +9,7 @@ pub mod authorization;
 pub mod backends;
 pub mod features;
 pub mod memory;
+mod min_compatibility;
 pub mod observability;
 pub mod ranges;
 mod read_only;
@@ -202,6 +203,10 @@ pub struct Config {
     /// next release raises the cluster's for good, and a lower one is rejected.
     #[arg(long, value_name = "VERSION", value_parser = features::parse_release, help_heading = "APIs and features")]
     pub emulated_version: Option<Release>,
+    /// Kubernetes release, such as 1.35, whose CEL functions new expressions may use. A value that is not the served
+    /// release or one of the three before it gets a warning.
+    #[arg(long, value_name = "VERSION", value_delimiter = ',', num_args = 0..=1, help_heading = "APIs and features")]
+    pub min_compatibility_version: Vec<String>,
     /// Comma-separated `Name=true` or `Name=false` pairs. AllAlpha and AllBeta stand for all gates of that stage. A gate
     /// that is unknown, locked or not built gets a warning.
     #[arg(long, value_delimiter = ',', help_heading = "APIs and features")]
@@ -312,7 +317,8 @@ impl Config {
 
     /// Returns the gates under `release`. [`Config::validate`] rejects a list that cannot be parsed.
     pub fn features(&self, release: Release) -> Features {
-        self.gates().unwrap_or_default().apply(release)
+        let features = self.gates().unwrap_or_default().apply(release);
+        features.with_min_compatibility(self.min_compatibility(release).unwrap_or_default())
     }
 
     /// Validates ranges, names and flags that depend on each other.

@@ -21,6 +21,7 @@ impl Config {
                 .tolerated_errors(self.enable_priority_and_fairness),
         );
         errors.extend(self.gates().unwrap_or_default().tolerated_errors(features.release()));
+        errors.extend(self.min_compatibility(features.release()).err());
 
         let suites = &self.serving.tls_cipher_suites;
         let allows_http2 = suites.is_empty() || suites.iter().any(|suite| HTTP2_SUITES.contains(&suite.as_str()));

@@ -40,6 +40,11 @@ impl Release {
         Release(self.0.saturating_add(1).min(LATEST_MINOR))
     }
 
+    /// Returns the release before this one, which need not be supported.
+    pub const fn previous(self) -> Release {
+        Release(self.0.saturating_sub(1))
+    }
+
     /// Returns the supported release that is nearest to `1.<minor>`.
     pub fn nearest(minor: u32) -> Release {
         Release::all()
@@ -217,18 +222,33 @@ impl FromStr for Gate {
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Features {
     release: Release,
+    min_compatibility: Option<Release>,
     enabled: [u8; GATE_COUNT.div_ceil(8)],
 }
 
 impl Features {
     /// Returns the release's defaults, except that a gate which is not built has the position that kuorum behaves as.
     pub fn defaults(release: Release) -> Features {
-        let none = Features { release, enabled: [0; GATE_COUNT.div_ceil(8)] };
+        let none = Features {
+            release,
+            min_compatibility: None,
+            enabled: [0; GATE_COUNT.div_ceil(8)],
+        };
         Gate::all().fold(none, |features, gate| features.set(gate, gate.default_in(release)))
     }
 
     pub fn release(&self) -> Release {
         self.release
+    }
+
+    /// The oldest release that must understand what is stored, if `--min-compatibility-version` names one.
+    pub fn min_compatibility(&self) -> Option<Release> {
+        self.min_compatibility
+    }
+
+    #[must_use]
+    pub fn with_min_compatibility(self, min_compatibility: Option<Release>) -> Features {
+        Features { min_compatibility, ..self }
     }
 
     #[inline]

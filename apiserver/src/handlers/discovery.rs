@@ -59,7 +59,9 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
 
     // Without a store, the cluster's release is unknown, and this front-end's default is reported.
     let _ = wait_loaded(&request).await;
-    let release = request.app.features().release();
+    let features = request.app.features();
+    let release = features.release();
+    let min_compatibility = features.min_compatibility().unwrap_or(release.previous());
     let (minor, git_version) = match request.app.config.reported_version {
         Some(reported) if !reported.is_too_new() => (reported.minor, reported.git_version()),
         _ => (release.minor().into(), git_version(release)),
@@ -71,7 +73,7 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
         "emulationMajor": "1",
         "emulationMinor": release.minor().to_string(),
         "minCompatibilityMajor": "1",
-        "minCompatibilityMinor": (release.minor() - 1).to_string(),
+        "minCompatibilityMinor": min_compatibility.minor().to_string(),
         "gitVersion": git_version,
         "gitCommit": option_env!("KUORUM_GIT_COMMIT").unwrap_or(""),
         "gitTreeState": "clean",

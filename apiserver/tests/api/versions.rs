@@ -416,3 +416,39 @@ async fn under_1_34_the_spec_in_an_applied_status_conflicts_with_another_version
         server.patch(status, APPLY, &config).await.is(code);
     }
 }
+
+#[tokio::test]
+async fn the_min_compatibility_version_limits_new_expressions_but_not_stored_ones() {
+    const POLICIES: &str = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
+
+    // An empty value is the default.
+    for (release, expression, accepting, refusing, reported) in [
+        (V1_37, "[1].includes(1)", "1.37", "", "36"),
+        (V1_34, "[2, 1].sort() == [1, 2]", "", "1.33", "33"),
+        (V1_34, "isSemver('1.0.0')", "1.33", "1.32", "32"),
+    ] {
+        let config = |value: &str| Config {
+            min_compatibility_version: vec![value.to_owned()],
+            ..emulating(release)
+        };
+        let policy = |name: &str| {
+            let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["*"]});
+            json!({
+                "apiVersion": "admissionregistration.k8s.io/v1",
+                "kind": "ValidatingAdmissionPolicy",
+                "metadata": {"name": name},
+                "spec": {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": expression}]},
+            })
+        };
+        let first = Server::with_config(config(accepting)).await;
+        first.post(POLICIES, &policy("stored")).await.is(201);
+
+        let second = join(&first, config(refusing)).await;
+        assert_eq!(second.get("/version").await.is(200).json()["minCompatibilityMinor"], reported);
+        let status = second.post(POLICIES, &policy("new")).await.is(422).json();
+        assert!(status["message"].as_str().unwrap().contains("undeclared reference"), "{status}");
+
+        let patch = json!({"spec": {"failurePolicy": "Ignore"}});
+        second.patch(&format!("{POLICIES}/stored"), MERGE, &patch).await.is(200);
+    }
+}

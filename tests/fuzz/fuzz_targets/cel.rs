@@ -88,7 +88,7 @@ fn run(input: &[u8]) {
         return;
     }
 
-    if let Ok(rule) = Rule::check(source, &SCHEMA, false) {
+    if let Ok(rule) = Rule::check(source, &SCHEMA, false, kuorum_cel::Libraries::ALL) {
         let program = Program::parse_rule(source, &SCHEMA, false).expect("a checked rule can be compiled");
         assert_eq!(rule.uses_old_self, program.uses("oldSelf"));
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::ast::{Call, Comprehension, Expr, Literal, Node, Select, operators};
 use crate::declarations::{self, Extensions, Overload};
+use crate::libraries::Libraries;
 use crate::schema::{Kind, field_by_cel_name};
 use crate::types::{AUTHORIZER, Ty, Unifier, type_named};
 
@@ -20,6 +21,7 @@ pub type CheckError = (usize, String);
 
 pub struct Checker<'a> {
     extensions: Extensions,
+    libraries: Libraries,
     /// Variables, the innermost last.
     scope: Vec<(&'a str, Ty)>,
     unifier: Unifier,
@@ -30,20 +32,19 @@ pub struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
-    pub fn new(node_count: usize, variables: Vec<(&'a str, Ty)>, extensions: Extensions) -> Self {
+    pub fn new(node_count: usize, variables: Vec<(&'a str, Ty)>, extensions: Extensions, libraries: Libraries) -> Self {
         let checked = CheckedTypes {
             types: vec![Ty::Error; node_count],
             calls: vec![Vec::new(); node_count],
         };
 
-        let unifier = Unifier::default();
-        let errors = Vec::new();
         Checker {
             extensions,
+            libraries,
             scope: variables,
-            unifier,
+            unifier: Unifier::default(),
             checked,
-            errors,
+            errors: Vec::new(),
             lenient: false,
         }
     }
@@ -52,7 +53,7 @@ impl<'a> Checker<'a> {
     pub fn lenient(node_count: usize, variables: Vec<(&'a str, Ty)>, extensions: Extensions) -> Self {
         Checker {
             lenient: true,
-            ..Checker::new(node_count, variables, extensions)
+            ..Checker::new(node_count, variables, extensions, Libraries::ALL)
         }
     }
 
@@ -251,7 +252,7 @@ impl<'a> Checker<'a> {
         }
 
         let overloads = declarations::overloads(&call.function, self.extensions);
-        if overloads.is_empty() {
+        if overloads.is_empty() || !self.libraries.allows(&call.function, self.extensions) {
             return self.undeclared(node.offset, &call.function);
         }
 

@@ -31,7 +31,7 @@ fn check(rules: &[(&str, &str, u64)]) {
     let mut failures = Vec::new();
     for (name, source, cost) in rules {
         let schema = Schema::from_openapi(&schema(name), false).unwrap();
-        match Rule::check(source, &schema, false) {
+        match Rule::check(source, &schema, false, crate::Libraries::default()) {
             Ok(rule) if rule.cost == *cost => {}
             Ok(rule) => failures.push(format!("{source} on {name}: {} instead of {cost}", rule.cost)),
             Err(reason) => failures.push(format!("{source}: {reason}")),

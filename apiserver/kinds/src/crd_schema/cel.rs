@@ -6,7 +6,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use kuorum_cel::check::Type;
-use kuorum_cel::{Budget, Error, Program, Schema, Value as Cel};
+use kuorum_cel::{Budget, Error, Libraries, Program, Schema, Value as Cel};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps, ValidationRule};
 use kuorum_schema::changes::Change;
@@ -205,7 +205,8 @@ impl Rule {
         schema: &JSONSchemaProps,
         types: &SelfType<'_>,
     ) -> Result<Rule, String> {
-        match kuorum_cel::Rule::check(rule.rule(), types.schema, rule.optional_old_self().unwrap_or(false))?.returns {
+        let optional_old = rule.optional_old_self().unwrap_or(false);
+        match kuorum_cel::Rule::check(rule.rule(), types.schema, optional_old, Libraries::ALL)?.returns {
             Type::Bool => Self::compile(rule, schema, types),
             _ => Err(NOT_A_CONDITION.into()),
         }

@@ -225,6 +225,10 @@ pub fn check_features(server: &Server, config: &Config, release: Option<Release>
     }
 
     let release = config.emulated_version.or(of_image).or(release).unwrap_or(Release::LATEST);
+    if let Err(warning) = config.min_compatibility(release) {
+        report.add(Warning, source, warning);
+    }
+
     let (Ok(gates), Ok(apis)) = (config.gates(), config.apis()) else {
         return;
     };

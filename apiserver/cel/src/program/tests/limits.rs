@@ -141,8 +141,11 @@ fn the_deepest_expressions_fit_the_stack() {
         let deepest = depths.partition_point(|depth| Program::parse(&source(*depth, "variables.v")).is_ok()) - 1;
         assert!((50..=250).contains(&deepest), "{open}: {deepest}");
         assert!(Program::parse(&source(deepest.min(80), "#")).is_err());
-        assert!(Rule::check(&source(deepest, "undeclared"), &schema, false).is_err());
-        assert!(open == "[0][" || Rule::check(&source(deepest, "self"), &schema, false).is_ok(), "{open}");
+        assert!(Rule::check(&source(deepest, "undeclared"), &schema, false, crate::Libraries::ALL).is_err());
+        assert!(
+            open == "[0][" || Rule::check(&source(deepest, "self"), &schema, false, crate::Libraries::ALL).is_ok(),
+            "{open}"
+        );
 
         // A variable is evaluated on top of the expression that reads it.
         let variables = [("v".to_owned(), Program::parse(&source(deepest, "true")).unwrap())];

@@ -24,11 +24,11 @@ const POLICY: Hooks<Policy> = Hooks {
         }
     }),
     validate_create: Some(|new, context| {
-        reserved_names::reject(new, context, policy_validation::validate_policy(new, None))
+        reserved_names::reject(new, context, policy_validation::validate_policy(new, None, context))
     }),
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => policy_validation::validate_status(new, context),
-        _ => policy_validation::validate_policy(new, Some(old)),
+        _ => policy_validation::validate_policy(new, Some(old), context),
     }),
     warnings: Some(|new, _| reserved_names::warnings(new)),
     update_passes: &[Pass::MetadataCreate],

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use kuorum_cel::Libraries;
 use kuorum_cel::check::{Scope, Type, Variables, check_type};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{
@@ -26,11 +27,14 @@ use crate::validators::{invalid_each, invalid_joined, optional_one_of, required,
 const FAILURE_POLICIES: [&str; 2] = ["Fail", "Ignore"];
 const REINVOCATION_POLICIES: [&str; 2] = ["IfNeeded", "Never"];
 const REASONS: [&str; 3] = ["Forbidden", "Invalid", "RequestEntityTooLarge"];
+/// The fields of either kind of policy that hold expressions, apart from the match conditions.
+const EXPRESSION_LISTS: [Name; 4] =
+    [PolicySpec::VARIABLES, PolicySpec::VALIDATIONS, PolicySpec::AUDIT_ANNOTATIONS, MutatingSpec::MUTATIONS];
 const ANNOTATIONS_MAX: usize = 20;
 const ANNOTATION_BYTES_MAX: usize = 5 * 1024;
 
 /// Upstream: `validateValidatingAdmissionPolicySpec`, `validateMutatingAdmissionPolicySpec`.
-pub fn validate_policy(policy: &Policy, old: Option<&Policy>) -> Errors {
+pub fn validate_policy(policy: &Policy, old: Option<&Policy>, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let mutating = policy.kind() == "MutatingAdmissionPolicy";
     let spec = policy.spec();
@@ -56,25 +60,31 @@ pub fn validate_policy(policy: &Policy, old: Option<&Policy>) -> Errors {
         errors.push(FieldError::required(path.child(PolicySpec::MATCH_CONSTRAINTS), ""));
     }
 
-    // Stored conditions may have been written by a release with other CEL libraries.
+    let libraries = Libraries::for_new_expressions(context.features);
+    // Stored expressions may have been written by a release with other CEL libraries.
     let is_stored = |key: Name| old.is_some_and(|old| equal_field(spec, old.spec(), key));
     if !is_stored(PolicySpec::MATCH_CONDITIONS) || !is_stored(PolicySpec::PARAM_KIND) {
         rules::validate_match_conditions(
             spec.match_conditions(),
             has_params,
+            libraries,
             &path.child(PolicySpec::MATCH_CONDITIONS),
             &mut errors,
         );
     }
 
+    let keeps_expressions = old.is_some_and(|old| EXPRESSION_LISTS.into_iter().all(|key| spec[key] == old.spec()[key]));
+    let libraries = if keeps_expressions { Libraries::ALL } else { libraries };
     let names = variables::untyped(has_params);
-    let declared = self::validate_variables(spec.variables(), names, &path.child(PolicySpec::VARIABLES), &mut errors);
+    let declared =
+        self::validate_variables(spec.variables(), names, libraries, &path.child(PolicySpec::VARIABLES), &mut errors);
     // In a validating policy without variables, `variables` itself is undeclared.
     let declared = (mutating || !spec.variables().is_empty()).then_some(&declared);
     let scope = Scope {
         names,
         typed: variables::typed(true),
         variables: declared,
+        libraries,
         ..Scope::default()
     };
 
@@ -200,7 +210,13 @@ fn validate_resource_names(list: Items<&str>, path: &Path, errors: &mut Errors) 
 
 /// Validates a policy's variables and returns their types. Each variable may reference the earlier ones. Upstream:
 /// `validateVariable`.
-fn validate_variables(list: Items<&Variable>, names: &[&str], path: &Path, errors: &mut Errors) -> Variables {
+fn validate_variables(
+    list: Items<&Variable>,
+    names: &[&str],
+    libraries: Libraries,
+    path: &Path,
+    errors: &mut Errors,
+) -> Variables {
     let mut declared = Variables::default();
     for (i, variable) in list.iter().enumerate() {
         let path = path.index(i);
@@ -216,6 +232,7 @@ fn validate_variables(list: Items<&Variable>, names: &[&str], path: &Path, error
             names,
             typed: variables::typed(true),
             variables: Some(&declared),
+            libraries,
             ..Scope::default()
         };
         let cel_type = validate_expression_field(variable.expression(), &scope, &[], &path, errors);

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use kuorum_cel::Libraries;
 use kuorum_cel::check::{self, Scope, Type};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{MatchCondition, MatchResources, RuleWithOperations};
@@ -123,7 +124,13 @@ pub fn validate_expression(source: &str, scope: &Scope, expected: &[Type], path:
 }
 
 /// Upstream: `validateMatchConditions`.
-pub fn validate_match_conditions(list: Items<&MatchCondition>, has_params: bool, path: &Path, errors: &mut Errors) {
+pub fn validate_match_conditions(
+    list: Items<&MatchCondition>,
+    has_params: bool,
+    libraries: Libraries,
+    path: &Path,
+    errors: &mut Errors,
+) {
     if list.len() > CONDITIONS_MAX {
         errors.push(FieldError::too_many(path, list.len(), CONDITIONS_MAX));
     }
@@ -131,6 +138,7 @@ pub fn validate_match_conditions(list: Items<&MatchCondition>, has_params: bool,
     let scope = Scope {
         names: variables::untyped(has_params),
         typed: variables::typed(true),
+        libraries,
         ..Scope::default()
     };
 

@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use kuorum_cel::Libraries;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration as Configuration};
 use kuorum_schema::api::meta_v1::LabelSelector;
@@ -24,8 +25,10 @@ use crate::validators::optional_one_of;
 pub const VALIDATING: Hooks<Configuration> = Hooks {
     default: Some(default_validating),
     desired_state_changed: Some(|new, old| !identical_field(new, old, Configuration::WEBHOOKS)),
-    validate_create: Some(|new, context| reserved_names::reject(new, context, validate(new, Items::of(&Value::Null)))),
-    validate_update: Some(|new, old, _| validate(new, old.webhooks())),
+    validate_create: Some(|new, context| {
+        reserved_names::reject(new, context, validate(new, Items::of(&Value::Null), context.features))
+    }),
+    validate_update: Some(|new, old, context| validate(new, old.webhooks(), context.features)),
     warnings: Some(|new, _| reserved_names::warnings(new)),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
@@ -119,7 +122,7 @@ const V1BETA1_SIDE_EFFECTS: [&str; 4] = ["None", "NoneOnDryRun", "Some", "Unknow
 ///
 /// v1beta1 allowed side effects, repeated names and any value in a selector. An imported configuration whose `old`
 /// webhooks have them may keep them.
-fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
+fn validate(config: &Configuration, old: Items<&MutatingWebhook>, features: Features) -> Errors {
     let had_side_effects = old
         .iter()
         .any(|webhook| !SIDE_EFFECTS.contains(&webhook.side_effects().unwrap_or_default()));
@@ -145,7 +148,8 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
         validate_webhook(webhook, side_effects, any_value, &path, &mut errors);
         if !keeps_conditions {
             let list = path.child(MutatingWebhook::MATCH_CONDITIONS);
-            rules::validate_match_conditions(webhook.match_conditions(), false, &list, &mut errors);
+            let libraries = Libraries::for_new_expressions(features);
+            rules::validate_match_conditions(webhook.match_conditions(), false, libraries, &list, &mut errors);
         }
 
         let versions = webhook.admission_review_versions();
@@ -215,7 +219,7 @@ mod tests {
             "clientConfig": {"url": "https://example.com"}});
         let config = json!({"webhooks": [webhook, webhook]});
         let fields = |old: &Value| {
-            validate(Configuration::of(&config), Items::of(old))
+            validate(Configuration::of(&config), Items::of(old), Features::default())
                 .iter()
                 .map(|error| error.field.to_string())
                 .collect::<Vec<_>>()

@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use kuorum_cel::check::Type;
-use kuorum_cel::{Rule, Schema};
+use kuorum_cel::{Libraries, Rule, Schema};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps as Props, ValidationRule};
 use kuorum_schema::changes::Change;
@@ -87,6 +87,7 @@ pub fn validate(schema: &Props, features: Features, path: &Path, schema_errors: 
 
     let mut checker = RuleChecker {
         derive_types,
+        libraries: Libraries::for_new_expressions(features),
         error_paths,
         errors,
         total: 0,
@@ -174,6 +175,7 @@ impl Correlation {
 
 struct RuleChecker<'e> {
     derive_types: fn(&Value, bool) -> Option<Arc<Schema>>,
+    libraries: Libraries,
     /// Sorted field paths of the errors that were already reported.
     error_paths: Vec<&'e str>,
     errors: &'e mut Errors,
@@ -267,7 +269,7 @@ impl RuleChecker<'_> {
         let source = rule.rule();
         let mut uses_old = false;
 
-        match Rule::check(source, types, optional) {
+        match Rule::check(source, types, optional, self.libraries) {
             Err(compile_error) => self.errors.push(invalid("rule", &compile_error)),
             Ok(Rule { returns: Type::Bool, cost, uses_old_self: uses }) => {
                 uses_old = uses;
@@ -310,7 +312,7 @@ impl RuleChecker<'_> {
             return;
         }
 
-        match Rule::check(source, types, optional) {
+        match Rule::check(source, types, optional, self.libraries) {
             Err(compile_error) => {
                 let compile_error = compile_error.trim_start_matches("program ");
                 self.errors.push(invalid(KEY, &format!("messageExpression {compile_error}")));

@@ -102,11 +102,6 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         reason: "front-ends choose the one that holds the elections with the default timers",
     },
     FlagGroup {
-        names: &["min-compatibility-version"],
-        accepts: Anything,
-        reason: "it is always the release before the served one",
-    },
-    FlagGroup {
         names: &[
             "cloud-provider",
             "cloud-config",

@@ -1,0 +1,44 @@
+//! Limits new expressions to the functions of an earlier release, so that whatever is stored can still be evaluated
+//! after a downgrade. Evaluation always has all functions.
+
+use kuorum_schema::features::{Features, Release};
+
+use crate::declarations::Extensions;
+
+/// The CEL libraries of a Kubernetes release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Libraries(Release);
+
+impl Libraries {
+    /// For expressions that are already stored.
+    pub const ALL: Libraries = Libraries(Release::LATEST);
+
+    /// Returns the libraries that `--min-compatibility-version` allows.
+    pub fn for_new_expressions(features: Features) -> Libraries {
+        features.min_compatibility().map(Libraries).unwrap_or_default()
+    }
+
+    pub(crate) fn allows(self, function: &str, extensions: Extensions) -> bool {
+        introduced_in(function, extensions).is_none_or(|release| release <= self.0)
+    }
+}
+
+impl Default for Libraries {
+    /// Upstream's default for the latest release. It also holds while an earlier one is served, because kuorum has always
+    /// accepted these functions.
+    fn default() -> Libraries {
+        Libraries(Release::LATEST.previous())
+    }
+}
+
+/// Returns the release that introduced a recent function. Device selectors had some before the base environment did.
+/// Upstream: `IntroducedVersion` in `baseOpts`.
+fn introduced_in(function: &str, extensions: Extensions) -> Option<Release> {
+    let minor = match function {
+        "semver" | "isSemver" if !extensions.is_for_devices() => 33,
+        "distinct" | "flatten" | "lists.range" | "reverse" | "slice" | "sort" | "@sortByAssociatedKeys" => 34,
+        "includes" if !matches!(extensions, Extensions::ListAttributes(_)) => 37,
+        _ => return None,
+    };
+    Some(Release::new(minor))
+}
