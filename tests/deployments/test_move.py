@@ -91,6 +91,16 @@ esac
         self.dry_run()
         self.assertIn("--allow-privileged=false", new.read_text())
 
+    def test_the_compaction_interval_becomes_the_retention_unless_it_is_zero(self) -> None:
+        member = self.kubernetes / "move.next/new/etcd.yaml"
+        self.add_flag("--etcd-compaction-interval=0s")
+        self.dry_run()
+        self.assertNotIn("--auto-compaction-retention", member.read_text())
+
+        self.add_flag("--etcd-compaction-interval=30m")
+        self.assertIn("set --auto-compaction-retention=30m on every member", self.dry_run())
+        self.assertIn("--auto-compaction-retention=30m", member.read_text())
+
     def test_only_a_blocker_stops_the_move(self):
         report = json.loads(run(KUORUM, "check", self.kubernetes / "manifests", "--write-out=json"))
         self.assertEqual(report["blockers"], 0)

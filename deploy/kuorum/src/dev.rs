@@ -15,6 +15,7 @@ use kuorum_apiserver::server;
 use kuorum_apiserver_options::Config;
 use kuorum_ctl::cli::signals;
 use kuorum_ctl::{COPY_DIRECTORY, ClusterData, MomentArgs, STORE_SOCKET};
+use kuorum_storage::config::Retention;
 use kuorum_storage::{Config as MemberConfig, Embedded};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -51,6 +52,10 @@ pub struct DevArgs {
     /// This flag is never taken from the environment
     #[arg(long = "from", id = FROM, value_name = "SOURCE")]
     from: Option<PathBuf>,
+    /// How much history to keep, such as 30s or 1h. Defaults to 5m. This flag is never taken from the environment
+    #[arg(long = "auto-compaction-retention", id = "command_line_only_retention", value_name = "DURATION")]
+    #[arg(value_parser = kuorum_go_syntax::parse_duration)]
+    retention: Option<Duration>,
     #[command(flatten)]
     moment: MomentArgs,
     #[command(flatten)]
@@ -93,10 +98,12 @@ pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
     kuorum_apiserver_core::monitoring::start();
     let data_dir = dir.join("store");
     let copy = restore_copy(&args, &dir, &data_dir).await?;
+    let defaults = MemberConfig::defaults();
     let member = MemberConfig {
         data_dir,
         keeps_expired_keys: copy.is_some(),
-        ..MemberConfig::defaults()
+        auto_compaction_retention: args.retention.map_or(defaults.auto_compaction_retention, Retention::Period),
+        ..defaults
     };
 
     // Start the store first: it locks the directory, so two processes cannot both generate certificates.

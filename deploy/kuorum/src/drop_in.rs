@@ -3,6 +3,7 @@
 mod adjust;
 pub mod assets;
 mod command_line;
+mod compaction;
 pub mod etcd;
 pub mod tables;
 #[cfg(test)]
@@ -126,6 +127,7 @@ pub fn server_arguments(
         .collect();
     warnings.extend(added);
 
+    compaction::pass_to_member(server, &mut line);
     if program.is_some() {
         adjust::apply(server, &mut line, warnings);
     }

@@ -403,3 +403,15 @@ fn the_spellings_of_release_0_1_keep_their_meaning() {
     let (config, warnings) = with_file("name: a", |path| member(&format!("ETCD_CONFIG={path} etcd")));
     assert_eq!((config.name.as_str(), warnings.as_str()), ("a", ""));
 }
+
+#[test]
+fn the_compaction_interval_is_applied_or_the_members_flag_is_named() {
+    let (_, warnings) = front_end("kube-apiserver --etcd-compaction-interval=30m");
+    assert!(warnings.contains("set --auto-compaction-retention=30m on every member"), "{warnings}");
+
+    for server in ["dev", "standalone"] {
+        let (command, warnings) = parse(&format!("kuorum {server} --etcd-compaction-interval=1234s")).unwrap();
+        assert!(format!("{command:?}").contains("(1234s)"), "{command:?}");
+        assert!(!warnings.contains("compaction"), "{warnings}");
+    }
+}

@@ -1,5 +1,6 @@
 //! The flags of kube-apiserver since 1.30 that have no effect in kuorum.
 
+use crate::drop_in::compaction;
 use crate::drop_in::unsupported::Accepts::{Anything, Checked, Only};
 use crate::drop_in::unsupported::FlagGroup;
 
@@ -11,7 +12,7 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
     },
     FlagGroup {
         names: &["etcd-compaction-interval"],
-        accepts: Anything,
+        accepts: Checked("with any value; `dev` and `standalone` apply it", |values| Ok(compaction::advice(values))),
         reason: "store members compact according to --auto-compaction-retention",
     },
     FlagGroup {
