@@ -48,8 +48,12 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// Prints the error chain on one line.
+/// Prints the error chain on one line, and returns the exit code for it.
 fn fail(error: &anyhow::Error) -> ExitCode {
     eprintln!("kuorum: {}", terminal::printable(&with_causes(error).replace('\n', " ")));
-    ExitCode::FAILURE
+    if error.is::<pki::UnknownFingerprint>() {
+        ExitCode::from(pki::UnknownFingerprint::EXIT_CODE)
+    } else {
+        ExitCode::FAILURE
+    }
 }

@@ -32,6 +32,7 @@ use kuorum_proto::Prefix;
 use kuorum_storage::subject;
 use layout::{FRONT_PROXY_CLIENT, Layout};
 use replace::Phase;
+pub use revoke::UnknownFingerprint;
 use revoke::{Audience, Selector};
 use signer::Signer;
 

@@ -42,12 +42,13 @@ for serial in $REVOKE; do
     # The value is hexadecimal even if it has no letter. With more than 40 digits, it is a fingerprint.
     [ ${#serial} -gt 40 ] || serial=0x$serial
     status=0
-    output=$(kuorum pki revoke --serial "$serial" --dir . --days "$DAYS" 2>&1) || status=$?
-    printf '%s\n' "$output" >&2
-    case $MODE:$output in
+    kuorum pki revoke --serial "$serial" --dir . --days "$DAYS" >&2 || status=$?
+    case $MODE:$status in
+        *:0) ;;
+        # Status 3 means that the fingerprint is unknown.
         # The directory forgets certificates long after they expire, which must not stop renewals.
-        renew:*"knows no certificate with the fingerprint"*) ;;
-        *) [ "$status" = 0 ] || exit "$status" ;;
+        renew:3) ;;
+        *) exit 1 ;;
     esac
 done
 kuorum pki list --dir .

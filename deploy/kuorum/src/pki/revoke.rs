@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+pub use inventory::UnknownFingerprint;
 use inventory::{Certificate, Inventory, UNRECORDED};
 use kuorum_certificates::Serial;
 use lists::ListFile;

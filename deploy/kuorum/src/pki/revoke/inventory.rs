@@ -1,5 +1,6 @@
 //! Finds the certificates that a selector names, among a directory's files and its record of issued certificates.
 
+use std::fmt;
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
@@ -17,6 +18,32 @@ use crate::settings::parse_yaml;
 
 pub const UNRECORDED: &str = "Certificates from a CertificateSigningRequest, another tool, another copy of the \
     directory, or kuorum 0.4 and earlier are not recorded: revoke those by file or --serial, or replace the CA";
+
+/// No recorded certificate has the fingerprint. A script that repeats its revocations must tell this from other
+/// failures, because a directory forgets certificates long after they expire.
+#[derive(Debug)]
+pub struct UnknownFingerprint {
+    dir: String,
+    fingerprint: String,
+}
+
+impl UnknownFingerprint {
+    /// The Helm chart's `issue-certificates.sh` relies on this value.
+    pub const EXIT_CODE: u8 = 3;
+}
+
+impl fmt::Display for UnknownFingerprint {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let UnknownFingerprint { dir, fingerprint } = self;
+        write!(
+            formatter,
+            "{dir} knows no certificate with the fingerprint {fingerprint}. --user revokes all recorded certificates \
+             of a user. {UNRECORDED}"
+        )
+    }
+}
+
+impl std::error::Error for UnknownFingerprint {}
 
 /// A leaf certificate that one of the directory's CAs has signed.
 #[derive(Clone, Debug)]
@@ -116,11 +143,9 @@ impl<'a> Inventory<'a> {
             }
             Selector::Fingerprint(fingerprint) => {
                 let found = self.find(|record| record.fingerprint() == *fingerprint);
-                ensure!(
-                    !found.is_empty(),
-                    "{dir} knows no certificate with the fingerprint {fingerprint}. --user revokes all recorded \
-                     certificates of a user. {UNRECORDED}"
-                );
+                if found.is_empty() {
+                    bail!(UnknownFingerprint { dir: dir.to_string(), fingerprint: fingerprint.to_string() });
+                }
                 Ok(found)
             }
             Selector::Serial(serial) => Ok(self.with_serial(serial)),
