@@ -249,20 +249,26 @@ mod tests {
 
                 for truncated_len in 0..ciphertext.len().min(40) {
                     let decrypted = cipher.decrypt(&ciphertext[..truncated_len], AAD);
-                    assert!(decrypted.is_err() || !authenticates, "cipher {index} decrypted {truncated_len} bytes");
+                    let is_rejected =
+                        matches!(decrypted, Err(CipherError::Short | CipherError::Authentication | CipherError::Box));
+                    assert!(is_rejected || !authenticates, "cipher {index} decrypted {truncated_len} bytes");
                 }
 
                 if authenticates {
                     let mut corrupted = ciphertext.to_vec();
                     *corrupted.last_mut().unwrap() ^= 1;
-                    assert!(cipher.decrypt(&corrupted, AAD).is_err());
+                    assert!(matches!(
+                        cipher.decrypt(&corrupted, AAD),
+                        Err(CipherError::Authentication | CipherError::Box)
+                    ));
                 }
             }
         }
 
         for len in [0, 15, 33, 64] {
-            assert!(Cipher::cbc(&key(len)).is_err() && Cipher::gcm(&key(len)).is_err());
-            assert!(Cipher::secretbox(&key(len)).is_err());
+            assert!(matches!(Cipher::cbc(&key(len)), Err(CipherError::KeySize(_))));
+            assert!(matches!(Cipher::gcm(&key(len)), Err(CipherError::KeySize(_))));
+            assert!(matches!(Cipher::secretbox(&key(len)), Err(CipherError::KeySize(_))));
         }
     }
 

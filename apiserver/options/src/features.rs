@@ -174,7 +174,8 @@ mod tests {
             assert_eq!(parse_release(text), Ok(V1_36), "{text}");
         }
         for text in ["", "1.20", "1.36.2", "wardle=1.36", "1.36,1.37"] {
-            assert!(parse_release(text).is_err(), "{text}");
+            let error = parse_release(text).map(drop).unwrap_err().to_string();
+            assert!(error.contains("not among the supported"), "{text}: {error}");
         }
     }
 
@@ -191,8 +192,10 @@ mod tests {
             let features = parse(settings).unwrap().apply(V1_36);
             assert_eq!(features.enabled(Gate::CBORServingAndStorage), expected, "{settings}");
         }
-        assert!(parse("CBORServingAndStorage").is_err());
-        assert!(parse("WatchList=perhaps").is_err());
+        let error = parse("CBORServingAndStorage").map(drop).unwrap_err().to_string();
+        assert!(error.contains("missing bool value"), "{error}");
+        let error = parse("WatchList=perhaps").map(drop).unwrap_err().to_string();
+        assert!(error.contains("neither true nor false"), "{error}");
     }
 
     #[test]

@@ -395,7 +395,11 @@ mod tests {
         assert_eq!(cli.config.authorization_mode, ["Node", "RBAC"]);
 
         cli.config.validate().unwrap();
-        assert!(Cli::try_parse_from(["kuorum", "--no-such-flag"]).is_err());
+        let failure = Cli::try_parse_from(["kuorum", "--no-such-flag"])
+            .map(drop)
+            .unwrap_err()
+            .to_string();
+        assert!(failure.contains("unexpected argument"), "{failure}");
     }
 
     #[test]
@@ -425,8 +429,15 @@ mod tests {
         assert_eq!(parse_duration("1m0s").unwrap(), Duration::from_secs(60));
         assert_eq!(parse_duration("500ms").unwrap(), Duration::from_millis(500));
         assert_eq!(parse_duration("1h30m").unwrap(), Duration::from_secs(5400));
-        for bad in ["", "abc", "5", "5x", "-3s"] {
-            assert!(parse_duration(bad).is_err(), "{bad}");
+        for (bad, expected) in [
+            ("", "invalid duration"),
+            ("abc", "invalid duration"),
+            ("5", "missing unit"),
+            ("5x", "unknown unit"),
+            ("-3s", "invalid duration"),
+        ] {
+            let failure = parse_duration(bad).map(drop).unwrap_err().to_string();
+            assert!(failure.contains(expected), "{bad}: {failure}");
         }
     }
 }

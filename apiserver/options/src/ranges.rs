@@ -234,8 +234,16 @@ mod tests {
         for excluded in ["10.0.0.0", "10.0.0.255", "10.0.1.1", "fd00::1"] {
             assert!(!r.is_allocatable(excluded.parse().unwrap()), "{excluded}");
         }
-        for bad in ["10.0.0.0", "10.0.0.1/24", "10.0.0.0/33", "10.0.0.0/30", "x/8", "fd00::/63"] {
-            assert!(IpRange::parse_flag(bad).is_err(), "{bad}");
+        for (bad, expected) in [
+            ("10.0.0.0", "invalid CIDR"),
+            ("10.0.0.1/24", "host bits"),
+            ("10.0.0.0/33", "invalid CIDR"),
+            ("10.0.0.0/30", "too small"),
+            ("x/8", "invalid CIDR"),
+            ("fd00::/63", "too large"),
+        ] {
+            let error = IpRange::parse_flag(bad).unwrap_err();
+            assert!(error.contains(expected), "{bad}: {error}");
         }
         assert_eq!(IpRange::parse("fd00:1::/108").unwrap().to_string(), "fd00:1::/108");
 
@@ -271,7 +279,8 @@ mod tests {
     fn port_ranges_are_parsed_and_validated() {
         assert_eq!(PortRange::parse("30000+10").unwrap().last, 30010);
         for bad in ["", "0-5", "9-8", "a-b", "65535+5"] {
-            assert!(PortRange::parse(bad).is_err(), "{bad}");
+            let error = PortRange::parse(bad).unwrap_err();
+            assert!(error.contains("is not a port range"), "{bad}: {error}");
         }
     }
 }

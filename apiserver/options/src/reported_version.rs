@@ -52,7 +52,8 @@ mod tests {
             assert_eq!(text.parse(), Ok(ReportedVersion { minor: 34, patch: 3 }), "{text}");
         }
         for text in ["", "v1.34", "v2.0.0", "v1.34.3.1", "kube-apiserver:latest", "host:5000/kube-apiserver"] {
-            assert!(text.parse::<ReportedVersion>().is_err(), "{text}");
+            let error = text.parse::<ReportedVersion>().map(drop).unwrap_err().to_string();
+            assert!(error.contains("expected a release"), "{text}: {error}");
         }
     }
 }

@@ -142,8 +142,11 @@ mod tests {
         assert_eq!(proxy.uri.authority().unwrap().as_str(), "proxy.example:1080");
         assert_eq!(proxy.credentials, Some(("a@b".to_owned(), "p@ss:".to_owned())));
         assert_eq!(proxy.authorization(), None);
-        for url in ["http://", "http://a:%zz@proxy.example", "ftp://proxy.example", "proxy.example"] {
-            assert!(Proxy::parse(url).is_err(), "{url}");
+        for url in ["http://", "http://a:%zz@proxy.example"] {
+            assert!(matches!(Proxy::parse(url), Err(ProxyError::Malformed)), "{url}");
+        }
+        for url in ["ftp://proxy.example", "proxy.example"] {
+            assert!(matches!(Proxy::parse(url), Err(ProxyError::Scheme(_))), "{url}");
         }
     }
 }

@@ -137,7 +137,7 @@ async fn damaged_certificates_beside_the_ca_are_skipped() {
 
     let damaged = ["\n!\n", "\nAAAA\n"].map(|line| server.ca_pem.replacen('\n', line, 1)).concat();
     post(&client(format!("{damaged}{}", server.ca_pem)).unwrap()).await.unwrap();
-    assert!(client(damaged).is_err());
+    assert!(matches!(client(damaged), Err(crate::TrustError::Load(crate::LoadError::Ca { .. }))));
 }
 
 /// Starts a proxy on loopback. Returns its URL and the request heads that it receives.

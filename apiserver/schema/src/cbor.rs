@@ -269,7 +269,11 @@ mod tests {
 
         let schema = built_in_type(&secret).unwrap();
         assert!(decode_as(b"\xa1\x64data\xa1\x61k\x44AP8=", &schema).is_ok());
-        assert!(decode_as(b"\xa1\x64data\xa1\x61k\x64AP8=", &schema).is_err());
+        let error = decode_as(b"\xa1\x64data\xa1\x61k\x64AP8=", &schema)
+            .map(drop)
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains("cannot unmarshal UTF-8 text string"), "{error}");
     }
 
     #[test]
@@ -277,7 +281,7 @@ mod tests {
         assert_eq!(decode(b"\xd9\xd9\xf7\xd6\x42\x00\xff").unwrap(), "AP8=");
         assert_eq!(decode(b"\xd5\x42\x00\xff").unwrap(), "AP8");
         assert_eq!(decode(b"\xc1\x00").unwrap(), "1970-01-01T00:00:00Z");
-        assert!(decode(b"\xc1\x1b\x7f\xff\xff\xff\xff\xff\xff\xff").is_err());
+        assert!(matches!(decode(b"\xc1\x1b\x7f\xff\xff\xff\xff\xff\xff\xff"), Err(DecodeError::Syntax(_))));
         assert_eq!(decode(b"\x62hi").unwrap(), "hi");
     }
 
@@ -295,9 +299,10 @@ mod tests {
         ];
 
         for body in rejected {
-            assert!(decode(body).is_err(), "{body:x?}");
+            assert!(matches!(decode(body), Err(DecodeError::Syntax(_))), "{body:x?}");
         }
-        assert!(decode(&[0x81; 100_000]).is_err(), "nested too deeply");
+        let error = decode(&[0x81; 100_000]).map(drop).unwrap_err().to_string();
+        assert!(error.contains("exceeded max depth"), "nested too deeply: {error}");
     }
 
     fn any_json() -> impl Strategy<Value = Value> {

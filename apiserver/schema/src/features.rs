@@ -307,10 +307,10 @@ mod tests {
             assert_eq!(release.to_string().parse(), Ok(release));
             assert!(release.tag().starts_with(&format!("v{release}.")));
         }
-        assert!("hpaScaleToZero".parse::<Gate>().is_err());
+        assert!(matches!("hpaScaleToZero".parse::<Gate>(), Err(UnknownGate(_))));
 
         for text in ["1.33", "1.999", "2.36", "1.036", "1.+36", "36", ""] {
-            assert!(text.parse::<Release>().is_err(), "{text}");
+            assert!(matches!(text.parse::<Release>(), Err(UnsupportedRelease(_))), "{text}");
         }
     }
 

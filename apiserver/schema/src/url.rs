@@ -268,13 +268,25 @@ mod tests {
             assert_eq!(Url::parse_reference(text).unwrap().to_string(), printed);
         }
         assert_eq!(Url::parse_reference("//h/p").unwrap().host, "h");
-        assert!(Url::parse_reference("https://h/?#%zz").is_err());
+        let error = Url::parse_reference("https://h/?#%zz").unwrap_err();
+        assert!(error.contains("invalid URL escape"), "{error}");
     }
 
     #[test]
     fn invalid_urls_are_rejected() {
-        for text in ["", "a", "a b", "::", "http://a b", "http://a:x", "http://[::1", "/%zz", "a\n"] {
-            assert!(Url::parse(text).is_err(), "{text:?}");
+        for (text, expected) in [
+            ("", "empty url"),
+            ("a", "invalid URI for request"),
+            ("a b", "invalid URI for request"),
+            ("::", "missing protocol scheme"),
+            ("http://a b", "in host name"),
+            ("http://a:x", "invalid port"),
+            ("http://[::1", "missing ']'"),
+            ("/%zz", "invalid URL escape"),
+            ("a\n", "invalid control character"),
+        ] {
+            let error = Url::parse(text).unwrap_err();
+            assert!(error.contains(expected), "{text:?}: {error}");
         }
     }
 }

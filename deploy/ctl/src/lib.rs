@@ -254,8 +254,15 @@ mod tests {
         for (text, ms) in [("500ms", 500), ("5s", 5000), ("2m", 120_000), ("1.5s", 1500), ("3", 3000)] {
             assert_eq!(parse_duration(text).unwrap(), Duration::from_millis(ms), "{text}");
         }
-        for bad in ["", "s", "5x", "-1s", "1e999s"] {
-            assert!(parse_duration(bad).is_err(), "{bad}");
+        for (bad, expected) in [
+            ("", "invalid duration"),
+            ("s", "invalid duration"),
+            ("5x", "unknown unit"),
+            ("-1s", "invalid duration"),
+            ("1e999s", "unknown unit"),
+        ] {
+            let error = parse_duration(bad).unwrap_err();
+            assert!(error.contains(expected), "{bad}: {error}");
         }
     }
 }

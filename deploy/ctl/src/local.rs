@@ -169,7 +169,8 @@ mod tests {
                 .contains("choose one with --cluster-dir")
         );
         assert_eq!(open(processes).unwrap().endpoints, [endpoint]);
-        assert!(open(root.path()).is_err());
+        let error = open(root.path()).map(drop).unwrap_err().to_string();
+        assert!(error.contains("is not a directory of"), "{error}");
 
         fs::set_permissions(processes, fs::Permissions::from_mode(0o1777)).unwrap();
         assert!(open(processes).err().unwrap().to_string().contains("every user can write"));

@@ -283,9 +283,18 @@ mod tests {
     fn an_invalid_kubeconfig_is_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config");
-        for text in ["[1, 2]", "clusters: 7", "a: [", "'"] {
+        for (text, expected) in [
+            ("[1, 2]", "is not a kubeconfig"),
+            ("clusters: 7", "is not a kubeconfig"),
+            ("a: [", "is not YAML"),
+            ("'", "is not YAML"),
+        ] {
             fs::write(&path, text).unwrap();
-            assert!(merge_into(&path, &config("one", "https://a:1"), "ca").is_err(), "{text}");
+            let error = merge_into(&path, &config("one", "https://a:1"), "ca")
+                .map(drop)
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(expected), "{text}: {error}");
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
         }
     }

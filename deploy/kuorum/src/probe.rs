@@ -157,8 +157,15 @@ mod tests {
 
         let target = Target::parse("http://localhost").unwrap();
         assert_eq!((target.secure, target.port, target.path.as_str()), (false, 80, "/"));
-        for bad in ["localhost:1", "ftp://x/", "http://x:y/", "http:///x", "http://x/a b"] {
-            assert!(Target::parse(bad).is_err(), "{bad}");
+        for (bad, expected) in [
+            ("localhost:1", "is not an http://"),
+            ("ftp://x/", "is not an http://"),
+            ("http://x:y/", "invalid port"),
+            ("http:///x", "is not a URL"),
+            ("http://x/a b", "is not a URL"),
+        ] {
+            let error = Target::parse(bad).map(drop).unwrap_err().to_string();
+            assert!(error.contains(expected), "{bad}: {error}");
         }
     }
 }

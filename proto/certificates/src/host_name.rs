@@ -60,7 +60,7 @@ mod tests {
             assert!(verify(&names, host).is_ok(), "{host}");
         }
         for host in ["ns.svc", "a.hook.ns.svc", "local", "a.b.local", "xy.org", "10.0.0.2", "::1"] {
-            assert!(verify(&names, host).is_err(), "{host}");
+            assert!(matches!(verify(&names, host), Err(VerificationError::WrongName(_))), "{host}");
         }
 
         let message = |names, host| verify(names, host).unwrap_err().to_string();

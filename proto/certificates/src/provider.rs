@@ -87,7 +87,10 @@ mod tests {
         let compressed = [&[2 + point[132] % 2], &point[1..67]].concat();
         let off_the_curve = [&point[..132], &[point[132] ^ 1]].concat();
         for share in [&[][..], &compressed, &off_the_curve] {
-            assert!(P521.start_and_complete(share).is_err(), "{share:?}");
+            assert!(
+                matches!(P521.start_and_complete(share), Err(Error::PeerMisbehaved(PeerMisbehaved::InvalidKeyShare))),
+                "{share:?}"
+            );
         }
     }
 }

@@ -72,7 +72,8 @@ fn ordinary_certificates_are_trusted() {
     ] {
         let self_signed = case.sign(&key());
         assert_eq!(verify(&[ca.clone(), self_signed.clone()], from_ref(&self_signed)), Ok(()), "{description}");
-        assert!(verify(from_ref(&ca), &[self_signed]).is_err(), "{description}, not in the bundle");
+        let error = verify(from_ref(&ca), &[self_signed]).unwrap_err();
+        assert!(error.contains("unknown authority"), "{description}, not in the bundle: {error}");
     }
 }
 
@@ -179,16 +180,14 @@ fn invalid_certificates_are_rejected() {
     assert!(verify(&[ca], &[longer.into()]).unwrap_err().contains("trailing data"));
 
     // A certificate in the bundle must still be valid.
-    for case in
-        [Template { not_after: 0, ..template("a", "a", &key()) }, template("a", "a", &key()).with(&[usage(&[1])])]
-    {
+    for (case, expected) in [
+        (Template { not_after: 0, ..template("a", "a", &key()) }, "has expired"),
+        (template("a", "a", &key()).with(&[usage(&[1])]), "incompatible key usage"),
+    ] {
         let self_signed = Template { not_before: -3, ..case }.sign(&key());
-        assert!(
-            Roots::from_der(from_ref(&self_signed))
-                .unwrap()
-                .verify(&self_signed, &[], Purpose::Client, NOW + 1)
-                .is_err()
-        );
+        let roots = Roots::from_der(from_ref(&self_signed)).unwrap();
+        let error = roots.verify(&self_signed, &[], Purpose::Client, NOW + 1).map(drop).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
     }
 }
 

@@ -95,7 +95,8 @@ mod tests {
         assert_eq!(fresh_or(Some("last"), ready(Ok("new"))).await.unwrap(), "new");
         assert_eq!(fresh_or(Some("last"), pending()).await.unwrap(), "last");
         assert_eq!(fresh_or(Some("last"), fails()).await.unwrap(), "last");
-        assert!(fresh_or(None, fails()).await.is_err());
+        let error = fresh_or(None, fails()).await.map(drop).unwrap_err().to_string();
+        assert!(error.contains("no name server"), "{error}");
     }
 
     #[test]

@@ -187,7 +187,11 @@ mod tests {
             let listener = Port::bind_with(any_port(all), false, no_ipv6).unwrap().listen().unwrap();
             assert_eq!(client_address(&listener, IPV4).await, IPV4, "{all}");
         }
-        assert!(Port::bind_with(any_port("::1"), false, no_ipv6).is_err());
+        let error = Port::bind_with(any_port("::1"), false, no_ipv6)
+            .map(drop)
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains("unsupported"), "{error}");
     }
 
     #[tokio::test]

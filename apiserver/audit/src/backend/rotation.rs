@@ -207,7 +207,8 @@ mod tests {
                 std::hint::spin_loop();
             }
         }
-        assert!(file.write(&[b'x'; 101]).is_err());
+        let error = file.write(&[b'x'; 101]).map(drop).unwrap_err().to_string();
+        assert!(error.contains("exceeds maximum file size"), "{error}");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
 
         let names = names(&dir.path().join("logs"));

@@ -183,8 +183,14 @@ fn invalid_policies_are_rejected() {
         let message = parse(text).unwrap_err().to_string();
         assert!(message.contains(want), "{text}: {message}");
     }
-    assert!(Policy::parse(b"kind: Policy\nrules: [{level: None}]").is_err(), "no version");
-    assert!(Policy::parse(b"kind: Policy\napiVersion: audit.k8s.io/v1beta1\nrules: [{level: None}]").is_err());
+    assert!(
+        matches!(Policy::parse(b"kind: Policy\nrules: [{level: None}]"), Err(PolicyError::WrongKind { .. })),
+        "no version"
+    );
+    assert!(matches!(
+        Policy::parse(b"kind: Policy\napiVersion: audit.k8s.io/v1beta1\nrules: [{level: None}]"),
+        Err(PolicyError::WrongKind { .. })
+    ));
     assert!(Policy::parse(b"kind: Pod").unwrap_err().to_string().contains("no kind \"Pod\""));
 }
 

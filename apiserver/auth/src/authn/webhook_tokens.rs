@@ -267,6 +267,9 @@ mod tests {
     #[test]
     fn unknown_versions_are_rejected() {
         let client = Client::new("https://x", None).unwrap();
-        assert!(WebhookTokens::new(client, "v2", Duration::ZERO, Backoff::default()).is_err());
+        assert!(matches!(
+            WebhookTokens::new(client, "v2", Duration::ZERO, Backoff::default()),
+            Err(SetupError::Version(_))
+        ));
     }
 }

@@ -255,7 +255,7 @@ mod tests {
         {
             assert_eq!(Abac::parse(text).unwrap_err().0, line, "{text}");
         }
-        assert!(Abac::load(Path::new("/nonexistent")).is_err());
+        assert!(matches!(Abac::load(Path::new("/nonexistent")), Err(AbacError::Unreadable { .. })));
     }
 
     #[test]

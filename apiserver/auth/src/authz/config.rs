@@ -518,7 +518,11 @@ authorizers:
                 .unwrap()
                 .is_allowed()
         );
-        assert!(chain(&[Mode::Abac("/nonexistent".into())], &shared).is_err());
+        let failure = chain(&[Mode::Abac("/nonexistent".into())], &shared)
+            .map(drop)
+            .unwrap_err()
+            .to_string();
+        assert!(failure.contains("/nonexistent"), "{failure}");
     }
 
     #[test]

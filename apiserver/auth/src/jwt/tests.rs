@@ -146,10 +146,15 @@ fn damaged_keys_beside_a_good_one_are_skipped() {
 #[test]
 fn invalid_and_unsupported_keys_are_reported() {
     assert!(matches!(keys_in_pem(b"hello"), Err(KeyError::None)));
-    assert!(SigningKey::from_pem(RSA_PUBLIC.as_bytes()).is_err());
+    let error = SigningKey::from_pem(RSA_PUBLIC.as_bytes()).map(drop).unwrap_err().to_string();
+    assert!(error.contains("does not contain a valid RSA or ECDSA private key"), "{error}");
     let truncated = P256.replace("MIG", "MIH");
     assert!(SigningKey::from_pem(truncated.as_bytes()).is_err());
-    assert!(PublicKey::from_jwk(&json!({"kty": "RSA", "n": "AQAB", "e": "AQAB"})).is_err(), "a tiny modulus");
+    let error = PublicKey::from_jwk(&json!({"kty": "RSA", "n": "AQAB", "e": "AQAB"}))
+        .map(drop)
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("RSA key has 17 bits"), "a tiny modulus: {error}");
     assert!(PublicKey::from_jwk(&json!({"kty": "oct", "k": "c2VjcmV0"})).unwrap().is_none());
     assert!(PublicKey::from_jwk(&json!({"kty": "RSA", "use": "enc"})).unwrap().is_none());
 }

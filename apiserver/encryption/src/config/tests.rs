@@ -172,7 +172,11 @@ fn every_field_has_an_effect() {
     let mut shape = shape::<ConfigFile>();
 
     // KMS v2 has no cache, so a file cannot have this field.
-    assert!(Config::parse(example("A").replace("null", "1").as_bytes()).is_err());
+    let error = Config::parse(example("A").replace("null", "1").as_bytes())
+        .map(drop)
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("cachesize is not supported in v2"), "{error}");
 
     shape
         .pointer_mut("/resources/0/providers/0/kms")

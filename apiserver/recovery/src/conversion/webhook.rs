@@ -102,7 +102,9 @@ mod tests {
 
         let returned = object("example.com/v1", json!({"uid": "a", "labels": {"b": "c"}, "finalizers": ["d"]}));
         assert_eq!(convert(returned), Ok(object("example.com/v1", json!({"uid": "a", "labels": {"b": "c"}}))));
-        assert!(convert(stored.clone()).is_err());
-        assert!(convert(object("example.com/v1", json!({"uid": "other"}))).is_err());
+        let error = convert(stored.clone()).unwrap_err();
+        assert!(error.contains("has not returned the object"), "{error}");
+        let error = convert(object("example.com/v1", json!({"uid": "other"}))).unwrap_err();
+        assert!(error.contains("has not returned the object"), "{error}");
     }
 }

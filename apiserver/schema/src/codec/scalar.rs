@@ -181,6 +181,7 @@ mod tests {
         assert_eq!(canonicalize_time("2020-01-02T03:04:05.9+01:00".into()).unwrap().unwrap(), "2020-01-02T02:04:05Z");
         assert_eq!(canonicalize_time("2020-01-02T03:04:05Z".into()).unwrap().unwrap(), "2020-01-02T03:04:05Z");
         assert_eq!(canonicalize_time("0001-01-01T00:00:00Z".into()).unwrap(), None);
-        assert!(canonicalize_time("yesterday".into()).is_err());
+        let error = canonicalize_time("yesterday".into()).unwrap_err();
+        assert!(error.contains("cannot parse"), "{error}");
     }
 }

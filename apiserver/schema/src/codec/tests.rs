@@ -379,7 +379,8 @@ fn yaml_follows_the_json_decoding_rules() {
     let expected =
         [r#"line 2: key "a" already set in map"#, r#"unknown field "metadata.bogus""#, r#"unknown field "zzz""#];
     assert_eq!(decoded.strict_errors, expected);
-    assert!(yaml::decode(b"a: [", &schema).is_err());
+    let error = yaml::decode(b"a: [", &schema).map(drop).unwrap_err().to_string();
+    assert!(error.contains("did not find expected node content"), "{error}");
     assert_eq!(yaml::decode(b"# only a comment\n", &schema).unwrap().value, json!({}));
 }
 
@@ -402,7 +403,11 @@ fn deep_values_are_rejected_without_stack_overflow() {
     let revision = kind("apps", "v1", "ControllerRevision");
     let kept = |depth: usize| format!(r#"{{"data":{}1{}}}"#, "[".repeat(depth), "]".repeat(depth));
     assert!(decode_json(kept(BUILT_IN_DEPTH_MAX - 1).as_bytes(), &revision).is_ok());
-    assert!(decode_json(kept(BUILT_IN_DEPTH_MAX + 1).as_bytes(), &revision).is_err());
+    let error = decode_json(kept(BUILT_IN_DEPTH_MAX + 1).as_bytes(), &revision)
+        .map(drop)
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("exceeded max depth"), "{error}");
 }
 
 /// Every object in the recorded responses survives decoding and encoding.

@@ -164,7 +164,10 @@ mod tests {
             error("[]"),
             "error decoding patch: json: cannot unmarshal array into Go value of type map[string]interface {}"
         );
-        assert!(MergePatch::decode(("{\"a\":".repeat(5000) + "1" + &"}".repeat(5000)).as_bytes()).is_err());
+        assert!(matches!(
+            MergePatch::decode(("{\"a\":".repeat(5000) + "1" + &"}".repeat(5000)).as_bytes()),
+            Err(PatchError::BadRequest(_))
+        ));
     }
 
     #[test]

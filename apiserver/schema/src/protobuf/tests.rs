@@ -115,9 +115,12 @@ fn upstream_samples_round_trip() {
 #[test]
 fn malformed_bodies_are_rejected() {
     let schema = kind("", "v1", "Pod");
-    assert!(decode_envelope(b"{}").is_err());
-    assert!(decode_envelope(b"k8s\0\x0a\x7f").is_err(), "a length beyond the end");
-    assert!(decode(b"\x0b", &schema).is_err(), "a group");
+    let error = decode_envelope(b"{}").map(drop).unwrap_err().to_string();
+    assert!(error.contains("does not appear to be a protobuf message"), "{error}");
+    let error = decode_envelope(b"k8s\0\x0a\x7f").map(drop).unwrap_err().to_string();
+    assert!(error.contains("unexpected EOF"), "a length beyond the end: {error}");
+    let error = decode(b"\x0b", &schema).map(drop).unwrap_err().to_string();
+    assert!(error.contains("illegal wireType 3"), "a group: {error}");
 }
 
 #[test]

@@ -182,7 +182,8 @@ fn errors_match_go_yaml() {
     assert_eq!(to_json(&json).unwrap().value, json!({"a": 1}));
     assert_eq!(to_json(b"a: \xff").unwrap_err().to_string(), "yaml: invalid leading UTF-8 octet");
     assert_eq!(to_json(b"a: \xc3").unwrap_err().to_string(), "yaml: incomplete UTF-8 octet sequence");
-    assert!(to_json(b"~: 1").is_err());
+    let failure = to_json(b"~: 1").map(drop).unwrap_err().to_string();
+    assert!(failure.contains("unsupported map key"), "{failure}");
 }
 
 #[test]

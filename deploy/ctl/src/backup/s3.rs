@@ -168,7 +168,8 @@ mod tests {
         for endpoint in ["https://s3.invalid", "http://localhost:9000", "http://[::1]:9000/"] {
             check_endpoint(endpoint, false).unwrap();
         }
-        assert!(check_endpoint("http://s3.invalid", false).is_err());
+        let error = check_endpoint("http://s3.invalid", false).map(drop).unwrap_err().to_string();
+        assert!(error.contains("without TLS"), "{error}");
         check_endpoint("http://s3.invalid", true).unwrap();
     }
 }

@@ -226,7 +226,8 @@ fn every_boolean_takes_gos_spellings() {
         };
         assert_eq!(all("T").unwrap(), all("true").unwrap());
         assert_eq!(all("False").unwrap(), all("false").unwrap());
-        assert!(all("yes").is_err() && all("").is_err());
+        assert!(all("yes").unwrap_err().contains("invalid value 'yes'"));
+        assert!(all("").unwrap_err().contains("a value is required"));
     }
     assert!(!front_end("KUORUM_ANONYMOUS_AUTH=FALSE kuorum apiserver").0.anonymous_auth);
 }

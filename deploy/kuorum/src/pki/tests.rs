@@ -99,8 +99,16 @@ fn an_incomplete_pair_is_rejected() {
 
 #[test]
 fn member_names_cannot_leave_the_directory() {
-    for bad in ["../x=h", "=h", ".x", "a/b", "ca=h", "operator"] {
-        assert!(bad.parse::<MemberHosts>().is_err(), "{bad}");
+    for (bad, expected) in [
+        ("../x=h", "must consist of"),
+        ("=h", "must consist of"),
+        (".x", "must consist of"),
+        ("a/b", "must consist of"),
+        ("ca=h", "is reserved"),
+        ("operator", "is reserved"),
+    ] {
+        let error = bad.parse::<MemberHosts>().map(drop).unwrap_err().to_string();
+        assert!(error.contains(expected), "{bad}: {error}");
     }
 }
 
@@ -109,8 +117,15 @@ fn the_first_address_of_a_service_cidr_is_computed() {
     for (range, first) in [("10.0.0.0/24", "10.0.0.1"), ("10.96.3.0/12", "10.96.0.1"), ("fd00::/108", "fd00::1")] {
         assert_eq!(first_address(range).unwrap().to_string(), first);
     }
-    for bad in ["10.0.0.0", "10.0.0.0/31", "10.0.0.0/99", "x/8", "fd00::/127"] {
-        assert!(first_address(bad).is_err(), "{bad}");
+    for (bad, expected) in [
+        ("10.0.0.0", "is not a CIDR"),
+        ("10.0.0.0/31", "too small"),
+        ("10.0.0.0/99", "too small"),
+        ("x/8", "is not a CIDR"),
+        ("fd00::/127", "too small"),
+    ] {
+        let error = first_address(bad).map(drop).unwrap_err().to_string();
+        assert!(error.contains(expected), "{bad}: {error}");
     }
 }
 
@@ -134,7 +149,8 @@ fn confined_certificate_keeps_its_prefix() {
     assert_eq!(issue("tenants/a/").unwrap().len(), 2);
     assert!(issue("/tenants/a").unwrap().is_empty());
     assert!(issue("/b").unwrap_err().to_string().contains("is not confined to /b"));
-    assert!(issue("").is_err());
+    let error = issue("").map(drop).unwrap_err().to_string();
+    assert!(error.contains("confines nothing"), "{error}");
 
     assert_eq!(rotate(&layout, &[], None, 1).unwrap().len(), 2);
     let renewed = inspect::inspect(&read(&layout.confined_front_end("a").cert).unwrap()).unwrap();

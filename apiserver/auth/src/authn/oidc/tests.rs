@@ -403,7 +403,11 @@ fn configuration_files_are_validated() {
         .anonymous
         .unwrap();
     assert_eq!(anonymous, AnonymousSpec { enabled: true, paths: vec!["/livez".to_owned()] });
-    assert!(AuthenticationConfiguration::parse(b"kind: X", &[]).is_err());
+    let error = AuthenticationConfiguration::parse(b"kind: X", &[])
+        .map(drop)
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("is registered for version"), "{error}");
 }
 
 #[tokio::test]

@@ -117,10 +117,13 @@ fn a_node_can_read_what_its_pods_reference() {
 
             let other = authorize(&authorizer, &node("n2"), ["get", group, resource, "a", name]);
             assert_eq!(other, Err("no relationship found between node 'n2' and this object".into()));
-            assert!(authorize(&authorizer, &node("n1"), ["get", group, resource, "b", name]).is_err());
-            assert!(authorize(&authorizer, &node("n1"), ["update", group, resource, "a", name]).is_err());
+            let error = authorize(&authorizer, &node("n1"), ["get", group, resource, "b", name]).unwrap_err();
+            assert!(error.contains("no relationship found"), "{error}");
+            let error = authorize(&authorizer, &node("n1"), ["update", group, resource, "a", name]).unwrap_err();
+            assert!(error.contains("can only"), "{error}");
         }
-        assert!(authorize(&authorizer, &node("n1"), ["get", group, resource, "a", "other"]).is_err());
+        let error = authorize(&authorizer, &node("n1"), ["get", group, resource, "a", "other"]).unwrap_err();
+        assert!(error.contains("no relationship found"), "{error}");
     }
 
     // Access ends when the pod is deleted or replaced by one on another node.
@@ -141,7 +144,8 @@ fn a_node_can_read_what_its_pods_reference() {
 
     authorizer.graph.remove_pod("a", "q");
     for (group, resource, names) in REFERENCED {
-        assert!(authorize(&authorizer, &node("n2"), ["get", group, resource, "a", names[0]]).is_err());
+        let error = authorize(&authorizer, &node("n2"), ["get", group, resource, "a", names[0]]).unwrap_err();
+        assert!(error.contains("no relationship found"), "{error}");
     }
     let state = authorizer.graph.state_for_tests();
     assert_eq!(state, (0, 0), "nothing is left behind");
@@ -156,7 +160,8 @@ fn a_mirror_pod_grants_no_access() {
     assert!(authorize(&authorizer, &node("n1"), ["get", "", "pods", "a", "p"]).is_ok());
 
     for (group, resource, names) in REFERENCED {
-        assert!(authorize(&authorizer, &node("n1"), ["get", group, resource, "a", names[0]]).is_err(), "{resource}");
+        let error = authorize(&authorizer, &node("n1"), ["get", group, resource, "a", names[0]]).unwrap_err();
+        assert!(error.contains("no relationship found"), "{resource}: {error}");
     }
 }
 

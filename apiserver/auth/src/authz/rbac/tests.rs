@@ -149,8 +149,8 @@ fn missing_roles_are_reported_but_do_not_block() {
     rbac.put(Kind::ClusterRole, "", "only-cluster", &role(get_rules(&["secrets"])));
     rbac.put(Kind::RoleBinding, "a", "d", &binding("Role", "only-cluster", everyone()));
     assert!(!allowed(&rbac, &u, "a", "secrets"));
-    assert!(rbac.role_rules("Role", "only-cluster", "a").is_err());
-    assert!(rbac.role_rules("Role", "only-cluster", "").is_err());
+    assert!(matches!(rbac.role_rules("Role", "only-cluster", "a"), Err(RoleMissing { .. })));
+    assert!(matches!(rbac.role_rules("Role", "only-cluster", ""), Err(RoleMissing { .. })));
     assert_eq!(rbac.role_rules("ClusterRole", "only-cluster", "a").unwrap().len(), 1);
 }
 

@@ -140,8 +140,10 @@ fn the_deepest_expressions_fit_the_stack() {
         let depths: Vec<usize> = (0..300).collect();
         let deepest = depths.partition_point(|depth| Program::parse(&source(*depth, "variables.v")).is_ok()) - 1;
         assert!((50..=250).contains(&deepest), "{open}: {deepest}");
-        assert!(Program::parse(&source(deepest.min(80), "#")).is_err());
-        assert!(Rule::check(&source(deepest, "undeclared"), &schema, false, crate::Libraries::ALL).is_err());
+        let error = Program::parse(&source(deepest.min(80), "#")).unwrap_err();
+        assert!(error.contains("Syntax error"), "{error}");
+        let error = Rule::check(&source(deepest, "undeclared"), &schema, false, crate::Libraries::ALL).unwrap_err();
+        assert!(error.contains("undeclared reference"), "{error}");
         assert!(
             open == "[0][" || Rule::check(&source(deepest, "self"), &schema, false, crate::Libraries::ALL).is_ok(),
             "{open}"

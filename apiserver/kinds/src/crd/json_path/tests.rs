@@ -81,9 +81,19 @@ fn inapplicable_paths_match_nothing() {
 
 #[test]
 fn invalid_paths_are_rejected() {
-    for path in [".a[", ".a[x]", ".a[1:x]", ".a[1:2:3:4]", ".a,b", ".a[?(@.x", ".a[?(@.x)", "....a", ".a[\"b\"]"] {
-        let parsed = JsonPath::parse(path);
-        assert!(parsed.is_err(), "{path}: {parsed:?}");
+    for (path, expected) in [
+        (".a[", "unterminated array"),
+        (".a[x]", "invalid array index"),
+        (".a[1:x]", "invalid array index"),
+        (".a[1:2:3:4]", "invalid array index"),
+        (".a,b", "unrecognized character"),
+        (".a[?(@.x", "unterminated filter"),
+        (".a[?(@.x)", "unclosed array"),
+        ("....a", "multiple recursive descent"),
+        (".a[\"b\"]", "invalid array index"),
+    ] {
+        let error = JsonPath::parse(path).unwrap_err();
+        assert!(error.contains(expected), "{path}: {error}");
     }
 }
 

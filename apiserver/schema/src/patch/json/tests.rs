@@ -12,7 +12,7 @@ fn check(doc: &str, patch: &str) -> Result<Value, PatchError> {
 fn patches_of_webhooks_skip_the_checks_of_requests() {
     let add = json!({"op": "add", "path": "/a", "value": 1, "from": {}});
     let patch = json!(vec![add; OPERATIONS_MAX + 1]).to_string();
-    assert!(JsonPatch::decode(patch.as_bytes()).is_err());
+    assert!(matches!(JsonPatch::decode(patch.as_bytes()), Err(PatchError::TooLarge(_))));
     assert_eq!(JsonPatch::decode_from_webhook(patch.as_bytes()).unwrap().apply(json!({})), Ok(json!({"a": 1})));
 
     let without_path = JsonPatch::decode_from_webhook(br#"[{"op": "add", "path": ["a"]}]"#).unwrap();
@@ -171,7 +171,11 @@ fn moves_respect_the_depth_limit() {
         operations.push(json!({"op": "move", "from": "/a", "path": "/b/a"}));
         operations.push(json!({"op": "move", "from": "/b", "path": "/a"}));
     }
-    assert!(check("{}", &Value::from(operations).to_string()).is_err());
+    let failure = check("{}", &Value::from(operations).to_string())
+        .map(drop)
+        .unwrap_err()
+        .to_string();
+    assert!(failure.contains("exceeded max depth"), "{failure}");
 
     // Moving back and forth does not increase the depth.
     let mut operations = Vec::new();

@@ -170,7 +170,7 @@ fn label_selectors_in_json() {
     );
 
     for bad in ["[]", r#"{"matchLabels":[]}"#, r#"{"matchLabels":{"a":1}}"#, r#"{"matchExpressions":{}}"#] {
-        assert!(parse(bad).is_err(), "{bad}");
+        assert!(matches!(parse(bad), Err(SelectorError::InvalidStructure(_))), "{bad}");
     }
 }
 
