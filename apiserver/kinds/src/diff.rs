@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::fmt::Write;
+use std::ops::Range;
 
 const CONTEXT: usize = 3;
 /// From this many lines on, a line that makes up more than 1% of the input cannot start a match (difflib's autojunk
@@ -30,13 +31,13 @@ pub fn unified(before: &str, after: &str) -> String {
         let _ = writeln!(
             out,
             "@@ -{} +{} @@",
-            format_range(first.old.0, last.old.1),
-            format_range(first.new.0, last.new.1)
+            format_range(first.old.start, last.old.end),
+            format_range(first.new.start, last.new.end)
         );
 
         for edit in &hunk {
-            let old = a.get(edit.old.0..edit.old.1);
-            let new = b.get(edit.new.0..edit.new.1);
+            let old = a.get(edit.old.clone());
+            let new = b.get(edit.new.clone());
             if edit.equal {
                 for line in old.into_iter().flatten() {
                     let _ = writeln!(out, " {line}");
@@ -64,12 +65,20 @@ fn format_range(from: usize, to: usize) -> String {
     }
 }
 
-/// Lines `old.0..old.1` become `new.0..new.1`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The lines `old` become the lines `new`.
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Edit {
     equal: bool,
-    old: (usize, usize),
-    new: (usize, usize),
+    old: Range<usize>,
+    new: Range<usize>,
+}
+
+/// Consecutive lines that both inputs have, and where they start in each.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Run {
+    at_a: usize,
+    at_b: usize,
+    length: usize,
 }
 
 /// Groups nearby changes into hunks with context.
@@ -77,24 +86,24 @@ fn hunks(edits: &[Edit]) -> Vec<Vec<Edit>> {
     let mut hunks = Vec::new();
     let mut hunk: Vec<Edit> = Vec::new();
     for (i, edit) in edits.iter().enumerate() {
-        let mut edit = *edit;
-        let length = edit.old.1 - edit.old.0;
+        let mut edit = edit.clone();
+        let length = edit.old.len();
         if edit.equal {
             if i == 0 {
                 let skipped = length.saturating_sub(CONTEXT);
-                edit.old.0 += skipped;
-                edit.new.0 += skipped;
+                edit.old.start += skipped;
+                edit.new.start += skipped;
             } else if length > 2 * CONTEXT || i + 1 == edits.len() {
                 let kept = length.min(CONTEXT);
                 let tail = Edit {
-                    old: (edit.old.0, edit.old.0 + kept),
-                    new: (edit.new.0, edit.new.0 + kept),
+                    old: edit.old.start..edit.old.start + kept,
+                    new: edit.new.start..edit.new.start + kept,
                     ..edit
                 };
                 hunk.push(tail);
                 hunks.push(std::mem::take(&mut hunk));
-                edit.old.0 = edit.old.1 - kept;
-                edit.new.0 = edit.new.1 - kept;
+                edit.old.start = edit.old.end - kept;
+                edit.new.start = edit.new.end - kept;
             }
         }
         hunk.push(edit);
@@ -111,22 +120,22 @@ fn edits(a: &[&str], b: &[&str]) -> Vec<Edit> {
     let mut i = 0;
     let mut j = 0;
 
-    for (at_a, at_b, length) in matching_runs(a, b) {
+    for Run { at_a, at_b, length } in matching_runs(a, b) {
         if at_a > i || at_b > j {
-            edits.push(Edit { equal: false, old: (i, at_a), new: (j, at_b) });
+            edits.push(Edit { equal: false, old: i..at_a, new: j..at_b });
         }
 
         i = at_a + length;
         j = at_b + length;
         if length > 0 {
-            edits.push(Edit { equal: true, old: (at_a, i), new: (at_b, j) });
+            edits.push(Edit { equal: true, old: at_a..i, new: at_b..j });
         }
     }
     edits
 }
 
-/// Returns the common runs as `(start in a, start in b, length)`, sorted and merged, followed by an empty sentinel.
-fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
+/// Returns the common runs, sorted and merged, followed by an empty sentinel.
+fn matching_runs(a: &[&str], b: &[&str]) -> Vec<Run> {
     let mut runs = Vec::new();
     if a.len().max(b.len()) > LINES_MAX {
         let prefix = a.iter().zip(b).take_while(|(x, y)| x == y).count();
@@ -138,8 +147,12 @@ fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
             .take(rest)
             .take_while(|(x, y)| x == y)
             .count();
-        runs.push((0, 0, prefix));
-        runs.push((a.len() - suffix, b.len() - suffix, suffix));
+        runs.push(Run { at_a: 0, at_b: 0, length: prefix });
+        runs.push(Run {
+            at_a: a.len() - suffix,
+            at_b: b.len() - suffix,
+            length: suffix,
+        });
     } else {
         let positions = line_positions(b);
         let mut ranges = vec![(0, a.len(), 0, b.len())];
@@ -153,9 +166,9 @@ fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
                 .map(|line| 1 + positions.get(line).map_or(0, Vec::len))
                 .sum::<usize>();
 
-            let (i, j, length) = longest_match(a, b, &positions, (a_from, a_to), (b_from, b_to));
+            let Run { at_a: i, at_b: j, length } = longest_match(a, b, &positions, (a_from, a_to), (b_from, b_to));
             if length > 0 {
-                runs.push((i, j, length));
+                runs.push(Run { at_a: i, at_b: j, length });
                 if a_from < i && b_from < j {
                     ranges.push((a_from, i, b_from, j));
                 }
@@ -167,15 +180,15 @@ fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
         runs.sort_unstable();
     }
 
-    let mut merged: Vec<(usize, usize, usize)> = Vec::new();
-    for (i, j, length) in runs.into_iter().filter(|run| run.2 > 0) {
+    let mut merged: Vec<Run> = Vec::new();
+    for Run { at_a: i, at_b: j, length } in runs.into_iter().filter(|run| run.length > 0) {
         match merged.last_mut() {
-            Some(last) if last.0 + last.2 == i && last.1 + last.2 == j => last.2 += length,
-            _ => merged.push((i, j, length)),
+            Some(last) if last.at_a + last.length == i && last.at_b + last.length == j => last.length += length,
+            _ => merged.push(Run { at_a: i, at_b: j, length }),
         }
     }
 
-    merged.push((a.len(), b.len(), 0));
+    merged.push(Run { at_a: a.len(), at_b: b.len(), length: 0 });
     merged
 }
 
@@ -199,8 +212,8 @@ fn longest_match(
     positions: &HashMap<&str, Vec<usize>>,
     (a_from, a_to): (usize, usize),
     (b_from, b_to): (usize, usize),
-) -> (usize, usize, usize) {
-    let mut best = (a_from, b_from, 0);
+) -> Run {
+    let mut best = Run { at_a: a_from, at_b: b_from, length: 0 };
     // Lengths of the common runs that end at the previous line, keyed by their end in `b`.
     let mut ending: HashMap<usize, usize> = HashMap::new();
 
@@ -216,19 +229,24 @@ fn longest_match(
 
             let length = j.checked_sub(1).and_then(|before| ending.get(&before)).copied().unwrap_or(0) + 1;
             now.insert(j, length);
-            if length > best.2 {
-                best = (i + 1 - length, j + 1 - length, length);
+            if length > best.length {
+                best = Run { at_a: i + 1 - length, at_b: j + 1 - length, length };
             }
         }
         ending = now;
     }
 
     // Popular lines can extend a run but not start one.
-    while best.0 > a_from && best.1 > b_from && a[best.0 - 1] == b[best.1 - 1] {
-        best = (best.0 - 1, best.1 - 1, best.2 + 1);
+    while best.at_a > a_from && best.at_b > b_from && a[best.at_a - 1] == b[best.at_b - 1] {
+        best.at_a -= 1;
+        best.at_b -= 1;
+        best.length += 1;
     }
-    while best.0 + best.2 < a_to && best.1 + best.2 < b_to && a[best.0 + best.2] == b[best.1 + best.2] {
-        best.2 += 1;
+    while best.at_a + best.length < a_to
+        && best.at_b + best.length < b_to
+        && a[best.at_a + best.length] == b[best.at_b + best.length]
+    {
+        best.length += 1;
     }
     best
 }

@@ -217,6 +217,7 @@ impl<'a> Wave<'a> {
                 return Ok(response);
             };
 
+            // These are kube-apiserver's messages. Its API has no reason or cause that tells them from other refusals.
             let is_early = response.code == StatusCode::NOT_FOUND
                 || ["error looking up service account", "status unknown for quota"]
                     .iter()

@@ -130,6 +130,7 @@ pub(crate) fn rewrite_owners(object: &mut Value, uids: &Uids) -> Vec<String> {
 /// if the rejection has another reason.
 pub(crate) fn release_address(service: &mut Service, status: &Status) -> Option<String> {
     let spec = service.spec_mut().existing()?;
+    // The API reports a failed allocation only in these messages, which are kube-apiserver's.
     if status.message().contains("failed to allocate requested HealthCheck NodePort") {
         return Some(format!("health check node port {}", spec.health_check_node_port_mut().remove()?));
     }

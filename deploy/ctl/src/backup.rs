@@ -164,8 +164,9 @@ async fn verify(backup: &Backup, out: Output) -> Result<()> {
         ]);
 
         let mut json = range_json(range);
-        (json["keys"], json["changes"], json["problems"]) =
-            (verified.keys.into(), verified.changes.into(), json!(problems));
+        json["keys"] = verified.keys.into();
+        json["changes"] = verified.changes.into();
+        json["problems"] = json!(problems);
         ranges.push(json);
         all_problems.extend(problems);
     }

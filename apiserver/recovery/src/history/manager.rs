@@ -33,7 +33,7 @@ pub fn field_manager(old: Option<&Value>, new: &Value) -> Option<String> {
         .iter()
         .map(|entry| ((is_renewed(entry), owns_change(entry)), entry));
     let (_, entry) = ranked
-        .filter(|(rank, _)| rank.0 || rank.1)
+        .filter(|&((is_renewed, owns_change), _)| is_renewed || owns_change)
         .max_by_key(|&(rank, entry)| (rank, entry.time()))?;
     Some(match entry.subresource() {
         "" => entry.manager().to_owned(),

@@ -187,7 +187,8 @@ impl<'d> Parser<'d> {
         }
 
         self.reader.advance_by(len);
-        let (start, end) = (start as u32, (start + len) as u32);
+        let end = (start + len) as u32;
+        let start = start as u32;
         Ok(Some(Source {
             document: self.document.clone(),
             start,

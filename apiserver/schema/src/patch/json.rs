@@ -299,7 +299,8 @@ impl Operation {
                 let path = self.path()?;
                 let value = get(doc, from)?;
                 budget.record_copy(value)?;
-                let (value, value_depth) = (value.clone(), depth(value));
+                let value_depth = depth(value);
+                let value = value.clone();
                 add(doc, path, value, budget)?;
                 budget.track_depth(doc, path, value_depth);
                 Ok(())

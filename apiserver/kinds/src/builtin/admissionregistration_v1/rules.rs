@@ -75,7 +75,8 @@ fn validate_resources(list: Items<&str>, path: &Path, errors: &mut Errors) {
         errors.push(FieldError::required(path, ""));
     }
 
-    let (mut wildcard_subresources, mut wildcard_resources): (HashSet<&str>, HashSet<&str>) = Default::default();
+    let mut wildcard_subresources: HashSet<&str> = HashSet::new();
+    let mut wildcard_resources: HashSet<&str> = HashSet::new();
     let mut has_plain_resource = false;
     for (i, name) in list.iter().enumerate() {
         if name.is_empty() {

@@ -122,7 +122,8 @@ pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &P
     let field = field.child(Container::VOLUME_DEVICES);
     let (mount_names, mount_paths) =
         names_and_paths(item.volume_mounts().iter().map(|mount| (mount.name(), mount.mount_path())));
-    let (mut names, mut paths): (HashSet<&str>, HashSet<&str>) = Default::default();
+    let mut names: HashSet<&str> = HashSet::new();
+    let mut paths: HashSet<&str> = HashSet::new();
 
     for (i, device) in item.volume_devices().iter().enumerate() {
         let field = field.index(i);

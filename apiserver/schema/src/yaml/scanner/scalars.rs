@@ -93,17 +93,16 @@ impl<'t> Scanner<'t> {
     fn scan_block_header(&mut self) -> Result<(Chomping, usize), YamlError> {
         let mut chomping = Chomping::Clip;
         let mut increment = 0;
-        let mut seen = (false, false);
+        let mut has_chomping = false;
 
         loop {
             match self.byte(0) {
-                sign @ (b'+' | b'-') if !seen.0 => {
-                    seen.0 = true;
+                sign @ (b'+' | b'-') if !has_chomping => {
+                    has_chomping = true;
                     chomping = if sign == b'+' { Chomping::Keep } else { Chomping::Strip };
                 }
-                b'0' if !seen.1 => return Err(self.error("found an indentation indicator equal to 0")),
-                digit @ b'1'..=b'9' if !seen.1 => {
-                    seen.1 = true;
+                b'0' if increment == 0 => return Err(self.error("found an indentation indicator equal to 0")),
+                digit @ b'1'..=b'9' if increment == 0 => {
                     increment = usize::from(digit - b'0');
                 }
                 _ => break,

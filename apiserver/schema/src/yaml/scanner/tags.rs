@@ -76,11 +76,13 @@ impl<'t> Scanner<'t> {
 
     /// `!suffix`, `!handle!suffix` or `!<uri>`.
     pub(super) fn scan_tag(&mut self) -> Result<TokenKind<'t>, YamlError> {
-        let (handle, suffix): (Cow<'t, str>, String);
+        let handle: Cow<'t, str>;
+        let suffix: String;
         if self.byte(1) == b'<' {
             self.skip();
             self.skip();
-            (handle, suffix) = ("".into(), self.scan_tag_uri("")?);
+            handle = "".into();
+            suffix = self.scan_tag_uri("")?;
             if self.byte(0) != b'>' {
                 return Err(self.error("did not find the expected '>'"));
             }
@@ -88,7 +90,8 @@ impl<'t> Scanner<'t> {
         } else {
             let start = self.scan_tag_handle(false)?;
             if start.len() > 1 && start.ends_with('!') {
-                (handle, suffix) = (start.into(), self.scan_tag_uri("")?);
+                handle = start.into();
+                suffix = self.scan_tag_uri("")?;
             } else {
                 let rest = self.scan_tag_uri(start)?;
                 // A lone `!` is a tag without a handle.
