@@ -143,8 +143,11 @@ impl Sink {
     pub async fn close(&self) {
         drop(self.queue.lock().take());
         let worker = self.worker.lock().take();
-        if let Some(worker) = worker {
-            let _ = worker.await;
+        if let Some(worker) = worker
+            && let Err(error) = worker.await
+        {
+            let backend = self.destination.name();
+            tracing::error!(%error, backend, "audit worker has failed, so events may be lost");
         }
         let _ = self.background.acquire_many(BACKGROUND_EVENTS_MAX).await;
     }
