@@ -137,13 +137,6 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
         limits.skipped.extend(["full disk", "power loss"].map(str::to_owned));
     }
 
-    if settings.previous.is_some() {
-        // Release 0.3 survives neither of the first two, and cannot open a directory that this release has restored.
-        limits
-            .skipped
-            .extend(["repeated election", "removed members return", "restore", "lost quorum"].map(str::to_owned));
-    }
-
     let loses_power = !limits.skipped.iter().any(|kind| kind == "power loss");
     start_cluster(&cluster, settings, if loses_power { SHORT_LOG } else { &[] })?;
     recorder.log(format!("{} members and {} front-ends are ready", limits.members, limits.front_ends));
@@ -245,7 +238,6 @@ fn run_plan(
         recorder: recorder.clone(),
         runtime: runtime.handle().clone(),
         api: api.clone(),
-        is_mixed: settings.previous.is_some(),
     };
 
     let start = |epoch| {

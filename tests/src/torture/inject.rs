@@ -43,8 +43,6 @@ pub struct Injector {
     pub runtime: Handle,
     /// The client of those checks.
     pub api: Api,
-    /// Whether some servers run the previous release.
-    pub is_mixed: bool,
 }
 
 /// A guard that gives one fault exclusive use of a member or front-end.

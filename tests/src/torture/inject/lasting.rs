@@ -73,13 +73,6 @@ impl Injector {
     }
 
     fn observe(&self, degradation: Degradation, hold: Duration) -> Result<()> {
-        // Release 0.3 makes no progress under these. The workload still checks its consistency.
-        let stalls = [Degradation::IsolatedZone, Degradation::FollowersOnly, Degradation::NarrowLinks];
-        if self.is_mixed && stalls.contains(&degradation) {
-            std::thread::sleep(hold);
-            return Ok(());
-        }
-
         let cut_off = (degradation == Degradation::IsolatedZone).then_some(FRONT_END.1);
         self.runtime.block_on(progress::check(&self.api, cut_off, hold))
     }
