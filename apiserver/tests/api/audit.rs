@@ -10,8 +10,9 @@ use kuorum_apiserver_core::auth::Peer;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_options::{AuditOptions, Config};
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::until_true;
 
-use crate::harness::{CONFIG_MAPS, MERGE, Server, TIMEOUT, config_map};
+use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 use crate::mock_webhook::Webhook;
 
 pub struct AuditedServer {
@@ -448,14 +449,8 @@ async fn abandoned_request_is_logged_as_timeout_with_annotations() {
     };
 
     // A request that was offloaded to another thread is dropped there, after the poll in progress.
-    let logged = async {
-        while !std::fs::read_to_string(&a.log).unwrap().ends_with('\n') {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, logged)
-        .await
-        .expect("the abandoned request is logged");
+    let is_logged = async || std::fs::read_to_string(&a.log).unwrap().ends_with('\n');
+    until_true("the event of the abandoned request", is_logged).await;
 
     let event = a.take_one();
     assert_eq!(

@@ -1,6 +1,7 @@
 //! CEL rules, ratcheting and defaults of CRDs, and CEL in admission policies, through the whole front-end.
 
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::until_true;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map};
 use crate::reports::warnings;
@@ -29,14 +30,7 @@ async fn dry_run(server: &Server, path: &str, object: &Value) -> TestResponse {
 
 /// Waits until the creation of `object` is rejected as invalid.
 async fn wait_until_rejected(server: &Server, path: &str, object: &Value) {
-    let rejected = async {
-        while dry_run(server, path, object).await.code != 422 {
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(30), rejected)
-        .await
-        .expect("the object is rejected");
+    until_true("a rejection", async || dry_run(server, path, object).await.code == 422).await;
 }
 
 /// Starts a server with an object that was created under the schema `lax` and violates the current schema, `strict`.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kuorum_cache_testing::{InMemory, MemoryBackend};
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::until_true;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::admission_edge_cases::{ADMISSION, rule};
@@ -268,9 +269,7 @@ async fn conflicts_on_shared_keys_do_not_repeat_admission() {
     let responses = join_all((0..REQUESTS).map(|index| [first, &second][index % 2].post(SERVICES, &body)));
     // The first conflict waits for the held event.
     let (responses, _) = tokio::join!(responses, async {
-        while fixture.received("/validate").len() < REQUESTS {
-            sleep(Duration::from_millis(1)).await;
-        }
+        until_true("all validations", async || fixture.received("/validate").len() >= REQUESTS).await;
         first.get(SERVICES).await
     });
     let created: Vec<Value> = responses.into_iter().map(|response| response.is(201).json()).collect();

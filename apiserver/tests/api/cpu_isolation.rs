@@ -7,7 +7,7 @@ use futures_util::poll;
 use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchStart};
 use kuorum_cache::{Resource, Txn, value};
 use kuorum_schema::json;
-use kuorum_test_support::wait::until_true;
+use kuorum_test_support::wait::{Deadline, until_true};
 use tokio::task::yield_now;
 use tokio::time::{Duration, Instant};
 
@@ -150,7 +150,9 @@ async fn delete_collection_stops_when_the_client_disconnects() {
     let server = Server::start().await;
     let resource = populate(&server, 5000).await;
     let mut request = Box::pin(server.delete(CONFIG_MAPS));
+    let deadline = Deadline::start("the first deletion");
     while resource.get("default", "c0000").is_some() {
+        deadline.check();
         assert!(poll!(&mut request).is_pending(), "the request did not yield");
         yield_now().await;
     }

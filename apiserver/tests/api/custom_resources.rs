@@ -4,12 +4,11 @@ mod edge_cases;
 mod released_schemas;
 mod type_meta;
 
-use std::time::Duration;
-
 use kuorum_apiserver_controllers::bootstrap;
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::until_some;
 
 use crate::harness::{MERGE, Server, without_service_accounts};
 
@@ -40,15 +39,12 @@ pub fn widget(name: &str, spec: Value) -> Value {
 
 /// Polls until `predicate` holds for the response.
 async fn poll_until(server: &Server, path: &str, predicate: impl Fn(u16, &Value) -> bool) -> Value {
-    for _ in 0..500 {
+    until_some(path, async || {
         let response = server.get(path).await;
-        let body = serde_json::from_slice(&response.body).unwrap_or_default();
-        if predicate(response.code, &body) {
-            return body;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("timed out waiting for {path}");
+        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        predicate(response.code, &body).then_some(body)
+    })
+    .await
 }
 
 /// Creates a CRD and waits until it is established.

@@ -3,6 +3,7 @@
 use futures_util::FutureExt;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::Deadline;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map};
 
@@ -103,10 +104,13 @@ async fn force_delete(server: &Server) -> TestResponse {
 async fn pause_when_terminating<F: Future>(server: &Server, request: F) -> impl Future<Output = F::Output> {
     let backend = server.store.memory_backend().unwrap();
     let mut request = Box::pin(request);
+    let deadline = Deadline::start("a terminating pod");
     while server.get(POD).await.is(200).json()["metadata"]["deletionTimestamp"].is_null() {
+        deadline.check();
         backend.hold_transactions_after(0);
         backend.release_transactions();
         while !backend.has_held_transactions() {
+            deadline.check();
             assert!(request.as_mut().now_or_never().is_none(), "the request ended before it could be paused");
             tokio::task::yield_now().await;
         }

@@ -4,6 +4,7 @@
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::codec::{self, BUILT_IN_DEPTH_MAX, CUSTOM_DEPTH_MAX};
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::Deadline;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse};
 use crate::reports::{APPLY, DEPLOYMENTS, JSON_PATCH, STRATEGIC, deployment, warnings};
@@ -165,7 +166,9 @@ async fn the_largest_object_can_be_deleted_one_finalizer_at_a_time() {
         tree
     };
     let mut bytes = 3 * 1024 * 1024 / 2 - 400;
+    let deadline = Deadline::start("an object that fits");
     while server.post(TREES, &sized(bytes)).await.code != 201 {
+        deadline.check();
         bytes -= 32;
     }
 

@@ -7,6 +7,7 @@ use kuorum_apiserver_core::monitoring;
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_schema::json;
+use kuorum_test_support::wait::until_true;
 
 use crate::admission_edge_cases::{rule, unreachable_webhook};
 use crate::harness::{CONFIG_MAPS, Server, config_map};
@@ -188,9 +189,7 @@ async fn custom_resource_series_are_removed_with_the_crd() {
     // A recreated CRD's counters start from zero.
     for _ in 0..2 {
         server.post(CRDS, &crd).await.is(201);
-        while server.get(GADGETS).await.code == 404 {
-            tokio::task::yield_now().await;
-        }
+        until_true("the CRD to be served", async || server.get(GADGETS).await.code != 404).await;
 
         let gadget = json!({"apiVersion": "example.com/v1", "kind": "Gadget", "metadata": {"name": "a"}});
         server.post(GADGETS, &gadget).await.is(201);
@@ -201,9 +200,8 @@ async fn custom_resource_series_are_removed_with_the_crd() {
 
         server.delete(&format!("{CRDS}/gadgets.example.com")).await.is(200);
         server.wait_until_gone(&format!("{CRDS}/gadgets.example.com")).await;
-        while server.store.resource("/registry/example.com/gadgets/").is_some() {
-            tokio::task::yield_now().await;
-        }
+        let is_dropped = async || server.store.resource("/registry/example.com/gadgets/").is_none();
+        until_true("the cache to be dropped", is_dropped).await;
         assert!(!scrape().await.contains("gadgets"));
     }
 }
@@ -254,9 +252,7 @@ async fn fetches_of_an_oidc_issuers_keys_are_dated() {
         let oidc = oidc.clone();
         async move { oidc.initialize().await }
     });
-    while time(&scrape().await, "failure").is_none() {
-        tokio::task::yield_now().await;
-    }
+    until_true("a failed fetch", async || time(&scrape().await, "failure").is_some()).await;
 
     retries.abort();
     let mut key_sets = Vec::new();

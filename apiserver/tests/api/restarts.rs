@@ -72,7 +72,10 @@ async fn one_watch_of_a_connection_ends_after_its_goaway_and_before_the_others()
     tokio::task::spawn_blocking(move || released.recv());
     tokio::time::pause();
     running.shutdown.cancel();
-    while TcpStream::connect(running.address).await.is_ok() {}
+    let deadline = wait::Deadline::start("the listener to close");
+    while TcpStream::connect(running.address).await.is_ok() {
+        deadline.check();
+    }
     tokio::time::advance(Duration::from_millis(900)).await;
     let (first, _, others) = select_all(watches.into_iter().map(|body| body.unwrap().collect())).await;
     assert!(watch(connection).await.is_none(), "the client must dial for its next request");
@@ -152,7 +155,9 @@ async fn a_takeover_fails_no_health_check_and_keeps_the_registration() {
         stop(old).await;
         new
     });
+    let deadline = wait::Deadline::start("the takeover");
     while !takeover.is_finished() {
+        deadline.check();
         let checks = [true, false].map(|http2| get(&pki, address, http2, None, "/readyz"));
         assert_eq!(join_all(checks).await, [(200, "ok".to_owned()), (200, "ok".to_owned())]);
     }

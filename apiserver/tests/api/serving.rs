@@ -10,6 +10,7 @@ use kuorum_apiserver::server::run_embedded;
 use kuorum_apiserver_options::{Config, ServingOptions};
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
+use kuorum_test_support::wait::Deadline;
 use rustls::{ProtocolVersion, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -383,7 +384,9 @@ async fn draining_server_responds_429_with_retry_after() {
     watch.into_body().collect().await.unwrap();
     drop((tx, waiting));
 
+    let deadline = Deadline::start("the listener to close");
     while let Ok(stream) = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await {
+        deadline.check();
         let Ok((mut sender, connection)) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await else {
             break;
         };

@@ -2,6 +2,7 @@
 
 use kuorum_apiserver_core::{monitoring, warm_up};
 use kuorum_schema::json;
+use kuorum_test_support::wait::until_true;
 
 use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
 use crate::garbage_collection::owned;
@@ -75,9 +76,7 @@ async fn equal_versions_share_one_conversion_that_precedes_the_first_read() {
         .patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch)
         .await
         .is(200);
-    while count(&server, SLOW_PATH, "conversion").await < 2 {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+    until_true("both conversions", async || count(&server, SLOW_PATH, "conversion").await >= 2).await;
 
     for version in ["v2", "v1", "v2"] {
         let path = WIDGETS.replace("v1", version);
@@ -161,9 +160,7 @@ async fn objects_that_wait_for_finalizers_are_not_deleted_again() {
     let after_two_checks = async || {
         let checks = async || count(&server, "workqueue_adds_total", r#"name="crd""#).await;
         let first = checks().await;
-        while checks().await < first + 2 {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
+        until_true("two more checks of the CRD", async || checks().await >= first + 2).await;
         count(&server, "apiserver_request_total", r#"verb="DELETE"#).await
     };
     let deletes = after_two_checks().await;

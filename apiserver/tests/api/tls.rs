@@ -10,6 +10,7 @@ use kuorum_apiserver::server::run_embedded;
 use kuorum_apiserver_options::Config;
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
+use kuorum_test_support::wait::until_true;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_util::sync::CancellationToken;
@@ -121,9 +122,7 @@ pub async fn start_on(config: Config, store: Store) -> RunningServer {
 /// Starts a server and waits for the bootstrap objects, including the roles that allow anonymous access to `/version`.
 pub async fn start_ready(pki: &Pki, config: Config) -> RunningServer {
     let running = start_with(config).await;
-    while get(pki, running.address, true, None, "/readyz").await.0 != 200 {
-        tokio::task::yield_now().await;
-    }
+    until_true("readiness", async || get(pki, running.address, true, None, "/readyz").await.0 == 200).await;
     running
 }
 
@@ -232,23 +231,15 @@ async fn replaced_cas_are_trusted_and_published() {
             (key, both)
         });
 
-    let published = async {
-        loop {
-            let (_, body) = get(&pki, running.address, true, Some(next.client("root", "system:masters")), PATH).await;
-            let config_map: kuorum_schema::Value = serde_json::from_str(&body).unwrap();
-            if expected
-                .iter()
-                .all(|(key, both)| config_map["data"][*key].as_str() == Some(both))
-            {
-                return;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
+    let is_published = async || {
+        let (_, body) = get(&pki, running.address, true, Some(next.client("root", "system:masters")), PATH).await;
+        let config_map: kuorum_schema::Value = serde_json::from_str(&body).unwrap();
+        expected
+            .iter()
+            .all(|(key, both)| config_map["data"][*key].as_str() == Some(both))
     };
+    until_true("the new CAs in the ConfigMap", is_published).await;
 
-    tokio::time::timeout(crate::harness::TIMEOUT, published)
-        .await
-        .expect("the new CAs are in the ConfigMap");
     assert_eq!(
         get(&pki, running.address, true, Some(pki.client("root", "system:masters")), PATH)
             .await

@@ -1,6 +1,7 @@
 //! Limits on the connections that an unauthenticated client can hold, over TLS on loopback.
 
 use kuorum_apiserver_options::Config;
+use kuorum_test_support::wait::until_true;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
@@ -122,14 +123,7 @@ async fn accepted_sockets_have_tcp_keepalive() {
         Some(line.split_whitespace().nth(5)?.split_once(':')?.0.to_owned())
     };
 
-    let armed = async {
-        while timer().as_deref() != Some("02") {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(20), armed)
-        .await
-        .expect("no keep-alive timer");
+    until_true("the keep-alive timer", async || timer().as_deref() == Some("02")).await;
     drop(stream);
     stop(running).await;
 }

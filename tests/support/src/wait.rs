@@ -55,3 +55,25 @@ pub async fn until_some<T>(what: impl Display, mut condition: impl AsyncFnMut() 
 pub async fn until_true(what: impl Display, mut condition: impl AsyncFnMut() -> bool) {
     until_some(what, async || condition().await.then_some(())).await;
 }
+
+/// Limits a loop that must not pause between its rounds, for example because a pause would advance simulated time.
+pub struct Deadline {
+    what: &'static str,
+    started: Instant,
+}
+
+impl Deadline {
+    /// Starts to wait for `what`, on the real clock.
+    pub fn start(what: &'static str) -> Self {
+        Self { what, started: Instant::now() }
+    }
+
+    /// Fails the test if the wait has taken too long.
+    ///
+    /// # Panics
+    /// If [`TIMEOUT`] has elapsed.
+    #[track_caller]
+    pub fn check(&self) {
+        assert!(self.started.elapsed() < TIMEOUT, "timed out waiting for {} after {} s", self.what, TIMEOUT.as_secs());
+    }
+}

@@ -9,7 +9,8 @@ use kuorum_apiserver_options::Config;
 use kuorum_cache::{Store, Txn};
 use kuorum_cache_testing::{InMemory, MemoryBackend};
 use kuorum_schema::{Value, json};
-use tokio::time::{Instant, sleep, timeout};
+use kuorum_test_support::wait::until_true;
+use tokio::time::{Instant, sleep};
 
 use super::{CRD, NAMESPACE, WIDGETS, claim, pass_seconds, pod};
 use crate::custom_resources::{create_crd, widget, widget_crd};
@@ -24,12 +25,7 @@ fn backend(server: &Server) -> &MemoryBackend {
 }
 
 async fn wait_for_held_write(server: &Server) {
-    let is_held = async {
-        while !backend(server).has_held_transactions() {
-            sleep(Duration::from_millis(1)).await;
-        }
-    };
-    timeout(TIMEOUT, is_held).await.expect("a controller writes");
+    until_true("a write of a controller", async || backend(server).has_held_transactions()).await;
 }
 
 /// Requests deletions that take several writes of the garbage collector, the namespace controller, the Pod collector,

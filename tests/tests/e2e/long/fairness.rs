@@ -12,6 +12,7 @@ use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Client, Config};
 use kuorum_tests::dev::{self, Dev};
 use kuorum_tests::lock_machine;
+use kuorum_tests::wait::until_true;
 use serde_json::{Value, json};
 
 /// The timeout for the whole test, which normally takes seconds.
@@ -104,13 +105,12 @@ async fn configure(admin: &Client) -> Result<()> {
     }
 
     // The Dangling=False condition shows that the server has applied the FlowSchema.
-    loop {
-        let schema = schemas.get("contended").await?;
-        if schema.data["status"]["conditions"][0]["status"] == "False" {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let is_applied = async || {
+        let schema = schemas.get("contended").await;
+        schema.is_ok_and(|schema| schema.data["status"]["conditions"][0]["status"] == "False")
+    };
+    until_true("the FlowSchema to be applied", is_applied).await;
+    Ok(())
 }
 
 async fn flood_and_visit(server: &Dev) -> Result<()> {
@@ -138,11 +138,9 @@ async fn flood_and_visit(server: &Dev) -> Result<()> {
         }));
     }
 
-    // Wait until the flood saturates the level.
-    while rejected.load(Ordering::Relaxed) == 0 {
-        ensure!(!workers.iter().any(|worker| worker.is_finished()), "the flood has ended");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let has_ended = || workers.iter().any(|worker| worker.is_finished());
+    until_true("the flood to saturate the level", async || rejected.load(Ordering::Relaxed) > 0 || has_ended()).await;
+    ensure!(!has_ended(), "the flood has ended");
 
     let visitor = client_with_token(server, "visitor-token").await?;
     let before = served.load(Ordering::Relaxed);
