@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn quotes_keep_spaces_together() {
         assert_eq!(split_words("kubectl get  'a b' -o=x'y z'").unwrap(), ["kubectl", "get", "a b", "-o=xy z"]);
-        assert!(split_words("kubectl 'a").is_err());
+        assert_eq!(split_words("kubectl 'a").unwrap_err().to_string(), "a quote is not closed");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use kuorum_apiserver_options::{Config, ServingOptions};
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
 use kuorum_test_support::wait::Deadline;
-use rustls::{ProtocolVersion, SupportedProtocolVersion};
+use rustls::{AlertDescription, ProtocolVersion, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
@@ -34,6 +34,11 @@ pub async fn connect(
     let socket = TcpStream::connect(address).await?;
     let name = rustls::pki_types::ServerName::try_from(name.to_owned()).unwrap();
     tokio_rustls::TlsConnector::from(Arc::new(tls)).connect(name, socket).await
+}
+
+/// Returns the TLS error with which a handshake has failed.
+fn tls_error(connected: std::io::Result<TlsStream<TcpStream>>) -> rustls::Error {
+    connected.expect_err("the handshake fails").downcast().expect("a TLS error")
 }
 
 fn serving(pki: &Pki, serving: ServingOptions) -> Config {
@@ -76,12 +81,14 @@ async fn only_configured_cipher_suites_are_negotiated() {
     let suite = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".to_owned();
     let running =
         start_with(serving(&pki, ServingOptions { tls_cipher_suites: vec![suite], ..ServingOptions::default() })).await;
-    assert!(connect(&pki, running.address, "localhost", TLS12, b"h2").await.is_err());
+    let error = tls_error(connect(&pki, running.address, "localhost", TLS12, b"h2").await);
+    assert_eq!(error, rustls::Error::AlertReceived(AlertDescription::HandshakeFailure));
     assert!(connect(&pki, running.address, "localhost", TLS12_AND_13, b"h2").await.is_ok());
     stop(running).await;
 
     let running = start_with(Config { tls_min_version: "VersionTLS13".to_owned(), ..config(&pki) }).await;
-    assert!(connect(&pki, running.address, "localhost", TLS12, b"h2").await.is_err());
+    let error = tls_error(connect(&pki, running.address, "localhost", TLS12, b"h2").await);
+    assert_eq!(error, rustls::Error::AlertReceived(AlertDescription::ProtocolVersion));
     stop(running).await;
 }
 
@@ -132,7 +139,8 @@ async fn sni_selects_the_certificate() {
     }
 
     for name in ["a.b.example.com", "example.org"] {
-        assert!(connect(&pki, running.address, name, TLS12_AND_13, b"h2").await.is_err(), "{name}");
+        let error = tls_error(connect(&pki, running.address, name, TLS12_AND_13, b"h2").await);
+        assert!(matches!(error, rustls::Error::InvalidCertificate(_)), "{name}: {error}");
     }
     stop(running).await;
 

@@ -125,6 +125,12 @@ impl Fixture {
     }
 }
 
+/// Checks that the server has reset an HTTP/2 stream, because a partial body must not look complete.
+async fn assert_reset(body: Incoming) {
+    let error = body.collect().await.map(drop).expect_err("the body is incomplete");
+    assert!(format!("{error:?}").contains("Reset("), "{error:?}");
+}
+
 struct Http2(http2::SendRequest<Empty<Bytes>>);
 
 impl Http2 {
@@ -169,7 +175,7 @@ async fn timeouts_end_responses_that_are_not_read() {
     server.until_aborted("timeout", connections.len() + streams.len()).await;
     join_all(connections.map(assert_closed_early)).await;
     for stream in streams {
-        assert!(stream.collect().await.is_err(), "a partial body must not look complete");
+        assert_reset(stream).await;
     }
 
     // The other streams of the HTTP/2 connection are unaffected.
@@ -271,7 +277,7 @@ async fn stalled_lists_and_initial_events_lose_their_snapshots_beyond_the_budget
 
     server.until_aborted("pinned_budget", 2).await;
     assert_closed_early(list).await;
-    assert!(initial_events.collect().await.is_err());
+    assert_reset(initial_events).await;
     assert!(server.store.pinned().bytes > OBJECTS * OBJECT_BYTES);
     assert!(newest.collect().await.unwrap().to_bytes().len() > OBJECTS * OBJECT_BYTES);
     assert_eq!(server.store.pinned().bytes, 0);

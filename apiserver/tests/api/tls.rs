@@ -290,5 +290,6 @@ async fn a_drain_ends_watches_cleanly() {
         frame.unwrap();
     }
     running.task.await.unwrap().unwrap();
-    assert!(tokio::net::TcpStream::connect(running.address).await.is_err());
+    let error = tokio::net::TcpStream::connect(running.address).await.unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
 }

@@ -392,7 +392,13 @@ mod tests {
             (16, "b", 2, None),
             (4, "old", 2, None),
         ] {
-            assert!(timeline().observe(revision, name, value, change).is_err(), "{name} {value} at {revision}");
+            let error = timeline().observe(revision, name, value, change).unwrap_err();
+            let expected = if name == "old" {
+                "but the initial list had"
+            } else {
+                "was assigned twice"
+            };
+            assert!(error.contains(expected), "{error}");
         }
         assert!(timeline().observe(12, "b", 2, Some(Added)).is_ok());
 

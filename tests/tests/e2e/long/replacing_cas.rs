@@ -173,7 +173,8 @@ fn old_tokens_are_valid_until_their_key_is_retired() -> Result<()> {
             front_end.replace_in_arguments(&format!(" --service-account-key-file {file}"), "");
         }
 
-        ensure!(front_end.flag("--service-account-key-file").is_err());
+        let removed = front_end.flag("--service-account-key-file");
+        ensure!(removed.is_err_and(|error| error.to_string().contains("has no flag")));
         front_end.start()
     };
 

@@ -64,7 +64,8 @@ fn namespace_returns_without_repeating_work_or_granting_what_was_revoked() -> Re
             &["written at 2", "counts as revoked", "/release was deleted too", "returns suspended"],
         )?;
 
-        ensure!(get("rolebinding/on-call").is_err());
+        let error = operator.kubectl().fails(&["get", "rolebinding/on-call", "-n", "shop"])?;
+        ensure!(error.contains("NotFound"), "{error}");
         let job = get("job/report")?;
         ensure!(job["spec"]["suspend"] == true && job["status"]["completedIndexes"] == "0-2", "{job}");
         ensure!(get("pv/disk")?["spec"]["claimRef"]["uid"] == get("pvc/data")?["metadata"]["uid"]);
