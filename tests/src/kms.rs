@@ -86,10 +86,14 @@ impl Kms {
         self.lock().throttled_calls = calls;
     }
 
-    /// Returns the number of encrypt calls and decrypt calls.
-    pub fn calls(&self) -> (usize, usize) {
-        let state = self.lock();
-        (state.encrypted, state.decrypted)
+    /// Returns the number of encrypt calls.
+    pub fn encrypt_calls(&self) -> usize {
+        self.lock().encrypted
+    }
+
+    /// Returns the number of decrypt calls.
+    pub fn decrypt_calls(&self) -> usize {
+        self.lock().decrypted
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, KmsState> {

@@ -87,7 +87,7 @@ impl Flood {
     /// Keeps one request in flight. A 429 does not slow it down.
     async fn flow(&self, run: &Run, mut client: Client, flow: u64) -> Result<()> {
         while !self.stop.load(Ordering::Relaxed) {
-            let (method, path, content_type, body) = request(run, flow);
+            let FloodRequest { method, path, content_type, body } = request(run, flow);
             let (status, _) = client.exchange(method.clone(), &path, content_type, body).await?;
             ensure!(status.is_success() || status.as_u16() == 429, "{method} of the flood: {status}");
             let counter = if status.is_success() { &self.served } else { &self.rejected };
@@ -107,8 +107,14 @@ fn with_headers(client: Client, kind: FloodKind) -> Client {
     }
 }
 
-/// Method, path, content type and body.
-fn request(run: &Run, flow: u64) -> (Method, String, &'static str, Bytes) {
+struct FloodRequest {
+    method: Method,
+    path: String,
+    content_type: &'static str,
+    body: Bytes,
+}
+
+fn request(run: &Run, flow: u64) -> FloodRequest {
     let collection = &run.objects.collection;
     // Only the last term excludes an object, so all terms are evaluated and the response is small.
     let selected = |query: &str| {
@@ -116,7 +122,7 @@ fn request(run: &Run, flow: u64) -> (Method, String, &'static str, Bytes) {
         format!("{collection}?{query}fieldSelector={terms}metadata.namespace!={}", run.args.namespace)
     };
 
-    let bodiless = |method, path| (method, path, "", Bytes::new());
+    let bodiless = |method, path| FloodRequest { method, path, content_type: "", body: Bytes::new() };
     match run.args.flood {
         FloodKind::Tables | FloodKind::Lists | FloodKind::Protobuf | FloodKind::Yaml | FloodKind::Gzip => {
             bodiless(Method::GET, collection.clone())
@@ -127,14 +133,24 @@ fn request(run: &Run, flow: u64) -> (Method, String, &'static str, Bytes) {
         FloodKind::Patches => {
             // The first object is the victim's.
             let name = seed_name(1 + flow % run.args.objects.saturating_sub(1).max(1));
-            (Method::PATCH, run.objects.path(&name), MERGE_PATCH, annotation_patch())
+            FloodRequest {
+                method: Method::PATCH,
+                path: run.objects.path(&name),
+                content_type: MERGE_PATCH,
+                body: annotation_patch(),
+            }
         }
         FloodKind::Cel => {
             let path = format!("/apis/load.kuorum.test/v1/namespaces/{}/sums?dryRun=All", run.args.namespace);
             let spec: Vec<_> = (0..CEL_ITEMS).collect();
             let sum =
                 json!({"apiVersion": "load.kuorum.test/v1", "kind": "Sum", "metadata": {"name": "a"}, "spec": spec});
-            (Method::POST, path, "application/json", Bytes::from(sum.to_string()))
+            FloodRequest {
+                method: Method::POST,
+                path,
+                content_type: "application/json",
+                body: Bytes::from(sum.to_string()),
+            }
         }
     }
 }

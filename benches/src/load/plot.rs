@@ -17,7 +17,7 @@ pub fn draw(report: &Report, path: &Path) -> Result<()> {
             (x, report.latency_us.value_at_percentile(percentile) as f64 / 1000.0)
         })
         .collect();
-    let top = points.iter().map(|p| p.1).fold(0.001, f64::max) * 1.1;
+    let top = points.iter().map(|&(_, y)| y).fold(0.001, f64::max) * 1.1;
     let title = format!("{}: {:.0} {}/s", report.scenario, report.rate(), report.unit);
     let root = SVGBackend::new(path, (900, 480)).into_drawing_area();
     let failed = |e| anyhow!("cannot draw {}: {e}", path.display());

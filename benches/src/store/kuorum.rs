@@ -36,7 +36,8 @@ pub async fn start(args: &Args) -> Result<Handle> {
         while let Some(request) = requests.recv().await {
             let shared = shared.clone();
             tokio::spawn(async move {
-                let result = execute(&shared.0, &shared.1, &request).await;
+                let (store, resource) = &*shared;
+                let result = execute(store, resource, &request).await;
                 let _ = request.done.send(result);
             });
         }

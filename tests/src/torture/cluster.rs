@@ -46,8 +46,10 @@ struct Node {
     process: Option<Process>,
     /// The `--initial-cluster` flags for the next start.
     cluster_flags: Vec<String>,
-    /// Another binary than the one under test for the next start, with additional flags.
-    program: Option<(PathBuf, &'static [&'static str])>,
+    /// The binary for the next start, by default the one under test.
+    program: PathBuf,
+    /// Additional flags for the next start.
+    flags: &'static [&'static str],
     /// Set while a fault has exclusive use of the node.
     is_claimed: bool,
 }
@@ -119,7 +121,8 @@ impl Cluster {
                 Node {
                     process: None,
                     cluster_flags: Vec::new(),
-                    program: None,
+                    program: paths::kuorum(),
+                    flags: &[],
                     is_claimed: false,
                 },
             )
@@ -229,7 +232,8 @@ impl Cluster {
     /// Sets a node's binary and additional flags for its next start.
     pub fn set_program(&self, name: &str, program: PathBuf, flags: &'static [&'static str]) {
         if let Some(node) = lock(&self.nodes).get_mut(name) {
-            node.program = Some((program, flags));
+            node.program = program;
+            node.flags = flags;
         }
     }
 
@@ -271,8 +275,7 @@ impl Cluster {
     pub fn start_node(&self, name: &str) -> Result<()> {
         let mut nodes = lock(&self.nodes);
         let node = nodes.get_mut(name).with_context(|| format!("no {name}"))?;
-        let (program, flags) = node.program.clone().unwrap_or_else(|| (paths::kuorum(), &[]));
-        let mut command = self.network.command(host_of(name), &program);
+        let mut command = self.network.command(host_of(name), &node.program);
         if name.starts_with("storage") {
             self.storage_arguments(name, &mut command);
             command.args(&node.cluster_flags);
@@ -280,7 +283,7 @@ impl Cluster {
             self.apiserver_arguments(name, &mut command);
         }
 
-        command.args(flags);
+        command.args(node.flags);
         if let Ok(clocks) = &self.clocks {
             clocks.attach(name, &mut command)?;
         }

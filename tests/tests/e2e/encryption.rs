@@ -235,7 +235,8 @@ fn kms_encrypts_for_all_front_ends_and_snapshots() -> Result<()> {
         );
     }
 
-    let (encrypted, decrypted) = kms.calls();
+    let encrypted = kms.encrypt_calls();
+    let decrypted = kms.decrypt_calls();
     ensure!(encrypted == 2 && decrypted == 2, "one seed per front-end: {encrypted} encrypted, {decrypted} decrypted");
     for path in ["/healthz/kms-providers", "/readyz/kms-providers", "/livez/kms-providers"] {
         ensure!(first.run(&["get", "--raw", path])? == "ok");
@@ -251,7 +252,7 @@ fn kms_encrypts_for_all_front_ends_and_snapshots() -> Result<()> {
     // the plugin at once. The tests of `kuorum_encryption::kms` show that a running front-end does so every minute.
     kms.rotate("key-2");
     cluster.terminate("apiserver-1", || Ok(()))?.start()?;
-    ensure!(kms.calls().0 > encrypted, "no seed has the new key");
+    ensure!(kms.encrypt_calls() > encrypted, "no seed has the new key");
     create_secret(&first, "new")?;
     for k in [&first, &second] {
         ensure!(read_secret(k, "new")? == marker_base64() && read_secret(k, "s0")? == marker_base64());

@@ -47,9 +47,15 @@ enum Kind {
     Other,
 }
 
+/// How an operation appears in the report.
+struct Description {
+    title: &'static str,
+    kind: Kind,
+}
+
 impl Operation {
-    fn describe(self) -> (&'static str, Kind) {
-        match self {
+    fn describe(self) -> Description {
+        let (title, kind) = match self {
             Operation::RenewLease => ("Lease renewal", Kind::Write),
             Operation::PatchPodStatus => ("Pod status patch", Kind::Write),
             Operation::PatchNodeStatus => ("Node status patch", Kind::Write),
@@ -73,12 +79,13 @@ impl Operation {
             Operation::WatchLag => ("watch lag", Kind::Other),
             Operation::WatchOutage => ("watch outage, and attempts that failed", Kind::Other),
             Operation::LeaseGap => ("time between Lease renewals", Kind::Other),
-        }
+        };
+        Description { title, kind }
     }
 
     /// Kubernetes' service level objective for the 99th percentile of the latency.
     fn objective(self) -> Option<Duration> {
-        match self.describe().1 {
+        match self.describe().kind {
             Kind::Write | Kind::Get => Some(Duration::from_secs(1)),
             Kind::List => Some(Duration::from_secs(30)),
             Kind::Other => None,
@@ -149,7 +156,7 @@ impl Phase {
 
     pub fn lines(&self) -> impl Iterator<Item = String> {
         self.rows.iter().map(|(operation, counters)| {
-            let (title, _) = operation.describe();
+            let title = operation.describe().title;
             let p50 = seconds(counters, 50.0) * 1e3;
             let p99 = seconds(counters, 99.0) * 1e3;
             format!("{title}: {}, {} failed, p50 {p50:.1} ms, p99 {p99:.1} ms", counters.done, counters.failed)
@@ -159,7 +166,7 @@ impl Phase {
     pub fn into_writes(self) -> Counters {
         let mut writes = Counters::default();
         for (operation, counters) in self.rows {
-            if operation.describe().1 == Kind::Write {
+            if operation.describe().kind == Kind::Write {
                 writes.merge(counters);
             }
         }
@@ -170,7 +177,7 @@ impl Phase {
 fn serialize_rows<S: Serializer>(rows: &BTreeMap<Operation, Counters>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(rows.iter().map(|(operation, counters)| {
         json!({
-            "name": operation, "title": operation.describe().0,
+            "name": operation, "title": operation.describe().title,
             "done": counters.done, "failed": counters.failed, "example_failure": counters.first_failure,
             "p50": seconds(counters, 50.0), "p99": seconds(counters, 99.0), "max": seconds(counters, 100.0),
             "objective": operation.objective().map(|objective| objective.as_secs_f64()),

@@ -14,8 +14,9 @@ use crate::torture::network::Rule;
 use crate::torture::progress::{self, PROBES};
 use crate::torture::relay::Shape;
 
-/// The front-end whose links are cut, and its number.
-const FRONT_END: (&str, usize) = ("apiserver-1", 1);
+/// The front-end whose links are cut.
+const FRONT_END: &str = "apiserver-1";
+const FRONT_END_NUMBER: usize = 1;
 /// 1 Mbit/s, with a round trip of 10 ms.
 const NARROW: Shape = Shape {
     delay: Duration::from_millis(5),
@@ -33,11 +34,11 @@ impl Injector {
         let observe = || self.observe(degradation, hold);
         match degradation {
             Degradation::IsolatedZone => {
-                let zone = [host_of(name), host_of(FRONT_END.0)];
+                let zone = [host_of(name), host_of(FRONT_END)];
                 let others = Vec::from_iter(self.other_hosts(name).into_iter().filter(|host| !zone.contains(host)));
                 self.with_rules(&cut_between(&zone, &others), observe)
             }
-            Degradation::FollowersOnly => self.with_rules(&cut_between(&member, &[host_of(FRONT_END.0)]), observe),
+            Degradation::FollowersOnly => self.with_rules(&cut_between(&member, &[host_of(FRONT_END)]), observe),
             Degradation::PartialPartition => {
                 let other = cluster
                     .voters()
@@ -73,7 +74,7 @@ impl Injector {
     }
 
     fn observe(&self, degradation: Degradation, hold: Duration) -> Result<()> {
-        let cut_off = (degradation == Degradation::IsolatedZone).then_some(FRONT_END.1);
+        let cut_off = (degradation == Degradation::IsolatedZone).then_some(FRONT_END_NUMBER);
         self.runtime.block_on(progress::check(&self.api, cut_off, hold))
     }
 

@@ -51,8 +51,8 @@ pub async fn run(
     stop: watch::Receiver<bool>,
 ) {
     let identity = format!("candidate-{id}");
-    // The last observed resourceVersion and when it was first seen.
-    let mut observed = (String::new(), Instant::now());
+    let mut observed_version = String::new();
+    let mut unchanged_since = Instant::now();
     let mut leads_since: Option<Instant> = None;
 
     for round in id.. {
@@ -70,13 +70,14 @@ pub async fn run(
             _ => continue,
         };
         let version = lease["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned();
-        if version != observed.0 {
-            observed = (version.clone(), Instant::now());
+        if version != observed_version {
+            observed_version.clone_from(&version);
+            unchanged_since = Instant::now();
         }
 
         let holder = lease["spec"]["holderIdentity"].as_str().unwrap_or_default();
         let is_holder = holder == identity;
-        if !is_holder && !holder.is_empty() && observed.1.elapsed() <= LEASE_DURATION {
+        if !is_holder && !holder.is_empty() && unchanged_since.elapsed() <= LEASE_DURATION {
             leads_since = None;
             continue;
         }

@@ -185,7 +185,7 @@ impl Registers {
         let observed = object.and_then(|object| Some((object.value()?, object.metadata().revision())));
         let mut latest = lock(&register.latest);
         match (observed, outcome) {
-            (Some(observed), _) if latest.is_none_or(|(_, revision)| revision < observed.1) => *latest = Some(observed),
+            (Some((_, revision)), _) if latest.is_none_or(|(_, known)| known < revision) => *latest = observed,
             (None, Outcome::Done | Outcome::Missing) => *latest = None,
             _ => {}
         }

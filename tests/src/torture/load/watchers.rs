@@ -189,8 +189,8 @@ impl<K: Kind> Watcher<K> {
 
     fn advance_to(&mut self, revision: u64) {
         self.last = self.last.max(revision);
-        if let Some(span) = self.log.spans.last_mut() {
-            span.1 = self.last;
+        if let Some((_, end)) = self.log.spans.last_mut() {
+            *end = self.last;
         }
     }
 

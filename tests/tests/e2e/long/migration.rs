@@ -115,10 +115,9 @@ fn kms_provider(kms: &Kms) -> String {
 }
 
 fn metadata(name: &str) -> Option<ObjectMeta> {
-    let (name, uid) = (Some(name.to_owned()), Some(format!("uid-of-{name}")));
     Some(ObjectMeta {
-        name,
-        uid,
+        name: Some(name.to_owned()),
+        uid: Some(format!("uid-of-{name}")),
         namespace: Some("default".to_owned()),
         ..ObjectMeta::default()
     })
