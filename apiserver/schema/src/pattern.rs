@@ -190,8 +190,9 @@ mod tests {
         for pattern in [format!("(?:{}){{1000}}", "a".repeat(3400)), r"\pL".repeat(30_000)] {
             assert_eq!(check(&pattern), Err(PatternError::TooLarge));
         }
-        for pattern in ["(", "a{2,1}", r"(?=x)", r"\p{Vowel}", r"((\pL{1000}){1000}){1000}", &nested(1000)] {
-            assert!(compile(pattern).is_err(), "{pattern}");
+        for pattern in ["(", "a{2,1}", r"(?=x)", r"\p{Vowel}", &nested(1000)] {
+            assert!(matches!(compile(pattern), Err(PatternError::Invalid(_))), "{pattern}");
         }
+        assert!(matches!(compile(r"((\pL{1000}){1000}){1000}"), Err(PatternError::TooLarge)));
     }
 }

@@ -149,7 +149,8 @@ fn invalid_and_unsupported_keys_are_reported() {
     let error = SigningKey::from_pem(RSA_PUBLIC.as_bytes()).map(drop).unwrap_err().to_string();
     assert!(error.contains("does not contain a valid RSA or ECDSA private key"), "{error}");
     let truncated = P256.replace("MIG", "MIH");
-    assert!(SigningKey::from_pem(truncated.as_bytes()).is_err());
+    let error = SigningKey::from_pem(truncated.as_bytes()).map(drop).unwrap_err().to_string();
+    assert!(error.contains("malformed PKCS#8"), "{error}");
     let error = PublicKey::from_jwk(&json!({"kty": "RSA", "n": "AQAB", "e": "AQAB"}))
         .map(drop)
         .unwrap_err()

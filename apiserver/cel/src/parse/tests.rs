@@ -108,7 +108,9 @@ fn excessive_nesting_is_rejected() {
     let chain = |link: &str| "a".to_owned() + &link.repeat(5000);
     let doubled = "a".to_owned() + &".optMap(b, b)".repeat(200);
     for source in [deep("(", ")"), deep("[", "]"), deep("!(", ")"), chain(".a"), chain("[0]"), chain("+a"), doubled] {
-        assert!(parse(&source, Extensions::None).is_err(), "{}", &source[..20]);
+        let reason = parse(&source, Extensions::None).map(drop).unwrap_err();
+        let names_limit = reason.contains("limit") || reason.contains("expression has more than");
+        assert!(names_limit, "{reason:.200}");
     }
 
     // These long expressions yield shallow trees.

@@ -104,7 +104,10 @@ async fn one_seed_serves_many_writes_and_other_front_ends_decrypt_them() {
     let Fixture { plugin, config, _dir } = start().await;
     let key_tags = Arc::new(KeyTags::default());
     let kms = Kms::new(&config, key_tags.clone(), Default::default());
-    assert!(kms.encrypt(b"value", b"key", &mut Vec::new()).is_err(), "encryption requires a seed");
+    assert!(
+        matches!(kms.encrypt(b"value", b"key", &mut Vec::new()), Err(TransformError::NotPolled)),
+        "encryption requires a seed"
+    );
 
     kms.poll().await.unwrap();
     let values: Vec<Bytes> = (0..20).map(|_| encrypted_value(&kms)).collect();

@@ -91,9 +91,9 @@ fn errors_name_the_cause() {
         assert!(error.contains(cause) && !error.contains("hunter2"), "{error}");
     }
 
-    for value in [Bytes::from_static(b"k8s:enc:aescbc:v1:"), value::pack(b"{}", 1), value::pack(b"{\"kind", 1)] {
-        assert!(to_etcd(&value).is_err(), "{value:?}");
-    }
+    assert!(matches!(to_etcd(&Bytes::from_static(b"k8s:enc:aescbc:v1:")), Err(DecodeError::StoredFormat(_))));
+    assert!(matches!(to_etcd(&value::pack(b"{}", 1)), Err(DecodeError::UnknownFormat)));
+    assert!(matches!(to_etcd(&value::pack(b"{\"kind", 1)), Err(DecodeError::Malformed(_))));
 }
 
 #[test]

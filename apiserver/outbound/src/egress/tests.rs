@@ -93,9 +93,12 @@ async fn konnectivity_tunnels_a_connection() {
 fn unsupported_configurations_are_rejected() {
     let grpc = json!({"proxyProtocol": "GRPC", "transport": {"uds": {"udsName": "/s"}}});
     assert!(tunnels("etcd", json!({"proxyProtocol": "Direct"})).unwrap().is_empty());
-    assert!(tunnels("etcd", grpc.clone()).is_err());
-    assert!(tunnels("nodes", grpc).is_err());
-    assert!(tunnels("cluster", json!({"proxyProtocol": "GRPC"})).is_err());
+    let error = tunnels("etcd", grpc.clone()).map(drop).unwrap_err().to_string();
+    assert!(error.contains("always dialed directly"), "{error}");
+    let error = tunnels("nodes", grpc).map(drop).unwrap_err().to_string();
+    assert!(error.contains("is not one of"), "{error}");
+    let error = tunnels("cluster", json!({"proxyProtocol": "GRPC"})).map(drop).unwrap_err();
+    assert!(error.root_cause().to_string().contains("GRPC with uds"), "{error:#}");
 }
 
 #[test]

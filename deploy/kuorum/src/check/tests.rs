@@ -211,8 +211,15 @@ fn a_snapshot_of_the_oldest_release_may_be_older() {
 
 #[tokio::test]
 async fn other_files_are_errors() {
-    for content in ["", "kubelet --v=2", "kube-apiserver --v='2", "kind: Pod\nspec: {}", "kind: Pod\nspec: {"] {
-        assert!(findings(content).await.is_err(), "{content}");
+    for (content, expected) in [
+        ("", "has no command line"),
+        ("kubelet --v=2", "has no command line"),
+        ("kube-apiserver --v='2", "quotation mark is not closed"),
+        ("kind: Pod\nspec: {}", "has no command line"),
+        ("kind: Pod\nspec: {", "is not YAML"),
+    ] {
+        let error = findings(content).await.map(drop).unwrap_err().to_string();
+        assert!(error.contains(expected), "{content}: {error}");
     }
 }
 

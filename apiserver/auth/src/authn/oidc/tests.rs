@@ -322,7 +322,7 @@ async fn discovery_verifies_the_issuer() {
 
     // The issuer's certificate is not trusted without its CA.
     let untrusted = Oidc::new(Flags { certificate_authority: None, ..issuer.flags() }.spec().unwrap()).unwrap();
-    assert!(untrusted.provider.discover().await.is_err());
+    assert!(matches!(untrusted.provider.discover().await, Err(super::provider::ProviderError::Fetch { .. })));
 }
 
 #[test]

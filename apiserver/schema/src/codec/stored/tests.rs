@@ -160,7 +160,7 @@ fn text_with_unknown_fields_or_null_items_has_the_message_of_its_value() {
 fn damaged_or_deep_text_does_not_panic() {
     let (json, schema) = pod();
     for len in 0..json.len() {
-        assert!(matches!(decode(&json[..len], &schema), Err(crate::codec::DecodeError::Syntax(_))));
+        assert!(matches!(decode(&json[..len], &schema), Err(DecodeError::Syntax(_))));
         for replacement in ["\"", "\\", "]", "{", "é"] {
             let damaged = [&json[..len], replacement, &json[len + 1..]].concat();
             let _ = parse(&damaged).map(|value| value.to_string());

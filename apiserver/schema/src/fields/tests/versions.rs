@@ -94,6 +94,8 @@ fn a_custom_resource_resets_fields_of_other_versions_only_on_status() {
             subresource,
             ..tracker(&schema, version, "Thing", NOW)
         };
-        assert_eq!(other.apply(Some(&live), &thing(version, "b"), "two", false).is_err(), conflicts, "{version}");
+        let error = other.apply(Some(&live), &thing(version, "b"), "two", false).err();
+        assert_eq!(error.is_some(), conflicts, "{version}");
+        assert!(matches!(error, None | Some(crate::fields::ApplyError::Conflicts(_))), "{version}: {error:?}");
     }
 }

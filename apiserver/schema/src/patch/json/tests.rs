@@ -10,13 +10,21 @@ fn check(doc: &str, patch: &str) -> Result<Value, PatchError> {
 
 #[test]
 fn patches_of_webhooks_skip_the_checks_of_requests() {
-    let add = json!({"op": "add", "path": "/a", "value": 1, "from": {}});
-    let patch = json!(vec![add; OPERATIONS_MAX + 1]).to_string();
-    assert!(matches!(JsonPatch::decode(patch.as_bytes()), Err(PatchError::TooLarge(_))));
-    assert_eq!(JsonPatch::decode_from_webhook(patch.as_bytes()).unwrap().apply(json!({})), Ok(json!({"a": 1})));
+    let mut add = json!({"op": "add", "path": "/a", "value": 1});
+    let too_long = json!(vec![add.clone(); OPERATIONS_MAX + 1]).to_string();
+    assert!(matches!(JsonPatch::decode(too_long.as_bytes()), Err(PatchError::TooLarge(_))));
+
+    add["from"] = json!({});
+    let mistyped = json!([add]).to_string();
+    assert!(matches!(JsonPatch::decode(mistyped.as_bytes()), Err(PatchError::BadRequest(_))));
+
+    for patch in [too_long, mistyped] {
+        assert_eq!(JsonPatch::decode_from_webhook(patch.as_bytes()).unwrap().apply(json!({})), Ok(json!({"a": 1})));
+    }
 
     let without_path = JsonPatch::decode_from_webhook(br#"[{"op": "add", "path": ["a"]}]"#).unwrap();
-    assert!(without_path.apply(json!({})).is_err());
+    let failure = without_path.apply(json!({})).map(drop).unwrap_err().to_string();
+    assert!(failure.contains("missing path field"), "{failure}");
     assert!(
         JsonPatch::decode_from_webhook(b"{}")
             .unwrap_err()
