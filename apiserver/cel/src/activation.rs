@@ -170,7 +170,9 @@ mod tests {
         };
         let variables: Vec<_> = (0..=20).map(|i| (format!("v{i}"), program(&link(i)))).collect();
         let activation = Activation::new(&[], &variables, &[], 5_000);
-        assert!(activation.evaluate(&variables[0].1).is_err() && activation.is_over_budget());
+        let error = activation.evaluate(&variables[0].1).map(drop).unwrap_err().to_string();
+        assert!(error.contains("cost limit exceeded"), "{error}");
+        assert!(activation.is_over_budget());
         assert_eq!(activation.pending_check(), None);
     }
 

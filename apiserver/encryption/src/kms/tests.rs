@@ -255,7 +255,10 @@ async fn invalid_envelopes_are_rejected_without_calling_the_plugin() {
     for garbage in [&b""[..], b"\xff\xff\xff", b"\x0a\x01x", b"\x0a\x01x\x12\x01k"] {
         let garbage = Bytes::from_static(garbage);
         prepare(&kms, &garbage).await;
-        assert!(kms.decrypt(&garbage, b"key").is_err(), "{garbage:?}");
+        assert!(
+            matches!(kms.decrypt(&garbage, b"key"), Err(TransformError::Envelope(_) | TransformError::Invalid(_))),
+            "{garbage:?}"
+        );
     }
     assert_eq!(plugin.decrypted.load(Ordering::SeqCst), 0);
 }
