@@ -12,7 +12,7 @@ use super::decode::unpack;
 use super::scratch::Scratch;
 use crate::engine::data_dir::{DataDir, Identity};
 use crate::engine::{Batch, Engine, Error, LogTuning, RaftLog, Result, StateLocation, encode_applied};
-use crate::mvcc::{HistoryRow, MvccState, delete_change_log, key};
+use crate::mvcc::{Bounds, HistoryRow, MvccState, ObjectCursor, delete_change_log, key};
 use crate::timing::wall_clock_us;
 
 /// The highest revision or log index that is restored. etcd's are signed, and counting on from it does not overflow.
@@ -119,6 +119,7 @@ fn rewrite(engine: &dyn Engine, applied: &Applied) -> Result<()> {
     let mut state = MvccState::load(engine)?;
     check_range("revision", state.revision)?;
     check_range("log index", applied.log_id.map_or(0, |id| id.index))?;
+    raise_live_counters(engine, &mut state)?;
 
     state.feature_level = SUPPORTED_LEVEL;
     state.compact_revision = state.revision;
@@ -137,6 +138,23 @@ fn rewrite(engine: &dyn Engine, applied: &Applied) -> Result<()> {
     engine.flush()
 }
 
+/// Makes the counters cover the objects. A corrupt member's snapshot may have more than it has counted, and deleting
+/// them would stop all restored members at once. A count that is too high stays, because it reveals lost keys.
+fn raise_live_counters(engine: &dyn Engine, state: &mut MvccState) -> Result<()> {
+    let mut keys = 0;
+    let mut bytes = 0;
+    let mut objects = ObjectCursor::new(engine, &Bounds::everything())?;
+    while let Some(stat) = objects.current_stat()? {
+        keys += 1;
+        bytes += (stat.key.len() + stat.value_bytes) as u64;
+        objects.advance()?;
+    }
+
+    state.live_keys = state.live_keys.max(keys);
+    state.live_bytes = state.live_bytes.max(bytes);
+    Ok(())
+}
+
 fn check_range(name: &str, number: u64) -> Result<()> {
     if number > REVISION_MAX {
         return Err(Error::Corrupt(format!("the snapshot's {name} {number} is out of range")));
@@ -149,6 +167,33 @@ mod tests {
     use kuorum_storage_testing::MemoryEngine;
 
     use super::*;
+    use crate::mvcc::row::{Meta, Object, Value};
+
+    #[test]
+    fn objects_that_the_source_had_not_counted_are_counted() {
+        let meta = Meta {
+            create_revision: 1,
+            mod_revision: 1,
+            version: 1,
+            expires_ms: 0,
+        };
+        let mut row = Vec::new();
+        Object {
+            meta,
+            value: Value::Inline(bytes::Bytes::from_static(b"value")),
+        }
+        .encode(&mut row);
+
+        let engine = MemoryEngine::new();
+        let mut batch = Batch::default();
+        batch.put(&key::current(b"/key"), &row);
+        engine.write(batch).unwrap();
+
+        rewrite(&engine, &Applied::default()).unwrap();
+        let state = MvccState::load_counters(&engine).unwrap();
+        assert_eq!(state.live_keys, 1);
+        assert_eq!(state.live_bytes, 9);
+    }
 
     #[test]
     fn a_state_whose_next_revision_would_overflow_is_refused() {
