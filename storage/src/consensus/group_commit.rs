@@ -254,7 +254,7 @@ impl ProposeWorker {
                 Ok(()) => group.push(submission),
                 Err(exceeded) => submission
                     .reply
-                    .reject(submission.txn.seq, Code::NoSpace, &exceeded.to_string()),
+                    .reject_over_prefix_quota(submission.txn.seq, exceeded.to_string()),
             }
         }
         Some(reservation)

@@ -46,7 +46,21 @@ impl Reply {
     }
 
     pub fn reject(self, seq: u64, code: Code, message: &str) {
-        let rejected = Rejected { code: code as i32, message: message.into() };
+        self.send_rejection(
+            seq,
+            Rejected {
+                code: code as i32,
+                message: message.into(),
+                is_prefix_quota: false,
+            },
+        );
+    }
+
+    pub(super) fn reject_over_prefix_quota(self, seq: u64, message: String) {
+        self.send_rejection(seq, Rejected { code: Code::NoSpace as i32, message, is_prefix_quota: true });
+    }
+
+    fn send_rejection(self, seq: u64, rejected: Rejected) {
         self.send(TxnReply::Result(TxnResult { seq, outcome: Some(Outcome::Rejected(rejected)) }));
     }
 

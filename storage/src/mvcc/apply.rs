@@ -551,6 +551,10 @@ fn detach(slice: &[u8]) -> Bytes {
 }
 
 fn rejected(seq: u64, code: txn_result::rejected::Code, message: &str) -> v1::TxnResult {
-    let rejected = txn_result::Rejected { code: code as i32, message: message.into() };
+    let rejected = txn_result::Rejected {
+        code: code as i32,
+        message: message.into(),
+        is_prefix_quota: false,
+    };
     v1::TxnResult { seq, outcome: Some(txn_result::Outcome::Rejected(rejected)) }
 }

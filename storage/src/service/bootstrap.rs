@@ -12,7 +12,7 @@ use kuorum_raft::ports::{Connector, Member, Membership, NO_DIRECTORY, NodeId, St
 use tonic::{Request, Response, Status};
 
 use super::cluster::{ClusterService, FORWARDED_KEY, Unhandled, forwarded};
-use super::status::{LEADERSHIP_CHANGING, NO_LEADER};
+use super::status::{leadership_changing, no_leader};
 use crate::tls::{Identity, Role};
 use crate::transport::access::require_role;
 
@@ -81,7 +81,7 @@ impl Bootstrap for ClusterService {
         match self.resolve_member(founder.unwrap_or_default(), &peer_urls).await {
             Ok(response) => Ok(Response::new(MeetResponse { cluster_id: self.identity.cluster_id, ..response })),
             Err(Unhandled::Fail(status)) => Err(status),
-            Err(Unhandled::Forward(_)) => Err(Status::unavailable(LEADERSHIP_CHANGING)),
+            Err(Unhandled::Forward(_)) => Err(leadership_changing()),
         }
     }
 }
@@ -130,7 +130,7 @@ impl ClusterService {
             }
             Some((id, _)) => Ok(response(Place::Taken, *id)),
             None if self.node.is_leader() => Ok(response(Place::None, 0)),
-            None => Err(Status::unavailable(NO_LEADER).into()),
+            None => Err(no_leader().into()),
         }
     }
 }

@@ -19,7 +19,7 @@ use super::bootstrap::is_forwarded;
 use super::clock_skew::ClockSkew;
 use super::feature_level::UNCONFINED_ONLY;
 use super::front_ends::FrontEnds;
-use super::status::{LEADERSHIP_CHANGING, NO_LEADER, from_admin, from_join, from_mvcc, from_propose, from_read};
+use super::status::{NO_LEADER, from_admin, from_join, from_mvcc, from_propose, from_read, leadership_changing};
 use super::store::corrupt_status;
 use crate::config::{Address, Retention};
 use crate::consensus::requirement::NAMELESS_MEMBER_LEVEL;
@@ -111,13 +111,18 @@ impl ClusterService {
     /// Returns a client for the leader's peer listener. Fails if the request was already forwarded.
     fn leader_client(&self, leader: &Leader, forwarded: bool) -> Result<ClusterClient<Channel>, Status> {
         if forwarded {
-            return Err(Status::unavailable(LEADERSHIP_CHANGING));
+            return Err(leadership_changing());
         }
         let channel = self.connector.channel(leader.id, &leader.member);
         Ok(ClusterClient::new(channel.map_err(|e| Status::unavailable(e.to_string()))?))
     }
 
     pub(super) async fn local_status(&self) -> v1::StatusResponse {
+        self.local_status_with(NO_LEADER).await
+    }
+
+    /// Reports a missing leader with the text `no_leader`, because etcd's tools expect their own.
+    pub(super) async fn local_status_with(&self, no_leader: &str) -> v1::StatusResponse {
         let status = self.node.status().borrow().clone();
         let progress = self.store.hub().current_progress();
         let counters = self.store.counters();
@@ -134,7 +139,7 @@ impl ClusterService {
         }
 
         if status.leader.is_none() {
-            errors.push(NO_LEADER.to_string());
+            errors.push(no_leader.to_string());
             errors.extend(self.leftovers.problem().map(str::to_owned));
         }
         if counters.history.is_unstarted_restore() {

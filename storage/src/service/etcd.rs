@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tonic::{Extensions, Request, Response, Status};
 
 use super::cluster::ClusterService;
-use super::status::{LEADERSHIP_CHANGING, NO_LEADER};
+use super::status::has_reached_no_leader;
 use crate::tls::Role;
 use crate::transport::access::require_role;
 
@@ -114,7 +114,7 @@ where
     let deadline = Instant::now() + LEADER_WAIT;
     loop {
         match call().await {
-            Err(status) if [NO_LEADER, LEADERSHIP_CHANGING].contains(&status.message()) => {}
+            Err(status) if has_reached_no_leader(&status) => {}
             result => return result.map(Response::into_inner),
         }
         if Instant::now() >= deadline {

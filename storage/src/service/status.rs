@@ -2,13 +2,39 @@
 
 use kuorum_raft::{AdminError, ProposeError, ReadError};
 use tonic::Status;
+use tonic::metadata::MetadataValue;
 
 use crate::{engine, mvcc};
 
-/// The messages of UNAVAILABLE for a request that did not reach a leader. They are part of the protocol: members of
-/// earlier releases send and compare them, and give no other sign that a forwarded request is safe to repeat.
+/// Metadata key of an error whose request has reached no leader, and is therefore safe to repeat.
+const NO_LEADER_KEY: &str = "kuorum-no-leader";
+/// Members up to release 0.4.0 lack [`NO_LEADER_KEY`] and compare these messages, so they must not change.
 pub const NO_LEADER: &str = "no leader";
-pub const LEADERSHIP_CHANGING: &str = "leadership is changing";
+const LEADERSHIP_CHANGING: &str = "leadership is changing";
+
+pub fn no_leader() -> Status {
+    leader_not_reached(NO_LEADER)
+}
+
+pub fn leadership_changing() -> Status {
+    leader_not_reached(LEADERSHIP_CHANGING)
+}
+
+fn leader_not_reached(message: &str) -> Status {
+    let mut status = Status::unavailable(message);
+    status.metadata_mut().insert(NO_LEADER_KEY, MetadataValue::from_static("1"));
+    status
+}
+
+/// Returns whether a request has failed before it reached a leader, here or at the member that it was forwarded to.
+pub fn has_reached_no_leader(status: &Status) -> bool {
+    if status.metadata().contains_key(NO_LEADER_KEY) {
+        return true;
+    }
+
+    // Fallback for members up to release 0.4.0.
+    [NO_LEADER, LEADERSHIP_CHANGING].contains(&status.message())
+}
 
 pub fn from_mvcc(error: mvcc::Error) -> Status {
     match error {
@@ -59,7 +85,7 @@ pub fn from_admin(error: AdminError) -> Status {
 fn not_leader(leader: Option<String>) -> Status {
     match leader {
         Some(name) => Status::unavailable(format!("not the leader; the leader is {name}")),
-        None => Status::unavailable(NO_LEADER),
+        None => no_leader(),
     }
 }
 

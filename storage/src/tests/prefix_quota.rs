@@ -36,6 +36,7 @@ async fn fill(client: &Client, key: impl Fn(usize) -> String) -> (usize, String)
             .unwrap()
         {
             assert_eq!(rejected.code(), Code::NoSpace);
+            assert!(rejected.is_prefix_quota);
             return (written, rejected.message);
         }
     }

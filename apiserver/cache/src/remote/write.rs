@@ -415,11 +415,12 @@ async fn to_commit_outcome(
             store.conflict_outcome(failed.index as usize, failed.current, failed.revision)
         }
         Outcome::Rejected(rejected) => {
+            // Fallback for members up to release 0.4.0, which neither set nor forward the field.
+            let is_prefix_quota = rejected.is_prefix_quota || rejected.message.starts_with(QUOTA_EXCEEDED);
             let code = rejected.code();
             let message = rejected.message;
             Err(match code {
-                // Both quotas have one code, so the start of the message is part of the protocol.
-                RejectedCode::NoSpace if message.starts_with(QUOTA_EXCEEDED) => StoreError::OverPrefixQuota(message),
+                RejectedCode::NoSpace if is_prefix_quota => StoreError::OverPrefixQuota(message),
                 RejectedCode::NoSpace => StoreError::NoSpace(message),
                 RejectedCode::TooLarge => StoreError::TooLarge(message),
                 RejectedCode::Overloaded => StoreError::Overloaded(message),

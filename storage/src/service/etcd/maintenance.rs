@@ -13,7 +13,6 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{Caller, ETCD_API_VERSION, ETCD_VERSION, EtcdService, READERS, at_leader, errors, signed};
 use crate::service::cluster::OPERATOR;
-use crate::service::status::NO_LEADER;
 use crate::tls::Role;
 
 const NO_ACTIVATION: &str = "kuorum raises its alarms itself and clears NOSPACE as soon as there is room, so an alarm \
@@ -23,11 +22,7 @@ const NO_ACTIVATION: &str = "kuorum raises its alarms itself and clears NOSPACE 
 impl Maintenance for EtcdService {
     async fn status(&self, request: Request<Empty>) -> Result<Response<StatusResponse>, Status> {
         self.admit(request, READERS)?;
-        let status = self.cluster.local_status().await;
-        let problems = status.errors.into_iter().map(|error| match error.as_str() {
-            NO_LEADER => errors::no_leader().message().to_owned(),
-            _ => error,
-        });
+        let status = self.cluster.local_status_with(errors::no_leader().message()).await;
 
         let alarms = status
             .alarms
@@ -48,7 +43,7 @@ impl Maintenance for EtcdService {
             raft_index: status.last_log_index.max(status.applied_index),
             raft_applied_index: status.applied_index,
             is_learner: status.member.is_some_and(|member| member.learner),
-            errors: problems.chain(alarms).collect(),
+            errors: status.errors.into_iter().chain(alarms).collect(),
         }))
     }
 
