@@ -82,8 +82,8 @@ impl Range {
     pub(crate) fn moment_before(&self, revision: u64) -> Moment {
         let moments = self.moments();
         let at = moments.iter().find(|moment| moment.revision == revision);
-        *at.or_else(|| moments.iter().rfind(|moment| moment.revision < revision))
-            .unwrap_or(&self.first)
+        let before = moments.iter().rfind(|moment| moment.revision < revision);
+        *at.or(before).unwrap_or(&self.first)
     }
 
     /// Returns whether the chain goes on after the range, which means that segments were lost.
@@ -146,7 +146,7 @@ pub async fn load(location: &Location) -> Result<Vec<Chain>> {
 
 pub fn chains(mut files: Vec<(Name, u64)>) -> Vec<Chain> {
     files.sort_unstable();
-    files.chunk_by(|a, b| a.0.chain == b.0.chain).map(Chain::new).collect()
+    files.chunk_by(|(a, _), (b, _)| a.chain == b.chain).map(Chain::new).collect()
 }
 
 impl Chain {
@@ -163,8 +163,10 @@ impl Chain {
 
         segments.sort_unstable_by_key(|segment| (segment.start, Reverse(segment.end)));
         segments.dedup_by(|later, kept| later.end <= kept.end);
+
+        let (first, _) = files[0];
         Self {
-            number: files[0].0.chain,
+            number: first.chain,
             files: files.iter().map(|(name, _)| name.content).collect(),
             size_bytes: files.iter().map(|(_, size)| size).sum(),
             bases,

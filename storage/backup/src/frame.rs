@@ -24,6 +24,7 @@ pub const FULL_BYTES: usize = 4 << 20;
 const BYTES_MAX: usize = 2 * FULL_BYTES + kuorum_proto::MESSAGE_BYTES_MAX;
 
 pub const TRUNCATED: &str = "is truncated";
+const INVALID: &str = "is damaged: a frame is invalid";
 
 pub fn encode(batch: &ChangeBatch) -> Bytes {
     let plain = batch.encode_to_vec();
@@ -50,11 +51,11 @@ pub fn decode(file: &mut Bytes) -> Result<ChangeBatch, &'static str> {
     let checksum = header.get_u64_le();
     let compressed = header.get_u32_le() as usize;
     let length = header.get_u32_le() as usize;
-    if xxh3_64(file.get(CHECKED_OFFSET..HEADER_BYTES + compressed).ok_or(TRUNCATED)?) != checksum {
+
+    let checked = file.get(CHECKED_OFFSET..HEADER_BYTES + compressed).ok_or(TRUNCATED)?;
+    if xxh3_64(checked) != checksum {
         return Err("is damaged: a checksum is wrong");
     }
-    const INVALID: &str = "is damaged: a frame is invalid";
-
     if length > BYTES_MAX {
         return Err(INVALID);
     }

@@ -84,13 +84,9 @@ pub fn parse_time(text: &str) -> Result<u64, String> {
 
 fn parse_age(text: &str) -> Result<Duration, String> {
     let in_words = || {
-        Duration::try_from(
-            text.parse::<Span>()
-                .ok()?
-                .to_duration(SpanRelativeTo::days_are_24_hours())
-                .ok()?,
-        )
-        .ok()
+        let span: Span = text.parse().ok()?;
+        let signed = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+        Duration::try_from(signed).ok()
     };
     parse_duration(text).or_else(|error| in_words().ok_or(error))
 }

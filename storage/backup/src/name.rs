@@ -30,7 +30,8 @@ pub struct Name {
 impl Name {
     /// Returns `None` for any file that a backup would not have written, which is then never read or deleted.
     pub fn parse(text: &str) -> Option<Self> {
-        let mut words = text.rsplit_once('.')?.0.split('-');
+        let (stem, _) = text.rsplit_once('.')?;
+        let mut words = stem.split('-');
         let chain = words.next()?.parse().ok()?;
         let kind = words.next()?;
         let numbers: Vec<u64> = words.map(|word| word.parse().ok()).collect::<Option<_>>()?;

@@ -68,9 +68,8 @@ impl Backup {
         };
 
         for chain in chains {
-            let ChainManifest { gap, identity } = match manifest::read(&backup.location, chain.name(Content::Chain))
-                .await
-            {
+            let read = manifest::read(&backup.location, chain.name(Content::Chain)).await;
+            let ChainManifest { gap, identity } = match read {
                 // No restore needs this file.
                 Err(error @ Error::Damaged { .. }) => ChainManifest { gap: Some(error.to_string()), identity: None },
                 read => read?,
@@ -133,12 +132,12 @@ impl Backup {
             start: range.moment_before(revision),
             end: Moment { revision, time_ms: 0 },
         };
-        let (last, is_cut) = self.last_transaction(range, span).await?;
-        Ok(range.point(if is_cut { last } else { Moment { revision, ..last } }))
+        Ok(range.point(self.restorable_end(range, span).await?))
     }
 
-    /// Returns the moment of the last whole transaction in `span`, and whether a part of another one follows it.
-    async fn last_transaction(&self, range: &Range, span: Segment) -> Result<(Moment, bool)> {
+    /// Returns the revision at which `span` ends, with the time of the last transaction. If that revision is inside a
+    /// transaction, it returns the moment of the one before.
+    async fn restorable_end(&self, range: &Range, span: Segment) -> Result<Moment> {
         let mut frames = Frames::new(self, range, span);
         let mut last = span.start;
         let mut is_cut = false;
@@ -150,7 +149,11 @@ impl Backup {
                 }
             }
         }
-        Ok((last, is_cut))
+
+        if !is_cut {
+            last.revision = span.end.revision;
+        }
+        Ok(last)
     }
 
     fn outside(&self, when: When, distance: impl Fn(&Moment) -> u64) -> Error {

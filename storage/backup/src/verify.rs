@@ -46,11 +46,13 @@ fn entry(change: &Change) -> ([u8; 16], Version) {
 /// Applies the change, and returns whether it follows from the key's previous version.
 fn apply(model: &mut Model, change: &Change) -> bool {
     let (key, version) = entry(change);
-    match if change.is_delete() {
+    let previous = if change.is_delete() {
         model.remove(&key)
     } else {
         model.insert(key, version)
-    } {
+    };
+
+    match previous {
         None => change.version == 1 && change.create_revision == change.revision,
         Some(previous) => {
             change.create_revision == previous.create_revision

@@ -111,8 +111,14 @@ pub struct Writer<'a> {
     failures: RefCell<Vec<(Event, Instant)>>,
     /// Only until the first claim, so that a running backup never follows another cluster.
     may_take_over: Cell<bool>,
-    /// This writer's last claim, and the chain that it is for.
-    held: Cell<Option<(Claim, u32)>>,
+    held: Cell<Option<HeldClaim>>,
+}
+
+/// This writer's last claim, and the chain that it is for.
+#[derive(Clone, Copy)]
+struct HeldClaim {
+    claim: Claim,
+    chain: u32,
 }
 
 impl<'a> Writer<'a> {

@@ -70,12 +70,11 @@ enum BootstrapDecision {
 impl Discovery {
     pub fn new(config: &Config, directory: &DataDir) -> Result<Self> {
         let names = config.initial_members()?.into_keys().collect();
-        let client_urls = config.advertised_client_urls();
         Ok(Self {
             founder: Founder {
                 name: config.name.clone(),
                 directory_id: directory.id()?,
-                client_urls,
+                client_urls: config.advertised_client_urls(),
             },
             peer_urls: config.advertised_peer_urls(),
             cluster_id: kuorum_raft::cluster_id(&config.initial_cluster_token),
@@ -111,11 +110,8 @@ impl Discovery {
 
     pub async fn discover(&self, config: &Config, connector: &PeerConnector, directory: &DataDir) -> Result<Identity> {
         let mut others: Vec<(String, BootstrapClient<Channel>)> = Vec::new();
-        for (name, urls) in config
-            .initial_members()?
-            .into_iter()
-            .filter(|(name, _)| *name != self.founder.name)
-        {
+        let initial = config.initial_members()?.into_iter();
+        for (name, urls) in initial.filter(|(name, _)| *name != self.founder.name) {
             let channel = connector.open(&urls, Some(&name)).map_err(|e| Error::Join(e.to_string()))?;
             others.push((name, BootstrapClient::new(channel)));
         }
@@ -231,6 +227,11 @@ impl Discovery {
             return BootstrapDecision::UnknownMember { by: name.clone() };
         }
 
+        self.decide_founding(responses)
+    }
+
+    /// Decides whether this member founds a cluster, given that no peer has reported one.
+    fn decide_founding(&self, responses: &[(String, PeerResult)]) -> BootstrapDecision {
         let mut founders = founders_by_name(std::slice::from_ref(&self.founder));
         let mut reasons = Vec::new();
         let mut unreachable = Vec::new();

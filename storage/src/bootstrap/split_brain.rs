@@ -20,8 +20,8 @@ use crate::transport::access::{is_raft_message, metadata_number};
 /// The longest pause between a leader's attempts to reach a member.
 const LEADER_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Returns how long a member that bootstraps alone listens for former peers, which may have to start an election first. On loopback it
-/// does not wait, because development servers and test tools found a cluster at every start.
+/// Returns how long a member that bootstraps alone listens for former peers, which may have to start an election
+/// first. On loopback it does not wait, because development servers and test tools found a cluster at every start.
 pub fn listening_time(config: &Config) -> Result<Option<Duration>> {
     let is_reachable = config
         .listeners()?
@@ -63,15 +63,8 @@ impl SplitBrainCheck {
 
     /// A restored member is meant to take the place of the cluster that still addresses it.
     fn has_bootstrapped_alone(&self) -> bool {
-        let is_alone = self
-            .node
-            .status()
-            .borrow()
-            .membership
-            .membership
-            .members
-            .keys()
-            .eq([&self.node.id()]);
+        let stored = self.node.status().borrow().membership.clone();
+        let is_alone = stored.membership.members.keys().eq([&self.node.id()]);
         is_alone && self.store.counters().history.first_revision == 0
     }
 }

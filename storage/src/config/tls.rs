@@ -140,8 +140,9 @@ impl Config {
     pub fn peer_tls(&self) -> Result<Option<Settings>, Error> {
         let files = [&self.peer_cert_file, &self.peer_key_file, &self.peer_trusted_ca_file];
         let mut settings = self.tls_settings("peer-cert-file", files, self.tls.allowed_peers(), Role::AnyPeer)?;
-        if let (Some(settings), Some(certificate), Some(key)) =
-            (&mut settings, &self.tls.peer_client_cert_file, &self.tls.peer_client_key_file)
+        if let Some(settings) = &mut settings
+            && let Some(certificate) = &self.tls.peer_client_cert_file
+            && let Some(key) = &self.tls.peer_client_key_file
         {
             settings.client = KeyPair::from_files(certificate, key);
         }

@@ -25,7 +25,10 @@ const FOUNDER_RETRY: Duration = Duration::from_millis(50);
 pub(super) const UNCONFINED_ONLY: &str = "kuorum-unconfined-only";
 
 /// A member's name, and its status or why there is none.
-type Report = (String, Result<v1::StatusResponse, String>);
+struct Report {
+    name: String,
+    status: Result<v1::StatusResponse, String>,
+}
 
 impl ClusterService {
     /// Raises the level to that of the newest member, if every member and unconfined front-end supports it. A raise
@@ -39,7 +42,7 @@ impl ClusterService {
         let reports = self.query_members(|_| true).await;
         let supported = reports
             .iter()
-            .filter_map(|(_, status)| Some(status.as_ref().ok()?.supported_feature_level));
+            .filter_map(|report| Some(report.status.as_ref().ok()?.supported_feature_level));
         let level = supported.fold(SUPPORTED_LEVEL, u64::max);
 
         if level > previous_level {
@@ -82,7 +85,7 @@ impl ClusterService {
         let reports = self.query_members(|member| member.directory_id != NO_DIRECTORY).await;
         reports
             .into_iter()
-            .map(|(_, status)| Some(status.ok()?.supported_feature_level))
+            .map(|report| Some(report.status.ok()?.supported_feature_level))
             .min()
             .flatten()
     }
@@ -99,7 +102,10 @@ impl ClusterService {
         let mut queries = Vec::new();
         for (id, member) in &stored.membership.members {
             if select(member) {
-                queries.push(async move { (member.name.clone(), self.status_of(*id, member).await) });
+                queries.push(async move {
+                    let status = self.status_of(*id, member).await;
+                    Report { name: member.name.clone(), status }
+                });
             }
         }
         join_all(queries).await
@@ -151,7 +157,7 @@ impl ClusterService {
 }
 
 /// Returns why one member, or the front-ends connected to it, prevent a raise to `level`.
-fn obstacles((name, status): &Report, level: u64) -> Vec<String> {
+fn obstacles(Report { name, status }: &Report, level: u64) -> Vec<String> {
     let status = match status {
         Ok(status) => status,
         Err(error) => return vec![format!("member {name} does not respond ({error})")],

@@ -12,7 +12,8 @@ pub fn stalled_disk(node: &Node) -> Option<String> {
         .then(|| "the disk is stalled: an fsync of the raft log hangs".to_owned())
 }
 
-/// Describes the problem if this member is behind the commit index and makes no progress, or leads a majority that makes none.
+/// Describes the problem if this member is behind the commit index and makes no progress, or leads a majority that
+/// makes none.
 pub fn stalled_replication(node: &Node) -> Option<String> {
     let lag = node.lag();
     let is_stalled = |id| {

@@ -68,8 +68,6 @@ impl StoreService {
         peering: Peering,
         stop: CancellationToken,
     ) -> Self {
-        let reads = Arc::new(Semaphore::new(READS_MAX));
-        let front_ends = FrontEnds::default();
         let changes = changes::watch(node.clone(), &store, history.clone());
         let recent_revisions = RecentRevisions::start(&store, &stop);
         Self {
@@ -81,8 +79,8 @@ impl StoreService {
             history,
             peering,
             request_bytes_max: kuorum_proto::DEFAULT_REQUEST_BYTES_MAX,
-            reads,
-            front_ends,
+            reads: Arc::new(Semaphore::new(READS_MAX)),
+            front_ends: FrontEnds::default(),
             backups: Backups::default(),
             clock_skew: ClockSkew::default(),
             recent_revisions,

@@ -25,54 +25,11 @@ pub(super) fn unpack(path: &Path, into: Option<&Path>) -> Result<SnapshotInfo> {
         offset: 0,
         path,
     };
-    if source.bytes(8)? != MAGIC {
-        return Err(Error::Corrupt(format!("{} is not a kuorum snapshot", path.display())));
-    }
+    let info = source.read_header()?;
 
-    let format = source.u32()?;
-    if format > FORMAT {
-        return Err(Error::NewerFormat { found: format, supported: FORMAT });
-    }
-
-    let length = source.u32()?;
-    if length > HEADER_BYTES_MAX {
-        return Err(source.corrupt("header"));
-    }
-
-    let header = source.bytes(length as usize)?;
-    let info: SnapshotInfo = serde_json::from_slice(&header).map_err(|_| source.corrupt("header"))?;
     let mut buffer = vec![0; BUFFER_BYTES];
-
     while source.bytes(1)? == [1] {
-        let length = u16::from_le_bytes(source.bytes(2)?.try_into().unwrap_or_default());
-        let name = String::from_utf8(source.bytes(length.into())?).map_err(|_| source.corrupt("file name"))?;
-        if name.is_empty() || name.contains('/') || name.starts_with('.') {
-            return Err(source.corrupt("file name"));
-        }
-
-        let mut remaining = u64::from_le_bytes(source.bytes(8)?.try_into().unwrap_or_default());
-        let mut target = match into.map(|directory| directory.join(&name)) {
-            Some(path) => Some((File::create(&path).map_err(Error::io("create", &path))?, path)),
-            None => None,
-        };
-
-        let mut crc = crc32fast::Hasher::new();
-        while remaining > 0 {
-            let chunk = &mut buffer[..usize::try_from(remaining).unwrap_or(usize::MAX).min(BUFFER_BYTES)];
-            source.fill(chunk)?;
-            crc.update(chunk);
-            remaining -= chunk.len() as u64;
-            if let Some((file, path)) = &mut target {
-                io::Write::write_all(file, chunk).map_err(Error::io("write", path))?;
-            }
-        }
-
-        if source.bytes(4)? != crc.finalize().to_le_bytes() {
-            return Err(source.corrupt(&name));
-        }
-        if let Some((file, path)) = target {
-            file.sync_all().map_err(Error::io("sync", &path))?;
-        }
+        source.unpack_file(into, &mut buffer)?;
     }
 
     source.verify_hash()?;
@@ -88,6 +45,60 @@ struct SnapshotReader<'a> {
 }
 
 impl SnapshotReader<'_> {
+    fn read_header(&mut self) -> Result<SnapshotInfo> {
+        if self.bytes(8)? != MAGIC {
+            return Err(Error::Corrupt(format!("{} is not a kuorum snapshot", self.path.display())));
+        }
+
+        let format = self.u32()?;
+        if format > FORMAT {
+            return Err(Error::NewerFormat { found: format, supported: FORMAT });
+        }
+
+        let length = self.u32()?;
+        if length > HEADER_BYTES_MAX {
+            return Err(self.corrupt("header"));
+        }
+
+        let header = self.bytes(length as usize)?;
+        serde_json::from_slice(&header).map_err(|_| self.corrupt("header"))
+    }
+
+    /// Verifies one file of the database. With a directory, the file is written there.
+    fn unpack_file(&mut self, into: Option<&Path>, buffer: &mut [u8]) -> Result<()> {
+        let length = u16::from_le_bytes(self.bytes(2)?.try_into().unwrap_or_default());
+        let name = String::from_utf8(self.bytes(length.into())?).map_err(|_| self.corrupt("file name"))?;
+        if name.is_empty() || name.contains('/') || name.starts_with('.') {
+            return Err(self.corrupt("file name"));
+        }
+
+        let mut remaining = u64::from_le_bytes(self.bytes(8)?.try_into().unwrap_or_default());
+        let mut target = match into.map(|directory| directory.join(&name)) {
+            Some(path) => Some((File::create(&path).map_err(Error::io("create", &path))?, path)),
+            None => None,
+        };
+
+        let mut crc = crc32fast::Hasher::new();
+        while remaining > 0 {
+            let length = remaining.min(buffer.len() as u64) as usize;
+            let chunk = &mut buffer[..length];
+            self.fill(chunk)?;
+            crc.update(chunk);
+            remaining -= chunk.len() as u64;
+            if let Some((file, path)) = &mut target {
+                io::Write::write_all(file, chunk).map_err(Error::io("write", path))?;
+            }
+        }
+
+        if self.bytes(4)? != crc.finalize().to_le_bytes() {
+            return Err(self.corrupt(&name));
+        }
+        if let Some((file, path)) = target {
+            file.sync_all().map_err(Error::io("sync", &path))?;
+        }
+        Ok(())
+    }
+
     fn fill(&mut self, out: &mut [u8]) -> Result<()> {
         match self.input.read_exact(out) {
             Ok(()) => {

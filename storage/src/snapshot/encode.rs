@@ -22,7 +22,7 @@ pub struct SnapshotEncoder {
     content_hash: digest::Context,
     /// Hash of the whole file.
     file_hash: digest::Context,
-    trailer: bool,
+    is_trailer_queued: bool,
 }
 
 enum Segment {
@@ -70,7 +70,7 @@ impl SnapshotEncoder {
             segments: VecDeque::new(),
             content_hash: digest::Context::new(&SHA256),
             file_hash: digest::Context::new(&SHA256),
-            trailer: false,
+            is_trailer_queued: false,
         }
     }
 
@@ -124,9 +124,9 @@ impl Read for SnapshotEncoder {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         loop {
             let length = match self.segments.front_mut() {
-                None if self.trailer => return Ok(0),
+                None if self.is_trailer_queued => return Ok(0),
                 None => {
-                    self.trailer = true;
+                    self.is_trailer_queued = true;
                     let digest = self.content_hash.clone().finish().as_ref().to_vec();
                     self.segments.push_back(Segment::Bytes(io::Cursor::new(digest)));
                     continue;
@@ -157,8 +157,8 @@ impl Read for SnapshotEncoder {
             }
 
             if let Some(Segment::File { crc, .. }) = self.segments.pop_front() {
-                self.segments
-                    .push_front(Segment::Bytes(io::Cursor::new(crc.finalize().to_le_bytes().to_vec())));
+                let checksum = crc.finalize().to_le_bytes().to_vec();
+                self.segments.push_front(Segment::Bytes(io::Cursor::new(checksum)));
             }
         }
     }

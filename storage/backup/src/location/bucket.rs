@@ -36,12 +36,10 @@ pub struct Bucket {
 
 impl Bucket {
     pub fn new(clients: Clients, prefix: &str, url: &str) -> Self {
-        let prefix = prefix.trim_matches('/').into();
-        let url = url.into();
         Self {
             clients,
-            prefix,
-            url,
+            prefix: prefix.trim_matches('/').into(),
+            url: url.into(),
             rejects_checksums: false.into(),
             rejects_bulk_deletes: false.into(),
         }
@@ -63,11 +61,21 @@ fn if_exists<T>(result: object_store::Result<T>) -> object_store::Result<Option<
     }
 }
 
-async fn delete_all(client: &Arc<dyn ObjectStore>, paths: Vec<Path>, is_bulk: bool) -> object_store::Result<()> {
+/// How a client sends its deletions.
+#[derive(Clone, Copy)]
+enum Deletion {
+    Bulk,
+    OneByOne,
+}
+
+async fn delete_all(client: &Arc<dyn ObjectStore>, paths: Vec<Path>, deletion: Deletion) -> object_store::Result<()> {
     let mut results = client.delete_stream(stream::iter(paths.into_iter().map(Ok)).boxed());
     while let Some(result) = results.next().await {
         // A 404 for a bulk request does not mean that the files are gone.
-        let deleted = if is_bulk { result.map(Some) } else { if_exists(result) };
+        let deleted = match deletion {
+            Deletion::Bulk => result.map(Some),
+            Deletion::OneByOne => if_exists(result),
+        };
         deleted?;
     }
     Ok(())
@@ -124,8 +132,8 @@ impl Files for Bucket {
 
     async fn delete(&self, names: Vec<String>) -> Result<()> {
         let paths: Vec<Path> = names.iter().map(|name| self.path(name)).collect();
-        let full = delete_all(&self.clients.full, paths.clone(), true);
-        let basic = delete_all(&self.clients.basic, paths, false);
+        let full = delete_all(&self.clients.full, paths.clone(), Deletion::Bulk);
+        let basic = delete_all(&self.clients.basic, paths, Deletion::OneByOne);
         with_fallback(&self.rejects_bulk_deletes, full, basic)
             .await
             .map_err(self.error("delete from"))

@@ -71,10 +71,8 @@ impl Files for Directory {
     async fn get(&self, name: String) -> Result<Option<Bytes>> {
         let path = self.0.join(name);
         let error = Error::io("read", path.display().to_string());
-        Ok(blocking(move || if_exists(fs::read(path)))
-            .await
-            .map_err(error)?
-            .map(Bytes::from))
+        let content = blocking(move || if_exists(fs::read(path))).await.map_err(error)?;
+        Ok(content.map(Bytes::from))
     }
 
     async fn put(&self, name: String, content: Bytes) -> Result<()> {

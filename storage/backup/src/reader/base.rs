@@ -22,14 +22,12 @@ pub(crate) struct BaseReader<'a> {
 
 impl<'a> BaseReader<'a> {
     pub async fn open(backup: &'a Backup, range: &Range, base: Moment) -> Result<Self> {
-        let expected = BaseManifest::default();
-        let read = BaseManifest::default();
         let reader = Self {
             backup,
             chain: range.chain,
             base,
-            expected,
-            read,
+            expected: BaseManifest::default(),
+            read: BaseManifest::default(),
             last_key: Bytes::new(),
         };
 
@@ -60,8 +58,9 @@ impl<'a> BaseReader<'a> {
         let content = self.backup.location.get(self.name(part)).await?.ok_or("is missing");
         let batch = content.and_then(|mut content| frame::decode(&mut content));
         let batch = batch.map_err(|problem| self.damaged(part, problem))?;
-        if Moment::end_of(&batch) != self.base || batch.changes.first().is_some_and(|first| first.key <= self.last_key)
-        {
+
+        let is_out_of_order = batch.changes.first().is_some_and(|first| first.key <= self.last_key);
+        if Moment::end_of(&batch) != self.base || is_out_of_order {
             return Err(self.damaged(part, "has the content of another file"));
         }
 

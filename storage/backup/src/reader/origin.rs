@@ -117,10 +117,12 @@ impl Backup {
 
         let candidates: Vec<&Range> = self.ranges().iter().filter(may_be_related).collect();
         let first = self.ranges().iter().find(|range| range.chain == chain.number);
-        if let Some(first) = first.filter(|_| cluster.is_none() && !candidates.is_empty()) {
-            cluster = self
-                .cluster_with_any(&unless_damaged(self.first_versions(first).await)?, &candidates)
-                .await?;
+        if let Some(first) = first
+            && cluster.is_none()
+            && !candidates.is_empty()
+        {
+            let versions = unless_damaged(self.first_versions(first).await)?;
+            cluster = self.cluster_with_any(&versions, &candidates).await?;
         }
         Ok(Some(Identity { cluster: cluster.unwrap_or(own.cluster), ..own }))
     }

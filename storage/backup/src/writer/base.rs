@@ -68,9 +68,8 @@ impl Session<'_> {
         let name = self.name(Content::Part(Moment::end_of(&part), written.parts));
         written.parts += 1;
         written.keys += part.changes.len() as u64;
-        self.writer
-            .location
-            .put(name, blocking(move || frame::encode(&part)).await)
-            .await
+
+        let frame = blocking(move || frame::encode(&part)).await;
+        self.writer.location.put(name, frame).await
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::{Event, Writer};
+use super::{Event, HeldClaim, Writer};
 use crate::catalog::Listing;
 use crate::error::{Error, Result};
 use crate::manifest;
@@ -43,11 +43,11 @@ impl Writer<'_> {
     pub(super) fn is_last_claimant(&self, listing: &Listing) -> bool {
         self.held
             .get()
-            .is_some_and(|(own, _)| listing.claims.iter().all(|claim| claim.number <= own.number))
+            .is_some_and(|held| listing.claims.iter().all(|claim| claim.number <= held.claim.number))
     }
 
     pub(super) fn holds_claim(&self, listing: &Listing, chain: u32) -> bool {
-        let is_listed = |(claim, claimed): (Claim, u32)| claimed == chain && listing.claims.contains(&claim);
+        let is_listed = |held: HeldClaim| held.chain == chain && listing.claims.contains(&held.claim);
         self.is_last_claimant(listing) && self.held.get().is_some_and(is_listed)
     }
 
@@ -103,7 +103,7 @@ impl Writer<'_> {
             return Ok(());
         }
 
-        let highest = listing.claims.last().copied().max(self.held.get().map(|(claim, _)| claim));
+        let highest = listing.claims.last().copied().max(self.held.get().map(|held| held.claim));
         let own = Claim {
             number: highest.map_or(1, |claim| claim.number.saturating_add(1)),
             nonce: rand::random(),
@@ -117,7 +117,7 @@ impl Writer<'_> {
             return Err(self.contested("another writer is starting"));
         }
 
-        self.held.set(Some((own, chain)));
+        self.held.set(Some(HeldClaim { claim: own, chain }));
         self.may_take_over.set(false);
         Ok(())
     }

@@ -79,15 +79,12 @@ impl<'a> Session<'a> {
         self.identity = self.identify(&backup, &start).await?;
 
         let previous = writer.previous_claim(&listing).await?;
-        let held = writer.held.get().map(|(_, chain)| chain);
-        let highest = listing
-            .chains
-            .last()
-            .map(|last| last.number)
-            .max(previous.as_ref().map(|claim| claim.chain));
-        self.chain = start
-            .chain
-            .unwrap_or(highest.max(held).map_or(1, |number| number.saturating_add(1)));
+        let held = writer.held.get().map(|held| held.chain);
+        let listed = listing.chains.last().map(|last| last.number);
+        let claimed = previous.as_ref().map(|claim| claim.chain);
+        let highest = listed.max(claimed).max(held);
+        let unused = highest.map_or(1, |number| number.saturating_add(1));
+        self.chain = start.chain.unwrap_or(unused);
 
         let related = backup
             .identities
@@ -103,8 +100,8 @@ impl<'a> Session<'a> {
 
         if start.chain.is_none() {
             let is_emptied = held.is_some() && listing.chains.is_empty() && listing.claims.is_empty();
-            self.start_chain(&start.last, start.gap.or_else(|| is_emptied.then(|| FILES_DELETED.into())))
-                .await?;
+            let gap = start.gap.or_else(|| is_emptied.then(|| FILES_DELETED.into()));
+            self.start_chain(&start.last, gap).await?;
         }
         Ok((self, start.stream))
     }

@@ -32,23 +32,22 @@ impl Session<'_> {
     /// Tries the last chain of the store's history, which is not the last of all if a copy has written meanwhile.
     pub(super) async fn find_start(&mut self, chains: &[Chain]) -> Result<Start> {
         let mut gap = None;
-        for chain in chains
-            .iter()
-            .rev()
-            .filter(|chain| !chain.segments.is_empty() || !chain.bases.is_empty())
-        {
+        let has_data = |chain: &&Chain| !chain.segments.is_empty() || !chain.bases.is_empty();
+        for chain in chains.iter().rev().filter(has_data) {
             let reason = match self.last_batch(chain).await? {
                 Ok(last) => match self.follow(last.position.clone()).await {
                     Ok(stream) => return Ok(Start { chain: Some(chain.number), gap: None, last, stream }),
+                    // The chain is of another history, but an earlier one may be the store's.
+                    Err(status) if status.code() == Code::FailedPrecondition => {
+                        gap = Some(RESTORED.to_owned());
+                        continue;
+                    }
                     Err(status) => gap_reason(status.code()).ok_or(status)?.to_owned(),
                 },
                 Err(damage) => damage,
             };
-            if reason != RESTORED {
-                gap = gap.or(Some(reason));
-                break;
-            }
-            gap = Some(reason);
+            gap = gap.or(Some(reason));
+            break;
         }
 
         let mut stream = self.follow(None).await?;
@@ -147,12 +146,8 @@ impl Session<'_> {
     pub(super) async fn record_identities(&self, backup: &Backup) -> Result<()> {
         let location = &self.writer.location;
         let is_derived = |range: &&Range| backup.derived.contains(&range.chain) && range.identity.is_known();
-        for range in backup
-            .ranges()
-            .iter()
-            .filter(is_derived)
-            .filter(|range| self.own_chains.contains(&range.chain))
-        {
+        let is_own = |range: &&Range| self.own_chains.contains(&range.chain);
+        for range in backup.ranges().iter().filter(is_derived).filter(is_own) {
             let name = range.name(Content::Chain);
             if let Ok(ChainManifest { gap, .. }) = manifest::read(location, name).await {
                 manifest::write(location, name, &ChainManifest { gap, identity: Some(range.identity) }).await?;
@@ -175,10 +170,9 @@ impl Session<'_> {
     }
 }
 
-/// Returns why a chain cannot be continued, if that is what the leader's refusal means.
+/// Returns why a chain of the store's history cannot be continued, if that is what the leader's refusal means.
 fn gap_reason(code: Code) -> Option<&'static str> {
     match code {
-        Code::FailedPrecondition => Some(RESTORED),
         Code::Aborted => Some("the store has gone back in time"),
         Code::OutOfRange => Some("the backup fell behind compaction"),
         _ => None,

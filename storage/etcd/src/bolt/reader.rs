@@ -115,7 +115,8 @@ impl<'a> Reader<'a> {
         let mut page = vec![0; page_size];
         self.file.read_exact_at(&mut page, offset)?;
         let header = Header::decode(&page).filter(|header| header.id == id);
-        let span = 1 + u64::from(header.ok_or_else(|| damaged(offset, &format!("is not page {id}")))?.overflow);
+        let header = header.ok_or_else(|| damaged(offset, &format!("is not page {id}")))?;
+        let span = 1 + u64::from(header.overflow);
 
         let visited = self.visited.get_mut(id as usize..(id + span) as usize);
         let visited = visited.filter(|_| span * page_size as u64 <= PAGE_BYTES_MAX);

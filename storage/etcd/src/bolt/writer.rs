@@ -4,8 +4,12 @@ use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 
 use super::{BRANCH_PAGE, BUCKET_ELEMENT, ELEMENT_BYTES, LEAF_PAGE, Meta, PAGE_HEADER_BYTES, page_header};
 
-/// The first key of a page, and its ID.
-type Child = (Vec<u8>, u64);
+/// A written page, and the key under which its parent lists it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Child {
+    key: Vec<u8>,
+    page: u64,
+}
 
 /// Writes buckets one after the other: [`Self::put`] for each entry, and then [`Self::end_bucket`].
 pub struct Writer<W: Write + Seek> {
@@ -56,7 +60,7 @@ impl<W: Write + Seek> Writer<W> {
     /// Makes the entries since the previous call a bucket.
     pub fn end_bucket(&mut self, name: &[u8]) -> io::Result<()> {
         let root = self.write_tree(0)?;
-        self.buckets.push((name.to_vec(), root));
+        self.buckets.push(Child { key: name.to_vec(), page: root });
         Ok(())
     }
 
@@ -64,7 +68,7 @@ impl<W: Write + Seek> Writer<W> {
     pub fn finish(mut self) -> io::Result<()> {
         self.buckets.sort();
         let header = |root: u64| [root, 0].map(u64::to_le_bytes).concat();
-        self.leaf = self.buckets.drain(..).map(|(name, root)| (name, header(root))).collect();
+        self.leaf = self.buckets.drain(..).map(|bucket| (bucket.key, header(bucket.page))).collect();
 
         let root = self.write_tree(BUCKET_ELEMENT)?;
         // bbolt writes transaction n to meta page n % 2.
@@ -86,7 +90,7 @@ impl<W: Write + Seek> Writer<W> {
         self.write_leaf(element_flags)?;
         let mut level = std::mem::take(&mut self.leaves);
         while level.len() > 1 {
-            let key_bytes = level.iter().map(|(key, _)| key.len()).max().unwrap_or(0);
+            let key_bytes = level.iter().map(|child| child.key.len()).max().unwrap_or(0);
             let fanout = ((self.page_size - PAGE_HEADER_BYTES) / (ELEMENT_BYTES + key_bytes)).max(3);
             // The children are spread evenly, because bbolt panics when it rebalances below a branch with only one.
             let branches = level.len().div_ceil(fanout);
@@ -94,7 +98,7 @@ impl<W: Write + Seek> Writer<W> {
             let parents = (0..branches).map(|branch| self.write_branch(&level[start(branch)..start(branch + 1)]));
             level = parents.collect::<io::Result<_>>()?;
         }
-        Ok(level[0].1)
+        Ok(level[0].page)
     }
 
     fn write_leaf(&mut self, element_flags: u32) -> io::Result<()> {
@@ -106,18 +110,21 @@ impl<W: Write + Seek> Writer<W> {
             body.push(element.map(u32::to_le_bytes).as_flattened(), key, value);
         }
 
-        let id = self.write_page(LEAF_PAGE, body)?;
-        self.leaves.push((entries.into_iter().next().unwrap_or_default().0, id));
+        let page = self.write_page(LEAF_PAGE, body)?;
+        let (key, _) = entries.into_iter().next().unwrap_or_default();
+        self.leaves.push(Child { key, page });
         Ok(())
     }
 
     fn write_branch(&mut self, children: &[Child]) -> io::Result<Child> {
         let mut body = Body::new(children.len());
-        for (key, id) in children {
+        for Child { key, page } in children {
             let lengths = [body.next_offset()?, narrow(key.len())?].map(u32::to_le_bytes);
-            body.push(&[lengths.as_flattened(), &id.to_le_bytes()].concat(), key, &[]);
+            body.push(&[lengths.as_flattened(), &page.to_le_bytes()].concat(), key, &[]);
         }
-        Ok((children[0].0.clone(), self.write_page(BRANCH_PAGE, body)?))
+
+        let page = self.write_page(BRANCH_PAGE, body)?;
+        Ok(Child { key: children[0].key.clone(), page })
     }
 
     fn write_page(&mut self, flags: u16, body: Body) -> io::Result<u64> {

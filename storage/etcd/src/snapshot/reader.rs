@@ -66,14 +66,12 @@ impl Reader {
             replay.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })?;
 
-        // An etcd without any writes is at revision 1.
-        let rows = rows.into_values().collect();
-        let revision = revision.max(1);
         Ok(Self {
             file,
-            rows,
+            rows: rows.into_values().collect(),
             ttl_by_lease,
-            revision,
+            // An etcd without any writes is at revision 1.
+            revision: revision.max(1),
             is_hash_verified: has_hash,
             has_auth,
         })
@@ -186,7 +184,9 @@ impl Replay {
             }
             LEASE_BUCKET => {
                 let lease = StoredLease::decode(entry.value).ok()?;
-                (lease.id != 0 && entry.key == lease.id.to_be_bytes()).then_some(())?;
+                if lease.id == 0 || entry.key != lease.id.to_be_bytes() {
+                    return None;
+                }
                 self.ttl_by_lease.insert(lease.id, unsigned(lease.ttl).max(1));
             }
             AUTH_BUCKET if entry.key == b"authEnabled" => self.has_auth |= entry.value == [1],
@@ -210,16 +210,16 @@ impl Replay {
             return Some(());
         }
 
-        (stored.mod_revision == row_key.revision).then_some(())?;
-        let length = entry.value.len().try_into().ok()?;
-        self.rows.insert(
-            (*stored.key).into(),
-            Row {
-                offset: entry.offset,
-                length,
-                crc: crc32fast::hash(entry.value),
-            },
-        );
+        if stored.mod_revision != row_key.revision {
+            return None;
+        }
+
+        let row = Row {
+            offset: entry.offset,
+            length: entry.value.len().try_into().ok()?,
+            crc: crc32fast::hash(entry.value),
+        };
+        self.rows.insert((*stored.key).into(), row);
         Some(())
     }
 }

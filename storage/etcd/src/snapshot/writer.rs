@@ -153,8 +153,14 @@ impl Writer {
 struct Leases {
     /// In the order of their IDs.
     granted: Vec<StoredLease>,
-    /// The ID of the latest lease with a TTL, and the number of its keys.
-    latest_by_ttl: HashMap<u64, (i64, usize)>,
+    latest_by_ttl: HashMap<u64, LatestLease>,
+}
+
+#[derive(Debug, Default)]
+struct LatestLease {
+    id: i64,
+    /// The number of keys with this TTL, including those of earlier leases.
+    keys: usize,
 }
 
 impl Leases {
@@ -165,7 +171,7 @@ impl Leases {
             1..LEASE_STEP_SECONDS => ttl_seconds,
             _ => ttl_seconds.min(LEASE_TTL_SECONDS_MAX).next_multiple_of(LEASE_STEP_SECONDS),
         };
-        let (id, keys) = self.latest_by_ttl.entry(ttl).or_default();
+        let LatestLease { id, keys } = self.latest_by_ttl.entry(ttl).or_default();
         if keys.is_multiple_of(LEASE_KEYS_MAX) {
             *id = self.granted.len() as i64 + 1;
             self.granted.push(StoredLease { id: *id, ttl: ttl as i64, remaining_ttl: 0 });

@@ -53,11 +53,14 @@ impl Backups {
             received: Instant::now(),
             connected: false,
         };
-        if std::mem::replace(&mut backups.entry(name.clone()).or_insert(new).connected, true) {
+        let report = backups.entry(name.clone()).or_insert(new);
+        if report.connected {
             let message =
                 format!("a backup named {name} is running: stop it, or choose another --backup-name and location");
             return Err(Status::already_exists(message));
         }
+
+        report.connected = true;
         Ok(Registration { backups: self.clone(), name })
     }
 

@@ -70,11 +70,8 @@ impl api::cluster_server::Cluster for EtcdService {
         let member = matching.pop().ok_or_else(errors::member_not_found)?;
 
         // kuorum's own call permits this, because members that swap their addresses publish them one after the other.
-        if others
-            .iter()
-            .flat_map(|other| &other.peer_urls)
-            .any(|url| peer_urls.contains(url))
-        {
+        let mut taken = others.iter().flat_map(|other| &other.peer_urls);
+        if taken.any(|url| peer_urls.contains(url)) {
             return Err(errors::peer_url_exists());
         }
 

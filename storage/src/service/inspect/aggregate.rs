@@ -54,10 +54,12 @@ impl UsageAggregator {
 
         for ranking in [&mut self.largest, &mut self.most_written] {
             if ranking.admits(&row) {
-                let resource = resource_name(directory);
-                let namespace = namespace.to_owned();
-                let name = name.to_owned();
-                ranking.insert(UsageRow { resource, namespace, name, ..row.clone() });
+                ranking.insert(UsageRow {
+                    resource: resource_name(directory),
+                    namespace: namespace.to_owned(),
+                    name: name.to_owned(),
+                    ..row.clone()
+                });
             }
         }
     }

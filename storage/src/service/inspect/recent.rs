@@ -17,7 +17,12 @@ const SAMPLES: usize = 30;
 
 /// Clones share the samples.
 #[derive(Clone, Default)]
-pub struct RecentRevisions(Arc<Mutex<VecDeque<(u64, Instant)>>>);
+pub struct RecentRevisions(Arc<Mutex<VecDeque<Sample>>>);
+
+struct Sample {
+    revision: u64,
+    at: Instant,
+}
 
 impl RecentRevisions {
     /// Takes samples until `stop`.
@@ -40,16 +45,14 @@ impl RecentRevisions {
         if samples.len() == SAMPLES {
             samples.pop_front();
         }
-        samples.push_back((revision, Instant::now()));
+        samples.push_back(Sample { revision, at: Instant::now() });
     }
 
     /// Returns the oldest sampled revision that is at least `revision`, and its age.
     pub fn oldest_from(&self, revision: u64) -> Option<(u64, Duration)> {
-        self.0
-            .lock()
-            .iter()
-            .find(|sample| sample.0 >= revision)
-            .map(|(revision, at)| (*revision, at.elapsed()))
+        let samples = self.0.lock();
+        let oldest = samples.iter().find(|sample| sample.revision >= revision)?;
+        Some((oldest.revision, oldest.at.elapsed()))
     }
 }
 

@@ -68,10 +68,8 @@ impl Rewrite {
 
     /// Writes the records in one transaction.
     pub async fn put(&mut self, records: Vec<Record>) -> Result<(), Status> {
-        if let Some(stray) = records
-            .iter()
-            .find(|record| !self.info.owns(&record.key) || record.key == self.mark_key)
-        {
+        let is_stray = |record: &&Record| !self.info.owns(&record.key) || record.key == self.mark_key;
+        if let Some(stray) = records.iter().find(is_stray) {
             let key = stray.key.escape_ascii();
             let prefix = &self.info.prefix;
             return Err(Status::invalid_argument(format!("the key {key} does not belong to the cluster {prefix}")));
@@ -92,10 +90,9 @@ impl Rewrite {
     }
 
     async fn mark(&mut self, limits: Limits) -> Result<(), Status> {
-        self.marked_at = Some(
-            self.commit_within(limits, vec![put(self.mark_key.clone(), Bytes::new(), 0)])
-                .await?,
-        );
+        let mark = put(self.mark_key.clone(), Bytes::new(), 0);
+        let revision = self.commit_within(limits, vec![mark]).await?;
+        self.marked_at = Some(revision);
         Ok(())
     }
 

@@ -128,16 +128,14 @@ impl PartialState {
         };
 
         let last_entry = load_applied(self.rows.as_ref())?.log_id.unwrap_or_default();
-        Ok((
-            LocalSnapshot {
-                encoder,
-                last_entry,
-                replayed_entries,
-                is_corrupt: false,
-                _scratch: scratch,
-            },
-            loss,
-        ))
+        let snapshot = LocalSnapshot {
+            encoder,
+            last_entry,
+            replayed_entries,
+            is_corrupt: false,
+            _scratch: scratch,
+        };
+        Ok((snapshot, loss))
     }
 
     /// Applies the log up to the first entry that needs a lost object. Returns the entries before it, and the others.
