@@ -1,6 +1,7 @@
 //! A majority that was reverted to old copies of its logs, beside a member that was not.
 
 use bytes::Bytes;
+use kuorum_raft::ReadError;
 use kuorum_test_support::wait::{until_some, until_true};
 
 use crate::harness::Cluster;
@@ -69,7 +70,8 @@ async fn a_member_that_is_ahead_of_a_repeated_leader_serves_no_read() {
     let (mut cluster, _) = repeat_an_election(0, 0).await;
     cluster.restart(NEWER).await;
     let newer = cluster.member(NEWER).node();
-    assert!(newer.read_index().await.is_err());
+    let read = newer.read_index().await;
+    assert!(matches!(read, Err(ReadError::Stopped)), "{read:?}");
     until_true("a fatal error", async || newer.fatal().borrow().is_some()).await;
     cluster.stop().await;
 }

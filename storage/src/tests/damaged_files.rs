@@ -90,6 +90,15 @@ async fn assert_stops(cluster: &mut Cluster, name: &str) {
     assert!(line.contains("Do not delete the data directory") && line.contains("--skip-damaged"), "{line}");
 }
 
+/// A member that finds damage responds with DATA_LOSS, unless it has closed the connection first.
+#[track_caller]
+pub(super) fn assert_data_loss<T: std::fmt::Debug>(outcome: Result<T, tonic::Status>) {
+    let status = outcome.unwrap_err();
+    // Only transport errors have a source.
+    let is_disconnected = std::error::Error::source(&status).is_some();
+    assert!(status.code() == tonic::Code::DataLoss || is_disconnected, "{status:?}");
+}
+
 fn everything() -> v1::RangeRequest {
     v1::RangeRequest { start: "/".into(), end: "0".into(), ..Default::default() }
 }
@@ -97,7 +106,7 @@ fn everything() -> v1::RangeRequest {
 #[tokio::test(start_paused = true)]
 async fn a_read_stops_the_member_until_the_files_are_sound() {
     let (mut cluster, value) = damaged_member(false).await;
-    Client::new(cluster.front_end()).range(0, everything()).await.unwrap_err();
+    assert_data_loss(Client::new(cluster.front_end()).range(0, everything()).await);
     let line = cluster.wait_for_exit("m1").await;
     assert!(line.contains(".sst") && line.contains("run `kuorum ctl member replace m1`"), "{line}");
 
@@ -114,7 +123,7 @@ async fn a_read_stops_the_member_until_the_files_are_sound() {
 #[tokio::test(start_paused = true)]
 async fn a_hash_stops_the_member() {
     let (mut cluster, _) = damaged_member(false).await;
-    cluster.operator("m1").hash_kv(v1::HashKvRequest::default()).await.unwrap_err();
+    assert_data_loss(cluster.operator("m1").hash_kv(v1::HashKvRequest::default()).await);
     assert_stops(&mut cluster, "m1").await;
 }
 
@@ -138,7 +147,7 @@ async fn a_read_of_history_stops_the_member() {
         up_to_revision: 1 + KEYS as u64,
         ..Default::default()
     };
-    Client::new(cluster.front_end()).history(0, request).await.unwrap_err();
+    assert_data_loss(Client::new(cluster.front_end()).history(0, request).await);
     assert_stops(&mut cluster, "m1").await;
 }
 
@@ -166,7 +175,7 @@ async fn damaged_history_is_not_saved_in_a_backup() {
         .await
         .unwrap()
         .into_inner();
-    chunks.message().await.unwrap_err();
+    assert_data_loss(chunks.message().await);
     assert_stops(&mut cluster, "m1").await;
 }
 

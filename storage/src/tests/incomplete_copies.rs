@@ -13,6 +13,7 @@ use tonic::{Status, Streaming};
 
 use super::catch_up::{caught_up, outrun_log, short_log, write};
 use super::cluster::Cluster;
+use super::damaged_files::assert_data_loss;
 use crate::engine::{Error, StateLocation};
 use crate::machine::{Machine, STATE_FILES};
 use crate::mvcc::key;
@@ -54,7 +55,7 @@ async fn a_torn_manifest_fails_a_save_and_a_restart_repairs_it_from_the_log() {
         }
 
         tear_manifest(&database(&cluster, "m1"));
-        save(&cluster, local).await.unwrap_err();
+        assert_data_loss(save(&cluster, local).await);
         assert_stops(&mut cluster, "m1", "the MANIFEST does not list the table file").await;
 
         cluster.launch("m1").await;
@@ -212,7 +213,7 @@ async fn a_missing_key_fails_a_save_a_base_and_a_hash() {
             "base" => drain(BackupClient::new(channel).base(v1::BaseRequest {}).await).await,
             _ => cluster.operator("m1").hash_kv(v1::HashKvRequest::default()).await.map(drop),
         };
-        outcome.expect_err(copy);
+        assert_data_loss(outcome);
         assert_stops(&mut cluster, "m1", "has only 4 of its 5 keys").await;
     }
 }

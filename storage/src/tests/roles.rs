@@ -94,7 +94,8 @@ async fn calls_are_authorized_by_role() {
     let other = Pki::new(&cluster.root.path().join("other"));
     std::fs::copy(cluster.pki.ca_file(), other.ca_file()).unwrap();
     let mut store = ClusterClient::new(other.channel(client_url, "f", "kuorum:front-end"));
-    assert!(store.status(v1::StatusRequest {}).await.is_err());
+    let status = store.status(v1::StatusRequest {}).await.unwrap_err();
+    assert!(std::error::Error::source(&status).is_some(), "not a transport error: {status:?}");
     cluster.shutdown().await;
 }
 

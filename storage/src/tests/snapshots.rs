@@ -6,6 +6,7 @@ use kuorum_storage_testing::{Client, put};
 use super::catch_up::{join, outrun_log, short_log, write};
 use super::cluster::Cluster;
 use crate::Config;
+use crate::engine::Error;
 use crate::snapshot::{self, RestoreOptions};
 
 #[tokio::test(start_paused = true)]
@@ -160,16 +161,17 @@ async fn snapshot_restores_into_new_cluster() {
         let mut copy = bytes.clone();
         copy[offset] ^= 0x20;
         std::fs::write(&damaged, &copy).unwrap();
-        snapshot::status(&damaged).expect_err("a changed byte is noticed");
+        assert!(matches!(snapshot::status(&damaged), Err(Error::Corrupt(_))), "byte {offset}");
     }
 
     std::fs::write(&damaged, &bytes[..bytes.len() - 1]).unwrap();
-    snapshot::status(&damaged).expect_err("a missing byte is noticed");
+    let error = snapshot::status(&damaged).unwrap_err().to_string();
+    assert!(error.ends_with("is damaged or truncated: invalid end"), "{error}");
 
     let (mut restored, members) = cluster_to_restore().await;
     for options in members {
         snapshot::restore(&file, &options).unwrap();
-        snapshot::restore(&file, &options).expect_err("the directory holds data now");
+        assert!(matches!(snapshot::restore(&file, &options), Err(Error::Occupied(_))));
     }
     for name in restored.names() {
         restored.launch(&name).await;

@@ -386,11 +386,12 @@ async fn bad_requests(client: &Client) -> CheckResult {
     ensure(matches!(twice, Outcome::Rejected(_)), format!("a key twice gave {twice:?}"))?;
 
     let session = client.session(0, "/bad/", 1 << 60).await;
-    let rejected = match session {
-        Ok(mut session) => session.next().await.is_err(),
-        Err(_) => true,
+    let outcome = match session {
+        Ok(mut session) => session.next().await,
+        Err(error) => Err(error),
     };
-    ensure(rejected, "a session in the future was opened")
+    let is_rejected = outcome.as_ref().is_err_and(|error| error.contains("is in the future"));
+    ensure(is_rejected, format!("a session in the future gave {outcome:?}"))
 }
 
 /// After a compaction to `revision`, every member rejects older revisions and serves the rest correctly. Separate from

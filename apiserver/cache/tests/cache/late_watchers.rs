@@ -6,11 +6,13 @@ use futures_util::future::join_all;
 use kuorum_cache::watch::{ChunkLimits, EventType, Format, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{Field, Object, Resource, ResourceSpec, Store, Txn, value};
 use kuorum_cache_testing::{InMemory, MemoryBackend};
-use tokio::time::{Duration, Instant, timeout};
+use tokio::time::{Duration, Instant, timeout, timeout_at};
 
 const PODS: &str = "/registry/core/pods/";
 /// About 80 old versions of this size fill the ring.
 const LARGE: usize = 100 << 10;
+/// More events than any test writes. It ends a loop that never waits, in which the paused clock reaches no deadline.
+const EVENTS_MAX: usize = 1000;
 
 struct Fixture(Store);
 
@@ -78,9 +80,8 @@ impl Format for Revision {
 }
 
 async fn next(watcher: &mut Watcher) -> Result<u64, WatchError> {
-    let chunk = watcher
-        .chunk(&Revision, ChunkLimits { events: 1, ..ChunkLimits::default() })
-        .await?;
+    let chunk = watcher.chunk(&Revision, ChunkLimits { events: 1, ..ChunkLimits::default() });
+    let chunk = timeout_at(deadline(), chunk).await.expect("an event arrives")?;
     Ok(u64::from_le_bytes(chunk.bytes[..].try_into().unwrap()))
 }
 
@@ -89,6 +90,7 @@ async fn drain(watcher: &mut Watcher) -> Vec<u64> {
     let mut revisions = Vec::new();
     while let Ok(revision) = timeout(Duration::from_secs(30), next(watcher)).await {
         revisions.push(revision.unwrap());
+        assert!(revisions.len() < EVENTS_MAX, "the events do not end");
     }
     revisions
 }
@@ -180,11 +182,13 @@ async fn a_converting_watcher_is_shown_each_missed_object_before_its_event() {
     let mut staged = Vec::new();
     let mut delivered = Vec::new();
     while staged.len() < 100 {
-        let objects = std::future::poll_fn(|cx| watcher.poll_stage(cx)).await.unwrap();
+        let staging = std::future::poll_fn(|cx| watcher.poll_stage(cx));
+        let objects = timeout_at(deadline(), staging).await.expect("objects are staged").unwrap();
         staged.extend(objects.iter().map(|object| object.revision()));
         let mut cx = Context::from_waker(Waker::noop());
         while let Poll::Ready(chunk) = watcher.poll_chunk(&mut cx, &Revision, ChunkLimits::default()) {
             delivered.push(chunk.unwrap().revision);
+            assert!(delivered.len() < EVENTS_MAX, "the events do not end");
         }
         assert_eq!(delivered, staged);
     }

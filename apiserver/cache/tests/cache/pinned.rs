@@ -7,7 +7,7 @@ use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
 use kuorum_cache::{Object, Pinned, Resource, ResourceSpec, Snapshot, Store, Txn, value};
 use kuorum_cache_testing::InMemory;
 use proptest::prelude::*;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 const KIB: usize = 1024;
 
@@ -152,13 +152,14 @@ async fn initial_events_are_charged_until_they_are_delivered() {
     cache.rewrite().await;
     assert!(cache.store.pinned().bytes > 100 * KIB);
 
-    while watcher
-        .chunk(&JsonLines, ChunkLimits::default())
-        .await
-        .unwrap()
-        .initial_end
-        .is_none()
-    {}
+    let deadline = deadline();
+    loop {
+        assert!(Instant::now() < deadline, "the initial events do not end");
+        let chunk = timeout_at(deadline, watcher.chunk(&JsonLines, ChunkLimits::default())).await;
+        if chunk.expect("an initial event arrives").unwrap().initial_end.is_some() {
+            break;
+        }
+    }
     assert_eq!(cache.store.pinned().bytes, 0);
 }
 
@@ -176,7 +177,8 @@ async fn a_stalled_watcher_does_not_hold_the_ring() {
     assert_eq!(version.strong_count(), 0);
 
     for revision in start + 1..=cache.store.revision() {
-        assert_eq!(stalled.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().revision, revision);
+        let chunk = timeout_at(deadline(), stalled.chunk(&JsonLines, ChunkLimits::default())).await;
+        assert_eq!(chunk.expect("a missed event arrives").unwrap().revision, revision);
     }
 }
 

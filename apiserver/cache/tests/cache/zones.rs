@@ -84,7 +84,8 @@ async fn a_front_end_that_reaches_no_member_is_unready_sooner_than_during_an_ele
         store.fence(deadline()).await.unwrap();
         fault(&cluster);
         let start = Instant::now();
-        store.fence(start + Duration::from_millis(10)).await.unwrap_err();
+        let fenced = store.fence(start + Duration::from_millis(10)).await;
+        assert!(matches!(fenced, Err(StoreError::Unavailable(_))), "{fenced:?}");
         wait::until_true("the store to be unavailable", async || !store.available()).await;
         assert_eq!(start.elapsed().as_secs(), seconds);
     }

@@ -107,7 +107,9 @@ impl Stopped {
     fn salvage(&self) -> (String, Option<Loss>) {
         let root = self.0.path();
         let file = self.0.path().join("snapshot");
-        assert!(LocalSnapshot::of_directory(&root.join("data"), root, false).is_err(), "nothing is damaged");
+        let plain = LocalSnapshot::of_directory(&root.join("data"), root, false);
+        let error = plain.map(drop).unwrap_err().to_string();
+        assert!(error.contains("data directory is corrupt"), "{error}");
 
         let (mut snapshot, loss) = LocalSnapshot::salvage(&root.join("data"), root, false).unwrap();
         std::io::copy(&mut snapshot, &mut fs::File::create(&file).unwrap()).unwrap();
