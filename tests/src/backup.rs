@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::kubectl::Kubectl;
+use crate::launch::{Member, member_tls_flags};
 use crate::ports::Ports;
 use crate::process::Process;
 use crate::{paths, wait};
@@ -94,22 +95,29 @@ impl Backup {
 pub fn expect_other_cluster_is_refused(location: &str) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let ports = Ports::reserve()?;
-    let kuorum = |arguments: &str| {
+    let kuorum = || {
         let mut command = Command::new(paths::kuorum());
-        command.current_dir(dir.path()).env_clear().args(arguments.split(' '));
+        command.current_dir(dir.path()).env_clear();
         command
     };
-    let pki = kuorum("pki init --dir=pki --member=default=127.0.0.1").output()?;
+    let pki = kuorum()
+        .args(["pki", "init", "--dir=pki", "--member=default=127.0.0.1"])
+        .output()?;
     ensure!(pki.status.success(), "pki init: {}", String::from_utf8_lossy(&pki.stderr));
 
     let client_url = format!("https://127.0.0.1:{}", ports.base);
-    let peer_port = ports.base + 1;
-    let member = kuorum(&format!(
-        "storage --data-dir=store --listen-client-urls={client_url} --listen-peer-urls=http://127.0.0.1:{peer_port} \
-         --trusted-ca-file=pki/store/ca.crt --cert-file=pki/store/default.crt --key-file=pki/store/default.key"
-    ));
+    let member = Member {
+        name: "default",
+        data_dir: Path::new("store"),
+        client_url: &client_url,
+        peer_url: &format!("https://127.0.0.1:{}", ports.base + 1),
+    };
+    let mut command = kuorum();
+    command
+        .args(member.arguments())
+        .args(member_tls_flags(Path::new("pki"), member.name));
 
-    let _member = Process::start("the other store", member, &dir.path().join("store.log"))?;
+    let _member = Process::start("the other store", command, &dir.path().join("store.log"))?;
     let mut process = Backup {
         location: location.into(),
         ..Backup::new(dir.path(), &[client_url])

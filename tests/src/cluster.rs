@@ -16,7 +16,7 @@ pub use self::stopped::Stopped;
 use crate::admin::Admin;
 use crate::kubectl::Kubectl;
 use crate::ports::Ports;
-use crate::{paths, script};
+use crate::{launch, paths, script};
 
 /// A running cluster, which is stopped with `deploy/local/down` when dropped.
 pub struct Cluster {
@@ -141,16 +141,7 @@ impl Cluster {
             .arg(&pki);
         script::run("kuorum pki init", &mut init)?;
 
-        let store = pki.join("store").display().to_string();
-        let flags = [
-            format!("cert-file={store}/{name}.crt"),
-            format!("key-file={store}/{name}.key"),
-            format!("trusted-ca-file={store}/ca.crt"),
-        ];
-        Ok(flags
-            .iter()
-            .flat_map(|flag| [format!("--{flag}"), format!("--peer-{flag}")])
-            .collect())
+        Ok(launch::member_tls_flags(&pki, name))
     }
 
     /// Runs `kuorum ctl -w json` against all members with the operator's certificate.

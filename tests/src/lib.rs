@@ -18,6 +18,7 @@ pub mod informer;
 pub mod isolated;
 pub mod kms;
 pub mod kubectl;
+pub mod launch;
 pub mod load;
 pub mod paths;
 pub mod process;

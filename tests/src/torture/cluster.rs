@@ -19,6 +19,7 @@ use super::network::{Host, LOAD_BALANCER, Network, SUITE};
 use super::recorder::Recorder;
 use super::{power, sandbox};
 use crate::hung_disk::{HungDisks, SyncFault};
+use crate::launch::{FrontEnd, Member, member_tls_flags};
 use crate::paths;
 use crate::process::{Process, signal};
 
@@ -297,38 +298,28 @@ impl Cluster {
 
     fn storage_arguments(&self, name: &str, command: &mut Command) {
         let address = self.network.address(host_of(name));
-        let store = self.pki().join("store");
-        let certificate = store.join(format!("{name}.crt"));
-        let key = store.join(format!("{name}.key"));
-        let ca = store.join("ca.crt");
-        command.args(["storage", "--name", name, "--data-dir"]).arg(self.data(name));
-        command.arg(format!("--listen-client-urls=https://{address}:{CLIENT_PORT}"));
-        command.arg(format!("--listen-peer-urls={}", self.peer_url(name)));
+        let member = Member {
+            name,
+            data_dir: &self.data(name),
+            client_url: &format!("https://{address}:{CLIENT_PORT}"),
+            peer_url: &self.peer_url(name),
+        };
+        command.args(member.arguments()).args(member_tls_flags(&self.pki(), name));
+
         command.arg(format!("--advertise-client-urls={}", self.client_url(name)));
         command.arg(format!("--initial-cluster-token={}", lock(&self.token)));
-
-        for (flag, file) in [
-            ("--cert-file", &certificate),
-            ("--key-file", &key),
-            ("--trusted-ca-file", &ca),
-            ("--peer-cert-file", &certificate),
-            ("--peer-key-file", &key),
-            ("--peer-trusted-ca-file", &ca),
-        ] {
-            command.arg(flag).arg(file);
-        }
     }
 
     fn apiserver_arguments(&self, name: &str, command: &mut Command) {
         let pki = self.pki();
         let store = self.pki().join("store");
         let members: Vec<String> = self.voters().iter().map(|member| self.client_url(member)).collect();
-        command
-            .arg("apiserver")
-            .arg(format!("--bind-address={}", self.network.address(host_of(name))));
-        command
-            .arg(format!("--secure-port={SECURE_PORT}"))
-            .arg(format!("--storage-servers={}", members.join(",")));
+        let front_end = FrontEnd {
+            address: &self.network.address(host_of(name)),
+            port: SECURE_PORT,
+            members: &members.join(","),
+        };
+        command.args(front_end.arguments());
         command.arg(format!("--event-ttl={}s", EVENT_TTL.as_secs()));
 
         // Long enough for two health checks by the load balancer.

@@ -174,17 +174,15 @@ fn a_hangup_removes_the_copy() -> Result<()> {
     let _machine = lock_machine();
     let saved = Saved::new()?;
 
+    let mut server = kuorum_tests::dev::command(&saved.file("copy"), &[]);
+    server.arg("--from").arg(saved.file("kuorum.db"));
+
     // The tests may run under nohup.
     let mut command = Command::new("env");
     command
         .arg("--default-signal=HUP")
-        .arg(paths::kuorum())
-        .args(["dev", "--secure-port=0"]);
-    command
-        .arg("--from")
-        .arg(saved.file("kuorum.db"))
-        .arg("--data-dir")
-        .arg(saved.file("copy"));
+        .arg(server.get_program())
+        .args(server.get_args());
 
     let mut copy = Process::start("the copy", command, &saved.file("copy.log"))?;
     wait::until("the copy", || Ok(copy.output().contains("is ready").then_some(())))?;

@@ -5,6 +5,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::hung_disk::HungDisks;
+use kuorum_tests::launch::Member;
 use kuorum_tests::process::{Process, signal};
 use kuorum_tests::{lock_machine, paths, wait};
 use nix::sys::signal::Signal;
@@ -171,23 +172,24 @@ fn add_member(cluster: &Cluster, number: u16) -> Result<Process> {
         .map(|number| format!("storage-{number}={}", peer_url(number)))
         .collect();
 
-    let mut member = Command::new(paths::kuorum());
-    member
-        .current_dir(cluster.dir())
-        .args(["storage", "--name", &name, "--data-dir", &name]);
-    member.args(["--initial-cluster", &members.join(","), "--initial-cluster-state=existing"]);
-    member.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
-    member.args(["--listen-peer-urls", &peer_url(number), "--initial-advertise-peer-urls", &peer_url(number)]);
-    member.args(tls_flags);
+    let member = Member {
+        name: &name,
+        data_dir: &cluster.dir().join(&name),
+        client_url: &client_url,
+        peer_url: &peer_url(number),
+    };
+    let mut command = Command::new(paths::kuorum());
+    command.args(member.arguments()).args(tls_flags);
+    command.args(["--initial-cluster", &members.join(","), "--initial-cluster-state=existing"]);
 
-    let member = Process::start(&name, member, &cluster.log(&name))?;
+    let process = Process::start(&name, command, &cluster.log(&name))?;
     wait::until(format!("{name} to be a voter that the front-end knows"), || {
         let is_promoted = log(cluster, "storage-1")
             .lines()
             .any(|line| line.contains(&name) && line.contains("promoted"));
         Ok((is_promoted && log(cluster, "apiserver-1").contains(&client_url)).then_some(()))
     })?;
-    Ok(member)
+    Ok(process)
 }
 
 #[test]

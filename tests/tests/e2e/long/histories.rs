@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::cluster::{Cluster, Stopped};
 use kuorum_tests::kubectl::{Kubectl, KubectlProcess};
+use kuorum_tests::launch::{Member, member_tls_flags};
 use kuorum_tests::ports::Ports;
 use kuorum_tests::process::{Process, signal};
 use kuorum_tests::{lock_machine, paths, script, wait};
@@ -223,21 +224,14 @@ fn rollback_is_noticed_after_others_have_written_past_it() -> Result<()> {
 /// Starts a copy of the store under another token. It has the same CA and data, and a higher revision.
 fn start_copy(cluster: &Cluster, client_url: &str, peer_url: &str) -> Result<Process> {
     let data = cluster.dir().join("other");
-    let member = format!("--initial-cluster=storage-1={peer_url}");
-    let flags = ["--name=storage-1", "--initial-cluster-token=other", &member];
-    restore(&save_snapshot(cluster)?, &data, &flags)?;
+    let members = format!("--initial-cluster=storage-1={peer_url}");
+    let token = "--initial-cluster-token=other";
+    restore(&save_snapshot(cluster)?, &data, &["--name=storage-1", token, &members])?;
 
+    let member = Member { name: "storage-1", data_dir: &data, client_url, peer_url };
     let mut storage = Command::new(paths::kuorum());
-    storage
-        .current_dir(cluster.dir().join("pki/store"))
-        .arg("storage")
-        .arg("--data-dir")
-        .arg(data)
-        .args(flags);
-    storage.args(["--listen-client-urls", client_url, "--listen-peer-urls", peer_url]);
-    for flag in ["cert-file=storage-1.crt", "key-file=storage-1.key", "trusted-ca-file=ca.crt"] {
-        storage.arg(format!("--{flag}")).arg(format!("--peer-{flag}"));
-    }
+    storage.args(member.arguments()).args([token, &members]);
+    storage.args(member_tls_flags(&cluster.dir().join("pki"), member.name));
 
     let process = Process::start("other", storage, &cluster.log("other"))?;
     cluster.wait_for_log("other", "has begun")?;

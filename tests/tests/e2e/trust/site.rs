@@ -1,9 +1,11 @@
 //! A directory with certificates, and the processes that use them.
 
 use std::fs::{self, File};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
+use kuorum_tests::launch::{FrontEnd, Member};
 use kuorum_tests::ports::Ports;
 use kuorum_tests::process::Process;
 use kuorum_tests::{paths, wait};
@@ -100,23 +102,33 @@ impl Site {
     pub fn start_member(&self, others: &str) -> Result<Process> {
         let client = self.url(Port::Client);
         let peer = self.url(Port::Peer);
+        let data_dir = unique_name();
+        let member = Member {
+            name: "member",
+            data_dir: Path::new(&data_dir),
+            client_url: &client,
+            peer_url: &peer,
+        };
         self.start_kuorum(&format!(
-            "storage --name=member --data-dir={} --unsafe-no-fsync --initial-cluster=member={peer}{others}
-             --listen-client-urls={client} --advertise-client-urls={client}
-             --listen-peer-urls={peer} --initial-advertise-peer-urls={peer}
+            "{} --unsafe-no-fsync --initial-cluster=member={peer}{others}
              --cert-file=member.pem --key-file=member.pem --trusted-ca-file=ca.crt --client-crl-file=ca.crl
              --peer-cert-file=member.pem --peer-key-file=member.pem --peer-trusted-ca-file=ca.crt --peer-crl-file=ca.crl",
-            unique_name()
+            member.arguments().join(" ")
         ))
     }
 
     pub fn start_front_end(&self, store: &str, flags: &str) -> Result<Process> {
+        let front_end = FrontEnd {
+            address: "127.0.0.1",
+            port: self.port(Port::FrontEnd),
+            members: store,
+        };
         self.start_kuorum(&format!(
-            "apiserver --bind-address=127.0.0.1 --secure-port={} --service-account-signing-key-file=sa.key
+            "{} --service-account-signing-key-file=sa.key
              --tls-cert-file=front-end.pem --tls-private-key-file=front-end.pem
-             --client-ca-file=ca.crt --client-ca-crl-file=ca.crl --storage-servers={store} --storage-cafile=ca.crt
+             --client-ca-file=ca.crt --client-ca-crl-file=ca.crl --storage-cafile=ca.crt
              --storage-certfile=front-end.pem --storage-keyfile=front-end.pem {flags}",
-            self.port(Port::FrontEnd)
+            front_end.arguments().join(" ")
         ))
     }
 
