@@ -16,6 +16,7 @@ pub use self::stopped::Stopped;
 use crate::admin::Admin;
 use crate::kubectl::Kubectl;
 use crate::ports::Ports;
+use crate::process::find_logged_bug;
 use crate::{launch, paths, script};
 
 /// A running cluster, which is stopped with `deploy/local/down` when dropped.
@@ -219,13 +220,13 @@ impl Cluster {
         format!("--- end of {name}.log ---\n{}", log.get(from..).unwrap_or(&log))
     }
 
-    /// Fails if any log contains a panic.
+    /// Fails if any log contains a panic or a broken invariant.
     pub fn check_logs(&self) -> Result<()> {
         for entry in fs::read_dir(self.dir.path())? {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "log") {
                 let text = fs::read_to_string(&path)?;
-                if let Some(line) = text.lines().find(|line| line.contains("panicked at")) {
+                if let Some(line) = find_logged_bug(&text) {
                     bail!("{}: {line}", path.display());
                 }
             }

@@ -100,6 +100,13 @@ pub fn signal(id: u32, signal: Signal) -> Result<()> {
     kill(Pid::from_raw(id), signal).with_context(|| format!("{signal} to {id}"))
 }
 
+/// Returns the first line of a server's log that shows a bug: a panic, or a broken invariant of a member or front-end.
+pub fn find_logged_bug(log: &str) -> Option<&str> {
+    let is_broken_invariant = |line: &str| line.contains("invariant") && line.contains("is broken");
+    log.lines()
+        .find(|line| line.contains("panicked at") || is_broken_invariant(line))
+}
+
 /// Creates the log file `<name>.log` in `dir`.
 pub fn create_log(dir: &Path, name: &str) -> Result<PathBuf> {
     let path = dir.join(format!("{name}.log"));

@@ -21,7 +21,7 @@ use super::{power, sandbox};
 use crate::hung_disk::{HungDisks, SyncFault};
 use crate::launch::{FrontEnd, Member, member_tls_flags};
 use crate::paths;
-use crate::process::{Process, signal};
+use crate::process::{Process, find_logged_bug, signal};
 
 /// The port on which members serve front-ends.
 pub const CLIENT_PORT: u16 = 2379;
@@ -519,14 +519,14 @@ impl Cluster {
         processes.try_for_each(Process::check_alive)
     }
 
-    /// Checks the logs for panics.
+    /// Checks the logs for panics and broken invariants.
     ///
     /// # Errors
-    /// The first panic.
+    /// The first such line.
     pub fn check_logs(&self) -> Result<()> {
         for name in self.voters().into_iter().chain(self.front_ends()).chain([self.spare_member()]) {
             let log = fs::read_to_string(self.log(&name)).unwrap_or_default();
-            if let Some(line) = log.lines().find(|line| line.contains("panicked at")) {
+            if let Some(line) = find_logged_bug(&log) {
                 bail!("{name}: {line}");
             }
         }

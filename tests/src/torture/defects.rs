@@ -50,7 +50,7 @@ pub const ALL: [(&str, Defect, &str); 18] = [
     ("stale-read", Defect::Proxy(Tampering::StaleRead), "no order of the requests"),
     ("lost-event", Defect::Proxy(Tampering::LostEvent), "missed revision"),
     ("lost-history", Defect::Proxy(Tampering::LostHistory), "missed revision"),
-    ("told-too-early", Defect::Proxy(Tampering::FenceAhead), ""),
+    ("told-too-early", Defect::Proxy(Tampering::FenceAhead), "an invariant of the cache is broken"),
     ("no-compare", Defect::Proxy(Tampering::NoCompare), "no order of the requests"),
     ("forgotten-write", Defect::Proxy(Tampering::DroppedWrite), ""),
     ("past-is-now", Defect::Proxy(Tampering::IgnoreRevision), "differences"),
@@ -195,10 +195,11 @@ fn tampered_proxy(tampering: Tampering, expected: &str, seed: u64) -> Result<Vec
         _ => {}
     }
 
-    if !fixture.wait_for_violation(expected) {
+    // A front-end that notices the defect keeps reloading its caches, and the workload could then not finish.
+    if !fixture.wait_for_violation(expected) && fixture.cluster.check_logs().is_ok() {
         fixture.runtime.block_on(load.finish())?;
     }
-    Ok(fixture.recorder.violations())
+    Ok(fixture.findings(fixture.cluster.check_logs()))
 }
 
 fn stalled(tampering: Tampering) -> Result<Vec<String>> {

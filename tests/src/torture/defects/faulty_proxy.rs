@@ -157,7 +157,7 @@ impl ArmedTampering {
 struct ProxyService {
     mode: ArmedTampering,
     member: Channel,
-    /// The revision of the last event or commit that passed through.
+    /// The revision of the last event, fence or commit that passed through.
     revision: Arc<AtomicU64>,
     clients: Arc<AtomicU64>,
 }
@@ -183,8 +183,11 @@ impl Store for ProxyService {
         &self,
         request: Request<Streaming<v1::SessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
+        // A forged fence reports only what this session has delivered. The front-end would notice a higher revision.
+        let delivered = Arc::new(AtomicU64::new(0));
+        let stale_revision = delivered.clone();
+
         let mode = self.mode.clone();
-        let last_revision = self.revision.clone();
         let (sender, responses) = mpsc::channel(QUEUE);
         let forged_responses = sender.clone();
 
@@ -193,7 +196,7 @@ impl Store for ProxyService {
             let message = message.ok();
             match message.as_ref().and_then(|message| message.request.as_ref()) {
                 Some(SessionCall::Fence(fence)) if mode.current() == Tampering::StaleRead => {
-                    let revision = last_revision.load(Ordering::SeqCst);
+                    let revision = stale_revision.load(Ordering::SeqCst);
                     let ack = v1::session_response::FenceAck { id: fence.id, revision, compact_revision: 0 };
                     // A disconnected front-end needs no response.
                     let _ = forged_responses
@@ -229,13 +232,13 @@ impl Store for ProxyService {
                 if tampering == Tampering::StaleRead {
                     tokio::time::sleep(LAG).await;
                 }
-                if let Ok(v1::SessionResponse { response: Some(SessionReply::Events(batch)) }) = &message {
-                    let newest = batch.events.last().map_or(0, |event| event.revision);
-                    last_revision.fetch_max(newest, Ordering::SeqCst);
-                }
+
+                let reached = message.as_ref().ok().and_then(revision_reached).unwrap_or(0);
+                last_revision.fetch_max(reached, Ordering::SeqCst);
                 if sender.send(message).await.is_err() {
                     return;
                 }
+                delivered.fetch_max(reached, Ordering::SeqCst);
             }
 
             // The front-end may have disconnected already.
@@ -329,6 +332,10 @@ impl Store for ProxyService {
             message.map(|mut message| {
                 if tampers {
                     message.revision = requested;
+                    // A front-end rejects a page with an object that is newer than the page.
+                    for kv in &mut message.kvs {
+                        kv.mod_revision = kv.mod_revision.min(requested);
+                    }
                 }
                 message
             })
@@ -347,6 +354,15 @@ impl Store for ProxyService {
                 message
             })
         }))))
+    }
+}
+
+/// Returns the revision that a front-end's cache has after this message, if the message advances it.
+fn revision_reached(message: &v1::SessionResponse) -> Option<u64> {
+    match message.response.as_ref()? {
+        SessionReply::Events(batch) => batch.events.last().map(|event| event.revision),
+        SessionReply::FenceAck(ack) => Some(ack.revision),
+        _ => None,
     }
 }
 
