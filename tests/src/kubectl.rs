@@ -14,6 +14,16 @@ use crate::{paths, wait};
 static NEWEST: LazyLock<Option<(PathBuf, (u32, u32))>> =
     LazyLock::new(|| find_installed().into_iter().max_by_key(|(_, version)| *version));
 
+/// The result of a kubectl command.
+pub struct Outcome {
+    /// The exit code, or -1 after a signal.
+    pub code: i32,
+    /// What it has printed to stdout.
+    pub stdout: String,
+    /// What it has printed to stderr.
+    pub stderr: String,
+}
+
 /// A kubectl binary bound to a kubeconfig.
 #[derive(Clone, Debug)]
 pub struct Kubectl {
@@ -76,7 +86,7 @@ impl Kubectl {
 
     /// Runs kubectl, expects success and returns stdout.
     pub fn run(&self, arguments: &[&str]) -> Result<String> {
-        let (code, out, err) = self.try_run(arguments)?;
+        let Outcome { code, stdout: out, stderr: err } = self.try_run(arguments)?;
         if code != 0 {
             bail!("kubectl {} exited with {code}: {}{}", arguments.join(" "), err, out);
         }
@@ -85,18 +95,22 @@ impl Kubectl {
 
     /// Runs kubectl, expects failure and returns stderr.
     pub fn fails(&self, arguments: &[&str]) -> Result<String> {
-        let (code, out, err) = self.try_run(arguments)?;
+        let Outcome { code, stdout: out, stderr: err } = self.try_run(arguments)?;
         if code == 0 {
             bail!("kubectl {} should have failed, but printed: {out}", arguments.join(" "));
         }
         Ok(err)
     }
 
-    /// Runs kubectl and returns the exit code, stdout and stderr.
-    pub fn try_run(&self, arguments: &[&str]) -> Result<(i32, String, String)> {
+    /// Runs kubectl without expecting success or failure.
+    pub fn try_run(&self, arguments: &[&str]) -> Result<Outcome> {
         let output = self.command(arguments).output().context("start kubectl")?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Ok((output.status.code().unwrap_or(-1), text(&output.stdout), text(&output.stderr)))
+        Ok(Outcome {
+            code: output.status.code().unwrap_or(-1),
+            stdout: text(&output.stdout),
+            stderr: text(&output.stderr),
+        })
     }
 
     /// Runs kubectl with `-o json` and parses the output.

@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use regex::Regex;
 
-use crate::kubectl::Kubectl;
+use crate::kubectl::{Kubectl, Outcome};
 
 /// The version of kubectl that the transcripts were written with.
 pub const WRITTEN_WITH: (u32, u32) = (1, 33);
@@ -23,7 +23,7 @@ pub fn replay(k: &Kubectl, path: &Path) -> Result<()> {
         let words = split_words(line).with_context(|| format!("{}: {line}", path.display()))?;
         let arguments: Vec<&str> = words.iter().skip(1).map(String::as_str).collect();
         ensure!(words.first().is_some_and(|word| word == "kubectl"), "{}: not a kubectl: {line}", path.display());
-        let (_, out, err) = k.try_run(&arguments)?;
+        let Outcome { stdout: out, stderr: err, .. } = k.try_run(&arguments)?;
         printed.push_str(&format!("$ {line}\n"));
         printed.extend((out + &err).lines().map(|printed| normalizer.normalize(line, printed) + "\n"));
     }

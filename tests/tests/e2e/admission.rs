@@ -5,7 +5,7 @@ use std::process::{Child, Stdio};
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::dev::Dev;
-use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::kubectl::{Kubectl, Outcome};
 use kuorum_tests::{lock_machine, wait};
 
 /// The number of pods created concurrently, and the number that the quota allows.
@@ -73,15 +73,15 @@ fn check_pod_security(k: &Kubectl) -> Result<()> {
     k.create_namespace("safe")?;
     k.run(&["-n", "safe", "run", "a", "--image=i", "--privileged"])?;
     let levels = ["pod-security.kubernetes.io/enforce=baseline", "pod-security.kubernetes.io/warn=restricted"];
-    let (code, _, text) = k.try_run(&["label", "namespace", "safe", levels[0], levels[1]])?;
+    let Outcome { code, stderr: text, .. } = k.try_run(&["label", "namespace", "safe", levels[0], levels[1]])?;
     let warning = r#"existing pods in namespace "safe" violate the new PodSecurity enforce level "baseline:latest""#;
     ensure!(code == 0 && text.contains(warning) && text.contains("a: privileged"), "{text}");
 
     let error = k.fails(&["-n", "safe", "run", "b", "--image=i", "--privileged"])?;
     ensure!(error.contains(r#"violates PodSecurity "baseline:latest": privileged"#), "{error}");
-    let (code, _, text) = k.try_run(&["-n", "safe", "create", "deployment", "d", "--image=i"])?;
+    let Outcome { code, stderr: text, .. } = k.try_run(&["-n", "safe", "create", "deployment", "d", "--image=i"])?;
     ensure!(code == 0 && text.contains(r#"would violate PodSecurity "restricted:latest""#), "{code}: {text}");
-    let (code, _, text) =
+    let Outcome { code, stderr: text, .. } =
         k.try_run(&["label", "namespace", "safe", "pod-security.kubernetes.io/warn=much", "--overwrite"])?;
     ensure!(code != 0 && text.contains("must be one of privileged, baseline, restricted"), "{text}");
     Ok(())

@@ -73,9 +73,9 @@ rules:
     k.run(&["create", "secret", "generic", "s", "--from-literal=password=planted"])?;
     k.run(&["create", "configmap", "c", "--from-literal=a=1"])?;
     k.run(&["create", "rolebinding", "alice", "--clusterrole=cluster-admin", "--user=alice"])?;
-    ensure!(run_as("alice-token", &["get", "configmap", "c"])?.0 == 0);
-    ensure!(run_as("bob-token", &["get", "secret", "s"])?.0 != 0);
-    ensure!(run_as("wrong-token", &["get", "secret", "s"])?.0 != 0);
+    ensure!(run_as("alice-token", &["get", "configmap", "c"])?.code == 0);
+    ensure!(run_as("bob-token", &["get", "secret", "s"])?.code != 0);
+    ensure!(run_as("wrong-token", &["get", "secret", "s"])?.code != 0);
     ensure!(server.stop()?.success());
 
     let all = events(&log)?;

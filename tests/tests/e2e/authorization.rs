@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::dev::Dev;
-use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::kubectl::{Kubectl, Outcome};
 use kuorum_tests::{lock_machine, paths, wait};
 
 const USER: &str = "--as=system:serviceaccount:default:read-only-user";
@@ -21,7 +21,7 @@ fn apply(k: &Kubectl, name: &str, text: &str) -> Result<String> {
 /// Runs `kubectl auth can-i` and checks that the exit code matches the output.
 fn can_i(k: &Kubectl, arguments: &[&str]) -> Result<bool> {
     let arguments: Vec<&str> = ["auth", "can-i"].iter().chain(arguments).copied().collect();
-    let (code, text, error) = k.try_run(&arguments)?;
+    let Outcome { code, stdout: text, stderr: error } = k.try_run(&arguments)?;
     match (code, text.trim()) {
         (0, "yes") => Ok(true),
         (1, "no") => Ok(false),
@@ -44,7 +44,7 @@ fn read_only_user_can_list_but_not_get_pods() -> Result<()> {
     let role = k.json(&["get", "clusterrole", "read-only-user"])?;
     ensure!(role["metadata"].get("namespace").is_none(), "{role}");
     wait::until("the service account of kube-system", || {
-        Ok((k.try_run(&["get", "-n", "kube-system", "serviceaccount", "default"])?.0 == 0).then_some(()))
+        Ok((k.try_run(&["get", "-n", "kube-system", "serviceaccount", "default"])?.code == 0).then_some(()))
     })?;
     apply(&k, "pod.json", POD)?;
 
@@ -122,7 +122,7 @@ fn default_roles_are_aggregated_and_enforced() -> Result<()> {
     ensure!(text.contains("clusterrole.rbac.authorization.k8s.io/read-only-user reconciled"), "{text}");
     k.run(&["patch", "clusterrole", "read-only-user", "--type=merge", "-p", r#"{"rules": []}"#])?;
 
-    let (_, text, stderr) = k.try_run(&["auth", "reconcile", "-f", &manifest])?;
+    let Outcome { stdout: text, stderr, .. } = k.try_run(&["auth", "reconcile", "-f", &manifest])?;
     ensure!(stderr.contains("missing rules added"), "{text}{stderr}");
     ensure!(can_i(&k, &["list", "pods", "-A", USER])?);
     Ok(())

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::dev::Dev;
-use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::kubectl::{Kubectl, Outcome};
 use kuorum_tests::{lock_machine, paths, transcript, wait};
 
 /// The first minor version of kubectl with `--subresource`.
@@ -173,7 +173,7 @@ fn apply(k: &Kubectl) -> Result<()> {
         let after = k.run(&["get", "-f", file, "-o", versions])?;
         let changed: Vec<_> = before.lines().zip(after.lines()).filter(|(old, new)| old != new).collect();
         ensure!(changed.is_empty() && !before.is_empty(), "{file}, applied again: {changed:?}");
-        let (code, difference, output) = k.try_run(&["diff", "-f", file])?;
+        let Outcome { code, stdout: difference, stderr: output } = k.try_run(&["diff", "-f", file])?;
         ensure!(code == 0, "{file} differs after it was applied: {difference}{output}");
     }
 
@@ -284,9 +284,9 @@ fn server_side_apply(k: &Kubectl) -> Result<()> {
     let before = version(k)?;
     k.run(&["apply", "--server-side", "-f", &two])?;
     ensure!(version(k)? == before, "a repeated apply must change nothing");
-    let (code, difference, output) = k.try_run(&["diff", "--server-side", "-f", &two])?;
+    let Outcome { code, stdout: difference, stderr: output } = k.try_run(&["diff", "--server-side", "-f", &two])?;
     ensure!(code == 0, "{difference}{output}");
-    let (code, difference, _) = k.try_run(&["diff", "--server-side", "-f", &one])?;
+    let Outcome { code, stdout: difference, .. } = k.try_run(&["diff", "--server-side", "-f", &one])?;
     ensure!(code == 1 && difference.contains("example.com/web:1"), "{code}: {difference}");
 
     // After another manager scales the Deployment, apply conflicts until it is forced.
@@ -298,7 +298,7 @@ fn server_side_apply(k: &Kubectl) -> Result<()> {
     let owned = k.json(&["get", "deploy", "owned"])?;
     ensure!(owned["spec"]["replicas"] == 2, "{owned}");
 
-    let (flag_status, ..) = k.try_run(&["get", "deploy", "owned", "--show-managed-fields"])?;
+    let Outcome { code: flag_status, .. } = k.try_run(&["get", "deploy", "owned", "--show-managed-fields"])?;
     ensure!(
         flag_status != 0 || owned["metadata"].get("managedFields").is_none(),
         "kubectl prints managedFields only on request"
@@ -351,7 +351,7 @@ fn pods(k: &Kubectl) -> Result<()> {
     ensure!(pod["spec"]["containers"][0]["imagePullPolicy"] == "Always", "{}", pod["spec"]);
 
     // The pod has no node, so the server must respond promptly without contacting a kubelet.
-    let (_, _, output) = k.try_run(&["logs", "one"])?;
+    let Outcome { stderr: output, .. } = k.try_run(&["logs", "one"])?;
     ensure!(!output.contains("Internal") && !output.contains("panic"), "{output}");
     if k.version.1 >= SUBRESOURCE_FLAG_SINCE {
         let status = r#"{"status":{"conditions":[{"type":"Ready","status":"True"}]}}"#;

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::kms::Kms;
-use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::kubectl::{Kubectl, Outcome};
 use kuorum_tests::{lock_machine, wait};
 
 use crate::encryption::write_encryption_config;
@@ -33,7 +33,8 @@ fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> 
     let mut count = 0;
     wait::until("NOSPACE", || {
         count += 1;
-        let (_, _, error) = kubectl.try_run(&["create", "configmap", &format!("large-{count}"), &from_file])?;
+        let Outcome { stderr: error, .. } =
+            kubectl.try_run(&["create", "configmap", &format!("large-{count}"), &from_file])?;
         Ok(error.contains("database space exceeded").then_some(()))
     })?;
 

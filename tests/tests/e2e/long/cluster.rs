@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::IPAddress;
 use kube::api::{Api, PostParams};
 use kuorum_tests::cluster::{Cluster, Stopped};
-use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::kubectl::{Kubectl, Outcome};
 use kuorum_tests::load::{self, Load};
 use kuorum_tests::{lock_machine, paths, wait};
 use rand::RngExt;
@@ -371,7 +371,7 @@ fn operator_tasks_work_while_members_fail() -> Result<()> {
     println!("without a quorum: {error}");
     cluster.start_all(&crashed)?;
     wait::until("writes after the quorum is back", || {
-        Ok((k.try_run(&["create", "cm", "with-a-quorum"])?.0 == 0).then_some(()))
+        Ok((k.try_run(&["create", "cm", "with-a-quorum"])?.code == 0).then_some(()))
     })?;
 
     // After compaction, a restarted front-end with an empty watch cache rejects a watch from an older revision.
@@ -381,7 +381,7 @@ fn operator_tasks_work_while_members_fail() -> Result<()> {
     cluster.ctl(&["compact", &revision.to_string()])?;
     cluster.crash("apiserver-1")?.start()?;
 
-    let (_, out, text) =
+    let Outcome { stdout: out, stderr: text, .. } =
         one.try_run(&["get", "--raw", "/api/v1/configmaps?watch=true&resourceVersion=1&timeoutSeconds=1"])?;
     ensure!(format!("{out}{text}").contains("too old resource version"), "{out}{text}");
     cluster.wait_for_equal_hashes()?;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::compose::{self, Compose};
-use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::kubectl::{Kubectl, Outcome};
 use kuorum_tests::readme::{self, Terminal};
 use kuorum_tests::{backup, lock_machine, paths, runbook, script, wait};
 use serde_json::Value;
@@ -196,7 +196,7 @@ fn write(k: &Kubectl, prefix: &str, acknowledged: &mut Vec<String>) -> Result<()
     wait::until(format!("{WRITES} writes ({prefix})"), || {
         number += 1;
         let name = format!("{prefix}-{number}");
-        let (code, _, text) = k.try_run(&["create", "cm", &name, "--request-timeout=10s"])?;
+        let Outcome { code, stderr: text, .. } = k.try_run(&["create", "cm", &name, "--request-timeout=10s"])?;
         if code == 0 {
             acknowledged.push(name);
             done += 1;
@@ -209,7 +209,7 @@ fn write(k: &Kubectl, prefix: &str, acknowledged: &mut Vec<String>) -> Result<()
 
 fn check_all_present(k: &Kubectl, acknowledged: &[String]) -> Result<()> {
     let listed = wait::until("a list", || {
-        let (code, listed, _) = k.try_run(&["get", "cm", "-o", "name", "--request-timeout=10s"])?;
+        let Outcome { code, stdout: listed, .. } = k.try_run(&["get", "cm", "-o", "name", "--request-timeout=10s"])?;
         Ok((code == 0).then_some(listed))
     })?;
     for name in acknowledged {

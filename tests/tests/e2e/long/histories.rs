@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::cluster::{Cluster, Stopped};
-use kuorum_tests::kubectl::{Kubectl, KubectlProcess};
+use kuorum_tests::kubectl::{Kubectl, KubectlProcess, Outcome};
 use kuorum_tests::launch::{Member, member_tls_flags};
 use kuorum_tests::ports::Ports;
 use kuorum_tests::process::{Process, signal};
@@ -40,13 +40,14 @@ impl FrontEnd {
         let file = self.dir.join("objects.json");
         fs::write(&file, json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())?;
         let apply = ["apply", "--server-side", "--validate=false", "-f", &file.to_string_lossy()];
-        wait::until(format!("the ConfigMaps {prefix}"), || Ok((self.kubectl.try_run(&apply)?.0 == 0).then_some(())))
+        wait::until(format!("the ConfigMaps {prefix}"), || Ok((self.kubectl.try_run(&apply)?.code == 0).then_some(())))
     }
 
     /// Returns the names and the resourceVersion of the first consistent list that succeeds.
     fn list(&self) -> Result<(Vec<String>, u64)> {
         let list: Value = wait::until("a list", || {
-            let (code, list, _) = self.kubectl.try_run(&["get", "--raw", &format!("{CONFIG_MAPS}?{LABEL}")])?;
+            let Outcome { code, stdout: list, .. } =
+                self.kubectl.try_run(&["get", "--raw", &format!("{CONFIG_MAPS}?{LABEL}")])?;
             Ok(if code == 0 { Some(serde_json::from_str(&list)?) } else { None })
         })?;
 
@@ -70,7 +71,7 @@ impl FrontEnd {
     }
 
     fn is_ready(&self) -> Result<bool> {
-        Ok(self.kubectl.try_run(&["get", "--raw", "/readyz"])?.0 == 0)
+        Ok(self.kubectl.try_run(&["get", "--raw", "/readyz"])?.code == 0)
     }
 
     fn wait_until_unready(&self) -> Result<()> {

@@ -59,7 +59,7 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
 
     // Restart the member that has the write, then run the logged command.
     first.start()?;
-    wait::until("the acknowledged write", || Ok((k.try_run(&["get", "cm", "acknowledged"])?.0 == 0).then_some(())))?;
+    wait::until("the acknowledged write", || Ok((k.try_run(&["get", "cm", "acknowledged"])?.code == 0).then_some(())))?;
 
     let words: Vec<&str> = command.split(' ').skip(2).collect();
     let replaced = cluster.ctl(&words)?;
@@ -143,7 +143,7 @@ fn clock_jumps_do_not_break_expiry() -> Result<()> {
     fs::write(&event, manifest.to_string())?;
 
     let event = event.display().to_string();
-    wait::until("an event", || Ok((k.try_run(&["create", "-f", &event])?.0 == 0).then_some(())))?;
+    wait::until("an event", || Ok((k.try_run(&["create", "-f", &event])?.code == 0).then_some(())))?;
     let port = || k.run(&["get", "endpoints", "kubernetes", "-o", "jsonpath={.subsets[0].ports[0].port}"]);
 
     let set = |ahead| cluster.store_names().iter().try_for_each(|name| clocks.set(name, ahead));

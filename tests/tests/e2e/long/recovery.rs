@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::cluster::Cluster;
-use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::kubectl::{Kubectl, Outcome};
 use kuorum_tests::load::Load;
 use kuorum_tests::{lock_machine, wait};
 
@@ -175,7 +175,7 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     let (_, disk) = disks.iter().find(|(name, _)| *name == leader).context("the leader's disk")?;
     let mut filled = vec![fill_disk(disk)?];
     wait::until("another leader", || Ok((cluster.leader()? != leader).then_some(())))?;
-    wait::until("puts with one full disk", || Ok((k.try_run(&["create", "cm", "one-full"])?.0 == 0).then_some(())))?;
+    wait::until("puts with one full disk", || Ok((k.try_run(&["create", "cm", "one-full"])?.code == 0).then_some(())))?;
 
     for (_, disk) in disks.iter().filter(|(name, _)| *name != leader) {
         filled.push(fill_disk(disk)?);
@@ -183,7 +183,7 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
 
     let mut error = String::new();
     wait::until("a rejected write", || {
-        let (code, _, text) = k.try_run(&["create", "cm", "rejected"])?;
+        let Outcome { code, stderr: text, .. } = k.try_run(&["create", "cm", "rejected"])?;
         error = text;
         if code == 0 {
             k.run(&["delete", "cm", "rejected"])?;
@@ -224,7 +224,7 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     })?;
 
     filled.iter().try_for_each(fs::remove_file)?;
-    wait::until("puts after there is space", || Ok((k.try_run(&["create", "cm", "again"])?.0 == 0).then_some(())))?;
+    wait::until("puts after there is space", || Ok((k.try_run(&["create", "cm", "again"])?.code == 0).then_some(())))?;
     for name in cluster.store_names() {
         wait_caught_up(&cluster, &name)?;
     }
@@ -270,7 +270,7 @@ fn leader_without_inodes_raises_the_alarm_and_hands_over() -> Result<()> {
             let names_inodes = status["errors"].to_string().contains("; 0 inodes are free");
             Ok((is_alarmed && names_inodes && cluster.leader()? != name).then_some(()))
         })?;
-        wait::until("a put", || Ok((k.try_run(&["create", "cm", "small"])?.0 == 0).then_some(())))?;
+        wait::until("a put", || Ok((k.try_run(&["create", "cm", "small"])?.code == 0).then_some(())))?;
 
         fs::remove_dir_all(&fillers)?;
         wait_caught_up(&cluster, name)?;

@@ -5,6 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::hung_disk::HungDisks;
+use kuorum_tests::kubectl::Outcome;
 use kuorum_tests::runbook::{self, Operator, Step, TOKEN};
 use kuorum_tests::{lock_machine, wait};
 use serde_json::Value;
@@ -43,7 +44,7 @@ fn survive_with(env: &[(&str, &str)], disaster: impl FnOnce(&Cluster, &mut Opera
 /// Creates a ConfigMap, retrying while the store recovers.
 fn create(operator: &Operator, name: &str) -> Result<()> {
     wait::until(format!("the ConfigMap {name}"), || {
-        let (code, _, error) =
+        let Outcome { code, stderr: error, .. } =
             operator
                 .kubectl()
                 .try_run(&["create", "cm", name, "-n", NAMESPACE, "--request-timeout=10s"])?;
