@@ -36,9 +36,14 @@ pub struct Document {
 impl Document {
     /// Returns the error of go-yaml's strict mode if there are duplicate keys.
     pub fn strict_error(&self) -> Option<String> {
-        let list = self.duplicates.join("\n  ");
-        (!list.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {list}"))
+        duplicate_keys_error(&self.duplicates)
     }
+}
+
+/// Joins [`Document::duplicates`] into the one error of go-yaml's strict mode.
+pub fn duplicate_keys_error(duplicates: &[String]) -> Option<String> {
+    let list = duplicates.join("\n  ");
+    (!list.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {list}"))
 }
 
 /// Splits a stream before each `---` that begins a document. The first part may be empty.

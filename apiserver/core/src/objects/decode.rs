@@ -152,9 +152,10 @@ fn decode_custom_resource(
     }
 
     let cannot_handle = |reason: &str| expected.cannot_handle(&meta.kind, expected.version, reason);
-    let decoded = decode(body, format, expected.schema, old);
+    let DecodedBody { decoded, duplicate_keys } =
+        decode(body, format, expected.schema, old).map_err(|error| cannot_handle(&error.to_string()))?;
     let decoded = well_formed(decoded).map_err(|reason| cannot_handle(&reason))?;
-    apply_field_validation(&decoded, validation, request.warnings)
+    apply_field_validation(&decoded, &duplicate_keys, validation, request.warnings)
         .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
     audit::record_request_object(&decoded.value, |value| {
         let mut json = Vec::new();
@@ -165,8 +166,7 @@ fn decode_custom_resource(
 }
 
 /// Rejects a custom resource that is [`Decoded::malformed`].
-fn well_formed(decoded: Result<Decoded, DecodeError>) -> Result<Decoded, String> {
-    let mut decoded = decoded.map_err(|error| error.to_string())?;
+fn well_formed(mut decoded: Decoded) -> Result<Decoded, String> {
     decoded.malformed.take().map_or(Ok(decoded), Err)
 }
 
@@ -207,12 +207,12 @@ fn typed_replacement(
             return Err(wrong_version_error(registry, body, format, expected, &meta.api_version, warnings));
         }
         return Err(cannot_handle(&wrong_kind_message(gvk, expected, |schema| {
-            decode(body, format, schema, &Value::Null)
+            decode(body, format, schema, &Value::Null).map(|body| body.decoded)
         })));
     }
 
     let release = registry.features().release();
-    let mut decoded = decode(body, format, expected.schema, old)
+    let DecodedBody { mut decoded, duplicate_keys } = decode(body, format, expected.schema, old)
         .map_err(|e| cannot_handle(&reword_decoding_error(&e.to_string(), release)))?;
     if format != Format::Protobuf {
         decoded
@@ -220,7 +220,7 @@ fn typed_replacement(
             .extend(gated::unknown_fields(&decoded.value, expected.schema, old, release));
     }
 
-    apply_field_validation(&decoded, validation, warnings)
+    apply_field_validation(&decoded, &duplicate_keys, validation, warnings)
         .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
     let mut value = decoded.value;
     if let Value::Object(map) = &mut value {
@@ -302,7 +302,7 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
             return Err(missing_kind(text));
         }
         // Custom resource validation reports a changed kind.
-        return well_formed(decode(expected.schema));
+        return decode(expected.schema).map_err(|e| e.to_string()).and_then(well_formed);
     }
 
     let type_meta = PartialObjectMetadata::of(object);
@@ -351,52 +351,63 @@ fn wrong_version_error(
 ) -> ApiError {
     let (group, version) = group_version(api_version).unwrap_or_default();
     if let Some(kind) = registry.known_kind(group, version, expected.kind)
-        && let Ok(decoded) = decode(body, format, &kind.schema, &Value::Null)
+        && let Ok(DecodedBody { decoded, duplicate_keys }) = decode(body, format, &kind.schema, &Value::Null)
     {
-        decoded.strict_errors.iter().for_each(|error| add_warnings(error, warnings));
+        add_warnings(&decoded, &duplicate_keys, warnings);
     }
     expected.version_mismatch(api_version)
 }
 
-fn decode(body: &[u8], format: Format, schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
-    match format {
-        Format::Json => codec::decode_update(body, schema, old),
-        Format::Cbor => codec::decode_value(&cbor::decode_as(body, schema)?, schema),
+struct DecodedBody {
+    decoded: Decoded,
+    /// The errors for duplicate keys in YAML. The decoder cannot find them, because the parser keeps only the last.
+    duplicate_keys: Vec<String>,
+}
+
+fn decode(body: &[u8], format: Format, schema: &Schema, old: &Value) -> Result<DecodedBody, DecodeError> {
+    let mut duplicate_keys = Vec::new();
+    let decoded = match format {
+        Format::Json => codec::decode_update(body, schema, old)?,
+        Format::Cbor => codec::decode_value(&cbor::decode_as(body, schema)?, schema)?,
         Format::Protobuf => {
             // Protobuf reports no unknown or duplicate fields.
             let value = protobuf::decode_update(protobuf::decode_envelope(body)?.raw, schema, old)?;
-            Ok(Decoded { value, ..Decoded::default() })
+            Decoded { value, ..Decoded::default() }
         }
         Format::Yaml => {
             let document = yaml::to_json(body).map_err(|e| DecodeError::Syntax(e.to_string()))?;
-            let mut decoded = codec::decode_value(&document.value, schema)?;
-            // The parsed mapping keeps only the last duplicate key, so the parser reports duplicates separately.
-            decoded.strict_errors.splice(0..0, document.strict_error());
-            Ok(decoded)
+            duplicate_keys = document.duplicates;
+            codec::decode_value(&document.value, schema)?
         }
-    }
+    };
+    Ok(DecodedBody { decoded, duplicate_keys })
 }
 
 /// Applies `fieldValidation` to the strict decoding errors: ignores them, warns, or fails with the list.
-pub fn apply_field_validation(
+fn apply_field_validation(
     decoded: &Decoded,
+    duplicate_keys: &[String],
     validation: FieldValidation,
     warnings: &Warnings,
 ) -> Result<(), String> {
     match validation {
         FieldValidation::Ignore => {}
-        FieldValidation::Warn => decoded.strict_errors.iter().for_each(|error| add_warnings(error, warnings)),
-        FieldValidation::Strict if decoded.strict_errors.is_empty() => {}
-        FieldValidation::Strict => return Err(decoded.strict_errors.join(", ")),
+        FieldValidation::Warn => add_warnings(decoded, duplicate_keys, warnings),
+        FieldValidation::Strict => {
+            let mut errors = Vec::from_iter(yaml::duplicate_keys_error(duplicate_keys));
+            errors.extend_from_slice(&decoded.strict_errors);
+            if !errors.is_empty() {
+                return Err(errors.join(", "));
+            }
+        }
     }
     Ok(())
 }
 
-/// Warns about a strict decoding error, or about each duplicate key that it lists. Upstream: `parseYAMLWarnings`.
-fn add_warnings(error: &str, warnings: &Warnings) {
-    match error.strip_prefix("yaml: unmarshal errors:\n") {
-        Some(duplicates) => duplicates.lines().for_each(|line| warnings.add(line.trim().to_owned())),
-        None => warnings.add(error.to_owned()),
+/// Warns about each duplicate key and each strict decoding error. Upstream: `parseYAMLWarnings`.
+fn add_warnings(decoded: &Decoded, duplicate_keys: &[String], warnings: &Warnings) {
+    for error in duplicate_keys.iter().chain(&decoded.strict_errors) {
+        warnings.add(error.clone());
     }
 }
 
