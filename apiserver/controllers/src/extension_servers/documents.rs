@@ -3,11 +3,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::Method;
-use kuorum_apiserver_core::backends::extension::{ExtensionEndpoint, JSON};
+use kuorum_apiserver_core::backends::extension::{CallError, ExtensionEndpoint, JSON};
 use kuorum_apiserver_core::documents::merged::ExtensionDocuments;
 use kuorum_apiserver_core::request::query::encode_path;
+use kuorum_platform::log_throttle::Throttle;
 use kuorum_schema::Value;
 use kuorum_schema::api::apidiscovery_v2::APIGroupDiscovery;
 use kuorum_schema::api::meta_v1::APIResourceList;
@@ -21,6 +23,9 @@ use super::{AvailabilityChecker, HealthyReplica};
 const ACCEPT_AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
                                  application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList";
 
+/// Every check of a server fetches its documents again, so a lasting failure would fill the log.
+static FAILURE_LOG: Throttle = Throttle::new(Duration::from_secs(60));
+
 impl AvailabilityChecker {
     /// Refreshes discovery. Without a healthy replica, the previous data is kept and marked stale.
     pub async fn fetch_discovery(&self, replica: Option<&HealthyReplica<'_>>) {
@@ -31,6 +36,11 @@ impl AvailabilityChecker {
                 .or_else(|| from_list(&serde_json::from_slice(resource_list).ok()?)),
             None => None,
         };
+
+        // The `Available` condition already reports a server without a healthy replica.
+        if replica.is_some() && resources.is_none() {
+            self.log_failure("discovery", "the list of resources is malformed");
+        }
 
         self.update_documents(|documents| {
             documents.current = resources.is_some();
@@ -44,8 +54,10 @@ impl AvailabilityChecker {
     }
 
     async fn fetch_aggregated(&self, server: &ExtensionEndpoint<'_>) -> Option<Vec<DiscoveryResource>> {
+        // Older servers lack this document, and the caller then uses their list of resources.
         let document = fetch_json(server, "/apis", ACCEPT_AGGREGATED)
             .await
+            .ok()
             .filter(|document| document[KIND] == "APIGroupDiscoveryList")?;
 
         let (group, version) = self.extension.group_version();
@@ -61,8 +73,8 @@ impl AvailabilityChecker {
     }
 
     pub async fn fetch_openapi(&self, server: &ExtensionEndpoint<'_>) {
-        let v2 = fetch_json(server, "/openapi/v2", JSON).await;
-        let v3 = fetch_json(server, "/openapi/v3", JSON).await;
+        let v2 = self.fetch_optional(server, "/openapi/v2").await;
+        let v3 = self.fetch_optional(server, "/openapi/v3").await;
         self.update_documents(|documents| {
             if let Some(v2) = v2 {
                 documents.v2 = Arc::new(v2);
@@ -77,6 +89,24 @@ impl AvailabilityChecker {
         });
     }
 
+    /// Fetches a document that a server need not have, and logs any other failure.
+    async fn fetch_optional(&self, server: &ExtensionEndpoint<'_>, path: &str) -> Option<Value> {
+        let fetched = fetch_json(server, path, JSON).await;
+        if let Err(error) = &fetched
+            && !error.is_not_served()
+        {
+            self.log_failure(path, &error.to_string());
+        }
+        fetched.ok()
+    }
+
+    fn log_failure(&self, document: &str, error: &str) {
+        if let Some(suppressed) = FAILURE_LOG.admit() {
+            let name = self.extension.name.as_str();
+            tracing::warn!(name, document, error, suppressed, "cannot refresh a document of an extension API server");
+        }
+    }
+
     /// Stores the documents only if they changed, because that triggers a rebuild of the merged documents.
     fn update_documents(&self, change: impl FnOnce(&mut ExtensionDocuments)) {
         let before = self.extension.documents.load_full();
@@ -88,8 +118,9 @@ impl AvailabilityChecker {
     }
 }
 
-async fn fetch_json(server: &ExtensionEndpoint<'_>, path: &str, accept: &'static str) -> Option<Value> {
-    serde_json::from_slice(&server.send(Method::GET, path, accept).await.ok()?).ok()
+async fn fetch_json(server: &ExtensionEndpoint<'_>, path: &str, accept: &'static str) -> Result<Value, CallError> {
+    let body = server.send(Method::GET, path, accept).await?;
+    Ok(serde_json::from_slice(&body)?)
 }
 
 #[derive(Default, Deserialize, Serialize)]

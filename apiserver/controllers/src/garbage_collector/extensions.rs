@@ -1,11 +1,13 @@
 //! The garbage collector's view of extension API servers: owners and dependents that are not in the store.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
 use kuorum_apiserver_core::app::extensions::Extension;
 use kuorum_kinds::metadata::object_meta;
+use kuorum_platform::log_throttle::Throttle;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;
 use kuorum_schema::codec;
 use kuorum_schema::names::validate_path_segment_name;
@@ -19,6 +21,16 @@ use crate::extension_objects::{ExtensionResource, Listener, is_followed, object_
 
 /// The most dependents of one owner in one resource that a list may return.
 const DEPENDENTS_MAX: usize = 100_000;
+
+/// While a server is down, every foreground deletion fails to list its objects.
+static FAILURE_LOG: Throttle = Throttle::new(Duration::from_secs(60));
+
+fn log_failed_list(resource: &ExtensionResource, error: &ControllerError) {
+    if let Some(suppressed) = FAILURE_LOG.admit() {
+        let resource = resource.collection_path("");
+        tracing::warn!(resource, %error, suppressed, "cannot list dependents; their owner does not wait for them");
+    }
+}
 
 /// Returns the start of the queue keys of a resource's objects. No store key starts with `/apis/`.
 fn key_prefix(resource: &ExtensionResource) -> String {
@@ -154,7 +166,10 @@ impl GarbageCollector {
         };
 
         for resource in ExtensionResource::followed(&self.app) {
-            let dependents = self.list_dependents(&resource, owner).await.unwrap_or_default();
+            let listed = self.list_dependents(&resource, owner).await;
+            let dependents = listed
+                .inspect_err(|error| log_failed_list(&resource, error))
+                .unwrap_or_default();
             if dependents
                 .iter()
                 .flat_map(|dependent| &dependent.meta.owner_references)
