@@ -41,11 +41,11 @@ impl Reader {
         let mut keyspace = Vec::new();
         for &(start, end) in if client.is_kine() { KINE_RANGES } else { ETCD_RANGES } {
             let range = KeyRange { start: start.into(), end: end.into() };
-            let (count, current_revision) = client.count(&range, revision).await?;
+            let count = client.count(&range, revision).await?;
             if revision == 0 {
-                revision = current_revision;
+                revision = count.current_revision;
             }
-            keyspace.push((range, count));
+            keyspace.push((range, count.keys));
         }
         Ok(Self { client, runtime: Handle::current(), revision, keyspace })
     }

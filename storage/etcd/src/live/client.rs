@@ -37,6 +37,11 @@ impl KeyRange {
     }
 }
 
+pub struct Count {
+    pub keys: u64,
+    pub current_revision: i64,
+}
+
 #[derive(Debug)]
 pub struct Client {
     channel: Channel,
@@ -59,11 +64,12 @@ impl Client {
         self.is_kine
     }
 
-    /// Returns the number of keys at `revision`, where 0 is the current one, and the current revision.
-    pub async fn count(&self, range: &KeyRange, revision: i64) -> Result<(u64, i64)> {
+    /// Counts the keys at `revision`, where 0 is the current one.
+    pub async fn count(&self, range: &KeyRange, revision: i64) -> Result<Count> {
         let response = self.range(RangeRequest { count_only: true, ..range.request(revision) }).await?;
         let current = response.header.map(|header| header.revision).filter(|&revision| revision > 0);
-        Ok((unsigned(response.count), current.ok_or_else(|| Error::Inconsistent("one has no revision".into()))?))
+        let current_revision = current.ok_or_else(|| Error::Inconsistent("one has no revision".into()))?;
+        Ok(Count { keys: unsigned(response.count), current_revision })
     }
 
     /// Returns up to `limit` keys from the start of the range.

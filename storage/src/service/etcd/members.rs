@@ -70,8 +70,8 @@ impl api::cluster_server::Cluster for EtcdService {
         let member = matching.pop().ok_or_else(errors::member_not_found)?;
 
         // kuorum's own call permits this, because members that swap their addresses publish them one after the other.
-        let mut taken = others.iter().flat_map(|other| &other.peer_urls);
-        if taken.any(|url| peer_urls.contains(url)) {
+        let is_taken = |url: &String| others.iter().any(|other| other.peer_urls.contains(url));
+        if peer_urls.iter().any(is_taken) {
             return Err(errors::peer_url_exists());
         }
 
