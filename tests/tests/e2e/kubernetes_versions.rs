@@ -63,7 +63,7 @@ fn a_cluster_keeps_its_version_until_it_is_raised_and_loses_no_field_meanwhile()
     assert_eq!(served_minor(&second)?, "37");
     emulate(&cluster, "apiserver-2", "1.36")?.spawn()?;
     cluster.wait_for_log("apiserver-2", "cannot be lowered to 1.36")?;
-    ensure!(second.run(&["get", "--raw=/readyz"]).is_err(), "a front-end of 1.36 joined a cluster of 1.37");
+    cluster.wait_for_exit("apiserver-2")?;
     cluster.check_logs()
 }
 

@@ -128,7 +128,8 @@ fn a_backup_serves_for_a_drill_a_prefix_restore_and_an_export() -> Result<()> {
     cluster.ctl(&["prefix", "restore", &backup.location, &moment, "--from-prefix=/registry", "--etcd-prefix=/copy"])?;
     let history = |name| cluster.ctl(&["history", "configmap", name, "--namespace=default", "--etcd-prefix=/copy"]);
     history("early")?;
-    ensure!(history("late").is_err());
+    let late = format!("{:?}", history("late"));
+    ensure!(late.contains("the history has no "), "{late}");
     ensure!(
         backup.ctl(&["snapshot", "export", &backup.location, "etcd.db", &moment])?["report"]["revision"] == revision
     );

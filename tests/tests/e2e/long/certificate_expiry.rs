@@ -168,7 +168,8 @@ fn an_expired_kubeconfig_is_reported_and_renewed_as_the_manual_says() -> Result<
 
     operator.set("KUBECONFIG", cluster.dir().join("jane").display());
     operator.shell(r#"kubectl config set-credentials jane --embed-certs --client-certificate pki/admin.crt --client-key pki/admin.key"#, "")?;
-    ensure!(operator.shell("kubectl get --raw /api", "").is_err());
+    let rejected = format!("{:?}", operator.shell("kubectl get --raw /api", ""));
+    ensure!(rejected.contains("You must be logged in"), "{rejected}");
 
     let [renew] = runbook::steps("certificates.md", "Renewal")?;
     operator.run(&renew, "")?;
