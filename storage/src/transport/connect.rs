@@ -116,9 +116,8 @@ async fn connect(
         return Ok(stream);
     };
 
-    let mut stream = tls.client().handshake(target, stream).await?;
-    let (_, session) = stream.get_mut();
-    session.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
+    let stream = tls.client().handshake(target, stream).await?;
+    let (_, session) = stream.get_ref();
 
     let server = tls.identify_server(session);
     let server = server.map_err(|error| io::Error::other(format!("{target}: {error}")))?;

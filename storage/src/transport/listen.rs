@@ -205,9 +205,6 @@ async fn handshake_connection(stream: Box<dyn Stream>, tls: Option<Arc<Tls>>) ->
         return Ok(Connection::new(Coalesced::new(stream), Identity::local()));
     };
     let stream = BufReader::with_capacity(kuorum_proto::TRANSFER_BYTES as usize, stream);
-    let (mut stream, client) = tls.accept(stream).await?;
-    let (_, session) = stream.get_mut();
-    session.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
-
+    let (stream, client) = tls.accept(stream).await?;
     Ok(Connection::new(Coalesced::new(tls.until_revoked(stream, &client)), client.identity))
 }
