@@ -167,6 +167,28 @@ async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<S
     })
 }
 
+/// Returns what to try after a data directory could not be read, as the continuation of the error's message.
+fn advice(error: &engine::Error, args: &SaveArgs) -> String {
+    match error {
+        engine::Error::InUse(_) => return ": stop the member, or omit --data-dir to save from it".into(),
+        engine::Error::Corrupt(_) | engine::Error::Database { .. } | engine::Error::Io { .. } => {}
+        _ => return String::new(),
+    }
+
+    let mut remedies = Vec::new();
+    if !args.skip_damaged {
+        remedies.push("--skip-damaged saves what is readable of a damaged database");
+    }
+    if !args.skip_log {
+        remedies.push("--skip-log saves the state without a damaged Raft log");
+    }
+
+    if remedies.is_empty() {
+        return String::new();
+    }
+    format!(". If no other copy of the data is left, {}", remedies.join(", and "))
+}
+
 fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Result<Saved> {
     let temporary = parent_of(file.path());
     let skip_log = args.skip_log;
@@ -175,21 +197,7 @@ fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Re
         false => LocalSnapshot::of_directory(data_dir, &temporary, skip_log).map(|snapshot| (snapshot, None)),
     };
 
-    let (mut snapshot, loss) = read.map_err(|error| {
-        let text = error.to_string();
-        let is_in_database = text.contains(".sst") || text.contains("state machine") || text.contains("MANIFEST");
-        let advice = match error {
-            engine::Error::InUse(_) => ": stop the member, or omit --data-dir to save from it",
-            _ if !args.skip_damaged && is_in_database => {
-                ". If no other copy of the data is left, --skip-damaged saves what is readable"
-            }
-            _ if !skip_log && text.replace('-', " ").contains("raft log") => {
-                ". If no other copy of the data is left, --skip-log saves the state without the log"
-            }
-            _ => "",
-        };
-        anyhow!("{error}{advice}")
-    })?;
+    let (mut snapshot, loss) = read.map_err(|error| anyhow!("{error}{}", advice(&error, args)))?;
 
     if snapshot.is_corrupt {
         eprintln!("Warning: this member has the alarm CORRUPT. Prefer the directory of another member.");
