@@ -8,7 +8,7 @@ use kuorum_schema::api::apiextensions_v1::{
     CustomResourceColumnDefinition, CustomResourceDefinitionSpec as CrdSpec,
     CustomResourceDefinitionVersion as Version, CustomResourceSubresourceScale as Scale, SelectableField,
 };
-use kuorum_schema::features::Features;
+use kuorum_schema::features::{Features, Release};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, names};
 
@@ -136,8 +136,12 @@ impl<'a> Versions<'a> {
             Level::Spec => (path.child("validation.openAPIV3Schema"), self.spec.versions().iter().any(has_status)),
             Level::Version => (path.child("schema.openAPIV3Schema"), has_status(version)),
         };
-        if !self.has_accepted_schema(version) || schema.has_sent_empty() {
+        if !self.has_accepted_schema(version) {
             schema_validation::validate(schema, with_status, self.features, &path, errors);
+        } else if schema.has_sent_empty() {
+            // The rules are the stored ones, so they may use every function.
+            let features = self.features.with_min_compatibility(Some(Release::LATEST));
+            schema_validation::validate(schema, with_status, features, &path, errors);
         } else if with_status {
             schema_validation::validate_root_with_status(schema, &path, errors);
         }
