@@ -61,6 +61,7 @@ case "$*" in
 *" get pod "*) cat {self.dir}/pod.phase ;;
 *" logs "*) cat {self.dir}/pod.log ;;
 *" delete pod "*) ;;
+*" configmap kubeadm-config "*) echo '{{"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration"}}' ;;
 *) exec {os.environ["KUBECTL"]} "$@" ;;
 esac
 """)
@@ -70,16 +71,28 @@ esac
         manifest = yaml.safe_load((self.kubernetes / f"manifests/{component}.yaml").read_text())
         return manifest["spec"]["containers"][0]["command"][1:]
 
-    def add_flag(self, flag):
-        path = self.kubernetes / "manifests/kube-apiserver.yaml"
+    def add_flag(self, flag, component="kube-apiserver"):
+        path = self.kubernetes / f"manifests/{component}.yaml"
         manifest = yaml.safe_load(path.read_text())
         manifest["spec"]["containers"][0]["command"].append(flag)
         path.write_text(yaml.dump(manifest))
 
-    def dry_run(self, *options, code=0):
+    def move(self, *arguments: str, code: int = 0) -> str:
         environment = {"KUBERNETES_DIR": str(self.kubernetes), "PATH": f"{self.assets}:{os.environ['PATH']}"}
         move = ROOT / "deploy/kubeadm/move"
-        return run(move, "to-kuorum", "--dry-run", *options, env=os.environ | environment, code=code)
+        return run(move, *arguments, env=os.environ | environment, code=code)
+
+    def dry_run(self, *options, code=0):
+        return self.move("to-kuorum", "--dry-run", *options, code=code)
+
+    def record_an_interrupted_move(self) -> None:
+        """Lets the next move skip the replacement of the data, for which a kubelet would have to stop the servers."""
+        self.dry_run()
+        state = (self.kubernetes / "move.next").rename(self.kubernetes / "move")
+        (state / "members").write_text(f"{NODE}=https://{ADDRESS}:2380\n")
+        (state / "target").write_text("to-kuorum localhost/kuorum/etcd:1.0.0\n")
+        (state / "started").touch()
+        (state / "serving").touch()
 
     def test_the_move_does_not_turn_privileged_containers_on(self) -> None:
         old = self.kubernetes / "manifests/kube-apiserver.yaml"
@@ -100,6 +113,32 @@ esac
         self.add_flag("--etcd-compaction-interval=30m")
         self.assertIn("set --auto-compaction-retention=30m on every member", self.dry_run())
         self.assertIn("--auto-compaction-retention=30m", member.read_text())
+
+    def test_the_retention_overrides_a_zero_but_is_no_count_of_revisions(self) -> None:
+        member = self.kubernetes / "move.next/new/etcd.yaml"
+        self.add_flag("--etcd-compaction-interval=30m")
+        self.add_flag("--auto-compaction-retention=0", "etcd")
+        self.dry_run()
+        self.assertRegex(member.read_text(), r"retention=0\s+- --auto-compaction-retention=30m")
+
+        self.add_flag("--auto-compaction-mode=revision", "etcd")
+        self.dry_run()
+        self.assertNotIn("--auto-compaction-retention=30m", member.read_text())
+
+    def test_a_move_writes_the_retention_and_a_rollback_removes_it(self) -> None:
+        retention = "--auto-compaction-retention=30m"
+        patches = self.kubernetes / "patches"
+        original_flags = self.flags("etcd")
+        self.add_flag("--etcd-compaction-interval=30m")
+        self.record_an_interrupted_move()
+
+        self.move("to-kuorum")
+        self.assertEqual(self.flags("etcd"), [retention, *original_flags])
+        self.assertIn(retention, (patches / "etcd-kuorum+json.yaml").read_text())
+
+        self.move("rollback", "--discard-writes")
+        self.assertEqual(self.flags("etcd"), original_flags)
+        self.assertEqual(list(patches.iterdir()), [])
 
     def test_only_a_blocker_stops_the_move(self):
         report = json.loads(run(KUORUM, "check", self.kubernetes / "manifests", "--write-out=json"))
