@@ -57,6 +57,8 @@ pub fn serve(mut builder: tokio::runtime::Builder, server: impl Future<Output = 
 /// Raises the open file limit, as Go's runtime does. The usual soft limit of 1,024 is too low for a thousand kubelets.
 fn raise_file_limit() {
     use nix::sys::resource::{Resource::RLIMIT_NOFILE, getrlimit, setrlimit};
-    // On failure, the operator's limit stays in effect.
-    let _ = getrlimit(RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(RLIMIT_NOFILE, hard, hard));
+    let raised = getrlimit(RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(RLIMIT_NOFILE, hard, hard));
+    if let Err(error) = raised {
+        tracing::warn!(%error, "the limit on open files could not be raised");
+    }
 }

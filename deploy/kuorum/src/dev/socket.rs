@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use kuorum_ctl::STORE_SOCKET;
 use kuorum_platform::files::MODE_SECRET;
+use kuorum_platform::log_throttle::Throttle;
 use kuorum_storage::Connector;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 
 /// The delay after a failed accept, so that the loop does not spin while file descriptors are short.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Accepts connections until it is dropped.
 pub(super) struct StoreSocket {
@@ -30,14 +32,7 @@ impl StoreSocket {
         let listener = UnixListener::bind(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(MODE_SECRET))?;
 
-        let task = tokio::spawn(async move {
-            loop {
-                match listener.accept().await {
-                    Ok((client, _)) => drop(tokio::spawn(forward(client, store.clone()))),
-                    Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
-                }
-            }
-        });
+        let task = tokio::spawn(accept(listener, store));
         Ok(Self { path, task })
     }
 }
@@ -45,7 +40,24 @@ impl StoreSocket {
 impl Drop for StoreSocket {
     fn drop(&mut self) {
         self.task.abort();
+        // The next start replaces a socket that remains.
         let _ = fs::remove_file(&self.path);
+    }
+}
+
+async fn accept(listener: UnixListener, store: Connector) {
+    let warnings = Throttle::new(WARNING_INTERVAL);
+    loop {
+        match listener.accept().await {
+            // `kuorum ctl` reports a connection that fails.
+            Ok((client, _)) => drop(tokio::spawn(forward(client, store.clone()))),
+            Err(error) => {
+                if let Some(suppressed) = warnings.admit() {
+                    tracing::warn!(%error, suppressed, "the store's socket failed to accept a connection");
+                }
+                tokio::time::sleep(ACCEPT_RETRY).await;
+            }
+        }
     }
 }
 
