@@ -8,7 +8,7 @@ mod truncate;
 mod union;
 mod webhook;
 
-pub use batch::{BatchConfig, Mode};
+pub use batch::{BatchConfig, Mode, RateLimit};
 pub use log::{Format, LogConfig};
 pub use sink::Sink;
 pub(crate) use sink::Write;

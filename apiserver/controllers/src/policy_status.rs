@@ -87,7 +87,7 @@ fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Va
             .collect();
         let scope = Scope {
             names: variables::untyped(true),
-            typed: variables::typed(true),
+            typed: variables::typed(),
             kinds: &kinds,
             libraries: Libraries::ALL,
             ..Scope::default()

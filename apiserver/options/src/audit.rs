@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use kuorum_audit::backend::{BatchConfig, Format, LogConfig, Mode, TruncateConfig};
+use kuorum_audit::backend::{BatchConfig, Format, LogConfig, Mode, RateLimit, TruncateConfig};
 
 use crate::{ConfigError, parse_duration};
 
@@ -124,7 +124,6 @@ struct BackendFlags<'a> {
     mode: &'a str,
     version: &'a str,
     batch: BatchConfig,
-    throttled: bool,
     truncate: TruncateConfig,
 }
 
@@ -165,7 +164,10 @@ impl AuditOptions {
     }
 
     fn log_flags(&self) -> BackendFlags<'_> {
-        let throttle = (self.audit_log_batch_throttle_qps, self.audit_log_batch_throttle_burst);
+        let throttle = RateLimit {
+            qps: self.audit_log_batch_throttle_qps,
+            burst: self.audit_log_batch_throttle_burst,
+        };
         BackendFlags {
             name: "log",
             flag: "audit-log-mode",
@@ -177,7 +179,6 @@ impl AuditOptions {
                 max_wait: self.audit_log_batch_max_wait,
                 throttle: self.audit_log_batch_throttle_enable.then_some(throttle),
             },
-            throttled: self.audit_log_batch_throttle_enable,
             truncate: TruncateConfig {
                 event_bytes_max: self.audit_log_truncate_max_event_size,
                 batch_bytes_max: self.audit_log_truncate_max_batch_size,
@@ -186,7 +187,10 @@ impl AuditOptions {
     }
 
     fn webhook_flags(&self) -> BackendFlags<'_> {
-        let throttle = (self.audit_webhook_batch_throttle_qps, self.audit_webhook_batch_throttle_burst);
+        let throttle = RateLimit {
+            qps: self.audit_webhook_batch_throttle_qps,
+            burst: self.audit_webhook_batch_throttle_burst,
+        };
         BackendFlags {
             name: "webhook",
             flag: "audit-webhook-mode",
@@ -198,7 +202,6 @@ impl AuditOptions {
                 max_wait: self.audit_webhook_batch_max_wait,
                 throttle: self.audit_webhook_batch_throttle_enable.then_some(throttle),
             },
-            throttled: self.audit_webhook_batch_throttle_enable,
             truncate: TruncateConfig {
                 event_bytes_max: self.audit_webhook_truncate_max_event_size,
                 batch_bytes_max: self.audit_webhook_truncate_max_batch_size,
@@ -228,7 +231,7 @@ impl BackendFlags<'_> {
                 return invalid(format!("invalid audit batch {name} max batch size 0, {positive}"));
             }
 
-            if let Some((qps, burst)) = batch.throttle.filter(|_| self.throttled) {
+            if let Some(RateLimit { qps, burst }) = batch.throttle {
                 if qps.is_nan() || qps <= 0.0 {
                     return invalid(format!("invalid audit batch {name} throttle QPS {qps}, {positive}"));
                 }

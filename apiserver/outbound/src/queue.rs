@@ -38,7 +38,8 @@ struct Owner {
 
 /// The right to send a call, until it is dropped.
 pub(crate) struct Slot<'a> {
-    _permits: (OwnedSemaphorePermit, SemaphorePermit<'a>),
+    _own_share: OwnedSemaphorePermit,
+    _in_flight: SemaphorePermit<'a>,
     _pending: PendingCall<'a>,
 }
 
@@ -62,8 +63,12 @@ impl CallQueue {
         let busy = || CallError::NotSent("too many earlier calls are still waiting for this server");
         let (pending, own_share) = self.enter(owner).ok_or_else(busy)?;
         let turn = async { Some((own_share.acquire_owned().await.ok()?, self.in_flight.acquire().await.ok()?)) };
-        let permits = tokio::time::timeout(WAIT_MAX, turn).await.ok().flatten().ok_or_else(busy)?;
-        Ok(Slot { _permits: permits, _pending: pending })
+        let (own_permit, shared_permit) = tokio::time::timeout(WAIT_MAX, turn).await.ok().flatten().ok_or_else(busy)?;
+        Ok(Slot {
+            _own_share: own_permit,
+            _in_flight: shared_permit,
+            _pending: pending,
+        })
     }
 
     fn enter<'a>(&'a self, owner: &'a str) -> Option<(PendingCall<'a>, Arc<Semaphore>)> {

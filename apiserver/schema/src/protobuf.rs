@@ -49,10 +49,10 @@ pub fn decode_envelope(body: &[u8]) -> Result<Envelope<'_>, DecodeError> {
     }
 
     let mut envelope = Envelope { type_meta: TypeMeta::default(), raw: &[] };
-    for field in Reader(message, "Unknown") {
+    for field in Reader::new(message, "Unknown") {
         match field? {
             (1, WireValue::Bytes(meta)) => {
-                for field in Reader(meta, "TypeMeta") {
+                for field in Reader::new(meta, "TypeMeta") {
                     match field? {
                         (1, WireValue::Bytes(text)) => envelope.type_meta.api_version = utf8(text).into(),
                         (2, WireValue::Bytes(text)) => envelope.type_meta.kind = utf8(text).into(),
@@ -101,9 +101,9 @@ pub fn decode_with_unknown_fields(message: &[u8], schema: &Schema) -> Result<(Va
 /// Returns the length of the first field of a message, with its key. The field must be length-delimited, but only its
 /// key and length need to be present.
 pub fn first_field_len(message: &[u8]) -> usize {
-    let mut reader = Reader(message, "");
+    let mut reader = Reader::new(message, "");
     let len = reader.varint().and_then(|_| reader.varint()).unwrap_or_default();
-    message.len() - reader.0.len() + len as usize
+    message.len() - reader.unread.len() + len as usize
 }
 
 /// The state of decoding one message.
@@ -138,40 +138,46 @@ impl WireValue<'_> {
     }
 }
 
-/// Iterates over the fields of a message in wire order, and stops after the first error. The second member is the
-/// message name for errors.
-struct Reader<'a>(&'a [u8], &'a str);
+/// Iterates over the fields of a message in wire order, and stops after the first error.
+struct Reader<'a> {
+    unread: &'a [u8],
+    /// Appears in errors.
+    message_name: &'a str,
+}
 
 impl<'a> Iterator for Reader<'a> {
     type Item = Result<(u32, WireValue<'a>), DecodeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.0.is_empty() {
+        if self.unread.is_empty() {
             return None;
         }
 
         let field = self.read();
         if field.is_err() {
-            self.0 = &[];
+            self.unread = &[];
         }
         Some(field)
     }
 }
 
 impl<'a> Reader<'a> {
+    fn new(message: &'a [u8], message_name: &'a str) -> Self {
+        Reader { unread: message, message_name }
+    }
+
     fn read(&mut self) -> Result<(u32, WireValue<'a>), DecodeError> {
         let key = self.varint()?;
         // Truncate to 32 bits, as Go does.
         let number = (key >> 3) as i32;
         let wire_type = key & 7;
         if wire_type == 4 {
-            return Err(DecodeError::Syntax(format!("proto: {}: wiretype end group for non-group", self.1)));
+            return Err(DecodeError::Syntax(format!("proto: {}: wiretype end group for non-group", self.message_name)));
         }
 
-        let number = u32::try_from(number)
-            .ok()
-            .filter(|number| *number > 0)
-            .ok_or_else(|| DecodeError::Syntax(format!("proto: {}: illegal tag {number} (wire type {key})", self.1)))?;
+        let number = u32::try_from(number).ok().filter(|number| *number > 0).ok_or_else(|| {
+            DecodeError::Syntax(format!("proto: {}: illegal tag {number} (wire type {key})", self.message_name))
+        })?;
 
         let content = match wire_type {
             0 => WireValue::Varint(self.varint()?),
@@ -181,8 +187,8 @@ impl<'a> Reader<'a> {
                 let len =
                     i64::try_from(len).map_err(|_| syntax_error("proto: negative length found during unmarshaling"))?;
                 let len = usize::try_from(len).map_err(|_| truncated())?;
-                let (bytes, rest) = self.0.split_at_checked(len).ok_or_else(truncated)?;
-                self.0 = rest;
+                let (bytes, rest) = self.unread.split_at_checked(len).ok_or_else(truncated)?;
+                self.unread = rest;
                 WireValue::Bytes(bytes)
             }
             5 => {
@@ -195,16 +201,16 @@ impl<'a> Reader<'a> {
     }
 
     fn fixed<const N: usize>(&mut self) -> Result<&'a [u8; N], DecodeError> {
-        let (bytes, rest) = self.0.split_first_chunk().ok_or_else(truncated)?;
-        self.0 = rest;
+        let (bytes, rest) = self.unread.split_first_chunk().ok_or_else(truncated)?;
+        self.unread = rest;
         Ok(bytes)
     }
 
     fn varint(&mut self) -> Result<u64, DecodeError> {
         let mut value = 0;
         for shift in (0..u64::BITS).step_by(7) {
-            let (byte, rest) = self.0.split_first().ok_or_else(truncated)?;
-            self.0 = rest;
+            let (byte, rest) = self.unread.split_first().ok_or_else(truncated)?;
+            self.unread = rest;
             value |= u64::from(byte & 0x7f) << shift;
             if *byte < 0x80 {
                 return Ok(value);
@@ -234,7 +240,7 @@ fn decode_field_value(
         Node::Any(kind) => decode_raw_json(bytes, *kind, context),
         Node::Union(union) => {
             let mut value = Value::Null;
-            for field in Reader(bytes, short_name(schema.go_type())) {
+            for field in Reader::new(bytes, short_name(schema.go_type())) {
                 match (field?, union.list()) {
                     ((1, WireValue::Varint(allows)), _) if union.allows_bool() => value = Value::Bool(allows != 0),
                     ((1, WireValue::Bytes(inner)), Some(_)) => {
@@ -280,7 +286,7 @@ fn decode_fields(
     depth: usize,
     context: &mut Context<'_>,
 ) -> Result<(), DecodeError> {
-    for field in Reader(bytes, short_name(object.name())) {
+    for field in Reader::new(bytes, short_name(object.name())) {
         let (number, content) = field?;
         // No known field has a number above 254.
         path.push(u8::try_from(number).unwrap_or(u8::MAX));
@@ -318,8 +324,8 @@ fn add_field(
             push_item(out, field, item);
         }
         (Node::List(list), WireValue::Bytes(packed)) => {
-            let mut packed = Reader(packed, name);
-            while !packed.0.is_empty() {
+            let mut packed = Reader::new(packed, name);
+            while !packed.unread.is_empty() {
                 push_item(out, field, number_value(packed.varint()?, list.items()));
             }
         }
@@ -329,7 +335,7 @@ fn add_field(
         (Node::Map(map), WireValue::Bytes(entry)) => {
             let mut key = Str::default();
             let mut item = None;
-            for field in Reader(entry, name) {
+            for field in Reader::new(entry, name) {
                 match field? {
                     (1, WireValue::Bytes(text)) => key = utf8(text),
                     (2, WireValue::Bytes(bytes)) => {
@@ -417,7 +423,7 @@ fn decode_wrapped_list(
     context: &mut Context<'_>,
 ) -> Result<Value, DecodeError> {
     let mut out = Vec::new();
-    for field in Reader(bytes, short_name(items.go_type())) {
+    for field in Reader::new(bytes, short_name(items.go_type())) {
         if let (1, WireValue::Bytes(item)) = field? {
             out.push(decode_field_value(item, items, depth + 1, context)?);
         }
@@ -431,7 +437,7 @@ fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
         ScalarKind::Bytes => Ok(crate::text::BASE64.encode(bytes).into()),
         ScalarKind::Quantity => {
             let mut text = Str::const_new("0");
-            for field in Reader(bytes, "Quantity") {
+            for field in Reader::new(bytes, "Quantity") {
                 if let (1, WireValue::Bytes(inner)) = field? {
                     text = utf8(inner);
                 }
@@ -442,7 +448,7 @@ fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
             let mut seconds = 0i64;
             let mut nanos = 0i64;
             let mut set = false;
-            for field in Reader(bytes, "Timestamp") {
+            for field in Reader::new(bytes, "Timestamp") {
                 match field? {
                     (1, WireValue::Varint(number)) => (seconds, set) = (number as i64, true),
                     (2, WireValue::Varint(number)) => nanos = number as i64,
@@ -477,7 +483,7 @@ fn decode_int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
     let mut is_text = false;
     let mut number = 0i32;
     let mut text = Str::default();
-    for field in Reader(bytes, "IntOrString") {
+    for field in Reader::new(bytes, "IntOrString") {
         match field? {
             (1, WireValue::Varint(kind)) => is_text = kind == 1,
             (2, WireValue::Varint(value)) => number = value as i32,
@@ -490,7 +496,7 @@ fn decode_int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
 
 /// Decodes the raw JSON in field 1.
 fn decode_raw_json(bytes: &[u8], kind: AnyKind, context: &mut Context<'_>) -> Result<Value, DecodeError> {
-    for field in Reader(bytes, "RawExtension") {
+    for field in Reader::new(bytes, "RawExtension") {
         if let (1, WireValue::Bytes(json @ [_, ..])) = field? {
             if kind == AnyKind::FieldsV1
                 && let Some(fields) = context.unchanged_field_set(json)

@@ -58,8 +58,7 @@ struct Extensions {
     is_v3: bool,
     /// Whether there is an unhandled critical extension.
     has_unhandled: bool,
-    /// The basic constraints: the CA flag and the maximum path length.
-    basic_constraints: Option<(bool, Option<u32>)>,
+    basic_constraints: Option<BasicConstraints>,
     may_sign_certificates: Option<bool>,
     usage: Option<Usage>,
     names: Option<Vec<Name>>,
@@ -113,7 +112,7 @@ pub fn summarize(der: &[u8]) -> Result<Summary, VerificationError> {
         }
     }
 
-    let is_ca = matches!(extensions.basic_constraints, Some((true, _)));
+    let is_ca = matches!(extensions.basic_constraints, Some(BasicConstraints { ca: true, .. }));
     Ok(Summary {
         is_ca,
         key: key.map(SubjectKey),
@@ -171,7 +170,7 @@ impl Certificate {
     /// Checks that this certificate may sign certificates and has signed `child`, like Go's `CheckSignatureFrom`.
     pub fn check_signature_of(&self, child: &Certificate) -> Result<(), VerificationError> {
         let is_ca = match self.extensions.basic_constraints {
-            Some((is_ca, _)) => is_ca,
+            Some(BasicConstraints { ca, .. }) => ca,
             // Basic constraints did not exist before version 3.
             None => !self.extensions.is_v3,
         };
@@ -191,10 +190,11 @@ impl Certificate {
         is_root: bool,
         comparisons_left: &mut usize,
     ) -> Result<(), VerificationError> {
-        if !is_root && !matches!(self.extensions.basic_constraints, Some((true, _))) {
+        if !is_root && !matches!(self.extensions.basic_constraints, Some(BasicConstraints { ca: true, .. })) {
             return Err(VerificationError::NotACa);
         }
-        if let Some((_, Some(max_path_length))) = self.extensions.basic_constraints
+        if let Some(BasicConstraints { path_len_constraint: Some(max_path_length), .. }) =
+            self.extensions.basic_constraints
             && path.len().saturating_sub(1) > max_path_length as usize
         {
             return Err(VerificationError::PathTooLong);
@@ -292,8 +292,7 @@ impl Extensions {
                 return Ok(is_known);
             }
             Some([19]) => {
-                let basic_constraints = parse_extension::<BasicConstraints>(extension, "basic constraints")?;
-                self.basic_constraints = Some((basic_constraints.ca, basic_constraints.path_len_constraint));
+                self.basic_constraints = Some(parse_extension::<BasicConstraints>(extension, "basic constraints")?);
             }
             Some([30]) => {
                 let constraints = Constraints::parse(extension.value).ok_or("invalid name constraints extension")?;

@@ -36,8 +36,16 @@ pub struct BatchConfig {
     pub max_size: usize,
     /// How long to wait for a batch to fill. Zero means no waiting.
     pub max_wait: Duration,
-    /// Batches per second and burst size. `None` means unlimited.
-    pub throttle: Option<(f64, usize)>,
+    /// `None` means unlimited.
+    pub throttle: Option<RateLimit>,
+}
+
+/// How fast batches may be sent.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct RateLimit {
+    /// Batches per second.
+    pub qps: f64,
+    pub burst: usize,
 }
 
 /// A token bucket that limits batches per second.
@@ -49,9 +57,9 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    pub fn new((rate, burst): (f64, usize)) -> Self {
+    pub fn new(RateLimit { qps, burst }: RateLimit) -> Self {
         Throttle {
-            rate,
+            rate: qps,
             burst: burst as f64,
             tokens: burst as f64,
             last: Instant::now(),

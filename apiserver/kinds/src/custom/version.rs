@@ -11,6 +11,14 @@ enum Stage {
     Stable,
 }
 
+/// The parts of a version, in the order of their weight.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Priority {
+    stage: Stage,
+    major: u64,
+    minor: u64,
+}
+
 /// Compares two versions; the preferred one is less, so that sorting puts it first.
 pub fn compare(a: &str, b: &str) -> Ordering {
     match (parse(a), parse(b)) {
@@ -21,8 +29,8 @@ pub fn compare(a: &str, b: &str) -> Ordering {
     }
 }
 
-/// Stage, major and minor number of `v1`, `v1beta2`, `v1alpha3`.
-fn parse(version: &str) -> Option<(Stage, u64, u64)> {
+/// Parses a name such as `v1`, `v1beta2` or `v1alpha3`.
+fn parse(version: &str) -> Option<Priority> {
     let rest = version.strip_prefix('v')?;
     let (major, minor, stage) = if let Some((major, minor)) = rest.split_once("alpha") {
         (major, minor, Stage::Alpha)
@@ -36,7 +44,7 @@ fn parse(version: &str) -> Option<(Stage, u64, u64)> {
         let legal = !text.starts_with('0') && text.bytes().all(|b| b.is_ascii_digit());
         if legal { text.parse().ok() } else { None }
     };
-    Some((stage, number(major)?, number(minor)?))
+    Some(Priority { stage, major: number(major)?, minor: number(minor)? })
 }
 
 #[cfg(test)]

@@ -333,7 +333,7 @@ fn warn_ports(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
             };
             warnings.push(format!("{field_path}: {problem} port definition with {earlier}"));
         }
-        others.insert((host_port, host_ip, i));
+        others.insert(HostPort { port: host_port, ip: host_ip, position: i });
     }
 
     let mut named: HashMap<&str, &PortPath> = HashMap::new();
@@ -364,15 +364,24 @@ impl fmt::Display for PortPath<'_> {
     }
 }
 
-/// Port definitions as their host port, host IP and position in the pod.
-type HostPorts<'a> = BTreeSet<(i64, &'a str, usize)>;
+/// The host's side of a port definition. The order of the fields keeps those with the same port and IP adjacent.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct HostPort<'a> {
+    port: i64,
+    ip: &'a str,
+    /// The index among all ports of the pod.
+    position: usize,
+}
+
+type HostPorts<'a> = BTreeSet<HostPort<'a>>;
 
 /// Returns the sorted positions of the earlier definitions that overlap with `host_port` and `host_ip`. Port 0 overlaps
 /// with every port, and an empty IP with every IP.
 fn overlapping_ports<'a>(earlier: &HostPorts<'a>, host_port: i64, host_ip: &'a str) -> Vec<usize> {
     let with = |port: i64, ip: Option<&'a str>| {
-        let from = earlier.range((port, ip.unwrap_or(""), 0)..);
-        from.take_while(move |other| other.0 == port && ip.is_none_or(|ip| other.1 == ip))
+        let first = HostPort { port, ip: ip.unwrap_or(""), position: 0 };
+        let from = earlier.range(first..);
+        from.take_while(move |other| other.port == port && ip.is_none_or(|ip| other.ip == ip))
     };
 
     let overlaps: Vec<_> = match (host_port, host_ip) {
@@ -383,7 +392,7 @@ fn overlapping_ports<'a>(earlier: &HostPorts<'a>, host_port: i64, host_ip: &'a s
             .chain(with(host_port, Some(host_ip)))
             .collect(),
     };
-    let mut positions: Vec<usize> = overlaps.into_iter().map(|other| other.2).collect();
+    let mut positions: Vec<usize> = overlaps.into_iter().map(|other| other.position).collect();
     positions.sort_unstable();
     positions
 }

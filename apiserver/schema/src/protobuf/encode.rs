@@ -33,7 +33,7 @@ pub fn encode_update(value: &Value, schema: &Schema, old: &Value, old_fields: &[
         };
 
         let is_unchanged = field.schema().as_object().is_some() && value[&field.key].is_shared_with(&old[&field.key]);
-        match Reader(old_fields, "").flatten().find(|(found, _)| *found == number) {
+        match Reader::new(old_fields, "").flatten().find(|(found, _)| *found == number) {
             Some((_, WireValue::Bytes(bytes))) if is_unchanged => write_bytes(number, bytes, out),
             _ => write_field(number, field, value.get(&field.key), out),
         }

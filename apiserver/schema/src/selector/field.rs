@@ -43,7 +43,7 @@ impl FieldSelector {
         let mut terms = Vec::with_capacity(parts.len());
         // A term with neither a field nor a value selects everything.
         for part in parts.into_iter().filter(|part| !matches!(*part, "" | "=" | "==" | "!=")) {
-            let (field, equal, value) = split_term(part)
+            let EscapedTerm { field, equal, value } = split_term(part)
                 .ok_or_else(|| FieldSelectorError::Term { selector: text.to_owned(), term: part.to_owned() })?;
             terms.push(Term { field: field.to_owned(), value: unescape(value)?, equal });
         }
@@ -127,19 +127,25 @@ fn split_terms(text: &str) -> Vec<&str> {
     terms
 }
 
-/// The field, whether the operator is equality, and the value still escaped.
-fn split_term(term: &str) -> Option<(&str, bool, &str)> {
+/// A [`Term`] whose value is still escaped.
+struct EscapedTerm<'a> {
+    field: &'a str,
+    equal: bool,
+    value: &'a str,
+}
+
+fn split_term(term: &str) -> Option<EscapedTerm<'_>> {
     let at = term.char_indices().find_map(|(at, _)| {
         let rest = &term[at..];
         (rest.starts_with("!=") || rest.starts_with('=')).then_some(at)
     })?;
     let (field, rest) = term.split_at(at);
     if let Some(value) = rest.strip_prefix("!=") {
-        return Some((field, false, value));
+        return Some(EscapedTerm { field, equal: false, value });
     }
 
     let value = rest.strip_prefix("==").or_else(|| rest.strip_prefix('='))?;
-    Some((field, true, value))
+    Some(EscapedTerm { field, equal: true, value })
 }
 
 fn unescape(text: &str) -> Result<String, FieldSelectorError> {

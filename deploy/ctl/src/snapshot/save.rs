@@ -47,10 +47,15 @@ pub struct SaveArgs {
     etcd_prefix: Option<Prefix>,
 }
 
+/// Where a snapshot was taken.
+enum Origin {
+    Endpoint(String),
+    DataDir(String),
+}
+
 /// The result of a save.
 struct Saved {
-    /// The JSON key and the value that identify the source.
-    source: (&'static str, String),
+    source: Origin,
     size: u64,
     /// Members of earlier versions do not report it.
     revision: Option<u64>,
@@ -104,7 +109,10 @@ fn create_file(path: &Path, outside: Option<&Path>) -> Result<AtomicFile> {
 }
 
 fn print_result(file: &Path, saved: &Saved, out: Output) {
-    let (key, source) = &saved.source;
+    let (key, source) = match &saved.source {
+        Origin::Endpoint(url) => ("endpoint", url),
+        Origin::DataDir(path) => ("data_dir", path),
+    };
     let revision = saved
         .revision
         .map_or_else(String::new, |revision| format!(" at revision {revision}"));
@@ -129,7 +137,7 @@ fn print_result(file: &Path, saved: &Saved, out: Output) {
                 "replayed_entries": saved.local_log.map_or(0, |log| log.replayed_entries),
                 "last_entry": last_entry.map(|id| json!({"term": id.term, "leader": id.node_id, "index": id.index})),
             });
-            result[*key] = Value::from(source.as_str());
+            result[key] = Value::from(source.as_str());
             if let Some(lost) = &saved.loss {
                 result["lost"] = loss::to_json(lost);
             }
@@ -159,7 +167,7 @@ async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<S
     builder.save(revision, file)?;
     let size = file.metadata().with_context(|| format!("read {}", file.display()))?.len();
     Ok(Saved {
-        source: ("endpoint", member.endpoint),
+        source: Origin::Endpoint(member.endpoint),
         size,
         revision: Some(revision),
         local_log: None,
@@ -205,7 +213,7 @@ fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Re
 
     let size = io::copy(&mut snapshot, file).with_context(|| format!("write {}", file.path().display()))?;
     Ok(Saved {
-        source: ("data_dir", data_dir.display().to_string()),
+        source: Origin::DataDir(data_dir.display().to_string()),
         size,
         revision: Some(snapshot.revision()),
         local_log: Some(LocalLog {
@@ -340,7 +348,7 @@ impl Download {
 
         ensure!(*digest.finish().as_ref() == chunk.sha256[..], "{endpoint}: snapshot digest mismatch");
         Ok(Saved {
-            source: ("endpoint", endpoint),
+            source: Origin::Endpoint(endpoint),
             size,
             revision,
             local_log,

@@ -82,7 +82,7 @@ pub fn validate_policy(policy: &Policy, old: Option<&Policy>, context: &Context)
     let declared = (mutating || !spec.variables().is_empty()).then_some(&declared);
     let scope = Scope {
         names,
-        typed: variables::typed(true),
+        typed: variables::typed(),
         variables: declared,
         libraries,
         ..Scope::default()
@@ -230,7 +230,7 @@ fn validate_variables(
 
         let scope = Scope {
             names,
-            typed: variables::typed(true),
+            typed: variables::typed(),
             variables: Some(&declared),
             libraries,
             ..Scope::default()
@@ -355,7 +355,7 @@ fn validate_validation(validation: &Validation, scope: &Scope, path: &Path, erro
         let detail = "must be non-empty if specified";
         errors.push(FieldError::invalid(path.child(Validation::MESSAGE_EXPRESSION), &message.into(), detail));
     } else if !message.is_empty() {
-        let scope = Scope { typed: variables::typed(false), ..*scope };
+        let scope = Scope { typed: variables::typed_for_messages(), ..*scope };
         rules::validate_expression(
             message,
             &scope,

@@ -138,7 +138,7 @@ pub fn validate_match_conditions(
 
     let scope = Scope {
         names: variables::untyped(has_params),
-        typed: variables::typed(true),
+        typed: variables::typed(),
         libraries,
         ..Scope::default()
     };

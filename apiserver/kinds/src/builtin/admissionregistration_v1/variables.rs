@@ -14,10 +14,14 @@ pub fn untyped(has_params: bool) -> &'static [&'static str] {
     }
 }
 
-/// Returns the statically typed variables. Message expressions cannot use `authorizer`, which is the last entry.
-pub fn typed(with_authorizer: bool) -> &'static [(&'static str, Type)] {
-    let all: &'static [(&'static str, Type)] = &*TYPED;
-    if with_authorizer { all } else { &all[..all.len() - 1] }
+/// Returns the statically typed variables.
+pub fn typed() -> &'static [(&'static str, Type)] {
+    TYPED.as_slice()
+}
+
+/// Like [`typed`], for message expressions. They cannot use `authorizer`, which is the last entry.
+pub fn typed_for_messages() -> &'static [(&'static str, Type)] {
+    &TYPED[..TYPED.len() - 1]
 }
 
 static TYPED: LazyLock<[(&str, Type); 3]> = LazyLock::new(|| {
@@ -143,7 +147,7 @@ mod tests {
         ] {
             let scope = Scope {
                 names: untyped(false),
-                typed: typed(with_authorizer),
+                typed: if with_authorizer { typed() } else { typed_for_messages() },
                 ..Scope::default()
             };
             let actual = check_type(source, &scope, &[Type::Bool]).err().unwrap_or_default();

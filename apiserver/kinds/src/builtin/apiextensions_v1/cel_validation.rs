@@ -110,8 +110,8 @@ pub fn validate(schema: &Props, features: Features, path: &Path, schema_errors: 
         return;
     }
 
-    expensive.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
-    for (_, path) in expensive.into_iter().take(REPORTED_MAX) {
+    expensive.sort_by_key(|expression| std::cmp::Reverse(expression.cost));
+    for ExpressionCost { path, .. } in expensive.into_iter().take(REPORTED_MAX) {
         let detail = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
         errors.push(FieldError::forbidden(path, detail));
     }
@@ -173,6 +173,11 @@ impl Correlation {
     }
 }
 
+struct ExpressionCost {
+    cost: u64,
+    path: String,
+}
+
 struct RuleChecker<'e> {
     derive_types: fn(&Value, bool) -> Option<Arc<Schema>>,
     libraries: Libraries,
@@ -180,7 +185,7 @@ struct RuleChecker<'e> {
     error_paths: Vec<&'e str>,
     errors: &'e mut Errors,
     total: u64,
-    expensive: Vec<(u64, String)>,
+    expensive: Vec<ExpressionCost>,
 }
 
 impl RuleChecker<'_> {
@@ -332,7 +337,7 @@ impl RuleChecker<'_> {
 
         self.total = self.total.saturating_add(cost);
         if cost >= REPORTED_COST_MIN {
-            self.expensive.push((cost, path.to_string()));
+            self.expensive.push(ExpressionCost { cost, path: path.to_string() });
         }
     }
 }
