@@ -319,11 +319,8 @@ async fn the_timeout_starts_when_the_call_is_sent() {
 #[test]
 fn a_lack_of_file_descriptors_is_no_failure_of_the_server() {
     let error = CallError::from_connection_error(&std::io::Error::from_raw_os_error(24), &http::Uri::default());
-    assert!(
-        kuorum_schema::request::GuardError::<CallError>::from(error)
-            .into_failure()
-            .is_err()
-    );
+    let failure = kuorum_schema::request::GuardError::<CallError>::from(error).into_failure();
+    assert!(matches!(failure, Err(kuorum_schema::request::Undecided::Busy { .. })), "{failure:?}");
 }
 
 #[tokio::test]

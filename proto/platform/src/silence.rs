@@ -163,7 +163,7 @@ mod tests {
         let (mut stream, _peer) = connect();
         sleep(60 * SECOND).await;
         let resumed = Instant::now();
-        stream.read_u8().await.unwrap_err();
+        assert_eq!(stream.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
         assert_eq!(resumed.elapsed(), 3 * SECOND);
     }
 }

@@ -412,7 +412,11 @@ async fn a_legacy_token_is_valid_while_its_secret_holds_it() {
 
     legacy(&fixture, json!({(legacy::LAST_USED_LABEL): legacy::format_date(unix_now())})).await;
     fixture.verify(&token).await.unwrap().unwrap();
-    assert!(recorded.try_recv().is_err(), "the label already has today's date");
+    assert_eq!(
+        recorded.try_recv(),
+        Err(tokio::sync::mpsc::error::TryRecvError::Empty),
+        "the label already has today's date"
+    );
     legacy(&fixture, json!({"kubernetes.io/legacy-token-invalid-since": "2024-01-01"})).await;
     assert!(fixture.verify(&token).await.unwrap_err().contains("has been marked invalid"));
 
