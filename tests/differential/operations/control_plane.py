@@ -62,7 +62,8 @@ class ControlPlane(ExitStack):
     def _start_etcd(self, etcd: str) -> None:
         settings = single_member(self.etcd_url) | {"max-request-bytes": 1_900_000}
         command = etcd_command(etcd, self.directory / "etcd", settings)
-        self.enter_context(self._running(command, self.directory / "etcd.log"))
+        process = self.enter_context(self._running(command, self.directory / "etcd.log"))
+        process.wait_for_url(f"{self.etcd_url}/health")
 
     def _running(self, command: list[str], log: Path) -> Process:
         return Process(command, log, environment=ENVIRONMENT | {"KUORUM_EMULATED_VERSION": self.release})

@@ -2,11 +2,19 @@
 
 import random
 import socket
+from collections import deque
+
+# The kernel can offer a port again before the server that is to have it has started.
+_recent_ports: deque[int] = deque(maxlen=100)
 
 
 def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
+    while True:
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            port = int(listener.getsockname()[1])
+        if port not in _recent_ports:
+            _recent_ports.append(port)
+            return port
 
 
 def free_ports() -> int:
