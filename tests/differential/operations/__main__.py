@@ -5,6 +5,7 @@ The exit status is 1 if a difference is not listed in intended.toml. See docs/te
 
 import argparse
 import re
+import shutil
 import sys
 import tempfile
 import tomllib
@@ -14,8 +15,9 @@ from pathlib import Path
 from ..client import SetupError
 from ..documents import compact
 from ..launch import release_of, run
-from . import bootstrap, fields, flags, metrics, mistakes
+from . import alerts, bootstrap, fields, flags, metrics, mistakes
 from .control_plane import ControlPlane, Observations
+from .rules import Rules
 
 COMPARISONS: dict[str, Callable[[ControlPlane, ControlPlane], tuple[Observations, Observations]]] = {
     "flags": flags.compare,
@@ -33,8 +35,19 @@ def parse_arguments() -> argparse.Namespace:
     add("reference", help="the program kube-apiserver")
     add("candidate", help="the program kuorum")
     add("--etcd", default="etcd", help="the program to start for kube-apiserver")
-    add("--only", nargs="+", choices=COMPARISONS, default=list(COMPARISONS), help="the comparisons to run (all)")
-    return parser.parse_args()
+    add("--only", nargs="+", choices=[*COMPARISONS, "alerts"], help="the comparisons to run (all)")
+    add("--rules", type=Path, help="kube-prometheus's rules for the control plane, without which `alerts` is left out")
+    add("--promtool", default="promtool", help="the program that evaluates the rules")
+    arguments = parser.parse_args()
+
+    if not arguments.only:
+        arguments.only = [*COMPARISONS, "alerts"] if arguments.rules else list(COMPARISONS)
+    if "alerts" in arguments.only:
+        if not arguments.rules or not arguments.rules.is_file():
+            parser.error("`alerts` needs an existing file as --rules")
+        if not shutil.which(arguments.promtool):
+            parser.error(f"`alerts` needs --promtool, and {arguments.promtool} is not a program")
+    return arguments
 
 
 def observe(name: str, arguments: argparse.Namespace) -> tuple[Observations, Observations]:
@@ -45,6 +58,8 @@ def observe(name: str, arguments: argparse.Namespace) -> tuple[Observations, Obs
             ControlPlane(arguments.reference, arguments.etcd, release) as reference,
             ControlPlane(f"{assets}/kube-apiserver", f"{assets}/etcd", release) as candidate,
         ):
+            if name == "alerts":
+                return alerts.compare(reference, candidate, Rules(arguments.rules, arguments.promtool))
             return COMPARISONS[name](reference, candidate)
 
 

@@ -70,13 +70,17 @@ def _scrape_after_traffic(plane: ControlPlane) -> str:
     with Webhook() as webhook, plane.serving(*flags) as server:
         with closing(Server(server.url, "", client)) as with_certificate:
             require(with_certificate, Request("GET", "/api"))
-        _register_unavailable_api(server)
-        _send_requests(server)
-        _run_into_timeout(server)
-        _call_slow_webhook(server, webhook)
+        register_unavailable_api(server)
+        send_requests(server)
+        run_into_timeout(server)
+        call_slow_webhook(server, webhook)
         webhook.shutdown()
         with server.stream(Request("GET", f"{TEMPLATES}?watch=1")):
-            return server.send(Request("GET", "/metrics", accept="text/plain")).raw.decode()
+            return scrape(server)
+
+
+def scrape(server: Server) -> str:
+    return server.send(Request("GET", "/metrics", accept="text/plain")).raw.decode()
 
 
 def _create(name: str) -> Request:
@@ -84,7 +88,7 @@ def _create(name: str) -> Request:
     return Request("POST", TEMPLATES, {"metadata": {"name": name}, "template": pod})
 
 
-def _send_requests(server: Server) -> None:
+def send_requests(server: Server) -> None:
     applied = {"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "a"}}
     for request in [
         _create("a"),
@@ -108,13 +112,13 @@ def _send_requests(server: Server) -> None:
         server.send(request)
 
 
-def _run_into_timeout(server: Server) -> None:
+def run_into_timeout(server: Server) -> None:
     without_body = Request("POST", "/api/v1/namespaces?timeout=1s", headers=(("Content-Length", "10"),))
     with suppress(OSError), server.stream(without_body, timeout_seconds=4):
         pass
 
 
-def _register_unavailable_api(server: Server) -> None:
+def register_unavailable_api(server: Server) -> None:
     spec = {
         "group": "example.test",
         "version": "v1",
@@ -127,7 +131,7 @@ def _register_unavailable_api(server: Server) -> None:
     server.wait_until("the API is unavailable", lambda server: b"ServiceNotFound" in server.get(path).raw)
 
 
-def _call_slow_webhook(server: Server, webhook: Webhook) -> None:
+def call_slow_webhook(server: Server, webhook: Webhook) -> None:
     client_configs = {"podtemplates": webhook.hanging_client_config(), "secrets": webhook.client_config({})}
     hooks = [
         {
@@ -149,7 +153,7 @@ def _call_slow_webhook(server: Server, webhook: Webhook) -> None:
     require(server, _create("slow"))
 
 
-def _samples(text: str) -> list[Sample]:
+def samples(text: str) -> list[Sample]:
     lines = re.findall(r"(?m)^(\w+)(?:\{(.*)\})? (\S+)$", text)
     return [Sample(name, dict(re.findall(r'(\w+)="(.*?)"', labels)), float(value)) for name, labels, value in lines]
 
@@ -157,7 +161,7 @@ def _samples(text: str) -> list[Sample]:
 def _shapes(text: str, names: set[str]) -> Observations:
     types = re.findall(r"# TYPE (\w+) (\w+)", text)
     seen: Observations = {f"the type of {name}": kind for name, kind in types if name in names}
-    for sample in _samples(text):
+    for sample in samples(text):
         name = sample.name.removesuffix("_count")
         if name in names:
             seen |= {f"{name} has the label {label}": True for label in sample.labels}
@@ -165,7 +169,7 @@ def _shapes(text: str, names: set[str]) -> Observations:
 
 
 def _buckets(text: str, names: set[str]) -> set[str]:
-    buckets = (sample for sample in _samples(text) if "le" in sample.labels)
+    buckets = (sample for sample in samples(text) if "le" in sample.labels)
     selected = (sample for sample in buckets if sample.name.removesuffix("_bucket") in names)
     return {f"{sample.name} has the bound {float(sample.labels['le']):g}" for sample in selected}
 
@@ -173,7 +177,7 @@ def _buckets(text: str, names: set[str]) -> set[str]:
 def _values(text: str) -> Observations:
     """Returns the counts from which the alerts compute the shares of failed and of slow requests."""
     totals: Counter[str] = Counter()
-    for sample in _samples(text):
+    for sample in samples(text):
         is_latency = re.fullmatch(r"apiserver_request(_sli)?_duration_seconds_bucket", sample.name)
         is_fast = is_latency and float(sample.labels["le"]) == WEBHOOK_SECONDS - 1
         is_ours = sample.labels.get("resource") in RESOURCES or sample.labels.get("version") == "v1beta1"
