@@ -93,6 +93,8 @@ pub fn decode_base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
 
 #[cfg(test)]
 mod tests {
+    use base64::DecodeError::{InvalidByte, InvalidPadding};
+
     use super::*;
 
     fn utf16(text: &str, bytes: impl Fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -134,8 +136,13 @@ mod tests {
         for text in ["aGVsbG8=", "aGVs\r\nbG8=\r\n", "\naGVsbG8=\n\n", "aGVsbG9="] {
             assert_eq!(decode_base64(text).unwrap(), b"hello", "{text:?}");
         }
-        for text in ["aGVsbG8", "aGVs bG8=", "aGVsbG8=x", "-_=="] {
-            assert!(decode_base64(text).is_err(), "{text:?}");
+        for (text, error) in [
+            ("aGVsbG8", InvalidPadding),
+            ("aGVs bG8=", InvalidByte(4, b' ')),
+            ("aGVsbG8=x", InvalidByte(7, b'=')),
+            ("-_==", InvalidByte(0, b'-')),
+        ] {
+            assert_eq!(decode_base64(text), Err(error), "{text:?}");
         }
     }
 }

@@ -34,7 +34,8 @@ async fn echo_after_connect(stream: impl AsyncReadExt + AsyncWriteExt + Unpin) {
     let mut stream = BufReader::new(stream);
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
-        stream.read_line(&mut head).await.unwrap();
+        let len = stream.read_line(&mut head).await.unwrap();
+        assert_ne!(len, 0, "the client closed the connection after {head:?}");
     }
     assert!(head.starts_with("CONNECT node.invalid:10250 "), "{head}");
 

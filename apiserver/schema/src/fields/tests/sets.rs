@@ -31,8 +31,16 @@ fn client_supplied_sets_are_canonicalized() {
         assert_eq!(printed(&FieldSet::parse(&serde_json::from_str(given).unwrap()).unwrap()), want);
     }
 
-    for wrong in [r#"{"nonsense":1}"#, r#"{"f":{}}"#, r#"{"f:a":1}"#, r#"{"k:[]":{}}"#, r#"{"i:x":{}}"#, "[]"] {
-        assert!(FieldSet::parse(&serde_json::from_str(wrong).unwrap()).is_err(), "{wrong}");
+    for (wrong, message) in [
+        (r#"{"nonsense":1}"#, "missing colon: nonsense"),
+        (r#"{"f":{}}"#, "key must be 2 characters long:"),
+        (r#"{"f:a":1}"#, "a field set must be a JSON object"),
+        (r#"{"k:[]":{}}"#, "not a key: k:[]"),
+        (r#"{"i:x":{}}"#, "not an index: i:x"),
+        ("[]", "a field set must be a JSON object"),
+    ] {
+        let error = FieldSet::parse(&serde_json::from_str(wrong).unwrap()).err();
+        assert_eq!(error.as_deref(), Some(message), "{wrong}");
     }
 }
 
