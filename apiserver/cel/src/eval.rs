@@ -63,8 +63,6 @@ pub(crate) struct Evaluator<'a, 'e> {
 impl<'a, 'e> Evaluator<'a, 'e> {
     pub fn new(plan: &'a Plan, variables: &[(&'a str, Value<'a>)], budget: &'e Budget) -> Self {
         let variables = variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect();
-        let constants = HashMap::new();
-        let patterns = Patterns::new(&plan.patterns);
         Evaluator {
             plan,
             variables,
@@ -72,8 +70,8 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             resolver: None,
             depth: 0,
             in_constant: false,
-            constants,
-            patterns,
+            constants: HashMap::new(),
+            patterns: Patterns::new(&plan.patterns),
         }
     }
 

@@ -264,6 +264,13 @@ impl fmt::Display for Ty {
 const VISITS_MAX: usize = 2048;
 const TOTAL_VISITS_MAX: usize = 2_000_000;
 
+/// What becomes of a type parameter that has no substitution.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Unbound {
+    Keep,
+    AsDyn,
+}
+
 /// The substitutions for type parameters that unification has found.
 #[derive(Default)]
 pub struct Unifier {
@@ -408,23 +415,23 @@ impl Unifier {
         !self.occurs(ty, usize::MAX)
     }
 
-    /// Applies all substitutions. If `unbound_as_dyn` is set, unbound parameters become `dyn`.
-    pub fn resolve(&self, ty: &Ty, unbound_as_dyn: bool) -> Ty {
+    /// Applies all substitutions.
+    pub fn resolve(&self, ty: &Ty, unbound: Unbound) -> Ty {
         if self.is_bounded(ty) {
-            self.substitute(ty, unbound_as_dyn)
+            self.substitute(ty, unbound)
         } else {
             Ty::Error
         }
     }
 
-    fn substitute(&self, ty: &Ty, unbound_as_dyn: bool) -> Ty {
+    fn substitute(&self, ty: &Ty, unbound: Unbound) -> Ty {
         if !ty.has_params() {
             return ty.clone();
         }
 
         ty.replace(&mut |param| match &self.substitutions[param] {
-            Some(bound) => self.substitute(bound, unbound_as_dyn),
-            None if unbound_as_dyn => Ty::Dyn,
+            Some(bound) => self.substitute(bound, unbound),
+            None if unbound == Unbound::AsDyn => Ty::Dyn,
             None => Ty::Param(param),
         })
     }

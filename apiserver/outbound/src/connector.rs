@@ -61,14 +61,14 @@ impl Service<Uri> for Connector {
         }
         let Some(proxy) = self.proxies.proxy_for(&to) else {
             let connecting = self.tcp.call(to);
-            return Box::pin(async move { Ok(Stream::new(connecting.await?, false)) });
+            return Box::pin(async move { Ok(Stream::new(connecting.await?)) });
         };
 
         let proxy_uri = proxy.uri.clone();
         let is_socks = proxy.is_socks();
         if !is_socks && to.scheme_str() == Some("http") {
             let connecting = self.proxy.call(proxy_uri);
-            return Box::pin(async move { Ok(Stream::new(connecting.await?, true)) });
+            return Box::pin(async move { Ok(Stream::proxied(connecting.await?)) });
         }
 
         let to = with_port(to);
@@ -77,14 +77,14 @@ impl Service<Uri> for Connector {
             if let Some((user, password)) = proxy.credentials.clone() {
                 socks = socks.with_auth(user, password);
             }
-            return Box::pin(async move { Ok(Stream::new(socks.call(to?).await?, false)) });
+            return Box::pin(async move { Ok(Stream::new(socks.call(to?).await?)) });
         }
 
         let mut tunnel = Tunnel::new(proxy_uri, self.proxy.clone());
         if let Some(authorization) = proxy.authorization() {
             tunnel = tunnel.with_auth(authorization);
         }
-        Box::pin(async move { Ok(Stream::new(tunnel.call(to?).await?, false)) })
+        Box::pin(async move { Ok(Stream::new(tunnel.call(to?).await?)) })
     }
 }
 

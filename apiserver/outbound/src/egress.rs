@@ -71,7 +71,7 @@ impl ConnectProxy {
             builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name.clone()));
         }
         let connector = builder.enable_http1().wrap_connector(tcp_connector(Route::DIRECT));
-        Ok(Stream::new(Connect::new(self.url.clone(), connector).oneshot(to).await?, false))
+        Ok(Stream::new(Connect::new(self.url.clone(), connector).oneshot(to).await?))
     }
 }
 
@@ -237,12 +237,11 @@ impl Tunnel {
                     Connect::new(Uri::from_static("http://localhost"), connector)
                         .oneshot(to)
                         .await?,
-                    false,
                 )
             }
             Tunnel::Konnectivity(socket) => {
                 let address = to.authority().map(ToString::to_string).unwrap_or_default();
-                Stream::new(TokioIo::new(crate::konnectivity::dial(&socket, address).await?), false)
+                Stream::new(TokioIo::new(crate::konnectivity::dial(&socket, address).await?))
             }
         })
     }

@@ -17,8 +17,13 @@ pub struct Stream {
 }
 
 impl Stream {
-    pub fn new(io: impl Io + 'static, is_proxied: bool) -> Self {
-        Stream { io: Box::new(io), is_proxied, is_http2: false }
+    pub fn new(io: impl Io + 'static) -> Self {
+        Stream { io: Box::new(io), is_proxied: false, is_http2: false }
+    }
+
+    /// Wraps a connection to a forwarding HTTP proxy.
+    pub fn proxied(io: impl Io + 'static) -> Self {
+        Stream { is_proxied: true, ..Stream::new(io) }
     }
 
     /// Wraps a connection after its TLS handshake.
@@ -26,7 +31,8 @@ impl Stream {
         let connected = io.connected();
         Stream {
             is_http2: connected.is_negotiated_h2(),
-            ..Stream::new(io, connected.is_proxied())
+            is_proxied: connected.is_proxied(),
+            ..Stream::new(io)
         }
     }
 }

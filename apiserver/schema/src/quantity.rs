@@ -80,7 +80,7 @@ impl Quantity {
     /// Parses a quantity such as `1`, `0.5`, `500m`, `1.5Gi`, `1e3`. Upstream: `ParseQuantity`.
     pub fn parse(text: &str) -> Result<Self, QuantityError> {
         let parts = QuantityParts::split(text)?;
-        let (radix, exponent, format) = interpret_suffix(parts.suffix)?;
+        let Suffix { radix, exponent, format } = interpret_suffix(parts.suffix)?;
         let mut quantity = Quantity::from_parts(&parts, radix, exponent, format)?;
         if parts.keeps_spelling(radix, exponent) {
             quantity.spelling = Spelling::new(text);
@@ -91,7 +91,7 @@ impl Quantity {
     /// The text that is stored and printed for a quantity that was written as `text`.
     pub fn print(text: &str) -> Result<String, QuantityError> {
         let parts = QuantityParts::split(text)?;
-        let (radix, exponent, format) = interpret_suffix(parts.suffix)?;
+        let Suffix { radix, exponent, format } = interpret_suffix(parts.suffix)?;
         let quantity = Quantity::from_parts(&parts, radix, exponent, format)?;
         Ok(if parts.keeps_spelling(radix, exponent) {
             text.to_owned()
@@ -227,7 +227,7 @@ impl Add for Quantity {
 
     fn add(self, other: Quantity) -> Quantity {
         let format = if self.is_zero() { other.format } else { self.format };
-        let (left, right, scale) = align(self, other);
+        let Aligned { left, right, scale } = align(self, other);
         Quantity::normalized(left.saturating_add(right), scale, format)
     }
 }
@@ -383,12 +383,27 @@ impl<'a> QuantityParts<'a> {
     }
 }
 
-fn interpret_suffix(suffix: &str) -> Result<(Radix, i64, Format), QuantityError> {
+/// A suffix multiplies the number by `radix` to the power of `exponent`.
+struct Suffix {
+    radix: Radix,
+    exponent: i64,
+    format: Format,
+}
+
+fn interpret_suffix(suffix: &str) -> Result<Suffix, QuantityError> {
     if let Some(index) = DECIMAL_SUFFIXES.iter().position(|&known| known == suffix) {
-        return Ok((Radix::Ten, index as i64 * 3 + i64::from(NANO), Format::DecimalSi));
+        return Ok(Suffix {
+            radix: Radix::Ten,
+            exponent: index as i64 * 3 + i64::from(NANO),
+            format: Format::DecimalSi,
+        });
     }
     if let Some(index) = BINARY_SUFFIXES.iter().position(|&known| known == suffix) {
-        return Ok((Radix::Two, index as i64 * 10, Format::BinarySi));
+        return Ok(Suffix {
+            radix: Radix::Two,
+            exponent: index as i64 * 10,
+            format: Format::BinarySi,
+        });
     }
 
     let exponent = suffix.strip_prefix(['e', 'E']).ok_or(QuantityError::Suffix)?;
@@ -396,7 +411,7 @@ fn interpret_suffix(suffix: &str) -> Result<(Radix, i64, Format), QuantityError>
     if !(-EXPONENT_MAX..=EXPONENT_MAX).contains(&exponent) {
         return Err(QuantityError::Suffix);
     }
-    Ok((Radix::Ten, exponent, Format::DecimalExponent))
+    Ok(Suffix { radix: Radix::Ten, exponent, format: Format::DecimalExponent })
 }
 
 /// Returns the digits as a number, and the count of trailing digits that were dropped (the number is then rounded up).
@@ -456,21 +471,27 @@ fn rescale(mantissa: i128, from: i32, to: i32) -> (Option<i128>, bool) {
     }
 }
 
+struct Aligned {
+    left: i128,
+    right: i128,
+    scale: i32,
+}
+
 /// Returns both mantissas at a common scale. If the magnitudes are too far apart, the smaller value loses precision.
-fn align(left: Quantity, right: Quantity) -> (i128, i128, i32) {
+fn align(left: Quantity, right: Quantity) -> Aligned {
     let low = left.scale.min(right.scale);
     if left.mantissa == 0 || right.mantissa == 0 {
         let scale = if left.mantissa == 0 { right.scale } else { left.scale };
-        return (left.mantissa, right.mantissa, scale);
+        return Aligned { left: left.mantissa, right: right.mantissa, scale };
     }
     if let (Some(l), Some(r)) = (rescale(left.mantissa, left.scale, low).0, rescale(right.mantissa, right.scale, low).0)
     {
-        return (l, r, low);
+        return Aligned { left: l, right: r, scale: low };
     }
 
     let high = left.scale.max(right.scale);
     let keep = |q: Quantity| rescale(q.mantissa, q.scale, high).0.unwrap_or(0);
-    (keep(left), keep(right), high)
+    Aligned { left: keep(left), right: keep(right), scale: high }
 }
 
 fn pow10(power: i32) -> Option<u128> {

@@ -29,6 +29,13 @@ const FRAGMENT_PUNCTUATION: &[u8] = b"-_.~$&+,/:;=@?!()*";
 /// The punctuation that Go escapes only if something else in the same part must be escaped.
 const TOLERATED_PUNCTUATION: &[u8] = b"!'()*[]%";
 
+/// A reference may be empty or relative, whereas the URI of a request may not.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    RequestUri,
+    Reference,
+}
+
 impl Url {
     /// Parses `https://host[:port][/path][?query]`, `/path[?query]` or `scheme:anything`. A `#` has no meaning.
     /// Upstream: `ParseRequestURI`.
@@ -36,7 +43,7 @@ impl Url {
     /// # Errors
     /// Go's message for an invalid URL.
     pub fn parse(text: &str) -> Result<Url, String> {
-        Self::parse_parts(text, false).map_err(|reason| parse_error(text, &reason))
+        Self::parse_parts(text, Form::RequestUri).map_err(|reason| parse_error(text, &reason))
     }
 
     /// Accepts what [`Self::parse`] does, but knows fragments and `//host`. Upstream: `ParseRequestURI`, then `Parse`.
@@ -54,16 +61,16 @@ impl Url {
     /// Go's message for an invalid URL.
     pub fn parse_relative(text: &str) -> Result<Url, String> {
         let (rest, fragment) = text.split_once('#').unwrap_or((text, ""));
-        let url = Self::parse_parts(rest, true).map_err(|reason| parse_error(rest, &reason))?;
+        let url = Self::parse_parts(rest, Form::Reference).map_err(|reason| parse_error(rest, &reason))?;
         let fragment = escaped(fragment, FRAGMENT_PUNCTUATION).map_err(|reason| parse_error(text, &reason))?;
         Ok(Url { fragment, ..url })
     }
 
-    fn parse_parts(text: &str, is_reference: bool) -> Result<Url, String> {
+    fn parse_parts(text: &str, form: Form) -> Result<Url, String> {
         if text.bytes().any(|b| b < 0x20 || b == 0x7f) {
             return Err("net/url: invalid control character in URL".into());
         }
-        if text.is_empty() && !is_reference {
+        if text.is_empty() && form == Form::RequestUri {
             return Err("empty url".into());
         }
 
@@ -77,7 +84,7 @@ impl Url {
             if !scheme.is_empty() {
                 return Ok(Url { opaque: rest.to_owned(), ..url });
             }
-            if !is_reference {
+            if form == Form::RequestUri {
                 return Err("invalid URI for request".into());
             }
             if rest.split('/').next().is_some_and(|segment| segment.contains(':')) {
@@ -85,7 +92,7 @@ impl Url {
             }
         }
 
-        let may_have_host = !scheme.is_empty() || (is_reference && !rest.starts_with("///"));
+        let may_have_host = !scheme.is_empty() || (form == Form::Reference && !rest.starts_with("///"));
         let path = match rest.strip_prefix("//").filter(|_| may_have_host) {
             Some(rest) => {
                 let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));

@@ -31,6 +31,13 @@ const HEAD_START: Duration = Duration::from_millis(500);
 /// The pause between attempts to find the leader.
 const ELECTION_POLL: Duration = Duration::from_millis(100);
 
+/// The members that a command queries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Targets {
+    Endpoints,
+    WholeCluster,
+}
+
 /// A client of the store cluster.
 pub struct Client {
     pub(super) target: Target,
@@ -199,9 +206,9 @@ impl Client {
     }
 
     /// Returns the endpoints to query: `--endpoints`, or a client URL of every member that has one.
-    pub async fn targets(&self, whole_cluster: bool) -> Result<Vec<String>> {
+    pub async fn targets(&self, targets: Targets) -> Result<Vec<String>> {
         let mut urls: Vec<String> = Vec::new();
-        if whole_cluster {
+        if targets == Targets::WholeCluster {
             urls.extend(
                 self.members()
                     .await?

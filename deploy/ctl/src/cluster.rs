@@ -10,7 +10,7 @@ use kuorum_proto::v1::{
 use serde_json::{Value, json};
 
 use super::Output;
-use super::client::{Client, rpc_error};
+use super::client::{Client, Targets, rpc_error};
 
 /// One row of `ctl health`.
 struct Health {
@@ -44,8 +44,8 @@ impl Health {
 
 /// Runs `ctl health`. Fails if a member is unreachable, has no leader or reports an alarm or error, or if the
 /// endpoints are not of one cluster.
-pub async fn health(client: &Client, whole_cluster: bool, out: Output) -> Result<()> {
-    let (responses, failures) = fetch_statuses(client, whole_cluster).await?;
+pub async fn health(client: &Client, targets: Targets, out: Output) -> Result<()> {
+    let (responses, failures) = fetch_statuses(client, targets).await?;
     let conflict = super::history::check_same(&responses).err();
 
     let mut rows = Vec::new();
@@ -76,9 +76,9 @@ pub async fn health(client: &Client, whole_cluster: bool, out: Output) -> Result
 }
 
 /// Runs `ctl hashkv`. All members are hashed at the same revision, so that their hashes are comparable.
-pub async fn hashkv(client: &Client, whole_cluster: bool, revision: u64, out: Output) -> Result<()> {
+pub async fn hashkv(client: &Client, targets: Targets, revision: u64, out: Output) -> Result<()> {
     let revision = if revision == 0 {
-        let (responses, failures) = fetch_statuses(client, whole_cluster).await?;
+        let (responses, failures) = fetch_statuses(client, targets).await?;
         check_failures(failures)?;
         responses.iter().map(|(_, status)| status.revision).min().unwrap_or(0)
     } else {
@@ -88,7 +88,7 @@ pub async fn hashkv(client: &Client, whole_cluster: bool, revision: u64, out: Ou
         let response = client.connect(endpoint).await?.hash_kv(HashKvRequest { revision }).await;
         Ok(response.map_err(|status| rpc_error(endpoint, status))?.into_inner())
     };
-    let (responses, failures) = ask_all(client, whole_cluster, hash).await?;
+    let (responses, failures) = ask_all(client, targets, hash).await?;
 
     match out {
         Output::Table if responses.is_empty() => {}
@@ -205,18 +205,18 @@ pub(super) type Failures = Vec<(String, String)>;
 /// Fetches the status of each target endpoint.
 pub(super) async fn fetch_statuses(
     client: &Client,
-    whole_cluster: bool,
+    targets: Targets,
 ) -> Result<(Vec<(String, StatusResponse)>, Failures)> {
-    ask_all(client, whole_cluster, async |endpoint: &str| Ok(client.status(endpoint).await?.1)).await
+    ask_all(client, targets, async |endpoint: &str| Ok(client.status(endpoint).await?.1)).await
 }
 
 /// Asks all target endpoints at once, and returns their responses in the order of the endpoints.
 async fn ask_all<T>(
     client: &Client,
-    whole_cluster: bool,
+    targets: Targets,
     ask: impl AsyncFn(&str) -> Result<T>,
 ) -> Result<(Vec<(String, T)>, Failures)> {
-    let endpoints = client.targets(whole_cluster).await?;
+    let endpoints = client.targets(targets).await?;
     let mut responses = Vec::new();
     let mut failures = Vec::new();
     let results = join_all(endpoints.iter().map(|endpoint| ask(endpoint))).await;

@@ -7,7 +7,7 @@ use kuorum_proto::v1::{FrontEnd, RaiseFeatureLevelRequest, StatusResponse};
 use serde_json::{Value, json};
 
 use super::Output;
-use super::client::{Client, rpc_error};
+use super::client::{Client, Targets, rpc_error};
 use super::cluster::{check_failures, fetch_statuses, print_json};
 use crate::cli::table::Table;
 
@@ -33,7 +33,7 @@ pub(super) fn reported(level: u64) -> u64 {
 }
 
 async fn show(client: &Client, out: Output) -> Result<()> {
-    let (responses, failures) = fetch_statuses(client, true).await?;
+    let (responses, failures) = fetch_statuses(client, Targets::WholeCluster).await?;
     let statuses: Vec<StatusResponse> = responses.into_iter().map(|(_, status)| status).collect();
     // A member that lags may not have applied the last raise.
     if let Some(level) = statuses.iter().map(|status| reported(status.feature_level)).max() {

@@ -29,6 +29,7 @@ use anyhow::{Context, Result};
 use clap::{Args, Subcommand, ValueEnum};
 use kuorum_proto::v1::MemberAddRequest;
 
+use self::client::{Client, Targets};
 use self::connection::ConnectionArgs;
 pub use self::local::{COPY_DIRECTORY, STORE_SOCKET};
 pub use self::snapshot::MomentArgs;
@@ -123,6 +124,12 @@ struct AllMembers {
     cluster: bool,
 }
 
+impl AllMembers {
+    fn targets(&self) -> Targets {
+        if self.cluster { Targets::WholeCluster } else { Targets::Endpoints }
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum MemberCommand {
     /// List the members
@@ -194,15 +201,15 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
         command => command,
     };
 
-    let client = client::Client::new(&args.connection)?;
+    let client = Client::new(&args.connection)?;
     if matches!(&command, CtlCommand::Member(command) if !matches!(command, MemberCommand::List)) {
         client.target.check_has_peers()?;
     }
 
     match command {
-        CtlCommand::Status(members) => status::status(&client, members.cluster, out).await,
-        CtlCommand::Health(members) => cluster::health(&client, members.cluster, out).await,
-        CtlCommand::Hashkv { members, rev } => cluster::hashkv(&client, members.cluster, rev, out).await,
+        CtlCommand::Status(members) => status::status(&client, members.targets(), out).await,
+        CtlCommand::Health(members) => cluster::health(&client, members.targets(), out).await,
+        CtlCommand::Hashkv { members, rev } => cluster::hashkv(&client, members.targets(), rev, out).await,
         CtlCommand::Member(MemberCommand::List) => member::list(&client, out).await,
         CtlCommand::Member(MemberCommand::Add { name, peer_urls, client_urls, learner }) => {
             member::add(&client, MemberAddRequest { name, peer_urls, client_urls, learner }, out).await

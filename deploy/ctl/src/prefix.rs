@@ -15,7 +15,7 @@ use kuorum_proto::v1::{ListPrefixesRequest, PrefixQuota, PrefixUsage, StatusResp
 use serde_json::json;
 use tonic::{Code, Status};
 
-use super::client::Client;
+use super::client::{Client, Targets};
 use super::cluster::{fetch_statuses, print_json};
 use super::confirmation::Confirmation;
 use super::prefix_service::PrefixService;
@@ -162,7 +162,7 @@ fn unfinished(operation: &str, leader: &PrefixService, status: Status) -> anyhow
 
 /// Returns the status of all members that respond.
 async fn member_statuses(client: &Client) -> Result<Vec<StatusResponse>> {
-    let (statuses, failures) = fetch_statuses(client, true).await?;
+    let (statuses, failures) = fetch_statuses(client, Targets::WholeCluster).await?;
     history::check_same(&statuses)?;
     for (_, failure) in failures {
         eprintln!("Warning: the front-ends of one member are unknown: {failure}");

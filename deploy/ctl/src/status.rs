@@ -5,14 +5,14 @@ use kuorum_proto::v1::{SnapshotTransfer, StatusResponse};
 use serde_json::{Value, json};
 
 use super::Output;
-use super::client::Client;
+use super::client::{Client, Targets};
 use super::cluster::{check_failures, fetch_statuses, member_json, print_json};
 use super::feature_level::{front_ends_json, reported};
 use crate::cli::table::Table;
 
 /// Runs `ctl status`.
-pub async fn status(client: &Client, whole_cluster: bool, out: Output) -> Result<()> {
-    let (responses, failures) = fetch_statuses(client, whole_cluster).await?;
+pub async fn status(client: &Client, targets: Targets, out: Output) -> Result<()> {
+    let (responses, failures) = fetch_statuses(client, targets).await?;
     match out {
         Output::Table if responses.is_empty() => {}
         Output::Table => print_table(&responses),

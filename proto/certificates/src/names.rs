@@ -87,13 +87,17 @@ impl Constraints {
         if !name.is_supported() {
             return None;
         }
-        if let Some(base) = self.excluded.iter().find(|base| is_within(name, base, true).unwrap_or(true)) {
+        if let Some(base) = self
+            .excluded
+            .iter()
+            .find(|base| is_within(name, base, Subtrees::Excluded).unwrap_or(true))
+        {
             return Some(format!("{name:?} is excluded by constraint {base:?}"));
         }
 
         let mut bases = self.permitted.iter().filter(|base| is_same_type(name, base)).peekable();
         let unconstrained = bases.peek().is_none();
-        let permitted = unconstrained || bases.any(|base| is_within(name, base, false).unwrap_or(false));
+        let permitted = unconstrained || bases.any(|base| is_within(name, base, Subtrees::Permitted).unwrap_or(false));
         (!permitted).then(|| format!("{name:?} is not permitted by any constraint"))
     }
 }
@@ -117,12 +121,19 @@ fn is_same_type(a: &Name, b: &Name) -> bool {
     std::mem::discriminant(a) == std::mem::discriminant(b)
 }
 
+/// The list that a constraint is in. An ambiguous name is read so that it is rejected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subtrees {
+    Permitted,
+    Excluded,
+}
+
 /// Whether a name is within a constraint's subtree. Returns `None` if either is malformed, which rejects the name.
-fn is_within(name: &Name, base: &Name, excluding: bool) -> Option<bool> {
+fn is_within(name: &Name, base: &Name, subtrees: Subtrees) -> Option<bool> {
     match (name, base) {
         (Name::Dns(name), Name::Dns(base)) => match name.strip_prefix("*.") {
             // A wildcard can match an excluded name: `*.a` covers `b.a`.
-            Some(parent) if excluding => {
+            Some(parent) if subtrees == Subtrees::Excluded => {
                 let matches_wildcard = base.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(parent));
                 Some(matches_wildcard || is_in_domain(parent, base)?)
             }
@@ -140,7 +151,7 @@ fn is_within(name: &Name, base: &Name, excluding: bool) -> Option<bool> {
         (Name::Uri(name), Name::Uri(base)) => is_in_domain(host(name)?, base),
         (Name::Address(name), Name::Address(base)) => Some(match name.strip_prefix(&IPV4_MAPPED_PREFIX) {
             // Such a name is valid for the IPv4 host, so it must not escape that host's exclusion. Go never permits it.
-            Some(ipv4) => excluding && (is_in_network(ipv4, base) || is_in_network(name, base)),
+            Some(ipv4) => subtrees == Subtrees::Excluded && (is_in_network(ipv4, base) || is_in_network(name, base)),
             None => is_in_network(name, base),
         }),
         _ => Some(false),

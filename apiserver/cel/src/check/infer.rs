@@ -6,7 +6,7 @@ use crate::ast::{Call, Comprehension, Expr, Literal, Node, Select, operators};
 use crate::declarations::{self, Extensions, Overload};
 use crate::libraries::Libraries;
 use crate::schema::{Kind, field_by_cel_name};
-use crate::types::{AUTHORIZER, Ty, Unifier, type_named};
+use crate::types::{AUTHORIZER, Ty, Unbound, Unifier, type_named};
 
 /// The results of type checking, indexed by node ID.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl<'a> Checker<'a> {
     pub fn run(mut self, root: &'a Node) -> (CheckedTypes, Vec<CheckError>) {
         self.check_node(root);
         for ty in &mut self.checked.types {
-            *ty = self.unifier.resolve(ty, true);
+            *ty = self.unifier.resolve(ty, Unbound::AsDyn);
         }
         if self.unifier.is_exhausted() {
             self.errors = vec![(root.offset, "the types of the expression are too complex to check".to_owned())];
@@ -176,13 +176,13 @@ impl<'a> Checker<'a> {
         if select.test {
             Ty::Bool
         } else {
-            self.unifier.resolve(&field_type, false)
+            self.unifier.resolve(&field_type, Unbound::Keep)
         }
     }
 
     fn check_field(&mut self, offset: usize, operand: &'a Node, field: &str, optional: bool) -> Ty {
         let operand = self.check_node(operand);
-        let operand = self.unifier.resolve(&operand, false);
+        let operand = self.unifier.resolve(&operand, Unbound::Keep);
         let (operand, was_optional) = match operand {
             Ty::Optional(value) => ((*value).clone(), true),
             other => (other, false),
@@ -239,7 +239,7 @@ impl<'a> Checker<'a> {
         {
             let field_type = self.check_field(node.offset, operand, name, true);
             self.checked.calls[node.id] = declarations::overloads(&call.function, self.extensions).iter().collect();
-            return self.unifier.resolve(&field_type, false);
+            return self.unifier.resolve(&field_type, Unbound::Keep);
         }
 
         let mut arg_types = Vec::with_capacity(call.args.len() + 1);
@@ -287,7 +287,7 @@ impl<'a> Checker<'a> {
             }
 
             self.checked.calls[node.id].push(overload);
-            let result_type = self.unifier.resolve(&overload.result.instantiate(first), false);
+            let result_type = self.unifier.resolve(&overload.result.instantiate(first), Unbound::Keep);
             result = Some(match result {
                 None => result_type,
                 Some(previous) if matches!(previous, Ty::Dyn | Ty::Any) || result_type.is_exactly(&previous) => {
@@ -298,8 +298,10 @@ impl<'a> Checker<'a> {
         }
 
         result.unwrap_or_else(|| {
-            let formatted: Vec<String> =
-                arg_types.iter().map(|ty| self.unifier.resolve(ty, true).to_string()).collect();
+            let formatted: Vec<String> = arg_types
+                .iter()
+                .map(|ty| self.unifier.resolve(ty, Unbound::AsDyn).to_string())
+                .collect();
             let signature = match formatted.split_first() {
                 Some((target, args)) if call.target.is_some() => format!("{target}.({})", args.join(", ")),
                 _ => format!("({})", formatted.join(", ")),
@@ -312,7 +314,7 @@ impl<'a> Checker<'a> {
     fn check_comprehension(&mut self, comprehension: &'a Comprehension) -> Ty {
         let range = self.check_node(&comprehension.range);
         let start = self.check_node(&comprehension.init);
-        let range = self.unifier.resolve(&range, false);
+        let range = self.unifier.resolve(&range, Unbound::Keep);
         let (first, second) = match &range {
             Ty::List(item) if comprehension.second_variable.is_some() => (Ty::Int, (**item).clone()),
             Ty::List(item) => ((**item).clone(), Ty::Dyn),
@@ -345,7 +347,7 @@ impl<'a> Checker<'a> {
         self.scope.truncate(depth + 1);
         let result = self.check_node(&comprehension.result);
         self.scope.truncate(depth);
-        self.unifier.resolve(&result, false)
+        self.unifier.resolve(&result, Unbound::Keep)
     }
 }
 

@@ -96,12 +96,11 @@ impl MacroBuilder<'_> {
         parts: [Node; 4],
     ) -> Node {
         let [init, condition, step, result] = parts;
-        let accumulator = ACCUMULATOR.to_owned();
         self.node(Expr::Comprehension(Box::new(Comprehension {
             range,
             variable,
             second_variable,
-            accumulator,
+            accumulator: ACCUMULATOR.to_owned(),
             init,
             condition,
             step,

@@ -51,9 +51,15 @@ pub enum ScalarRule {
     Monotonic,
 }
 
+/// The position that a gate must have.
+#[derive(Clone, Copy)]
+struct GateCondition {
+    gate: Gate,
+    is_on: bool,
+}
+
 struct GatedRule {
-    /// The position that a gate must have.
-    condition: Option<(Gate, bool)>,
+    condition: Option<GateCondition>,
     rule: Rule,
 }
 
@@ -73,7 +79,11 @@ pub fn of(definition: &str, field: &str, features: Features) -> Vec<&'static Rul
     });
 
     let all = RULES.get(definition).and_then(|fields| fields.get(field)).into_iter().flatten();
-    let applies = |gated: &&GatedRule| gated.condition.is_none_or(|(gate, is_on)| features.enabled(gate) == is_on);
+    let applies = |gated: &&GatedRule| {
+        gated
+            .condition
+            .is_none_or(|GateCondition { gate, is_on }| features.enabled(gate) == is_on)
+    };
     all.filter(applies).map(|gated| &gated.rule).collect()
 }
 
@@ -95,7 +105,10 @@ fn parse_gated(text: &'static str) -> GatedRule {
     let parsed = || match text.split_once('?') {
         None => Some(GatedRule { condition: None, rule: parse(text)? }),
         Some((gate, rule)) => {
-            let condition = (gate.trim_start_matches('!').parse().ok()?, !gate.starts_with('!'));
+            let condition = GateCondition {
+                gate: gate.trim_start_matches('!').parse().ok()?,
+                is_on: !gate.starts_with('!'),
+            };
             Some(GatedRule { condition: Some(condition), rule: parse(rule)? })
         }
     };

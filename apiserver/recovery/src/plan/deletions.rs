@@ -256,9 +256,12 @@ impl Candidate {
             _ => return Ok(None),
         };
 
-        let id = id.clone();
-        let cause = cause.clone();
-        let api_version = api_version.clone();
-        Ok(Some(Endangered { id, cause, api_version, policy_field: storage.policy, policy }))
+        Ok(Some(Endangered {
+            id: id.clone(),
+            cause: cause.clone(),
+            api_version: api_version.clone(),
+            policy_field: storage.policy,
+            policy,
+        }))
     }
 }

@@ -335,11 +335,10 @@ fn parse_node(catalog: &Catalog, token: &'static str, extras: &Extras) -> (Node,
 
             let go_type = Text::Owned(format!("{prefix}{star}{inner_name}"));
             let node = if first == "[" {
-                let map_keys = extras.map_keys.clone();
                 Node::List(List {
                     items: inner_ref,
                     list_type: extras.list_type,
-                    map_keys,
+                    map_keys: extras.map_keys.clone(),
                     pointer_items: pointer,
                     null_item: None,
                 })

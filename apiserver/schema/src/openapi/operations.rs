@@ -143,6 +143,13 @@ pub(super) enum ResponseBody {
     Stream,
 }
 
+#[derive(Default)]
+pub(super) struct GroupVersionKind {
+    pub group: String,
+    pub version: String,
+    pub kind: String,
+}
+
 pub(super) struct Operation {
     pub method: &'static str,
     /// `x-kubernetes-action`.
@@ -155,7 +162,7 @@ pub(super) struct Operation {
     /// Success codes besides 200.
     pub codes: &'static [u16],
     /// `x-kubernetes-group-version-kind`.
-    pub kind: (String, String, String),
+    pub kind: GroupVersionKind,
     pub handler: Handler,
 }
 
@@ -292,7 +299,11 @@ impl Builder<'_> {
             body: None,
             response: ResponseBody::Object(resource.definition()),
             codes: &[],
-            kind: (resource.group.clone(), resource.version.clone(), resource.kind.clone()),
+            kind: GroupVersionKind {
+                group: resource.group.clone(),
+                version: resource.version.clone(),
+                kind: resource.kind.clone(),
+            },
             handler: if resource.is_custom() { Handler::Custom } else { Handler::BuiltIn },
         }
     }
@@ -430,7 +441,11 @@ impl Builder<'_> {
             methods => methods.iter().map(|method| self.connect(method, name, &title)).collect(),
         };
         for operation in &mut operations {
-            operation.kind = (subresource.group.clone(), subresource.version.clone(), subresource.kind.clone());
+            operation.kind = GroupVersionKind {
+                group: subresource.group.clone(),
+                version: subresource.version.clone(),
+                kind: subresource.kind.clone(),
+            };
         }
 
         let mut parameters = vec![NAME];

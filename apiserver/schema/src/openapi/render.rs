@@ -5,7 +5,7 @@ use crate::{Map as JsonMap, Value, json};
 use super::OpenApiVersion;
 use super::definitions::{Definitions, META};
 use super::media_types::{consumes, produces};
-use super::operations::{Body, Operation, Parameter, Path, ResponseBody};
+use super::operations::{Body, GroupVersionKind, Operation, Parameter, Path, ResponseBody};
 
 /// A path item: the operations by method, and the parameters that they share.
 pub(super) fn path_item(path: &Path, tag: &str, definitions: &mut Definitions<'_>, dialect: OpenApiVersion) -> Value {
@@ -46,7 +46,7 @@ fn parameter(parameter: &Parameter, dialect: OpenApiVersion) -> Value {
 
 /// Renders the members that v2 and v3 have in common.
 fn common_members(operation: &Operation, tag: &str) -> JsonMap {
-    let (group, version, kind) = &operation.kind;
+    let GroupVersionKind { group, version, kind } = &operation.kind;
     let mut out = JsonMap::new();
     out.insert("operationId", operation.id.as_str().into());
     out.insert("description", operation.description.as_str().into());

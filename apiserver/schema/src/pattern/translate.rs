@@ -13,7 +13,7 @@ pub fn translate(pattern: &str) -> String {
     let mut rest = pattern;
     while let Some(c) = rest.chars().next() {
         let consumed = match c {
-            '\\' => translate_escape(rest, false, &mut out),
+            '\\' => translate_escape(rest, Position::TopLevel, &mut out),
             '[' => translate_class(rest, &mut out),
             '(' => translate_group(rest, &mut out),
             '{' if syntax::counts(rest).is_none() => push_literal(c, &mut out),
@@ -95,7 +95,7 @@ fn translate_class_item(text: &str, out: &mut String) -> usize {
     }
 
     let translate_char = |text: &str, out: &mut String| match text.chars().next() {
-        Some('\\') => translate_escape(text, true, out),
+        Some('\\') => translate_escape(text, Position::InClass, out),
         other => other.map_or(0, |c| push_literal(c, out)),
     };
     let is_class = text
@@ -126,8 +126,15 @@ fn translate_class_item(text: &str, out: &mut String) -> usize {
     low + 1 + high_length
 }
 
+/// Whether an escape stands between the brackets of a character class.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    TopLevel,
+    InClass,
+}
+
 /// Translates the escape at the start of `rest`. Returns the number of bytes consumed.
-fn translate_escape(rest: &str, in_class: bool, out: &mut String) -> usize {
+fn translate_escape(rest: &str, position: Position, out: &mut String) -> usize {
     let Some(letter) = rest[1..].chars().next() else {
         out.push('\\');
         return 1;
@@ -140,8 +147,8 @@ fn translate_escape(rest: &str, in_class: bool, out: &mut String) -> usize {
         'W' => "[^0-9A-Za-z_]",
         's' => r"[\t\n\x0C\r ]",
         'S' => r"[^\t\n\x0C\r ]",
-        'b' if !in_class => r"(?-u:\b)",
-        'B' if !in_class => r"(?-u:\B)",
+        'b' if position == Position::TopLevel => r"(?-u:\b)",
+        'B' if position == Position::TopLevel => r"(?-u:\B)",
         '<' => "<",
         '>' => ">",
         'p' | 'P' | 'x' | 'u' | 'U' => {

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::cli::signals;
-use crate::client::{Client, list_members};
+use crate::client::{Client, Targets, list_members};
 use crate::{ConnectionArgs, Output};
 
 #[derive(Debug, Args)]
@@ -114,7 +114,7 @@ fn print_event(event: &Event, out: Output) {
 
 /// Asks --endpoints and the members that were last listed, all at once, since some may hang.
 async fn connect_to_leader(client: &Client, timeout: Duration, members: &RefCell<Vec<Member>>) -> Result<Channel> {
-    let mut urls = BTreeSet::from_iter(client.targets(false).await?);
+    let mut urls = BTreeSet::from_iter(client.targets(Targets::Endpoints).await?);
     urls.extend(members.borrow().iter().flat_map(|member| member.client_urls.clone()));
     let attempts = select_ok(urls.iter().map(|url| Box::pin(connect_through(client, url))));
     let found = tokio::time::timeout(timeout, attempts).await.map_err(|_| anyhow!("timed out"));

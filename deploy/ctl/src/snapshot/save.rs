@@ -17,7 +17,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::loss;
 use crate::cli::flags::COMMAND_LINE_ONLY;
-use crate::client::{Client, rpc_error};
+use crate::client::{Client, Targets, rpc_error};
 use crate::cluster::{fetch_statuses, print_json};
 use crate::failure::StreamTimeout;
 use crate::prefix_service::PrefixService;
@@ -148,7 +148,7 @@ fn print_result(file: &Path, saved: &Saved, out: Output) {
 
 /// Saves one cluster. The member sends no keys of the others.
 async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<Saved> {
-    history::check_same(&fetch_statuses(client, false).await?.0)?;
+    history::check_same(&fetch_statuses(client, Targets::Endpoints).await?.0)?;
     let mut member = PrefixService::connect(client, client.connect_any().await?.0).await?;
     let response = member
         .timeout
@@ -226,7 +226,7 @@ fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Re
 
 /// Starts a download from a member that has a quorum, or else from the member whose log is the most advanced.
 async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download> {
-    let (mut members, unreachable) = fetch_statuses(client, false).await?;
+    let (mut members, unreachable) = fetch_statuses(client, Targets::Endpoints).await?;
     let mut failures: Vec<String> = unreachable.into_iter().map(|(_, error)| error).collect();
     ensure!(
         !members.is_empty(),

@@ -36,8 +36,18 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
 
     let path = Path::new("spec.resourceAttributes");
     let field_selector = LabelSelectorAttributes::of(resource.field_selector());
-    validate_selector(field_selector, false, &path.child(ResourceAttributes::FIELD_SELECTOR), &mut errors);
-    validate_selector(resource.label_selector(), true, &path.child(ResourceAttributes::LABEL_SELECTOR), &mut errors);
+    validate_selector(
+        field_selector,
+        SelectorKind::Field,
+        &path.child(ResourceAttributes::FIELD_SELECTOR),
+        &mut errors,
+    );
+    validate_selector(
+        resource.label_selector(),
+        SelectorKind::Label,
+        &path.child(ResourceAttributes::LABEL_SELECTOR),
+        &mut errors,
+    );
 
     let local = kind == "LocalSubjectAccessReview";
     let meta = review.metadata();
@@ -67,8 +77,15 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
     errors
 }
 
+/// Both kinds of selector have the same fields, but different rules for them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SelectorKind {
+    Field,
+    Label,
+}
+
 /// Upstream: `validateFieldSelectorAttributes`, `validateLabelSelectorAttributes`.
-fn validate_selector(selector: &LabelSelectorAttributes, is_label_selector: bool, path: &Path, errors: &mut Errors) {
+fn validate_selector(selector: &LabelSelectorAttributes, kind: SelectorKind, path: &Path, errors: &mut Errors) {
     if selector.is_null() {
         return;
     }
@@ -92,13 +109,13 @@ fn validate_selector(selector: &LabelSelectorAttributes, is_label_selector: bool
 
     for (i, requirement) in selector.requirements().iter().enumerate() {
         let path = list.index(i);
-        if !is_label_selector && requirement.key().is_empty() {
+        if kind == SelectorKind::Field && requirement.key().is_empty() {
             errors.push(FieldError::required(path.child(LabelSelectorRequirement::KEY), "must be specified"));
         }
 
         // Unknown operators are allowed, because ignoring a requirement only broadens the access being checked.
         label_selector::validate_value_count(requirement, &path, errors);
-        if is_label_selector {
+        if kind == SelectorKind::Label {
             label_selector::validate_key_and_values(requirement, &path, errors);
         }
     }

@@ -10,15 +10,27 @@ use crate::validators::{invalid_each, required};
 
 /// Upstream: `validateNodeConfigSourceSpec`, `validateNodeConfigStatus`.
 pub fn validate(node: &Node, errors: &mut Errors) {
-    validate_source(node.spec().config_source(), false, &Path::new("spec.configSource"), errors);
+    validate_source(node.spec().config_source(), Section::Spec, &Path::new("spec.configSource"), errors);
     let Some(status) = node.status().config().present() else { return };
     for key in [NodeConfigStatus::ASSIGNED, NodeConfigStatus::ACTIVE, NodeConfigStatus::LAST_KNOWN_GOOD] {
-        validate_source(NodeConfigSource::of(&status[key]), true, &Path::new("status.config").child(key), errors);
+        validate_source(
+            NodeConfigSource::of(&status[key]),
+            Section::Status,
+            &Path::new("status.config").child(key),
+            errors,
+        );
     }
 }
 
+/// The part of a Node that holds a source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Section {
+    Spec,
+    Status,
+}
+
 /// The status names one revision of a ConfigMap, and the spec may not.
-fn validate_source(source: &NodeConfigSource, is_status: bool, path: &Path, errors: &mut Errors) {
+fn validate_source(source: &NodeConfigSource, section: Section, path: &Path, errors: &mut Errors) {
     if source.is_null() {
         return;
     }
@@ -33,7 +45,7 @@ fn validate_source(source: &NodeConfigSource, is_status: bool, path: &Path, erro
 
     let path = path.child(NodeConfigSource::CONFIG_MAP);
     for key in [Reference::UID, Reference::RESOURCE_VERSION] {
-        if is_status {
+        if section == Section::Status {
             required(reference, key, &path, errors);
         } else if reference[key].is_set() {
             errors.push(FieldError::forbidden(path.child(key), &format!("{key} must not be set in spec")));
