@@ -29,7 +29,7 @@ run: build ## Build and start `kuorum dev`: an API server with a one-member stor
 # `--workspace` resolves features as the tests do, so that `make test` reuses everything that this compiles.
 .PHONY: build
 build: setup-build ## Build the binary
-	@[ -x $(BIN) ] || echo "The first build takes several minutes."
+	@[ -x $(BIN) ] || echo "The first build takes about 20 minutes on two cores."
 	@KUORUM_PROGRESS=$$(tty <&2 || true) cargo build --release --workspace --bin kuorum
 	@echo "built $(BIN)"
 
@@ -112,6 +112,7 @@ oracle-update: setup-build setup-short-tests ## Remove steps that now match from
 
 REFERENCE = $(KUORUM_TOOLS)/kubernetes/bin/kube-apiserver
 ETCD = $(KUORUM_TOOLS)/debian-etcd/usr/bin/etcd
+PROMTOOL = $(firstword $(wildcard $(KUORUM_TOOLS)/debian-prom*/usr/bin/promtool) promtool)
 DIFFERENTIAL = python3 -B -m tests.differential --etcd $(ETCD) $(REFERENCE) $(BIN)
 COVERAGE := $(CARGO_TARGET_DIR)/coverage
 
@@ -129,7 +130,7 @@ differential-controllers: build setup-differential ## Compare the built-in contr
 
 .PHONY: differential-operations
 differential-operations: build setup-differential ## Compare flags, bootstrap objects, metrics and warnings with REFERENCE; docs/testing.md
-	python3 -B -m tests.differential.operations --etcd $(ETCD) $(REFERENCE) $(BIN) $(ARGS)
+	python3 -B -m tests.differential.operations --etcd $(ETCD) --promtool $(PROMTOOL) $(REFERENCE) $(BIN) $(ARGS)
 
 .PHONY: compare-x509
 compare-x509: setup-build ## Compare certificate verification with Go and OpenSSL, which must be installed; docs/testing.md

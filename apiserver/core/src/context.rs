@@ -116,7 +116,7 @@ impl ReceivedRequest {
         }
     }
 
-    /// Records that overload protection rejected the request, or that it timed out.
+    /// Records that the request timed out, or was rejected because of overload or an unavailable APIService.
     pub fn mark_terminated(&self) {
         self.terminated.store(true, Ordering::Relaxed);
     }

@@ -39,7 +39,7 @@ pub struct CompletedRequest<'a> {
     pub started: Instant,
     /// The time spent waiting for admission webhooks and for seats.
     pub excluded: Duration,
-    /// Whether overload protection rejected the request, or it timed out.
+    /// See [`ReceivedRequest::mark_terminated`].
     pub terminated: bool,
 }
 

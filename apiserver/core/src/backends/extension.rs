@@ -184,14 +184,20 @@ fn set_identity_headers(headers: &mut HeaderMap, user: &User) -> Result<(), http
     Ok(())
 }
 
+/// Upstream: `proxyError`, whose count makes the alert KubeAPITerminatedRequests fire.
+fn unavailable(request: &Request) -> Response {
+    request.mark_terminated();
+    respond::extension_unavailable()
+}
+
 /// Proxies an authorized request to the extension API server.
 pub async fn forward(request: &Request, extension: &Extension, payload: Payload) -> Result<Response, ApiError> {
     let resolved = resolve(&request.app, extension).ok().filter(|_| extension.is_available());
     let Some(ExtensionEndpoint { client, address }) = resolved else {
-        return Ok(respond::extension_unavailable());
+        return Ok(unavailable(request));
     };
     let Ok(_waiting) = extension.waiting.try_acquire() else {
-        return Ok(respond::extension_unavailable());
+        return Ok(unavailable(request));
     };
 
     let path = format!("/{}", encode_path(request.info().path.trim_start_matches('/')));
