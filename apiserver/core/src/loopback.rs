@@ -16,6 +16,7 @@ use kuorum_schema::api::meta_v1::Status;
 use crate::app::App;
 use crate::auth::{MASTERS, Peer, User};
 use crate::body::Payload;
+use crate::status::Advice;
 
 /// A non-2xx response to a loopback request.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +26,7 @@ pub struct LoopbackError {
     pub path: String,
     pub code: u16,
     pub message: String,
+    pub advice: Option<Advice>,
 }
 
 /// Marks a request that bypasses admission. It is a request extension, which no network client can set.
@@ -156,8 +158,13 @@ impl Client {
         content_type: &'static str,
         body: Option<&Value>,
     ) -> Result<Value, LoopbackError> {
-        let error =
-            |code: u16, message: String| LoopbackError { method: method.clone(), path: path.to_owned(), code, message };
+        let error = |code: u16, message: String| LoopbackError {
+            method: method.clone(),
+            path: path.to_owned(),
+            code,
+            message,
+            advice: None,
+        };
         let payload = body.map_or_else(Bytes::new, |b| Bytes::from(b.to_string()));
         let preconditions = self.preconditions.iter().cloned().chain(self.term.precondition()).collect();
         let mut request = Request::builder()
@@ -172,6 +179,7 @@ impl Client {
 
         let response = self.app.handle(self.peer.clone(), request).await;
         let status = response.status();
+        let advice = response.extensions().get::<Advice>().copied();
         let collected = response.into_body().collect().await;
         let collected = collected.map_err(|cause| error(500, format!("the response is incomplete: {cause}")))?;
 
@@ -180,6 +188,8 @@ impl Client {
         if status.is_success() {
             return Ok(value);
         }
-        Err(error(status.as_u16(), Status::of(&value).message().to_owned()))
+
+        let message = Status::of(&value).message().to_owned();
+        Err(LoopbackError { advice, ..error(status.as_u16(), message) })
     }
 }

@@ -36,8 +36,12 @@ pub struct Status {
     #[serde(skip)]
     message_without_values: Option<Cow<'static, str>>,
     #[serde(skip)]
-    advice: Option<&'static str>,
+    advice: Option<Advice>,
 }
+
+/// A warning that accompanies an error whose message clients match on. The error's response has it as an extension.
+#[derive(Clone, Copy, Debug)]
+pub struct Advice(pub &'static str);
 
 /// The `metadata` of a Status. It is empty except for the continue token of an expired list.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -292,7 +296,7 @@ impl ApiError {
     /// 500 for a write that the store has no room for.
     pub fn no_space() -> Self {
         let mut error = Self::plain_500(NO_SPACE);
-        error.0.advice = Some("the store is full: `kuorum ctl usage` shows what fills it");
+        error.0.advice = Some(Advice("the store is full: `kuorum ctl usage` shows what fills it"));
         error
     }
 
@@ -301,8 +305,13 @@ impl ApiError {
         Self::plain_500(format!("{NO_SPACE}: {reason}"))
     }
 
-    /// Returns advice to send as a warning, for an error whose message clients match on.
-    pub fn advice(&self) -> Option<&'static str> {
+    /// Sets the advice, which an error that wraps another must take over.
+    pub fn with_advice(mut self, advice: Option<Advice>) -> Self {
+        self.0.advice = advice;
+        self
+    }
+
+    pub fn advice(&self) -> Option<Advice> {
         self.0.advice
     }
 

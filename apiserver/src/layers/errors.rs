@@ -17,16 +17,16 @@ pub struct EncodeErrors<N>(pub N);
 impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for EncodeErrors<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
         let mut response = self.0.run(request, payload).await.unwrap_or_else(|error| {
-            if let Some(advice) = error.advice() {
-                request.warnings.add(advice);
-            }
-
             let headers = &request.parts().headers;
             let pretty = request.query().get("pretty");
             let offers_cbor = request.app.features().enabled(Gate::CBORServingAndStorage);
             let accept = Accept::for_errors(headers, pretty, offers_cbor);
 
             let mut response = respond::from_error(&error, &accept);
+            if let Some(advice) = error.advice() {
+                request.warnings.add(advice.0);
+                response.extensions_mut().insert(advice);
+            }
             if let Some(limits) = response.extensions_mut().get_mut::<SendLimits>() {
                 limits.deadline = Some(Instant::now() + request.app.config.request_timeout);
             }

@@ -70,7 +70,7 @@ async fn create_namespace(request: &ResourceRequest<'_>, name: &str) -> Result<(
         Ok(_) => Ok(()),
         // The namespace was created concurrently.
         Err(error) if error.code == 409 => Ok(()),
-        Err(error) => Err(ApiError::internal(error)),
+        Err(error) => Err(ApiError::internal(&error).with_advice(error.advice)),
     }
 }
 

@@ -22,6 +22,7 @@ pub async fn ensure(client: &Client, features: Features) -> Result<(), LoopbackE
         path: "bootstrap policy".to_owned(),
         code: 500,
         message: error.to_string(),
+        advice: None,
     })?;
     let (roles, bindings): (Vec<_>, Vec<_>) = objects
         .into_iter()
