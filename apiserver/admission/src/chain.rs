@@ -121,7 +121,7 @@ impl Chain {
                     None => Ok(()),
                 };
                 timer.record_plugin(position, result.is_err());
-                result?;
+                result.map_err(|error| mark_origin(plugin.as_ref(), error))?;
             }
 
             if review.pass != Pass::ReinvocationRequested {
@@ -152,7 +152,7 @@ impl Chain {
                 None => Ok(()),
             };
             timer.record_plugin(position, result.is_err());
-            result?;
+            result.map_err(|error| mark_origin(plugin.as_ref(), error))?;
         }
         Ok(())
     }
@@ -191,6 +191,11 @@ impl Chain {
         }
         Ok(())
     }
+}
+
+/// Marks every error of a webhook or policy in one place, so that none can take a Secret into the audit log.
+fn mark_origin(plugin: &dyn Plugin, error: ApiError) -> ApiError {
+    if plugin.is_dynamic() { error.in_dynamic_admission() } else { error }
 }
 
 fn is_exempt(review: &Review<'_>) -> bool {

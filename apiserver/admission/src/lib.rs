@@ -49,6 +49,11 @@ pub trait Plugin: Send + Sync {
     /// The name used in `--enable-admission-plugins`.
     fn name(&self) -> &'static str;
 
+    /// Whether the plugin runs webhooks or policies, whose errors can quote any object that they see.
+    fn is_dynamic(&self) -> bool {
+        false
+    }
+
     /// Starts observing the objects that configure the plugin. Called once, before the caches are filled.
     ///
     /// Returns the observed resources. Requests are rejected while any of their objects is unreadable.

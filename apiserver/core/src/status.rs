@@ -37,6 +37,19 @@ pub struct Status {
     message_without_values: Option<Cow<'static, str>>,
     #[serde(skip)]
     advice: Option<Advice>,
+    #[serde(skip)]
+    origin: Origin,
+}
+
+/// Who has chosen the text of an error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Server,
+    /// A webhook or policy, which can put an object's values into the message, the reason and the details.
+    DynamicAdmission {
+        /// For a denial, this server's own words for who has denied the request.
+        denial: Option<String>,
+    },
 }
 
 /// A warning that accompanies an error whose message clients match on. The error's response has it as an extension.
@@ -107,6 +120,7 @@ impl Status {
             code: 0,
             message_without_values: None,
             advice: None,
+            origin: Origin::Server,
         }
     }
 
@@ -144,6 +158,24 @@ impl ApiError {
     /// Returns the summary of an error that [may quote an object](ApiError::quoting_values).
     pub fn message_without_values(&self) -> Option<&str> {
         self.0.message_without_values.as_deref()
+    }
+
+    /// Marks an error of a webhook or policy, unless it is already marked as a [denial](ApiError::denied_by).
+    pub fn in_dynamic_admission(mut self) -> Self {
+        if self.0.origin == Origin::Server {
+            self.0.origin = Origin::DynamicAdmission { denial: None };
+        }
+        self
+    }
+
+    /// Marks the denial of a webhook or policy. `summary` names it, and must not contain its explanation.
+    pub fn denied_by(mut self, summary: String) -> Self {
+        self.0.origin = Origin::DynamicAdmission { denial: Some(summary) };
+        self
+    }
+
+    pub fn origin(&self) -> &Origin {
+        &self.0.origin
     }
 
     /// Adds details (group, kind, name).

@@ -12,6 +12,7 @@ use kuorum_apiserver_options::{AuditOptions, Config};
 use kuorum_schema::{Value, json};
 use kuorum_test_support::wait::until_true;
 
+use crate::admission_edge_cases::{rule, unreachable_webhook};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 use crate::mock_webhook::Webhook;
 
@@ -296,6 +297,23 @@ async fn a_policy_cannot_put_a_secret_into_an_event_without_objects() {
             .ends_with("'p' with binding 'p' denied request"),
         "{status}"
     );
+}
+
+#[tokio::test]
+async fn a_failed_match_condition_cannot_put_a_secret_into_an_event_without_objects() {
+    let policy = format!("{COMPLETE}rules: [{{level: Metadata, resources: [{{resources: [secrets]}}]}}]");
+    let secret = json!({"metadata": {"name": "s"}, "data": {"k": "planted0"}});
+    for phase in ["mutating", "validating"] {
+        let a = audited(&policy).await;
+        unreachable_webhook(&a.server, phase, rule("CREATE", "secrets"), "object.data[object.data.k] == ''").await;
+
+        let response = a.server.post("/api/v1/namespaces/default/secrets", &secret).await.is(403);
+        assert!(response.message().contains("no such key: planted0"), "{}", response.message());
+
+        let status = a.take_one()["responseStatus"].clone();
+        assert!(!status.to_string().contains("planted0"), "{phase}: {status}");
+        assert_eq!(status["reason"], "Forbidden");
+    }
 }
 
 #[tokio::test]

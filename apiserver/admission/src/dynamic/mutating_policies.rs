@@ -40,6 +40,10 @@ impl Plugin for MutatingPolicies {
         SOURCE.plugin
     }
 
+    fn is_dynamic(&self) -> bool {
+        true
+    }
+
     fn observe(&self, app: &App) -> Vec<Resource> {
         self.0.observe(app, "mutating")
     }
@@ -207,14 +211,16 @@ impl<'a> MutationPass<'a> {
     }
 
     fn rejection(&self, review: &Review<'_>) -> Option<ApiError> {
-        let text = |Denial { policy, binding, message, .. }: &Denial<'_>| match binding {
-            Some(binding) => format!("policy '{policy}' with binding '{binding}' denied request: {message}"),
-            None => format!("policy {policy:?} denied request: {message}"),
+        let summary = |Denial { policy, binding, .. }: &Denial<'_>| match binding {
+            Some(binding) => format!("policy '{policy}' with binding '{binding}' denied request"),
+            None => format!("policy {policy:?} denied request"),
         };
+        let text = |denial: &Denial<'_>| format!("{}: {}", summary(denial), denial.message);
 
         let first = self.denials.first()?;
         let descriptor = &review.kind.descriptor;
         let rejection = ApiError::bad_request(text(first))
+            .denied_by(summary(first))
             .with_code(StatusCode::FORBIDDEN, first.reason.unwrap_or("Forbidden"))
             .with_object(descriptor.group, descriptor.plural, review.name_for_errors(self.object));
         Some(

@@ -30,6 +30,10 @@ impl Plugin for MutatingWebhooks {
         SOURCE.plugin
     }
 
+    fn is_dynamic(&self) -> bool {
+        true
+    }
+
     fn observe(&self, app: &App) -> Vec<Resource> {
         self.0.configurations.observe(app, "mutatingwebhookconfigurations")
     }

@@ -43,6 +43,10 @@ impl Plugin for ValidatingPolicies {
         SOURCE.plugin
     }
 
+    fn is_dynamic(&self) -> bool {
+        true
+    }
+
     fn observe(&self, app: &App) -> Vec<Resource> {
         self.0.observe(app, "validating")
     }
@@ -279,7 +283,8 @@ fn denial_to_error(review: &Review<'_>, object: Option<&Value>, denial: &Denial<
         .map(|binding| format!(" with binding '{binding}'"))
         .unwrap_or_default();
 
-    let message = format!("ValidatingAdmissionPolicy '{}'{binding} denied request: {}", denial.policy, denial.message);
+    let denied = format!("ValidatingAdmissionPolicy '{}'{binding} denied request", denial.policy);
+    let message = format!("{denied}: {}", denial.message);
     let reason = denial.reason.unwrap_or("Invalid");
     let code = match reason {
         "Forbidden" => StatusCode::FORBIDDEN,
@@ -287,8 +292,12 @@ fn denial_to_error(review: &Review<'_>, object: Option<&Value>, denial: &Denial<
         "RequestEntityTooLarge" => StatusCode::PAYLOAD_TOO_LARGE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
+
+    let object = object.unwrap_or(&Value::Null);
+    let summary = review.forbidden_for(object, denied).to_string();
     review
-        .forbidden_for(object.unwrap_or(&Value::Null), &message)
+        .forbidden_for(object, &message)
+        .denied_by(summary)
         .with_code(code, reason)
         .with_cause("", message, "")
 }

@@ -29,6 +29,10 @@ impl Plugin for ValidatingWebhooks {
         SOURCE.plugin
     }
 
+    fn is_dynamic(&self) -> bool {
+        true
+    }
+
     fn observe(&self, app: &App) -> Vec<Resource> {
         self.0.configurations.observe(app, "validatingwebhookconfigurations")
     }

@@ -330,7 +330,9 @@ impl Hook {
             .try_into()
             .ok()
             .and_then(|code| StatusCode::from_u16(code).ok());
-        let denial = ApiError::bad_request(message).with_code(code.unwrap_or(StatusCode::BAD_REQUEST), reason);
+        let denial = ApiError::bad_request(message)
+            .with_code(code.unwrap_or(StatusCode::BAD_REQUEST), reason)
+            .denied_by(denied);
         match StatusDetails::deserialize(&**status.details()) {
             Ok(details) => denial.with_details(details),
             Err(_) => denial,
