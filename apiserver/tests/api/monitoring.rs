@@ -228,6 +228,35 @@ async fn webhook_series_are_removed_with_the_configuration() {
 }
 
 #[tokio::test]
+async fn a_request_to_an_unavailable_api_service_counts_as_terminated() {
+    if rerun_in_subprocess() {
+        return;
+    }
+
+    monitoring::start();
+    let server = Server::start().await;
+    let terminations = async || {
+        let text = String::from_utf8(server.get("/metrics").await.is(200).body).unwrap();
+        sum(&text, "apiserver_request_terminations_total", r#"code="503""#)
+    };
+
+    let spec = json!({
+        "group": "gone.example.com", "version": "v1", "groupPriorityMinimum": 1000, "versionPriority": 10,
+        "service": {"namespace": "default", "name": "gone"}, "insecureSkipTLSVerify": true,
+    });
+    let api_service = json!({"metadata": {"name": "v1.gone.example.com"}, "spec": spec});
+    server
+        .post("/apis/apiregistration.k8s.io/v1/apiservices", &api_service)
+        .await
+        .is(201);
+    assert_eq!(terminations().await, None);
+
+    let is_unavailable = async || server.get("/apis/gone.example.com/v1/things").await.code == 503;
+    until_true("a 503 for the APIService", is_unavailable).await;
+    assert_eq!(terminations().await, Some(1.0));
+}
+
+#[tokio::test]
 async fn fetches_of_an_oidc_issuers_keys_are_dated() {
     const PREFIX: &str = "apiserver_authentication_jwt_authenticator_jwks_fetch_last";
     let issuer = TestServer::start(MockResponses::default()).await;
