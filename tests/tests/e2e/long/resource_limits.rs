@@ -105,6 +105,7 @@ fn count_files(directory: &Path, extension: &str) -> Result<usize> {
 #[test]
 fn a_member_keeps_more_files_than_it_may_open() -> Result<()> {
     const LIMIT: usize = 72;
+    const OBJECTS_MAX: usize = 2000;
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
     cluster.crash("storage-1")?.start_under(&under_ulimit(&format!("-n {LIMIT}")))?;
@@ -115,6 +116,7 @@ fn a_member_keeps_more_files_than_it_may_open() -> Result<()> {
     let files = || anyhow::Ok(count_files(&data.join("state/1"), "sst")? + count_files(&data.join("raft-log"), "log")?);
     let mut count = 0;
     while files()? <= LIMIT {
+        ensure!(count < OBJECTS_MAX, "{count} objects have filled only {} files", files()?);
         count += 1;
         let error = create_large(&cluster, &format!("large-{count}"), &text)?;
         ensure!(error.is_empty(), "{error}");
