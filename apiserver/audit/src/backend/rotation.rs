@@ -9,7 +9,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
+use std::sync::{Once, mpsc};
 use std::time::{Duration, SystemTime};
 
 use flate2::Compression;
@@ -79,14 +79,14 @@ impl RotatingFile {
         }
 
         let written = self.lock_with_room(len).and_then(|()| self.file.write_all(lines));
-        let _ = self.file.unlock();
+        warn_of_lock_failure(self.file.unlock(), &self.path);
         written
     }
 
     /// Locks the file that is now at the path, after rotating it if it has no room for `len` bytes.
     fn lock_with_room(&mut self, len: u64) -> io::Result<()> {
         for _ in 0..REOPENS_MAX {
-            let _ = self.file.lock();
+            warn_of_lock_failure(self.file.lock(), &self.path);
             if let Some(current) = fs::metadata(&self.path).ok().filter(|current| current.ino() == self.inode) {
                 if current.len().saturating_add(len) <= self.limits.bytes_max {
                     break;
@@ -99,6 +99,18 @@ impl RotatingFile {
             self.inode = self.file.metadata()?.ino();
         }
         Ok(())
+    }
+}
+
+/// A failed lock must not cost events, since it matters only during a takeover. The warning appears once, because a
+/// file system without locks fails every call.
+fn warn_of_lock_failure(result: io::Result<()>, path: &Path) {
+    static WARNING: Once = Once::new();
+    if let Err(error) = result {
+        let path = path.display();
+        WARNING.call_once(|| {
+            tracing::warn!(%error, %path, "file locking failed, so audit log rotation is not coordinated during a takeover");
+        });
     }
 }
 
@@ -128,7 +140,7 @@ fn clean_up_backups(path: &Path, limits: RotationLimits, now: SystemTime) -> io:
         .filter(|dir| !dir.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
     let directory = File::open(dir)?;
-    let _ = directory.lock();
+    warn_of_lock_failure(directory.lock(), dir);
     let oldest = (!limits.age_max.is_zero()).then(|| now.checked_sub(limits.age_max)).flatten();
 
     // These timestamps sort chronologically as strings.
