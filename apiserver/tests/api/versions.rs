@@ -10,7 +10,7 @@ use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
-use crate::custom_resources::{APPLY, create_crd, widget, widget_crd};
+use crate::custom_resources::{APPLY, CRDS, create_crd, widget, widget_crd};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TIMEOUT, config_map, emulating, without_service_accounts};
 
 const V1_34: Release = Release::new(34);
@@ -451,4 +451,32 @@ async fn the_min_compatibility_version_limits_new_expressions_but_not_stored_one
         let patch = json!({"spec": {"failurePolicy": "Ignore"}});
         second.patch(&format!("{POLICIES}/stored"), MERGE, &patch).await.is(200);
     }
+}
+
+#[tokio::test]
+async fn an_empty_list_does_not_make_the_stored_rules_of_a_crd_new() {
+    let config = |value: &str| Config {
+        min_compatibility_version: vec![value.to_owned()],
+        ..emulating(V1_34)
+    };
+    // The empty list is not stored, so each update that sends it has the schema validated again.
+    let crd = |rule: &str| {
+        let spec = json!({"type": "object", "required": [], "x-kubernetes-validations": [{"rule": rule}]});
+        widget_crd(spec)
+    };
+    let first = Server::with_config(config("1.33")).await;
+    create_crd(&first, &crd("isSemver('1.0.0')")).await;
+
+    let second = join(&first, config("1.32")).await;
+    let path = format!("{CRDS}/widgets.example.com");
+    let replace = async |mut manifest: Value| {
+        let stored = second.get(&path).await.is(200).json();
+        manifest["metadata"] = stored["metadata"].clone();
+        manifest["spec"]["versions"][0]["deprecated"] = json!(true);
+        second.put(&path, &manifest).await
+    };
+
+    let refused = replace(crd("isSemver('2.0.0')")).await.is(422);
+    assert!(refused.message().contains("undeclared reference to 'isSemver'"), "{}", refused.message());
+    replace(crd("isSemver('1.0.0')")).await.is(200);
 }
