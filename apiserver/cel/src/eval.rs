@@ -60,6 +60,13 @@ pub(crate) struct Evaluator<'a, 'e> {
     patterns: Patterns<'a>,
 }
 
+/// Whether the variable at the root of an attribute costs a unit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RootCost {
+    Charged,
+    Free,
+}
+
 impl<'a, 'e> Evaluator<'a, 'e> {
     pub fn new(plan: &'a Plan, variables: &[(&'a str, Value<'a>)], budget: &'e Budget) -> Self {
         let variables = variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect();
@@ -128,7 +135,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         match &node.expr {
             Expr::Literal(literal) => Ok(self::literal(literal)),
             Expr::Select(select) if select.test => {
-                let operand = self.eval_operand(&select.operand, true)?;
+                let operand = self.eval_operand(&select.operand, RootCost::Charged)?;
                 Ok(Value::Bool(self.lookup(&operand, &text(&select.field))?.is_some()))
             }
             Expr::List(items) => self.eval_list(items),
@@ -136,26 +143,26 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             Expr::Struct(message) => self.eval_message(message),
             Expr::Comprehension(comprehension) => self.eval_comprehension(comprehension),
             Expr::Call(call) if !is_attribute(node) => self.eval_call(node, call),
-            _ => self.eval_attribute(node, true),
+            _ => self.eval_attribute(node, RootCost::Charged),
         }
     }
 
-    /// Evaluates a node for which [`is_attribute`] holds. `charged` is whether the root variable costs a unit.
-    fn eval_attribute(&mut self, node: &'a Node, charged: bool) -> EvalResult<'a> {
+    /// Evaluates a node for which [`is_attribute`] holds.
+    fn eval_attribute(&mut self, node: &'a Node, root_cost: RootCost) -> EvalResult<'a> {
         match &node.expr {
             Expr::Ident(name) => {
-                self.spend(u64::from(charged))?;
+                self.spend(u64::from(root_cost == RootCost::Charged))?;
                 self.resolve_name(name)
                     .unwrap_or_else(|| Err(Error::new(format!("undeclared reference to '{name}'"))))
             }
             Expr::Select(select) => {
-                let operand = self.eval_operand(&select.operand, charged)?;
+                let operand = self.eval_operand(&select.operand, root_cost)?;
                 self.select(&operand, &text(&select.field), false, 1)
             }
             Expr::Call(Call { function, args, .. }) => match (function.as_str(), args.as_slice()) {
                 (names::CONDITIONAL, [condition, yes, no]) => self.eval_conditional(condition, yes, no),
                 (_, [operand, index]) => {
-                    let operand = self.eval_operand(operand, charged)?;
+                    let operand = self.eval_operand(operand, root_cost)?;
                     // A constant or computed index costs one unit like a field. An attribute index costs only its own
                     // evaluation.
                     let step = u64::from(self.plan.constant[index.id] || !is_attribute(index));
@@ -173,20 +180,20 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         is_attribute(node) && !self.plan.constant[node.id]
     }
 
-    fn eval_nested_attribute(&mut self, node: &'a Node, charged: bool) -> EvalResult<'a> {
+    fn eval_nested_attribute(&mut self, node: &'a Node, root_cost: RootCost) -> EvalResult<'a> {
         self.depth += 1;
-        let result = self.eval_attribute(node, charged);
+        let result = self.eval_attribute(node, root_cost);
         self.depth -= 1;
         result
     }
 
     /// Evaluates the operand of a field selection or an index.
-    fn eval_operand(&mut self, node: &'a Node, charged: bool) -> EvalResult<'a> {
+    fn eval_operand(&mut self, node: &'a Node, root_cost: RootCost) -> EvalResult<'a> {
         if self.is_dynamic_attribute(node) {
-            return self.eval_nested_attribute(node, charged);
+            return self.eval_nested_attribute(node, root_cost);
         }
         let value = self.eval(node)?;
-        self.spend(u64::from(charged))?;
+        self.spend(u64::from(root_cost == RootCost::Charged))?;
         Ok(value)
     }
 
@@ -270,7 +277,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         };
         // The conditional counts as the attribute's root, so the chosen variable is not charged.
         if self.is_dynamic_attribute(chosen) {
-            self.eval_nested_attribute(chosen, false)
+            self.eval_nested_attribute(chosen, RootCost::Free)
         } else {
             self.eval(chosen)
         }

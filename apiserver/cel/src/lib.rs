@@ -44,5 +44,5 @@ pub use error::Error;
 pub use libraries::Libraries;
 pub use program::Program;
 pub use rule::Rule;
-pub use schema::{Kind, ListKind, Schema};
+pub use schema::{Kind, ListKind, Schema, SchemaLevel};
 pub use value::Value;

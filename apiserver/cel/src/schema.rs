@@ -77,19 +77,33 @@ static STRING: LazyLock<Arc<Schema>> = LazyLock::new(|| {
     })
 });
 
+/// What an OpenAPI schema describes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SchemaLevel {
+    /// A whole resource, which has `apiVersion`, `kind` and `metadata` even if its schema omits them.
+    Resource,
+    Value,
+}
+
+/// Whether the names in metadata have a maximum length.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    Bounded,
+    Unbounded,
+}
+
 impl Schema {
-    /// Converts a CRD's structural schema. Returns `None` if the schema has no type that CEL can use. `root` is set for
-    /// the schema of a whole resource.
-    pub fn from_openapi(schema: &Json, root: bool) -> Option<Arc<Schema>> {
-        Self::convert(schema, root, false)
+    /// Converts a CRD's structural schema. Returns `None` if the schema has no type that CEL can use.
+    pub fn from_openapi(schema: &Json, level: SchemaLevel) -> Option<Arc<Schema>> {
+        Self::convert(schema, level, Names::Unbounded)
     }
 
     /// Like [`Schema::from_openapi`], but the names in metadata have their maximum length, which lowers cost estimates.
-    pub fn with_bounded_names(schema: &Json, root: bool) -> Option<Arc<Schema>> {
-        Self::convert(schema, root, true)
+    pub fn with_bounded_names(schema: &Json, level: SchemaLevel) -> Option<Arc<Schema>> {
+        Self::convert(schema, level, Names::Bounded)
     }
 
-    fn convert(schema: &Json, root: bool, bounded_names: bool) -> Option<Arc<Schema>> {
+    fn convert(schema: &Json, level: SchemaLevel, names: Names) -> Option<Arc<Schema>> {
         let max = |key: &str| schema[key].as_i64().map(|max| u64::try_from(max).unwrap_or(0));
         if schema["x-kubernetes-int-or-string"] == true {
             let size_max = string_bytes_max(schema);
@@ -106,19 +120,19 @@ impl Schema {
             ("string", "duration") => (Kind::Duration, TIME_BYTES_MAX, 3),
             ("string", _) => (Kind::String, string_bytes_max(schema), 2),
             ("array", _) => {
-                let items = Schema::convert(&schema["items"], false, bounded_names)?;
+                let items = Schema::convert(&schema["items"], SchemaLevel::Value, names)?;
                 let size_max = max("maxItems").unwrap_or(CONTENT_BYTES_MAX / (items.bytes_min + 1));
                 (Kind::List(items, list_kind(schema)), size_max, 2)
             }
             ("object", _) if schema["additionalProperties"].is_object() => {
-                let values = Schema::convert(&schema["additionalProperties"], false, bounded_names)?;
+                let values = Schema::convert(&schema["additionalProperties"], SchemaLevel::Value, names)?;
                 // Two quotes, a colon and a comma, and the shortest key.
                 let size_max = max("maxProperties").unwrap_or(CONTENT_BYTES_MAX / (values.bytes_min + 6));
                 (Kind::Map(values), size_max, 2)
             }
             ("object", _) => {
-                let is_resource = root || schema["x-kubernetes-embedded-resource"] == true;
-                let (fields, bytes_min) = fields(schema, is_resource, bounded_names);
+                let is_resource = level == SchemaLevel::Resource || schema["x-kubernetes-embedded-resource"] == true;
+                let (fields, bytes_min) = fields(schema, is_resource, names);
                 (Kind::Object(fields), 0, bytes_min)
             }
             _ => return None,
@@ -186,13 +200,13 @@ fn list_kind(schema: &Json) -> ListKind {
 }
 
 /// Returns the fields of an object by their CEL names, and its minimum size in JSON.
-fn fields(schema: &Json, is_resource: bool, bounded_names: bool) -> (BTreeMap<String, Field>, u64) {
+fn fields(schema: &Json, is_resource: bool, names: Names) -> (BTreeMap<String, Field>, u64) {
     let mut fields = BTreeMap::new();
     let mut bytes_min = 2;
     let required = schema["required"].as_array();
 
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
-        let Some(field_schema) = Schema::convert(property, false, bounded_names) else {
+        let Some(field_schema) = Schema::convert(property, SchemaLevel::Value, names) else {
             continue;
         };
 
@@ -214,7 +228,7 @@ fn fields(schema: &Json, is_resource: bool, bounded_names: bool) -> (BTreeMap<St
         add("kind", STRING.clone());
         add(
             "metadata",
-            if bounded_names {
+            if names == Names::Bounded {
                 bounded_metadata(&schema["properties"]["metadata"])
             } else {
                 METADATA.clone()

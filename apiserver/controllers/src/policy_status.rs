@@ -9,9 +9,8 @@ use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::info::group_version;
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_cache::Resource;
-use kuorum_cel::Libraries;
-use kuorum_cel::Schema;
 use kuorum_cel::check::{self, Scope, Type};
+use kuorum_cel::{Libraries, Schema, SchemaLevel};
 use kuorum_kinds::builtin::admissionregistration_v1::variables;
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::kind::Kind;
@@ -151,7 +150,7 @@ fn matched_kinds<'a>(registry: &'a Registry, spec: &ValidatingAdmissionPolicySpe
 }
 
 fn schema_of(kind: &Kind) -> Option<Arc<Schema>> {
-    Schema::from_openapi(&structural(&kind.schema, &mut Vec::new()), false)
+    Schema::from_openapi(&structural(&kind.schema, &mut Vec::new()), SchemaLevel::Value)
 }
 
 /// Converts a type to a structural schema. `ancestors` holds the enclosing types; a recursive type becomes dynamically

@@ -15,7 +15,7 @@ use kuorum_schema::api::apiextensions_v1::{CustomResourceDefinition, CustomResou
 use kuorum_schema::value::{from_value, name};
 
 use crate::crd::interner::{intern, intern_list};
-use crate::descriptor::{ResourceDescriptor, Scope, Subresource};
+use crate::descriptor::{ResourceDescriptor, Scope, StorageKind, Subresource};
 use crate::kind::Kind;
 use crate::kind::crd_version::VERBS;
 
@@ -85,9 +85,11 @@ fn build_kind(
             (false, true) => &[Subresource::SCALE],
             (false, false) => &[],
         },
-        storage: stored
-            .as_ref()
-            .map(|kind| (kind.descriptor.group, kind.descriptor.version, kind.descriptor.kind)),
+        storage: stored.as_ref().map(|kind| StorageKind {
+            group: kind.descriptor.group,
+            version: kind.descriptor.version,
+            kind: kind.descriptor.kind,
+        }),
         generation: true,
         unconditional_update: false,
         deprecation: Some(intern(&deprecation_warning(crd, version))).filter(|text| !text.is_empty()),

@@ -5,12 +5,14 @@ use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::value::Name;
 
 use crate::hooks::Hooks;
+pub use crate::metadata::Scope;
 
-/// Whether objects are namespaced.
+/// The kind as which a resource's objects are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
-    Namespaced,
-    Cluster,
+pub struct StorageKind {
+    pub group: &'static str,
+    pub version: &'static str,
+    pub kind: &'static str,
 }
 
 /// The verbs of a subresource that is read and written like its parent.
@@ -126,8 +128,8 @@ pub struct ResourceDescriptor {
     pub scope: Scope,
     pub verbs: &'static [Verb],
     pub subresources: &'static [Subresource],
-    /// The stored `(group, version, kind)` if it differs. HPA v1 is stored as v2, and events.k8s.io as core.
-    pub storage: Option<(&'static str, &'static str, &'static str)>,
+    /// The stored kind if it differs. HPA v1 is stored as v2, and events.k8s.io as core.
+    pub storage: Option<StorageKind>,
     /// The version that kube-apiserver stores, if it differs from `storage`. It affects only `storageVersionHash`.
     pub hash_version: Option<&'static str>,
     /// The selectable fields besides `metadata.name` and `metadata.namespace`.
@@ -288,11 +290,11 @@ impl ResourceDescriptor {
         self.backend == Backend::Store
     }
 
-    /// `(group, version, kind)` of the stored form.
-    pub const fn storage_kind(&self) -> (&'static str, &'static str, &'static str) {
+    /// The kind of the stored form.
+    pub const fn storage_kind(&self) -> StorageKind {
         match self.storage {
             Some(stored) => stored,
-            None => (self.group, self.version, self.kind),
+            None => StorageKind { group: self.group, version: self.version, kind: self.kind },
         }
     }
 

@@ -18,7 +18,7 @@ use kuorum_schema::{Schema, Verb, gated};
 
 use self::crd_version::CrdVersion;
 use crate::crd::ObjectSchema;
-use crate::descriptor::{ResourceDescriptor, Scope};
+use crate::descriptor::{ResourceDescriptor, StorageKind};
 use crate::field::Errors;
 use crate::hooks::Context;
 use crate::metadata::{self, Pass};
@@ -50,7 +50,7 @@ impl Kind {
 
     pub(crate) fn with_schema(descriptor: ResourceDescriptor, schema: ObjectSchema) -> Self {
         static NEXT_ID: AtomicU32 = AtomicU32::new(1);
-        let (group, ..) = descriptor.storage_kind();
+        let group = descriptor.storage_kind().group;
         let group = if group.is_empty() { "core" } else { group };
         Kind {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
@@ -101,7 +101,7 @@ impl Kind {
         if !self.descriptor.is_stored() {
             return None;
         }
-        let (group, version, kind) = self.descriptor.storage_kind();
+        let StorageKind { group, version, kind } = self.descriptor.storage_kind();
         let version = self.descriptor.hash_version.unwrap_or(version);
         let digest = digest(&SHA256, format!("{group}/{version}/{kind}").as_bytes());
         Some(STANDARD.encode(&digest.as_ref()[..8]))
@@ -226,7 +226,7 @@ impl Kind {
         }
 
         let hooks = &self.descriptor.hooks;
-        let namespaced = self.descriptor.scope == Scope::Namespaced;
+        let scope = self.descriptor.scope;
         let mut errors = hooks
             .validate_first
             .map(|validate| validate(object, None, context))
@@ -244,7 +244,7 @@ impl Kind {
 
         match (errors.is_empty(), hooks.validates_create_metadata) {
             (true, true) => metadata::validate_generic_names(object, &mut errors),
-            (true, false) => metadata::validate_generic(object, namespaced, context.features, &mut errors),
+            (true, false) => metadata::validate_generic(object, scope, context.features, &mut errors),
             (false, _) => {}
         }
         errors
@@ -258,8 +258,8 @@ impl Kind {
 
         let hooks = &self.descriptor.hooks;
         let mut errors = Errors::new();
-        let namespaced = self.descriptor.scope == Scope::Namespaced;
-        metadata::validate_generic(new, namespaced, context.features, &mut errors);
+        let scope = self.descriptor.scope;
+        metadata::validate_generic(new, scope, context.features, &mut errors);
         metadata::validate_update(new, old, context.features, &mut errors);
         if let Some(validate) = hooks.validate_first {
             errors.append(&mut validate(new, Some(old), context));
@@ -309,9 +309,9 @@ impl Kind {
 
     /// Validates metadata with the kind's rules for names and finalizers. Upstream: `ValidateObjectMeta`.
     fn validate_metadata(&self, object: &Value, features: Features, errors: &mut Errors) {
-        let namespaced = self.descriptor.scope == Scope::Namespaced;
+        let scope = self.descriptor.scope;
         let name_rule = self.descriptor.hooks.validate_name;
-        metadata::validate_at(metadata::object_meta(object), &Path::METADATA, namespaced, name_rule, features, errors);
+        metadata::validate_at(metadata::object_meta(object), &Path::METADATA, scope, name_rule, features, errors);
         self.validate_finalizers(object, errors);
     }
 
@@ -404,7 +404,7 @@ impl Kind {
             convert(object);
         }
 
-        if let (None, Some((group, version, _))) = (&self.custom, self.descriptor.storage) {
+        if let (None, Some(StorageKind { group, version, .. })) = (&self.custom, self.descriptor.storage) {
             let api_version = if group.is_empty() {
                 version.to_owned()
             } else {

@@ -74,18 +74,36 @@ pub fn is_valid(selector: &LabelSelector) -> bool {
 
 /// Validates the selector at `field`. Upstream: `ValidateLabelSelector`.
 pub fn validate(selector: &LabelSelector, field: &Path, errors: &mut Errors) {
-    validate_with(selector, false, field, errors);
+    validate_with(selector, AllowedValues::Labels, field, errors);
 }
 
 /// Returns whether an expression has a value that no label can have. Early releases accepted those, so updates of such
 /// an object tolerate them. Upstream: `LabelSelectorHasInvalidLabelValue`.
-pub fn has_invalid_value(selector: &LabelSelector) -> bool {
+fn has_invalid_value(selector: &LabelSelector) -> bool {
     let mut values = selector.match_expressions().iter().flat_map(LabelSelectorRequirement::values);
     values.any(|value| !kuorum_schema::names::validate_label_value(value).is_empty())
 }
 
-/// Like [`validate`], but the values of expressions are not validated if `any_value` is set.
-pub fn validate_with(selector: &LabelSelector, any_value: bool, field: &Path, errors: &mut Errors) {
+/// Which values a selector's expressions may have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum AllowedValues {
+    Labels,
+    Any,
+}
+
+impl AllowedValues {
+    /// Returns what is allowed in place of the stored selectors `old`.
+    pub fn replacing<'a>(old: impl IntoIterator<Item = &'a LabelSelector>) -> Self {
+        if old.into_iter().any(has_invalid_value) {
+            Self::Any
+        } else {
+            Self::Labels
+        }
+    }
+}
+
+/// Like [`validate`], with a choice of the values that expressions may have.
+pub fn validate_with(selector: &LabelSelector, allowed: AllowedValues, field: &Path, errors: &mut Errors) {
     crate::metadata::validate_labels(selector.match_labels().raw(), &field.child(LabelSelector::MATCH_LABELS), errors);
     let list = field.child(LabelSelector::MATCH_EXPRESSIONS);
     for (i, expression) in selector.match_expressions().iter().enumerate() {
@@ -99,7 +117,7 @@ pub fn validate_with(selector: &LabelSelector, any_value: bool, field: &Path, er
             ));
         }
 
-        if any_value {
+        if allowed == AllowedValues::Any {
             crate::metadata::validate_label_name(
                 expression.key(),
                 &field_path.child(LabelSelectorRequirement::KEY),

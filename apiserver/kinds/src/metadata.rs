@@ -70,9 +70,16 @@ pub fn mistyped_type_meta(object: &Value) -> Option<&str> {
     Some(key.as_str())
 }
 
+/// Whether objects are namespaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    Namespaced,
+    Cluster,
+}
+
 /// The generic metadata validation that applies to every stored object, whatever its kind.
-pub fn validate_generic(object: &Value, namespaced: bool, features: Features, errors: &mut Errors) {
-    validate_at(object_meta(object), &Path::METADATA, namespaced, name_is_path_segment, features, errors);
+pub fn validate_generic(object: &Value, scope: Scope, features: Features, errors: &mut Errors) {
+    validate_at(object_meta(object), &Path::METADATA, scope, name_is_path_segment, features, errors);
 }
 
 /// The part of [`validate_generic`] that can still fail after the kind's own validation of the metadata has passed.
@@ -92,14 +99,14 @@ fn name_is_path_segment(name: &str, prefix: bool) -> Vec<String> {
 pub fn validate_at(
     meta: &ObjectMeta,
     field: &Path,
-    namespaced: bool,
+    scope: Scope,
     name_rule: NameRule,
     features: Features,
     errors: &mut Errors,
 ) {
     validate_names(meta, field, name_rule, errors);
     let namespace = meta.namespace();
-    if namespaced {
+    if scope == Scope::Namespaced {
         if namespace.is_empty() {
             errors.push(FieldError::required(field.child(ObjectMeta::NAMESPACE), ""));
         } else {

@@ -30,9 +30,16 @@ pub fn deprecation_message(label: &str) -> Option<String> {
     Some(format!("deprecated since {since}; use {new:?} instead"))
 }
 
-/// Warns about deprecated keys in a node selector term and, if `check_values` is set, about invalid values. Upstream:
+/// The parts of a node selector term that get warnings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum WarnAbout {
+    Keys,
+    KeysAndValues,
+}
+
+/// Warns about deprecated keys in a node selector term and, on request, about invalid values. Upstream:
 /// `GetWarningsForNodeSelectorTerm`.
-pub fn term_warnings(term: &NodeSelectorTerm, check_values: bool, path: &Path, warnings: &mut Vec<String>) {
+pub fn term_warnings(term: &NodeSelectorTerm, about: WarnAbout, path: &Path, warnings: &mut Vec<String>) {
     let list = path.child(NodeSelectorTerm::MATCH_EXPRESSIONS);
     for (i, expression) in term.match_expressions().iter().enumerate() {
         let field_path = list.index(i);
@@ -41,7 +48,8 @@ pub fn term_warnings(term: &NodeSelectorTerm, check_values: bool, path: &Path, w
             warnings.push(format!("{}: {key} is {message}", field_path.child(NodeSelectorRequirement::KEY)));
         }
 
-        for (j, value) in expression.values().iter().enumerate().filter(|_| check_values) {
+        let checks_values = about == WarnAbout::KeysAndValues;
+        for (j, value) in expression.values().iter().enumerate().filter(|_| checks_values) {
             for msg in kuorum_schema::names::validate_label_value(value) {
                 warnings.push(format!(
                     "{}: {value} is invalid, {msg}",

@@ -229,7 +229,7 @@ impl Registry {
         match (&kind.custom, kind.descriptor.storage) {
             (Some(version), _) => version.stored.as_ref().unwrap_or(kind),
             (None, None) => kind,
-            (None, Some((group, version, name))) => self.known_kind(group, version, name).unwrap_or(kind),
+            (None, Some(stored)) => self.known_kind(stored.group, stored.version, stored.kind).unwrap_or(kind),
         }
     }
 

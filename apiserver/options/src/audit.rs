@@ -127,6 +127,13 @@ struct BackendFlags<'a> {
     truncate: TruncateConfig,
 }
 
+/// How events reach the webhook backend.
+pub struct WebhookDelivery {
+    pub mode: Mode,
+    pub batch: BatchConfig,
+    pub truncate: Option<TruncateConfig>,
+}
+
 impl AuditOptions {
     /// Validates the values and their combinations.
     pub fn validate(&self) -> Result<(), ConfigError> {
@@ -157,10 +164,10 @@ impl AuditOptions {
     }
 
     /// Returns the webhook backend's mode, batching and truncation settings.
-    pub fn webhook(&self) -> Option<(Mode, BatchConfig, Option<TruncateConfig>)> {
+    pub fn webhook(&self) -> Option<WebhookDelivery> {
         let flags = self.webhook_flags();
         let truncate = self.audit_webhook_truncate_enabled.then_some(flags.truncate);
-        Some((Mode::parse(flags.mode)?, flags.batch, truncate))
+        Some(WebhookDelivery { mode: Mode::parse(flags.mode)?, batch: flags.batch, truncate })
     }
 
     fn log_flags(&self) -> BackendFlags<'_> {

@@ -71,11 +71,11 @@ impl Plan {
 
         for steps in self.steps.chunk_by(|a, b| a.place.wave == b.place.wave) {
             let wave = Wave::new(api, self.options, &uids, &failed);
-            let mut results = concurrently(steps, |step| wave.take(step, false));
+            let mut results = concurrently(steps, |step| wave.take(step, Addresses::Keep));
             // Only now may a Service get a new address, which could otherwise be the former one of the next Service.
             for (step, result) in steps.iter().zip(&mut results) {
                 if step.id.resource == SERVICES && matches!(result.action, Action::Blocked(_)) {
-                    *result = wave.take(step, true);
+                    *result = wave.take(step, Addresses::MayChange);
                 }
             }
 
@@ -114,6 +114,13 @@ struct Wave<'a> {
     settled: Instant,
 }
 
+/// Whether a Service may get other addresses than its former ones.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Addresses {
+    Keep,
+    MayChange,
+}
+
 impl<'a> Wave<'a> {
     fn new(api: &'a dyn Api, options: Options, uids: &'a Uids, failed: &'a HashSet<&'a ObjectId>) -> Self {
         Self {
@@ -125,18 +132,18 @@ impl<'a> Wave<'a> {
         }
     }
 
-    fn take(&self, step: &Step, may_change_addresses: bool) -> Outcome {
+    fn take(&self, step: &Step, addresses: Addresses) -> Outcome {
         let outcome = match step.place.needs().find(|need| self.failed.contains(need)) {
             Some(need) if step.action.is_write() || step.action == Action::Patch => {
                 Outcome::failed(format!("it needs {need}"))
             }
-            _ => self.try_take(step, may_change_addresses).unwrap_or_else(Outcome::failed),
+            _ => self.try_take(step, addresses).unwrap_or_else(Outcome::failed),
         };
         self.api.advance();
         outcome
     }
 
-    fn try_take(&self, step: &Step, may_change_addresses: bool) -> Result<Outcome> {
+    fn try_take(&self, step: &Step, addresses: Addresses) -> Result<Outcome> {
         let uid_now = step.live.as_ref().map(|live| uid(live).to_owned());
         let mut outcome = Outcome {
             action: step.action.clone(),
@@ -157,7 +164,7 @@ impl<'a> Wave<'a> {
 
         let location = Location::of(&step.id, &step.object);
         let mut response = match outcome.action {
-            Action::Create => self.create(step, may_change_addresses, &mut outcome.warnings)?,
+            Action::Create => self.create(step, addresses, &mut outcome.warnings)?,
             Action::Overwrite | Action::Patch => location.get(self.api)?,
             Action::Keep { .. } if step.is_unfinished => location.get(self.api)?,
             _ => return Ok(outcome),
@@ -169,7 +176,7 @@ impl<'a> Wave<'a> {
             }
             outcome.action = Action::Create;
             outcome.warnings = step.creation.notes.clone();
-            response = self.create(step, may_change_addresses, &mut outcome.warnings)?;
+            response = self.create(step, addresses, &mut outcome.warnings)?;
         }
 
         if response.failure().is_some_and(|status| status.reason() == "AlreadyExists") {
@@ -202,7 +209,7 @@ impl<'a> Wave<'a> {
         Ok(outcome)
     }
 
-    fn create(&self, step: &Step, may_change_addresses: bool, warnings: &mut Vec<String>) -> Result<Response> {
+    fn create(&self, step: &Step, addresses: Addresses, warnings: &mut Vec<String>) -> Result<Response> {
         let mut object = step.manifest();
         let lost_owners = manifest::rewrite_owners(&mut object, self.uids);
         warnings.extend(lost_owners.into_iter().filter(|_| step.place.late_owners.is_empty()));
@@ -224,7 +231,7 @@ impl<'a> Wave<'a> {
                     .any(|text| status.message().contains(text));
             if is_early && Instant::now() < self.settled {
                 std::thread::sleep(SETTLE_POLL);
-            } else if may_change_addresses
+            } else if addresses == Addresses::MayChange
                 && let Some(address) = manifest::release_address(Service::of_mut(&mut object), status)
             {
                 warnings.push(manifest::address_warning(&address));

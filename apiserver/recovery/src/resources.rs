@@ -22,19 +22,26 @@ pub(crate) struct Resource {
     names: BTreeSet<String>,
 }
 
+/// How much of a resource's group a name must spell out.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum GroupMatch {
+    Exact,
+    Prefix,
+}
+
 impl Resource {
     pub fn id(&self, namespace: &str, name: &str) -> ObjectId {
         ObjectId::new(&self.stored_as, if self.is_namespaced { namespace } else { "" }, name)
     }
 
-    /// Matches `NAME`, `NAME.GROUP` and `NAME.VERSION.GROUP`. Unless `exactly`, the start of the group is enough.
-    fn is_called(&self, text: &str, exactly: bool) -> bool {
+    /// Matches `NAME`, `NAME.GROUP` and `NAME.VERSION.GROUP`.
+    fn is_called(&self, text: &str, group_match: GroupMatch) -> bool {
         let (name, qualifier) = text.split_once('.').unwrap_or((text, ""));
         let versioned = qualifier
             .split_once('.')
             .filter(|(version, _)| self.versions.contains(*version));
         let group = versioned.map_or(qualifier, |(_, group)| group);
-        let is_group = if exactly {
+        let is_group = if group_match == GroupMatch::Exact {
             self.group == group
         } else {
             self.group.starts_with(group)
@@ -118,14 +125,19 @@ impl Resources {
     /// pick one of several CRDs, this fails, since the user may mean one that was deleted.
     pub fn find(&self, name: &str) -> Result<&Resource> {
         let name = name.to_lowercase();
-        if let Some(resource) = self.built_in.iter().find(|resource| resource.is_called(&name, false)) {
+        if let Some(resource) = self
+            .built_in
+            .iter()
+            .find(|resource| resource.is_called(&name, GroupMatch::Prefix))
+        {
             return Ok(resource);
         }
 
-        let matching = |exactly| Vec::from_iter(self.custom.values().filter(|custom| custom.is_called(&name, exactly)));
-        let found = Some(matching(true))
+        let matching =
+            |group_match| Vec::from_iter(self.custom.values().filter(|custom| custom.is_called(&name, group_match)));
+        let found = Some(matching(GroupMatch::Exact))
             .filter(|found| !found.is_empty())
-            .unwrap_or_else(|| matching(false));
+            .unwrap_or_else(|| matching(GroupMatch::Prefix));
         match found[..] {
             [] => Err(Error::UnknownResource(name)),
             [resource] => Ok(resource),

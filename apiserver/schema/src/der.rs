@@ -18,17 +18,24 @@ pub const OID_P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
 pub const OID_P384: &[u8] = &[0x2b, 0x81, 0x04, 0x00, 0x22];
 pub const OID_P521: &[u8] = &[0x2b, 0x81, 0x04, 0x00, 0x23];
 
-/// The first value of `der`: its tag, its content, and what follows it.
-pub fn first(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+/// A DER value without its length.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Element<'a> {
+    pub tag: u8,
+    pub content: &'a [u8],
+}
+
+/// The first value of `der`, and what follows it.
+pub fn first(der: &[u8]) -> Option<(Element<'_>, &[u8])> {
     let (value, rest) = AnyRef::from_der_partial(der).ok()?;
-    Some((*der.first()?, value.value(), rest))
+    Some((Element { tag: *der.first()?, content: value.value() }, rest))
 }
 
 /// The content of the first value of `der`, if it has this tag, and what follows it.
 pub fn element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     first(der)
-        .filter(|(found, ..)| *found == tag)
-        .map(|(_, content, rest)| (content, rest))
+        .filter(|(found, _)| found.tag == tag)
+        .map(|(found, rest)| (found.content, rest))
 }
 
 /// The bytes of a string of whole bytes, which has the number of unused bits before them.
@@ -43,7 +50,7 @@ mod tests {
     #[test]
     fn values_are_read_one_after_another() {
         let long = [&[SEQUENCE, 0x82, 0x01, 0x00][..], &[7; 256], &[INTEGER, 0]].concat();
-        assert_eq!(first(&long), Some((SEQUENCE, &[7; 256][..], &[INTEGER, 0][..])));
+        assert_eq!(first(&long), Some((Element { tag: SEQUENCE, content: &[7; 256] }, &[INTEGER, 0][..])));
         assert_eq!(element(&long, INTEGER), None);
         assert_eq!(bits(&[BIT_STRING, 2, 0, 5]), Some(&[5][..]));
 

@@ -227,7 +227,14 @@ fn to_parent(request: &ResourceRequest<'_>, scale: &Value, current: &Value) -> R
 fn validate(request: &ResourceRequest<'_>, scale: &Value) -> Result<(), ApiError> {
     let meta = object_meta(scale);
     let mut errors = Errors::new();
-    metadata::validate_at(meta, &Path::METADATA, true, name_is_dns_subdomain, request.app.features(), &mut errors);
+    metadata::validate_at(
+        meta,
+        &Path::METADATA,
+        metadata::Scope::Namespaced,
+        name_is_dns_subdomain,
+        request.app.features(),
+        &mut errors,
+    );
     metadata::validate_standard_finalizers(meta, &mut errors);
     let replicas = Scale::of(scale).spec().replicas();
     if replicas < 0 {

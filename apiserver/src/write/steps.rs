@@ -219,7 +219,7 @@ impl<'a> Draft<'a> {
         if errors.is_empty() {
             return Ok(());
         }
-        let (group, ..) = request.kind.descriptor.storage_kind();
+        let group = request.kind.descriptor.storage_kind().group;
         wording::reword_errors(&mut errors, group, release);
         Err(ApiError::invalid(group, request.kind.name_in_errors(object), object_meta(object).name(), &errors))
     }

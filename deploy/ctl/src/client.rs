@@ -38,6 +38,13 @@ pub enum Targets {
     WholeCluster,
 }
 
+/// A member that has responded.
+pub struct Reached {
+    pub endpoint: String,
+    pub connection: Connection,
+    pub status: StatusResponse,
+}
+
 /// A client of the store cluster.
 pub struct Client {
     pub(super) target: Target,
@@ -151,7 +158,7 @@ impl Client {
 
     /// Returns the first endpoint that has a leader, or else the first that responds, with its status. A slow endpoint
     /// delays the next only by its head start.
-    pub async fn connect_any(&self) -> Result<(String, Connection, StatusResponse)> {
+    pub async fn connect_any(&self) -> Result<Reached> {
         let mut untried = self
             .target
             .endpoints
@@ -177,9 +184,11 @@ impl Client {
                 else => return leaderless.with_context(|| format!("no member responded: {}", failures.join("; "))),
             };
             match response {
-                Ok((connection, status)) if status.leader_id != 0 => return Ok((endpoint.clone(), connection, status)),
+                Ok((connection, status)) if status.leader_id != 0 => {
+                    return Ok(Reached { endpoint: endpoint.clone(), connection, status });
+                }
                 Ok((connection, status)) => {
-                    leaderless.get_or_insert((endpoint.clone(), connection, status));
+                    leaderless.get_or_insert(Reached { endpoint: endpoint.clone(), connection, status });
                 }
                 Err(error) => failures.push(format!("{error:#}")),
             }
@@ -199,7 +208,7 @@ impl Client {
     /// Returns the member list from any reachable member.
     pub async fn members(&self) -> Result<Vec<Member>> {
         self.retrying(async || {
-            let (endpoint, mut connection, _) = self.connect_any().await?;
+            let Reached { endpoint, mut connection, .. } = self.connect_any().await?;
             list_members(&endpoint, &mut connection).await
         })
         .await
@@ -263,7 +272,7 @@ impl Client {
     }
 
     async fn connect_to_leader(&self) -> Result<(String, Connection)> {
-        let (endpoint, connection, status) = self.connect_any().await?;
+        let Reached { endpoint, connection, status } = self.connect_any().await?;
         if status.leader_id == 0 {
             bail!("{endpoint} has no leader");
         }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::Output;
-use super::client::{Client, rpc_error};
+use super::client::{Client, Reached, rpc_error};
 use super::cluster::print_json;
 use super::prefix::name_some;
 use super::snapshot::progress_bar;
@@ -32,7 +32,7 @@ pub(super) struct UsageArgs {
 
 /// Runs `ctl usage`.
 pub(super) async fn run(args: &UsageArgs, client: &Client, out: Output) -> Result<()> {
-    let (endpoint, _, status) = client.connect_any().await?;
+    let Reached { endpoint, status, .. } = client.connect_any().await?;
     let channel = client.stream_channel(&endpoint).await?;
     let mut inspect = InspectClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let bar = progress_bar(status.live_keys)?;

@@ -5,7 +5,7 @@
 use std::sync::{Arc, LazyLock};
 
 use kuorum_cel::check::{self, Scope};
-use kuorum_cel::{Budget, Error, Program, Rule, Schema, Value};
+use kuorum_cel::{Budget, Error, Program, Rule, Schema, SchemaLevel, Value};
 use kuorum_fuzz::{Step, add_generated_seeds, add_recorded_seeds};
 use kuorum_schema::{Value as Json, json};
 use libfuzzer_sys::fuzz_target;
@@ -45,7 +45,7 @@ static SCHEMA: LazyLock<Arc<Schema>> = LazyLock::new(|| {
         "m": {"type": "object", "additionalProperties": text}, "l": {"type": "array", "items": text},
         "set": {"type": "array", "items": text, "x-kubernetes-list-type": "set"},
         "lo": {"type": "array", "items": object, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["a"]}}});
-    Schema::from_openapi(&schema, false).expect("the schema is structural")
+    Schema::from_openapi(&schema, SchemaLevel::Value).expect("the schema is structural")
 });
 static OBJECT: LazyLock<Json> = LazyLock::new(|| {
     json!({"b": true, "n": 3, "s": "héllo", "o": {"a": 1}, "port": "http", "t": "2020-01-01T00:00:00Z", "d": "90s",

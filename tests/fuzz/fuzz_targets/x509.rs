@@ -83,7 +83,7 @@ fn chain(key: &KeyPair) -> [Vec<u8>; 3] {
 /// Iterates over the DER values at the start of `bytes`, each including its tag and length.
 fn values(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
-        let (_, _, rest) = der::first(bytes)?;
+        let (_, rest) = der::first(bytes)?;
         bytes.split_off(..bytes.len() - rest.len())
     })
 }

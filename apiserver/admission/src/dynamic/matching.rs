@@ -236,7 +236,7 @@ impl Rule {
     fn equivalent_kind(&self, review: &Review<'_>) -> Option<Arc<Kind>> {
         let descriptor = &review.kind.descriptor;
         // Only events, the one kind that expires, are served by two groups.
-        let spans_groups = descriptor.expires || descriptor.storage_kind().0 != descriptor.group;
+        let spans_groups = descriptor.expires || descriptor.storage_kind().group != descriptor.group;
         if !spans_groups && !matches_any(&self.groups, descriptor.group) {
             return None;
         }

@@ -5,7 +5,7 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::Errors;
 use kuorum_kinds::path::Path;
 use kuorum_kinds::pod_template::resources::qos_class;
-use kuorum_kinds::pod_template::validate::validate_tolerations;
+use kuorum_kinds::pod_template::validate::{Comparisons, validate_tolerations};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Pod, Toleration};
 use kuorum_schema::features::Features;
@@ -34,7 +34,8 @@ impl PodTolerationRestriction {
         let plugin: Self = settings::decode_lenient(settings, &VERSIONS)?;
         let mut errors = Errors::new();
         for (field, list) in [("default", &plugin.default), ("whitelist", &plugin.whitelist)] {
-            validate_tolerations(Items::of(&Value::from(list.clone())), false, &Path::new(field), &mut errors);
+            let list = Value::from(list.clone());
+            validate_tolerations(Items::of(&list), Comparisons::Forbidden, &Path::new(field), &mut errors);
         }
 
         errors

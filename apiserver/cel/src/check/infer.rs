@@ -31,6 +31,13 @@ pub struct Checker<'a> {
     lenient: bool,
 }
 
+/// How a field is selected: with `a.b` or with `a.?b`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Selection {
+    Plain,
+    Optional,
+}
+
 impl<'a> Checker<'a> {
     pub fn new(node_count: usize, variables: Vec<(&'a str, Ty)>, extensions: Extensions, libraries: Libraries) -> Self {
         let checked = CheckedTypes {
@@ -172,7 +179,7 @@ impl<'a> Checker<'a> {
     }
 
     fn check_select(&mut self, node: &Node, select: &'a Select) -> Ty {
-        let field_type = self.check_field(node.offset, &select.operand, &select.field, false);
+        let field_type = self.check_field(node.offset, &select.operand, &select.field, Selection::Plain);
         if select.test {
             Ty::Bool
         } else {
@@ -180,7 +187,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn check_field(&mut self, offset: usize, operand: &'a Node, field: &str, optional: bool) -> Ty {
+    fn check_field(&mut self, offset: usize, operand: &'a Node, field: &str, selection: Selection) -> Ty {
         let operand = self.check_node(operand);
         let operand = self.unifier.resolve(&operand, Unbound::Keep);
         let (operand, was_optional) = match operand {
@@ -225,7 +232,7 @@ impl<'a> Checker<'a> {
             }
         };
 
-        if optional || was_optional {
+        if selection == Selection::Optional || was_optional {
             Ty::optional(field_type)
         } else {
             field_type
@@ -237,7 +244,7 @@ impl<'a> Checker<'a> {
             && let [operand, field] = call.args.as_slice()
             && let Expr::Literal(Literal::String(name)) = &field.expr
         {
-            let field_type = self.check_field(node.offset, operand, name, true);
+            let field_type = self.check_field(node.offset, operand, name, Selection::Optional);
             self.checked.calls[node.id] = declarations::overloads(&call.function, self.extensions).iter().collect();
             return self.unifier.resolve(&field_type, Unbound::Keep);
         }

@@ -2,7 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
-use crate::{Rule, Schema};
+use crate::{Rule, Schema, SchemaLevel};
 
 fn schema(name: &str) -> Value {
     let part = json!({"type": "object", "properties": {"name": {"type": "string", "maxLength": 8},
@@ -30,7 +30,7 @@ fn schema(name: &str) -> Value {
 fn check(rules: &[(&str, &str, u64)]) {
     let mut failures = Vec::new();
     for (name, source, cost) in rules {
-        let schema = Schema::from_openapi(&schema(name), false).unwrap();
+        let schema = Schema::from_openapi(&schema(name), SchemaLevel::Value).unwrap();
         match Rule::check(source, &schema, false, crate::Libraries::default()) {
             Ok(rule) if rule.cost == *cost => {}
             Ok(rule) => failures.push(format!("{source} on {name}: {} instead of {cost}", rule.cost)),
@@ -223,6 +223,6 @@ fn max_cardinality_follows_from_minimum_size() {
             1_048_576,
         ),
     ] {
-        assert_eq!(Schema::from_openapi(&schema, false).unwrap().max_cardinality(), count, "{schema}");
+        assert_eq!(Schema::from_openapi(&schema, SchemaLevel::Value).unwrap().max_cardinality(), count, "{schema}");
     }
 }

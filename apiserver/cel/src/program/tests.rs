@@ -3,7 +3,7 @@
 use kuorum_schema::json;
 
 use super::*;
-use crate::schema::Schema;
+use crate::schema::{Schema, SchemaLevel};
 
 mod limits;
 mod recorded_costs;
@@ -144,7 +144,7 @@ fn schemas_give_types() {
         "t": {"type": "string", "format": "date-time"}, "d": {"type": "string", "format": "duration"},
         "a-b": {"type": "integer"}, "x": {"type": "number"}, "port": {"x-kubernetes-int-or-string": true},
         "set": {"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "string"}}}});
-    let schema = Schema::from_openapi(&schema, false).unwrap();
+    let schema = Schema::from_openapi(&schema, SchemaLevel::Value).unwrap();
     let object = json!({"t": "2020-01-01T00:00:00Z", "d": "90s", "a-b": 1, "x": 2, "port": "http", "set": ["a", "b"],
         "unknown": 1});
 
@@ -171,7 +171,7 @@ fn objects_of_a_schema_compare_as_upstream() {
     let schema = json!({"type": "object", "properties": {"open": {"type": "array", "items": open}, "keyed": keyed,
         "map": {"type": "object", "additionalProperties": text},
         "set": {"type": "array", "x-kubernetes-list-type": "set", "items": text}}});
-    let schema = Schema::from_openapi(&schema, false).unwrap();
+    let schema = Schema::from_openapi(&schema, SchemaLevel::Value).unwrap();
     let object = json!({"open": [{"x": [1]}, {"x": [1]}, {"x": [2]}, {"y": [1]}, {"s": null}], "map": {"k": null},
         "keyed": [{"a-b": "1"}, {"a-b": "2"}], "set": ["a", "b"]});
 
@@ -190,9 +190,11 @@ fn objects_of_a_schema_compare_as_upstream() {
 
 #[test]
 fn a_reserved_word_names_a_field_with_or_without_its_escape() {
-    let schema =
-        Schema::from_openapi(&json!({"type": "object", "properties": {"namespace": {"type": "string"}}}), false)
-            .unwrap();
+    let schema = Schema::from_openapi(
+        &json!({"type": "object", "properties": {"namespace": {"type": "string"}}}),
+        SchemaLevel::Value,
+    )
+    .unwrap();
     let source = "has(self.namespace) && self.namespace == self.__namespace__";
     let scope = crate::check::Scope {
         kinds: &[("self", "Thing", schema.clone())],
@@ -224,7 +226,7 @@ fn runtime_costs_match_upstream() {
 
     let object = json!({"s": "hello world 123456789012345678901234567890", "n": 3, "b": true, "l": ["a", "bb", "ccc"],
         "li": [3, 1, 2], "m": {"k": "v", "k2": "v2"}, "o": {"a": 1}, "lo": [{"a": 1}, {"a": 2}]});
-    let schema = Schema::from_openapi(&schema, false).unwrap();
+    let schema = Schema::from_openapi(&schema, SchemaLevel::Value).unwrap();
     let mut failures = Vec::new();
 
     for (source, cost, value) in RECORDED_COSTS {

@@ -121,6 +121,7 @@ mod tests {
 
     use super::*;
     use crate::functions::format_value;
+    use crate::schema::SchemaLevel;
     use crate::{Budget, Program};
 
     #[test]
@@ -147,7 +148,7 @@ mod tests {
             (either(), json!("a"), "self > 1", "no such overload"),
             (either(), json!(1), "self.all(x, x)", "got 'types.Int', expected iterable type"),
         ] {
-            let schema = Schema::from_openapi(&schema, false).unwrap();
+            let schema = Schema::from_openapi(&schema, SchemaLevel::Value).unwrap();
             let program = Program::parse_rule(source, &schema, false).unwrap();
             let result = program.evaluate(&[("self", Value::from_json(&value, &schema))], &Budget::new(1000));
             assert_eq!(result.map_or_else(|error| error.to_string(), |value| format_value(&value)), expected);

@@ -41,15 +41,15 @@ pub fn open(options: &AuditOptions) -> Result<Option<Arc<Auditor>>, AuditError> 
         sinks.push(Sink::log(&config).map_err(failed)?);
     }
 
-    if let (Some(path), Some((mode, batch, truncate))) = (&options.audit_webhook_config_file, options.webhook()) {
+    if let (Some(path), Some(delivery)) = (&options.audit_webhook_config_file, options.webhook()) {
         let client = Client::from_kubeconfig(&Kubeconfig::load(path)?)?;
         let initial_backoff = options.audit_webhook_initial_backoff;
         sinks.push(Sink::webhook(&WebhookConfig {
             sender: sender(client),
             initial_backoff,
-            mode,
-            batch,
-            truncate,
+            mode: delivery.mode,
+            batch: delivery.batch,
+            truncate: delivery.truncate,
         }));
     }
     Ok((!sinks.is_empty()).then(|| Auditor::new(policy, sinks)))

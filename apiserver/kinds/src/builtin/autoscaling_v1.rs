@@ -6,7 +6,7 @@ mod hpa;
 
 pub use hpa::convert_to_v2;
 
-use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::descriptor::{ResourceDescriptor, StorageKind, Subresource};
 
 const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
     group: "autoscaling",
@@ -21,7 +21,11 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     short_names: &["hpa"],
     categories: &["all"],
     subresources: &[Subresource::STATUS],
-    storage: Some(("autoscaling", "v2", "HorizontalPodAutoscaler")),
+    storage: Some(StorageKind {
+        group: "autoscaling",
+        version: "v2",
+        kind: "HorizontalPodAutoscaler",
+    }),
     hooks: hpa::HOOKS,
     adapt: Some(super::autoscaling_v2::hpa::adapt),
     ..NAMESPACED

@@ -2,7 +2,7 @@
 
 mod event;
 
-use crate::descriptor::{DefaultDelete, ResourceDescriptor};
+use crate::descriptor::{DefaultDelete, ResourceDescriptor, StorageKind};
 
 const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
     group: "events.k8s.io",
@@ -15,7 +15,7 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     plural: "events",
     singular: "event",
     short_names: &["ev"],
-    storage: Some(("", "v1", "Event")),
+    storage: Some(StorageKind { group: "", version: "v1", kind: "Event" }),
     fields: crate::builtin::core_v1::event::EVENTS_V1_FIELDS,
     create_on_update: true,
     default_delete: DefaultDelete::Unsupported,

@@ -6,7 +6,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use kuorum_cel::check::Type;
-use kuorum_cel::{Budget, Error, Libraries, Program, Schema, Value as Cel};
+use kuorum_cel::{Budget, Error, Libraries, Program, Schema, SchemaLevel, Value as Cel};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps, ValidationRule};
 use kuorum_schema::changes::Change;
@@ -78,7 +78,8 @@ pub fn rules_skipped_error() -> FieldError {
 impl CelValidator {
     /// Compiles the rules of a root schema. Returns `None` if it has none.
     pub fn compile(schema: &JSONSchemaProps) -> Option<CelValidator> {
-        has_rules(schema).then(|| Self::compile_node(schema, Schema::from_openapi(schema, true), Rule::compile))
+        has_rules(schema)
+            .then(|| Self::compile_node(schema, Schema::from_openapi(schema, SchemaLevel::Resource), Rule::compile))
     }
 
     /// `types` is `None` if CEL has no type for this node.
@@ -93,7 +94,7 @@ impl CelValidator {
                 .as_ref()?
                 .field(name)
                 .cloned()
-                .or_else(|| Schema::from_openapi(child, false))?;
+                .or_else(|| Schema::from_openapi(child, SchemaLevel::Value))?;
             Some((name.to_owned(), Self::compile_node(child, Some(types), compile)))
         };
 
@@ -148,7 +149,8 @@ impl CelValidator {
             return errors;
         }
 
-        let validator = Self::compile_node(schema, Schema::from_openapi(schema, false), Rule::check_and_compile);
+        let validator =
+            Self::compile_node(schema, Schema::from_openapi(schema, SchemaLevel::Value), Rule::check_and_compile);
         for old in [Some(new), None] {
             if errors.is_empty() {
                 CelEvaluation::run(

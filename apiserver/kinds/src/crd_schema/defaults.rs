@@ -52,7 +52,7 @@ fn validate_subschema(schema: &Props, in_meta: Option<Surround>, features: Featu
 fn validate_default(schema: &Props, in_meta: Option<Surround>, features: Features, path: &Path, errors: &mut Errors) {
     let default = schema.default();
     let node = SchemaNode::compile(schema);
-    if in_meta.is_none() && has_unknown_fields(default, schema, false) {
+    if in_meta.is_none() && has_unknown_fields(default, schema, UnknownFields::Pruned) {
         errors.push(FieldError::invalid(path, default, "must not have unknown fields"));
     }
 
@@ -99,21 +99,32 @@ fn metadata_problem(mut resource: Value, features: Features) -> Option<String> {
     (!texts.is_empty()).then(|| messages::aggregate(&texts))
 }
 
-/// Returns whether pruning would remove anything from `value`. A list passes `preserved` on to its items.
-fn has_unknown_fields(value: &Value, schema: &Props, preserved: bool) -> bool {
-    let preserved = preserved || schema.x_kubernetes_preserve_unknown_fields() == Some(true);
+/// What pruning does with the fields that a schema does not declare.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UnknownFields {
+    Pruned,
+    Preserved,
+}
+
+/// Returns whether pruning would remove anything from `value`. A list passes its treatment of unknown
+/// fields on to its items.
+fn has_unknown_fields(value: &Value, schema: &Props, inherited: UnknownFields) -> bool {
+    let unknown = match schema.x_kubernetes_preserve_unknown_fields() {
+        Some(true) => UnknownFields::Preserved,
+        _ => inherited,
+    };
     match value {
         Value::Array(items) => items
             .iter()
-            .any(|item| has_unknown_fields(item, Props::of(schema.items()), preserved)),
+            .any(|item| has_unknown_fields(item, Props::of(schema.items()), unknown)),
         Value::Object(members) => {
             members
                 .iter()
                 .any(|(name, value)| match (schema.properties().get(name), schema.additional_properties()) {
                     _ if schema.x_kubernetes_embedded_resource() && META_FIELDS.contains(&name.as_str()) => false,
-                    (Some(property), _) => has_unknown_fields(value, property, false),
-                    (None, Value::Null) => !preserved,
-                    (None, additional) => has_unknown_fields(value, Props::of(additional), false),
+                    (Some(property), _) => has_unknown_fields(value, property, UnknownFields::Pruned),
+                    (None, Value::Null) => unknown == UnknownFields::Pruned,
+                    (None, additional) => has_unknown_fields(value, Props::of(additional), UnknownFields::Pruned),
                 })
         }
         _ => false,

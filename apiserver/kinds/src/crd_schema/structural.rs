@@ -137,8 +137,9 @@ fn validate_invariants(schema: &Props, level: Level, path: &Path, errors: &mut E
         }
     }
 
-    let in_all_of = schema.all_of().first().is_some_and(|first| is_int_or_string(first.any_of()));
-    validate_value_validation(schema, [is_int_or_string(schema.any_of()), in_all_of], path, errors);
+    let in_first_all_of = schema.all_of().first().is_some_and(|first| is_int_or_string(first.any_of()));
+    let exempt = Exempt { any_of: is_int_or_string(schema.any_of()), in_first_all_of };
+    validate_value_validation(schema, exempt, path, errors);
     validate_type(schema, level, path, errors);
     let embedded = schema.x_kubernetes_embedded_resource();
     if embedded && !additional.is_null() {
@@ -216,20 +217,32 @@ fn is_int_or_string(any: Items<&Props>) -> bool {
     matches!(any.as_slice(), [a, b] if only(Props::of(a), "integer") && only(Props::of(b), "string"))
 }
 
-/// Checks `allOf`, `anyOf`, `oneOf` and `not`, which may constrain values but not declare structure. `skipped` exempts
-/// the top-level `anyOf` and the `anyOf` of the first `allOf` entry. Upstream: `validateValueValidation`.
-fn validate_value_validation(schema: &Props, skipped: [bool; 2], path: &Path, errors: &mut Errors) {
+/// The places where an `anyOf` only spells out int-or-string, and so may declare types.
+#[derive(Clone, Copy)]
+struct Exempt {
+    any_of: bool,
+    in_first_all_of: bool,
+}
+
+impl Exempt {
+    const NOTHING: Exempt = Exempt { any_of: false, in_first_all_of: false };
+}
+
+/// Checks `allOf`, `anyOf`, `oneOf` and `not`, which may constrain values but not declare structure.
+/// Upstream: `validateValueValidation`.
+fn validate_value_validation(schema: &Props, exempt: Exempt, path: &Path, errors: &mut Errors) {
     for (key, schemas) in combinators(schema) {
         let list = path.child(key);
         for (i, inner) in schemas.iter().enumerate() {
-            if key != "anyOf" || !skipped[0] {
-                validate_nested_value_validation(inner, key == "allOf" && i == 0 && skipped[1], &list.index(i), errors);
+            if key != "anyOf" || !exempt.any_of {
+                let any_of = key == "allOf" && i == 0 && exempt.in_first_all_of;
+                validate_nested_value_validation(inner, Exempt { any_of, ..Exempt::NOTHING }, &list.index(i), errors);
             }
         }
     }
 
     if schema.not().is_object() {
-        validate_nested_value_validation(schema.not(), false, &path.child(Props::NOT), errors);
+        validate_nested_value_validation(schema.not(), Exempt::NOTHING, &path.child(Props::NOT), errors);
     }
 
     let source = schema.pattern();
@@ -240,15 +253,15 @@ fn validate_value_validation(schema: &Props, skipped: [bool; 2], path: &Path, er
 }
 
 /// Upstream: `validateNestedValueValidation`.
-fn validate_nested_value_validation(schema: &Props, skip_any: bool, path: &Path, errors: &mut Errors) {
-    validate_value_validation(schema, [skip_any, false], path, errors);
+fn validate_nested_value_validation(schema: &Props, exempt: Exempt, path: &Path, errors: &mut Errors) {
+    validate_value_validation(schema, exempt, path, errors);
     if let Some(item) = subschema(schema.items()) {
-        validate_nested_value_validation(item, false, &path.child(Props::ITEMS), errors);
+        validate_nested_value_validation(item, Exempt::NOTHING, &path.child(Props::ITEMS), errors);
     }
 
     let properties = path.child(Props::PROPERTIES);
     for (name, inner) in schema.properties().iter() {
-        validate_nested_value_validation(inner, false, &properties.key(name), errors);
+        validate_nested_value_validation(inner, Exempt::NOTHING, &properties.key(name), errors);
         if name == "metadata" {
             let detail = "must not be specified in a nested context";
             errors.push(FieldError::forbidden(properties.key(name), detail));

@@ -53,7 +53,7 @@ impl Kind {
         if self.is_unstructured() {
             PartialObjectMetadata::of(object).kind()
         } else {
-            self.descriptor.storage_kind().2
+            self.descriptor.storage_kind().kind
         }
     }
 

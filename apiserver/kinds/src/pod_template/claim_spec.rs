@@ -8,7 +8,7 @@ use kuorum_schema::names;
 use super::resources;
 use super::warnings::warn_fractional_bytes;
 use crate::field::{Errors, FieldError};
-use crate::label_selector;
+use crate::label_selector::{self, AllowedValues};
 use crate::path::Path;
 use crate::validators::{invalid_each, optional_one_of, required};
 
@@ -34,10 +34,10 @@ pub fn validate_update(
     }
 
     if spec.selector().is_object() {
-        let any_value = label_selector::has_invalid_value(old.selector());
+        let allowed_values = AllowedValues::replacing([old.selector()]);
         label_selector::validate_with(
             spec.selector(),
-            any_value,
+            allowed_values,
             &path.child(PersistentVolumeClaimSpec::SELECTOR),
             errors,
         );

@@ -18,7 +18,8 @@ pub mod volumes;
 mod windows;
 
 pub use eviction_responders::validate_eviction_responders;
-pub use options::Options;
+pub use options::{Comparisons, Options};
+pub use resource_lists::{validate_container_resource_name, validate_resource_name};
 pub use scheduling::{validate_node_selector_update, validate_tolerations};
 
 use std::cell::OnceCell;
@@ -48,15 +49,6 @@ const HOSTNAME_BYTES_MAX: usize = 64;
 /// Validates pod overhead. Upstream: `validateOverhead`.
 pub fn validate_overhead(list: &Value, path: &Path, errors: &mut Errors) {
     resource_lists::validate_overhead(list, None, path, errors);
-}
-
-/// Validates a resource name, with the stricter container rules if `for_container` is set.
-pub fn validate_resource_name(name: &str, for_container: bool, path: &Path, errors: &mut Errors) {
-    if for_container {
-        resource_lists::validate_container_resource_name(name, path, errors);
-    } else {
-        resource_lists::validate_resource_name(name, path, errors);
-    }
 }
 
 /// Upstream: `IsOvercommitAllowed`.
@@ -100,7 +92,7 @@ pub fn validate_pod(pod: &Pod, options: &Options, errors: &mut Errors) {
     let spec = pod.spec();
     let path = Path::SPEC;
     annotations::validate(meta, spec, options, &Path::new("metadata.annotations"), errors);
-    validate_pod_spec(spec, meta, true, options, &path, errors);
+    validate_pod_spec(spec, meta, SpecOwner::Pod, options, &path, errors);
     validate_token_volumes(spec, &path, errors);
     containers::validate_images_trimmed(spec, &path, errors);
 }
@@ -127,15 +119,23 @@ fn validate_token_volumes(spec: &PodSpec, path: &Path, errors: &mut Errors) {
     }
 }
 
+/// The kind of object that holds a pod spec.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SpecOwner {
+    Pod,
+    Template,
+}
+
 /// Validates the spec at `path`. `meta` is the pod's or template's metadata. Upstream: `ValidatePodSpec`.
 fn validate_pod_spec(
     spec: &PodSpec,
     meta: &ObjectMeta,
-    is_pod: bool,
+    owner: SpecOwner,
     options: &Options,
     path: &Path,
     errors: &mut Errors,
 ) {
+    let is_pod = owner == SpecOwner::Pod;
     if spec.termination_grace_period_seconds().is_none() {
         errors.push(FieldError::required(path.child(PodSpec::TERMINATION_GRACE_PERIOD_SECONDS), ""));
     }
@@ -191,7 +191,7 @@ fn validate_pod_spec(
     security::validate_host_users(&pod, path, errors);
     validate_hostname_override(spec, path, errors);
     validate_names_and_deadline(spec, path, errors);
-    validate_tolerations(spec.tolerations(), options.allows_comparisons(), &path.child(PodSpec::TOLERATIONS), errors);
+    validate_tolerations(spec.tolerations(), options.comparisons(), &path.child(PodSpec::TOLERATIONS), errors);
     validate_host_aliases(spec, options.features, path, errors);
     validate_optional_name(
         path.child(PodSpec::PRIORITY_CLASS_NAME),
@@ -221,7 +221,7 @@ pub fn validate_template(template: &PodTemplateSpec, options: &Options, path: &P
     let meta = template.metadata();
     validate_template_metadata(template, options, path, errors);
     let spec_path = path.child(PodTemplateSpec::SPEC);
-    validate_pod_spec(template.spec(), meta, false, options, &spec_path, errors);
+    validate_pod_spec(template.spec(), meta, SpecOwner::Template, options, &spec_path, errors);
     annotations::validate_against_fields(meta, template.spec(), &spec_path, errors);
     if !template.spec().ephemeral_containers().is_empty() {
         let detail = "ephemeral containers not allowed in pod template";

@@ -17,7 +17,7 @@ use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::Name;
 
 use super::resources::quantity;
-use crate::node_labels;
+use crate::node_labels::{self, WarnAbout};
 use crate::path::Path;
 use crate::pod_template::{APP_ARMOR_ANNOTATION, SECCOMP_CONTAINER, SECCOMP_POD, all_containers};
 use crate::quantities::is_fractional;
@@ -167,7 +167,7 @@ fn warn_deprecated_labels(spec: &PodSpec, path: &Path, warnings: &mut Vec<String
         .required_during_scheduling_ignored_during_execution()
         .node_selector_terms();
     for (i, term) in terms.iter().enumerate() {
-        node_labels::term_warnings(term, false, &required.index(i), warnings);
+        node_labels::term_warnings(term, WarnAbout::Keys, &required.index(i), warnings);
     }
 
     let preferred = path.child("affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution");
@@ -180,7 +180,7 @@ fn warn_deprecated_labels(spec: &PodSpec, path: &Path, warnings: &mut Vec<String
         let field_path = preferred.index(i);
         node_labels::term_warnings(
             term.preference(),
-            true,
+            WarnAbout::KeysAndValues,
             &field_path.child(PreferredSchedulingTerm::PREFERENCE),
             warnings,
         );

@@ -41,19 +41,34 @@ pub struct ManagedFieldsEntry {
     pub set: FieldSet,
 }
 
+/// What tells one entry from another.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) struct Owner<'a> {
+    pub operation: Operation,
+    pub manager: &'a str,
+    pub subresource: &'a str,
+    /// Empty for an applier, which is the same owner in every version.
+    pub version: &'a str,
+}
+
 impl ManagedFieldsEntry {
     /// Returns whether both entries identify the same manager. An applier is the same manager in all API versions.
     pub fn same_owner(&self, other: &ManagedFieldsEntry) -> bool {
         self.owner() == other.owner()
     }
 
-    pub(super) fn owner(&self) -> (Operation, &str, &str, &str) {
+    pub(super) fn owner(&self) -> Owner<'_> {
         let version = if self.operation == Operation::Apply {
             ""
         } else {
             self.api_version.as_str()
         };
-        (self.operation, &self.manager, &self.subresource, version)
+        Owner {
+            operation: self.operation,
+            manager: &self.manager,
+            subresource: &self.subresource,
+            version,
+        }
     }
 
     /// Returns a key that sorts like upstream's manager identifier. Upstream: `BuildManagerIdentifier`.

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use crate::Value;
 
-use super::managed::{ManagedFields, ManagedFieldsEntry, Operation};
+use super::managed::{ManagedFields, ManagedFieldsEntry, Operation, Owner};
 use super::set::FieldSet;
 
 /// The version of the Scale kind.
@@ -25,7 +25,7 @@ pub struct ScaleHandler<'a> {
     pub replicas: &'a dyn Fn(&str) -> Option<Vec<String>>,
 }
 
-fn owner_key((operation, manager, subresource, version): (Operation, &str, &str, &str)) -> (Operation, [String; 3]) {
+fn owner_key(Owner { operation, manager, subresource, version }: Owner<'_>) -> (Operation, [String; 3]) {
     (operation, [manager, subresource, version].map(str::to_owned))
 }
 

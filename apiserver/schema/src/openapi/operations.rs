@@ -129,8 +129,7 @@ fn connect_methods(name: &str) -> &'static [&'static str] {
 
 /// The body of a request.
 pub(super) enum Body {
-    /// A definition name, and whether the body is required.
-    Object(String, bool),
+    Object { definition: String, required: bool },
     Patch,
 }
 
@@ -281,6 +280,13 @@ struct Builder<'r> {
     title: String,
 }
 
+/// What a path addresses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PathTarget {
+    Collection,
+    Object,
+}
+
 impl Builder<'_> {
     /// `{verb}AppsV1NamespacedDeployment{suffix}`.
     fn id(&self, verb: &str, suffix: &str) -> String {
@@ -313,9 +319,9 @@ impl Builder<'_> {
         format!("list {}objects of kind {}", if watchable { "or watch " } else { "" }, self.resource.kind)
     }
 
-    fn path_parameters(&self, named: bool) -> Vec<Parameter> {
+    fn path_parameters(&self, target: PathTarget) -> Vec<Parameter> {
         let mut parameters = Vec::new();
-        parameters.extend(named.then_some(NAME));
+        parameters.extend((target == PathTarget::Object).then_some(NAME));
         parameters.extend(self.resource.namespaced.then_some(NAMESPACE));
         parameters.push(PRETTY);
         parameters
@@ -335,7 +341,7 @@ impl Builder<'_> {
         if resource.has_verb(Verb::Create) {
             let mut create = self.operation("post", "post", self.id("create", ""), format!("create a {kind}"));
             create.parameters = WRITE.to_vec();
-            create.body = Some(Body::Object(resource.definition(), true));
+            create.body = Some(Body::Object { definition: resource.definition(), required: true });
             create.codes = &[201, 202];
             operations.push(create);
         }
@@ -352,13 +358,17 @@ impl Builder<'_> {
                     .retain(|parameter| !matches!(parameter.name, "allowWatchBookmarks" | "watch"));
                 delete.parameters.extend(DELETE);
                 delete.parameters.sort_by_key(|parameter| parameter.name);
-                delete.body = Some(Body::Object(format!("{META}DeleteOptions"), false));
+                delete.body = Some(Body::Object { definition: format!("{META}DeleteOptions"), required: false });
             }
 
             delete.response = ResponseBody::Object(format!("{META}Status"));
             operations.push(delete);
         }
-        Path { path, parameters: self.path_parameters(false), operations }
+        Path {
+            path,
+            parameters: self.path_parameters(PathTarget::Collection),
+            operations,
+        }
     }
 
     fn all_namespaces(&self, path: String) -> Path {
@@ -387,7 +397,7 @@ impl Builder<'_> {
         if resource.has_verb(Verb::Delete) {
             let mut delete = self.operation("delete", "delete", self.id("delete", ""), format!("delete a {kind}"));
             delete.parameters = DELETE.to_vec();
-            delete.body = Some(Body::Object(format!("{META}DeleteOptions"), false));
+            delete.body = Some(Body::Object { definition: format!("{META}DeleteOptions"), required: false });
             delete.response = ResponseBody::Object(match resource.delete_returns_object {
                 true => resource.definition(),
                 false => format!("{META}Status"),
@@ -399,7 +409,11 @@ impl Builder<'_> {
         if resource.has_verb(Verb::Patch) {
             operations.push(self.patch(self.id("patch", ""), format!("partially update the specified {kind}")));
         }
-        Path { path, parameters: self.path_parameters(true), operations }
+        Path {
+            path,
+            parameters: self.path_parameters(PathTarget::Object),
+            operations,
+        }
     }
 
     fn get_parameters(&self) -> Vec<Parameter> {
@@ -413,7 +427,7 @@ impl Builder<'_> {
     fn put(&self, id: String, text: String, definition: String) -> Operation {
         let mut put = self.operation("put", "put", id, text);
         put.parameters = WRITE.to_vec();
-        put.body = Some(Body::Object(definition, true));
+        put.body = Some(Body::Object { definition, required: true });
         put.codes = &[201];
         put
     }
@@ -469,7 +483,7 @@ impl Builder<'_> {
             },
             Verb::Create => Operation {
                 parameters: WRITE.to_vec(),
-                body: Some(Body::Object(definition.clone(), true)),
+                body: Some(Body::Object { definition: definition.clone(), required: true }),
                 codes: &[201, 202],
                 ..self.operation("post", "post", self.id("create", title), format!("create {name} of a {kind}"))
             },

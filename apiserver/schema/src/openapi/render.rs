@@ -89,7 +89,7 @@ fn operation_v2(operation: &Operation, tag: &str, definitions: &mut Definitions<
 
     let mut all_parameters = Vec::new();
     match &operation.body {
-        Some(Body::Object(name, required)) => {
+        Some(Body::Object { definition: name, required }) => {
             let mut body = json!({"name": "body", "in": "body", "schema": definitions.reference(name)});
             if *required {
                 body["required"] = true.into();
@@ -138,7 +138,7 @@ fn operation_v3(operation: &Operation, tag: &str, definitions: &mut Definitions<
 
     let consumed = consumes(operation, definitions.features);
     match &operation.body {
-        Some(Body::Object(name, required)) => {
+        Some(Body::Object { definition: name, required }) => {
             let mut body = json!({"content": content_for(&consumed, &definitions.reference(name))});
             if *required {
                 body["required"] = true.into();

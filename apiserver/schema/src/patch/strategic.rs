@@ -241,25 +241,32 @@ fn directive_field<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
 /// Returns a copy for insertion as a new field, without `null` members and directives. Returns `None` if `value` is
 /// itself a directive.
 fn without_directives(value: &Value) -> Option<Value> {
-    strip_directives(value, true)
+    strip_directives(value, Nulls::Drop)
 }
 
 fn without_directives_keeping_nulls(value: &Value) -> Option<Value> {
-    strip_directives(value, false)
+    strip_directives(value, Nulls::Keep)
 }
 
-fn strip_directives(value: &Value, drop_nulls: bool) -> Option<Value> {
+/// What becomes of the members of a patch that are `null`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Nulls {
+    Drop,
+    Keep,
+}
+
+fn strip_directives(value: &Value, nulls: Nulls) -> Option<Value> {
     match value {
         Value::Object(fields) if fields.contains_key(PATCH) => None,
         Value::Object(fields) => {
-            let kept = fields.iter().filter(|(_, field)| !(drop_nulls && field.is_null()));
+            let kept = fields.iter().filter(|(_, field)| nulls == Nulls::Keep || !field.is_null());
             Some(Value::Object(
-                kept.filter_map(|(k, v)| Some((k.clone(), strip_directives(v, drop_nulls)?)))
+                kept.filter_map(|(k, v)| Some((k.clone(), strip_directives(v, nulls)?)))
                     .collect(),
             ))
         }
         Value::Array(items) => {
-            Some(Value::Array(items.iter().filter_map(|item| strip_directives(item, drop_nulls)).collect()))
+            Some(Value::Array(items.iter().filter_map(|item| strip_directives(item, nulls)).collect()))
         }
         _ => Some(value.clone()),
     }

@@ -62,8 +62,10 @@ fn skip_char(text: &str) -> &str {
 
 /// Consumes `*`, `+`, `?` or a count in braces, and returns its highest explicit count.
 fn repetition(text: &str) -> Result<Option<(u32, &str)>, SyntaxError<'_>> {
-    let operator = text.strip_prefix(['*', '+', '?']).map(|rest| (1, 1, rest));
-    let Some((least, most, rest)) = operator.or_else(|| counts(text)) else {
+    let operator = text
+        .strip_prefix(['*', '+', '?'])
+        .map(|rest| (Counts { least: 1, most: 1 }, rest));
+    let Some((Counts { least, most }, rest)) = operator.or_else(|| counts(text)) else {
         return Ok(None);
     };
     if least > most || most > REPEAT_MAX {
@@ -72,13 +74,19 @@ fn repetition(text: &str) -> Result<Option<(u32, &str)>, SyntaxError<'_>> {
     Ok(Some((most, rest.strip_prefix('?').unwrap_or(rest))))
 }
 
+/// The explicit bounds of a repetition.
+pub(super) struct Counts {
+    least: u32,
+    most: u32,
+}
+
 /// Consumes `{2}`, `{2,}` or `{2,3}`. Any other brace is a literal.
-pub(super) fn counts(text: &str) -> Option<(u32, u32, &str)> {
+pub(super) fn counts(text: &str) -> Option<(Counts, &str)> {
     let (least, rest) = number(text.strip_prefix('{')?)?;
     let (most, rest) = rest
         .strip_prefix(',')
         .map_or((least, rest), |rest| number(rest).unwrap_or((least, rest)));
-    Some((least, most, rest.strip_prefix('}')?))
+    Some((Counts { least, most }, rest.strip_prefix('}')?))
 }
 
 fn number(text: &str) -> Option<(u32, &str)> {

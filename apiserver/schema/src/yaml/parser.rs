@@ -74,6 +74,20 @@ pub(super) struct Parser<'t> {
     tag_prefixes: HashMap<Cow<'t, str>, Cow<'t, str>>,
 }
 
+/// Whether a document must begin with `---`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StartMarker {
+    Optional,
+    Required,
+}
+
+/// An entry of a flow collection. The first follows the opening bracket, and a later one a comma.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FlowEntry {
+    First,
+    Later,
+}
+
 impl<'t> Parser<'t> {
     pub(super) fn new(text: &'t str) -> Self {
         Parser {
@@ -87,8 +101,8 @@ impl<'t> Parser<'t> {
     /// The next event.
     pub(super) fn next(&mut self) -> Result<LocatedEvent<'t>, YamlError> {
         match self.state {
-            ParserState::ImplicitDocumentStart => self.document_start(true),
-            ParserState::DocumentStart => self.document_start(false),
+            ParserState::ImplicitDocumentStart => self.document_start(StartMarker::Optional),
+            ParserState::DocumentStart => self.document_start(StartMarker::Required),
             ParserState::DocumentContent => self.document_content(),
             ParserState::DocumentEnd => self.document_end(),
             ParserState::BlockNode => self.node(NodeContext::Block),
@@ -96,8 +110,8 @@ impl<'t> Parser<'t> {
             ParserState::IndentlessSequenceEntry => self.indentless_sequence_entry(),
             ParserState::BlockMappingFirstKey | ParserState::BlockMappingKey => self.block_mapping_key(),
             ParserState::BlockMappingValue => self.block_mapping_value(),
-            ParserState::FlowSequenceFirstEntry => self.flow_sequence_entry(true),
-            ParserState::FlowSequenceEntry => self.flow_sequence_entry(false),
+            ParserState::FlowSequenceFirstEntry => self.flow_sequence_entry(FlowEntry::First),
+            ParserState::FlowSequenceEntry => self.flow_sequence_entry(FlowEntry::Later),
             ParserState::FlowSequenceEntryMappingKey => self.flow_sequence_entry_mapping_key(),
             ParserState::FlowSequenceEntryMappingValue => self.flow_sequence_entry_mapping_value(),
             ParserState::FlowSequenceEntryMappingEnd => {
@@ -105,8 +119,8 @@ impl<'t> Parser<'t> {
                 let (_, mark) = self.peek()?;
                 Ok((Event::CollectionEnd, mark.line))
             }
-            ParserState::FlowMappingFirstKey => self.flow_mapping_key(true),
-            ParserState::FlowMappingKey => self.flow_mapping_key(false),
+            ParserState::FlowMappingFirstKey => self.flow_mapping_key(FlowEntry::First),
+            ParserState::FlowMappingKey => self.flow_mapping_key(FlowEntry::Later),
             ParserState::FlowMappingValue => self.flow_mapping_value(),
             ParserState::FlowMappingEmptyValue => {
                 let (_, mark) = self.peek()?;
@@ -116,8 +130,8 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn document_start(&mut self, implicit: bool) -> Result<LocatedEvent<'t>, YamlError> {
-        if !implicit {
+    fn document_start(&mut self, marker: StartMarker) -> Result<LocatedEvent<'t>, YamlError> {
+        if marker == StartMarker::Required {
             while self.next_is(&TokenKind::DocumentEnd)? {
                 self.skip()?;
             }
@@ -130,7 +144,7 @@ impl<'t> Parser<'t> {
                 return Ok((Event::StreamEnd, mark.line));
             }
             TokenKind::VersionDirective { .. } | TokenKind::TagDirective { .. } | TokenKind::DocumentStart => {}
-            _ if implicit => {
+            _ if marker == StartMarker::Optional => {
                 self.directives()?;
                 self.states.push(ParserState::DocumentEnd);
                 self.state = ParserState::BlockNode;
@@ -341,13 +355,13 @@ impl<'t> Parser<'t> {
         self.value_or_empty(ParserState::BlockMappingKey, mark, NodeContext::BlockPair, ends_block_pair)
     }
 
-    fn flow_sequence_entry(&mut self, first: bool) -> Result<LocatedEvent<'t>, YamlError> {
-        if first {
+    fn flow_sequence_entry(&mut self, entry: FlowEntry) -> Result<LocatedEvent<'t>, YamlError> {
+        if entry == FlowEntry::First {
             self.skip()?;
         }
 
         let (mut kind, mut mark) = self.peek()?;
-        if *kind != TokenKind::FlowSequenceEnd && !first {
+        if *kind != TokenKind::FlowSequenceEnd && entry == FlowEntry::Later {
             if *kind != TokenKind::FlowEntry {
                 return Err(parser_error(mark.line, "did not find expected ',' or ']'"));
             }
@@ -393,13 +407,13 @@ impl<'t> Parser<'t> {
         })
     }
 
-    fn flow_mapping_key(&mut self, first: bool) -> Result<LocatedEvent<'t>, YamlError> {
-        if first {
+    fn flow_mapping_key(&mut self, entry: FlowEntry) -> Result<LocatedEvent<'t>, YamlError> {
+        if entry == FlowEntry::First {
             self.skip()?;
         }
 
         let (mut kind, mut mark) = self.peek()?;
-        if *kind != TokenKind::FlowMappingEnd && !first {
+        if *kind != TokenKind::FlowMappingEnd && entry == FlowEntry::Later {
             if *kind != TokenKind::FlowEntry {
                 return Err(parser_error(mark.line, "did not find expected ',' or '}'"));
             }

@@ -293,9 +293,18 @@ fn is_timestamp(s: &str) -> bool {
     day > 0 && (rest.is_empty() || rest.starts_with(['T', 't', ' ']) && rest[1..].contains(':'))
 }
 
+/// A character or a run of digits in a mapping key. Variants and fields are in the order in which they sort.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum KeyToken<'a> {
+    LetterAfterDigits(&'a str),
+    Symbol(&'a str),
+    Number { significant_digits: usize, value: &'a str, digits: usize },
+    Letter(&'a str),
+}
+
 /// Returns the sort key of a mapping key. Like go-yaml, it compares runs of digits by their value. Unlike go-yaml's
 /// comparison, the order is total, without which sorting may panic.
-fn natural_order(mut key: &str) -> impl Iterator<Item = (u8, usize, &str, usize)> {
+fn natural_order(mut key: &str) -> impl Iterator<Item = KeyToken<'_>> {
     let mut is_after_digits = false;
     std::iter::from_fn(move || {
         let first = key.chars().next()?;
@@ -306,10 +315,10 @@ fn natural_order(mut key: &str) -> impl Iterator<Item = (u8, usize, &str, usize)
         let value = token.trim_start_matches('0');
         // After digits a letter comes first, elsewhere last.
         Some(match (std::mem::replace(&mut is_after_digits, digits > 0), first.is_alphabetic()) {
-            _ if digits > 0 => (2, value.len(), value, digits),
-            (true, true) => (0, 0, token, 0),
-            (false, true) => (3, 0, token, 0),
-            (_, false) => (1, 0, token, 0),
+            _ if digits > 0 => KeyToken::Number { significant_digits: value.len(), value, digits },
+            (true, true) => KeyToken::LetterAfterDigits(token),
+            (false, true) => KeyToken::Letter(token),
+            (_, false) => KeyToken::Symbol(token),
         })
     })
 }

@@ -149,7 +149,7 @@ fn print_result(file: &Path, saved: &Saved, out: Output) {
 /// Saves one cluster. The member sends no keys of the others.
 async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<Saved> {
     history::check_same(&fetch_statuses(client, Targets::Endpoints).await?.0)?;
-    let mut member = PrefixService::connect(client, client.connect_any().await?.0).await?;
+    let mut member = PrefixService::connect(client, client.connect_any().await?.endpoint).await?;
     let response = member
         .timeout
         .limit(member.client.save(PrefixRequest { prefix: prefix.to_string() }))
@@ -243,7 +243,7 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
 
     for (endpoint, status) in &members {
         let member = (endpoint, status.revision);
-        match Download::start(client, endpoint, false)
+        match Download::start(client, endpoint, SnapshotRequest { local: false })
             .await
             .and_then(|download| download.reaching(status.revision))
         {
@@ -262,7 +262,7 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
 
     let mut downloads = Vec::new();
     for (endpoint, revision) in without_quorum {
-        match Download::start(client, endpoint, true)
+        match Download::start(client, endpoint, SnapshotRequest { local: true })
             .await
             .and_then(|download| download.reaching(revision))
         {
@@ -290,11 +290,11 @@ struct Download {
 }
 
 impl Download {
-    async fn start(client: &Client, endpoint: &str, local: bool) -> Result<Self, Status> {
+    async fn start(client: &Client, endpoint: &str, request: SnapshotRequest) -> Result<Self, Status> {
         let connection = client.stream_channel(endpoint).await.map(ClusterClient::new);
         let timeout = client.stream_timeout;
         let mut connection = connection.map_err(|error| Status::unavailable(format!("{error:#}")))?;
-        let mut rest = connection.snapshot(SnapshotRequest { local }).await?.into_inner();
+        let mut rest = connection.snapshot(request).await?.into_inner();
         let first = timeout
             .next(&mut rest)
             .await?

@@ -23,7 +23,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
 use crate::ConnectionArgs;
-use crate::client::{Client, rpc_error};
+use crate::client::{Client, Reached, rpc_error};
 
 pub(super) struct StoreSource {
     client: Client,
@@ -44,7 +44,7 @@ struct Member {
 impl Member {
     async fn connect(client: &Client) -> anyhow::Result<Self> {
         let attempt = async || {
-            let (endpoint, _, status) = client.connect_any().await?;
+            let Reached { endpoint, status, .. } = client.connect_any().await?;
             let channel = client.stream_channel(&endpoint).await?;
             // A follower may lack the latest deletion. Without a leader, what it has is the best that there is.
             if status.leader_id != 0 {

@@ -3,7 +3,7 @@
 use kuorum_schema::json;
 
 use crate::check::{Scope, check};
-use crate::{Activation, Budget, Error, Program, Rule, Schema, Value};
+use crate::{Activation, Budget, Error, Program, Rule, Schema, SchemaLevel, Value};
 
 fn evaluate(source: &str, object: &kuorum_schema::Value, schema: &Schema, units: u64) -> Result<Option<bool>, Error> {
     let program = Program::parse(source).unwrap_or_else(|reason| panic!("{source}: {reason}"));
@@ -69,7 +69,7 @@ fn large_sets_and_maps_take_linear_work() {
         format!("self.set.all(v, v % 10 in [{}])", constants.join(",")),
     ] {
         assert_eq!(
-            evaluate(&source, &object, &Schema::from_openapi(&schema, false).unwrap(), 200_000),
+            evaluate(&source, &object, &Schema::from_openapi(&schema, SchemaLevel::Value).unwrap(), 200_000),
             Ok(Some(true)),
             "{source}"
         );
@@ -122,7 +122,7 @@ fn device_selector_patterns_are_size_limited() {
 /// Runs on the test thread, which has the 2 MiB of stack that the server's threads have.
 #[test]
 fn the_deepest_expressions_fit_the_stack() {
-    let schema = Schema::from_openapi(&json!({"type": "boolean"}), false).unwrap();
+    let schema = Schema::from_openapi(&json!({"type": "boolean"}), SchemaLevel::Value).unwrap();
     let wide = format!("{}{}(", "false || ".repeat(7), "true && ".repeat(7));
     let forms = [
         ("(", ")"),

@@ -16,7 +16,7 @@ use crate::descriptor::{Backend, ResourceDescriptor};
 use crate::equality::identical_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
-use crate::label_selector;
+use crate::label_selector::{self, AllowedValues};
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
@@ -127,10 +127,10 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>, features: Feat
         .iter()
         .any(|webhook| !SIDE_EFFECTS.contains(&webhook.side_effects().unwrap_or_default()));
     let side_effects: &[&str] = if had_side_effects { &V1BETA1_SIDE_EFFECTS } else { &SIDE_EFFECTS };
-    let mut selectors = old
+    let selectors = old
         .iter()
         .flat_map(|webhook| [webhook.namespace_selector(), webhook.object_selector()]);
-    let any_value = selectors.any(label_selector::has_invalid_value);
+    let allowed_values = AllowedValues::replacing(selectors);
     let had_unique_names = old.iter().map(MutatingWebhook::name).collect::<HashSet<_>>().len() == old.len();
     let mut errors = Errors::new();
     let list = Path::root(Configuration::WEBHOOKS);
@@ -145,11 +145,12 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>, features: Feat
     let mut seen = HashSet::new();
     for (i, webhook) in webhooks.iter().enumerate() {
         let path = list.index(i);
-        validate_webhook(webhook, side_effects, any_value, &path, &mut errors);
+        validate_webhook(webhook, side_effects, allowed_values, &path, &mut errors);
         if !keeps_conditions {
             let list = path.child(MutatingWebhook::MATCH_CONDITIONS);
             let libraries = Libraries::for_new_expressions(features);
-            rules::validate_match_conditions(webhook.match_conditions(), false, libraries, &list, &mut errors);
+            let has_params = false;
+            rules::validate_match_conditions(webhook.match_conditions(), has_params, libraries, &list, &mut errors);
         }
 
         let versions = webhook.admission_review_versions();
@@ -171,7 +172,7 @@ fn validate(config: &Configuration, old: Items<&MutatingWebhook>, features: Feat
 fn validate_webhook(
     webhook: &MutatingWebhook,
     side_effects: &[&str],
-    any_value: bool,
+    allowed_values: AllowedValues,
     path: &Path,
     errors: &mut Errors,
 ) {
@@ -202,7 +203,7 @@ fn validate_webhook(
         errors.push(FieldError::invalid(path.child(MutatingWebhook::TIMEOUT_SECONDS), &seconds.into(), detail));
     }
     for key in [MutatingWebhook::NAMESPACE_SELECTOR, MutatingWebhook::OBJECT_SELECTOR] {
-        label_selector::validate_with(LabelSelector::of(&webhook[key]), any_value, &path.child(key), errors);
+        label_selector::validate_with(LabelSelector::of(&webhook[key]), allowed_values, &path.child(key), errors);
     }
 
     optional_one_of(webhook, MutatingWebhook::REINVOCATION_POLICY, &["IfNeeded", "Never"], path, errors);

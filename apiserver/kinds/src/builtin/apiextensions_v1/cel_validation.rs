@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use kuorum_cel::check::Type;
-use kuorum_cel::{Libraries, Rule, Schema};
+use kuorum_cel::{Libraries, Rule, Schema, SchemaLevel};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps as Props, ValidationRule};
 use kuorum_schema::changes::Change;
@@ -98,7 +98,7 @@ pub fn validate(schema: &Props, features: Features, path: &Path, schema_errors: 
         schema,
         path,
         &CelContext {
-            root: true,
+            level: SchemaLevel::Resource,
             max_cardinality: Some(1),
             correlation: Correlation::Correlatable,
             types: Types::Underived,
@@ -136,7 +136,7 @@ fn cost_error_message(subject: &str, cost: u64, limit: u64) -> String {
 
 /// The position of a subschema within the root schema. Upstream: `CELSchemaContext`.
 struct CelContext {
-    root: bool,
+    level: SchemaLevel,
     /// Maximum number of values at this position in one object, if the schema bounds it.
     max_cardinality: Option<u64>,
     correlation: Correlation,
@@ -179,7 +179,7 @@ struct ExpressionCost {
 }
 
 struct RuleChecker<'e> {
-    derive_types: fn(&Value, bool) -> Option<Arc<Schema>>,
+    derive_types: fn(&Value, SchemaLevel) -> Option<Arc<Schema>>,
     libraries: Libraries,
     /// Sorted field paths of the errors that were already reported.
     error_paths: Vec<&'e str>,
@@ -192,7 +192,7 @@ impl RuleChecker<'_> {
     fn check_schema(&mut self, schema: &Props, path: &Path, context: &CelContext) {
         let rules = schema.x_kubernetes_validations();
         let types = match &context.types {
-            Types::Underived if !rules.is_empty() => self.derive(schema, context.root),
+            Types::Underived if !rules.is_empty() => self.derive(schema, context.level),
             inherited => inherited.clone(),
         };
         self.check_subschemas(schema, &types, path, context);
@@ -211,8 +211,8 @@ impl RuleChecker<'_> {
         }
     }
 
-    fn derive(&self, schema: &Props, root: bool) -> Types {
-        (self.derive_types)(schema, root).map_or(Types::Missing(UNCONVERTIBLE), Types::Derived)
+    fn derive(&self, schema: &Props, level: SchemaLevel) -> Types {
+        (self.derive_types)(schema, level).map_or(Types::Missing(UNCONVERTIBLE), Types::Derived)
     }
 
     fn check_subschemas(&mut self, schema: &Props, types: &Types, path: &Path, context: &CelContext) {
@@ -221,7 +221,7 @@ impl RuleChecker<'_> {
             .zip(max_elements(schema))
             .map(|(count, each)| count.saturating_mul(each));
         let child = |types: Types, is_correlatable: bool| CelContext {
-            root: false,
+            level: SchemaLevel::Value,
             max_cardinality,
             correlation: context.correlation.within(path, is_correlatable),
             types,
@@ -242,7 +242,7 @@ impl RuleChecker<'_> {
                 Types::Derived(types) => types
                     .field(name)
                     .cloned()
-                    .map_or_else(|| self.derive(property, false), Types::Derived),
+                    .map_or_else(|| self.derive(property, SchemaLevel::Value), Types::Derived),
                 inherited => inherited.clone(),
             };
             self.check_schema(property, &properties.key(name), &child(types, has_known_map_type));

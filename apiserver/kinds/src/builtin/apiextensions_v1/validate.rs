@@ -43,7 +43,14 @@ pub fn create(crd: &Crd, context: &Context) -> Errors {
 fn validate_metadata(crd: &Crd, context: &Context) -> Errors {
     let meta = crd.metadata();
     let mut errors = Errors::new();
-    metadata::validate_at(meta, &Path::METADATA, false, name_is_dns_subdomain, context.features, &mut errors);
+    metadata::validate_at(
+        meta,
+        &Path::METADATA,
+        metadata::Scope::Cluster,
+        name_is_dns_subdomain,
+        context.features,
+        &mut errors,
+    );
     let expected = format!("{}.{}", crd.spec().names().plural(), crd.spec().group());
     let names = [("metadata.generateName", meta.generate_name()), ("metadata.name", meta.name())];
     for (field, name) in names.into_iter().filter(|(_, name)| !name.is_empty() && *name != expected) {

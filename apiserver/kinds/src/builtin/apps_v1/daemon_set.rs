@@ -8,7 +8,7 @@ use super::workload;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
-use crate::label_selector;
+use crate::label_selector::{self, AllowedValues};
 use crate::path::Path;
 use crate::pod_template::defaults;
 use crate::pod_template::validate::Options;
@@ -119,7 +119,7 @@ fn prepare_update(new: &mut DaemonSet, old: &DaemonSet, context: &Context) {
 /// Upstream: `ValidateDaemonSet`.
 fn validate_create(set: &DaemonSet, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(set, false, &context.pod_options(None), &mut errors);
+    validate_spec(set, AllowedValues::Labels, &context.pod_options(None), &mut errors);
     errors
 }
 
@@ -146,15 +146,15 @@ fn validate_update(new: &DaemonSet, old: &DaemonSet, context: &Context) -> Error
     }
 
     workload::validate_selector_unchanged(new.spec().selector(), old.spec().selector(), &mut errors);
-    let any_selector_value = label_selector::has_invalid_value(old.spec().selector());
-    validate_spec(new, any_selector_value, &context.pod_options(Some(old.spec().template())), &mut errors);
+    let allowed_values = AllowedValues::replacing([old.spec().selector()]);
+    validate_spec(new, allowed_values, &context.pod_options(Some(old.spec().template())), &mut errors);
     errors
 }
 
 /// Upstream: `ValidateDaemonSetSpec`.
-fn validate_spec(set: &DaemonSet, any_selector_value: bool, options: &Options, errors: &mut Errors) {
+fn validate_spec(set: &DaemonSet, allowed_values: AllowedValues, options: &Options, errors: &mut Errors) {
     let spec = set.spec();
-    label_selector::validate_with(spec.selector(), any_selector_value, &Path::new("spec.selector"), errors);
+    label_selector::validate_with(spec.selector(), allowed_values, &Path::new("spec.selector"), errors);
     workload::validate_selector_not_empty(spec.selector(), "daemonset", errors);
     if label_selector::is_valid(spec.selector()) {
         workload::validate_template_labels(spec.selector(), spec.template(), errors);

@@ -19,15 +19,20 @@ pub enum GoType {
     Struct(&'static [Field]),
 }
 
-/// A struct field: its name, its type, and whether it is always serialized (as the zero value if unset).
-pub struct Field(&'static str, GoType, bool);
+/// A struct field.
+pub struct Field {
+    name: &'static str,
+    go_type: GoType,
+    /// Whether the field is serialized even if it is unset, as the zero value.
+    always: bool,
+}
 
 const fn always(name: &'static str, go_type: GoType) -> Field {
-    Field(name, go_type, true)
+    Field { name, go_type, always: true }
 }
 
 const fn optional(name: &'static str, go_type: GoType) -> Field {
-    Field(name, go_type, false)
+    Field { name, go_type, always: false }
 }
 
 /// `metav1.LabelSelector`
@@ -169,7 +174,7 @@ fn decode_value(value: &Value, go_type: &GoType) -> Option<Option<Value>> {
 
 fn decode_fields(fields: &[Field], members: &Map) -> Option<Map> {
     let mut decoded = Map::new();
-    for Field(name, go_type, always) in fields {
+    for Field { name, go_type, always } in fields {
         // If several keys differ only in case, the last one wins.
         let given = members.iter().filter(|(given, _)| given.eq_ignore_ascii_case(name));
         let values: Option<Vec<_>> = given.map(|(_, value)| decode_value(value, go_type)).collect();
@@ -203,7 +208,7 @@ fn write(value: &Value, go_type: &GoType, out: &mut Vec<u8>) {
         (GoType::Struct(fields), Value::Object(members)) => {
             out.push(b'{');
             let start = out.len();
-            for Field(name, go_type, always) in *fields {
+            for Field { name, go_type, always } in *fields {
                 let value = members.get(*name).unwrap_or(&Value::Null);
                 if !always && is_unset(value) {
                     continue;

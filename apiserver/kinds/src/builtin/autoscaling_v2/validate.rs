@@ -14,7 +14,7 @@ use kuorum_schema::value::Name;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::resources::quantity;
-use crate::pod_template::validate::validate_resource_name;
+use crate::pod_template::validate::validate_container_resource_name;
 use crate::validators::{invalid_each, non_negative, one_of, optional_one_of};
 
 /// Longest stabilization window and policy period, in seconds.
@@ -224,7 +224,7 @@ fn validate_source(source: &Value, field: Name, group: ApiGroupRule, path: &Path
 
             if field == MetricSpec::CONTAINER_RESOURCE {
                 if !name.is_empty() {
-                    validate_resource_name(name, true, &path.child(ContainerResourceMetricSource::NAME), errors);
+                    validate_container_resource_name(name, &path.child(ContainerResourceMetricSource::NAME), errors);
                 }
 
                 if container.is_empty() {

@@ -213,7 +213,7 @@ fn revalidate(new: &Job, old: Option<&Job>, context: &Context) -> Errors {
         metadata::validate_at(
             new.metadata(),
             &Path::METADATA,
-            true,
+            metadata::Scope::Namespaced,
             name_is_dns_subdomain,
             context.features,
             &mut errors,

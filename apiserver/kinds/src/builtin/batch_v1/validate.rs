@@ -8,7 +8,7 @@ use kuorum_schema::value::Name;
 use super::{job_scheduling, policies};
 use crate::builtin::apps_v1::workload;
 use crate::field::{Errors, FieldError};
-use crate::label_selector;
+use crate::label_selector::{self, AllowedValues};
 use crate::path::Path;
 use crate::pod_template::validate::{self, Options};
 use crate::validators::{non_negative, optional_one_of, validate_domain_prefixed_path};
@@ -128,8 +128,8 @@ fn validate_restart_policy(spec: &JobSpec, path: &Path, errors: &mut Errors) {
 pub fn validate_selector(job: &Job, old: Option<&Job>, errors: &mut Errors) {
     let selector = job.spec().selector();
     if selector.is_object() {
-        let any_value = old.is_some_and(|old| label_selector::has_invalid_value(old.spec().selector()));
-        label_selector::validate_with(selector, any_value, &Path::new("spec.selector"), errors);
+        let allowed_values = AllowedValues::replacing(old.map(|old| old.spec().selector()));
+        label_selector::validate_with(selector, allowed_values, &Path::new("spec.selector"), errors);
     } else {
         errors.push(FieldError::required("spec.selector", ""));
     }

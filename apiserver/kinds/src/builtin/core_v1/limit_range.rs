@@ -12,7 +12,7 @@ use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::path::Path;
 use crate::pod_template::resources::{quantity, round_up};
-use crate::pod_template::validate::{is_overcommitable, validate_resource_name};
+use crate::pod_template::validate::{is_overcommitable, validate_container_resource_name, validate_resource_name};
 
 pub const HOOKS: Hooks<LimitRange> = Hooks {
     default: Some(default),
@@ -124,7 +124,10 @@ fn validate_item(limit: &LimitRangeItem, kind: &str, path: &Path, errors: &mut E
         }
 
         for name in names_in(list) {
-            validate_resource_name(name, matches!(kind, "Container" | "Pod"), &field_path.key(name), errors);
+            match kind {
+                "Container" | "Pod" => validate_container_resource_name(name, &field_path.key(name), errors),
+                _ => validate_resource_name(name, &field_path.key(name), errors),
+            }
         }
     }
 
@@ -138,28 +141,36 @@ fn validate_item(limit: &LimitRangeItem, kind: &str, path: &Path, errors: &mut E
     }
 }
 
+/// Which of two quantities in the wrong order an error reports as invalid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Blame {
+    First,
+    Second,
+}
+
 /// Requires min ≤ defaultRequest ≤ default ≤ max for the values that `lists` define.
 fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Path, errors: &mut Errors) {
     let value_in = |list: Name| limit[list].get(name).filter(|_| lists.contains(&list)).and_then(quantity);
     let [max, min, default, request, ratio] = LISTS.map(value_in);
     let mut order =
-        |list: &str, small: Option<Quantity>, large: Option<Quantity>, nouns: (&str, &str), report_large: bool| {
+        |list: &str, small: Option<Quantity>, large: Option<Quantity>, nouns: (&str, &str), blame: Blame| {
             if let (Some(small), Some(large)) = (small, large)
                 && small > large
             {
-                let rendered = if report_large { large } else { small };
-                let detail = format!("{} value {} is greater than {} value {}", nouns.0, small, nouns.1, large);
+                let rendered = if blame == Blame::Second { large } else { small };
+                let (small_noun, large_noun) = nouns;
+                let detail = format!("{small_noun} value {small} is greater than {large_noun} value {large}");
                 let field_path = path.child(list);
                 errors.push(FieldError::invalid(field_path.key(name), &rendered.to_string().into(), &detail));
             }
         };
 
-    order("min", min, max, ("min", "max"), false);
-    order("defaultRequest", min, request, ("min", "default request"), true);
-    order("defaultRequest", request, max, ("default request", "max"), false);
-    order("defaultRequest", request, default, ("default request", "default limit"), false);
-    order("default", min, default, ("min", "default"), false);
-    order("default", default, max, ("default", "max"), true);
+    order("min", min, max, ("min", "max"), Blame::First);
+    order("defaultRequest", min, request, ("min", "default request"), Blame::Second);
+    order("defaultRequest", request, max, ("default request", "max"), Blame::First);
+    order("defaultRequest", request, default, ("default request", "default limit"), Blame::First);
+    order("default", min, default, ("min", "default"), Blame::First);
+    order("default", default, max, ("default", "max"), Blame::Second);
 
     if let Some(ratio) = ratio {
         let rendered = ratio.to_string();

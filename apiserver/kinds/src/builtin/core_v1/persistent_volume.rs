@@ -11,7 +11,7 @@ use kuorum_schema::{Value, object};
 use super::storage;
 use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
-use crate::node_labels;
+use crate::node_labels::{self, WarnAbout};
 use crate::path::Path;
 use crate::pod_template::{resources, volumes};
 use crate::table::{self, AGE, NAME, TablePrinter};
@@ -133,7 +133,7 @@ fn warnings(new: &PersistentVolume, _: Option<&PersistentVolume>) -> Vec<String>
     }
     let terms = Path::new("spec.nodeAffinity.required.nodeSelectorTerms");
     for (i, term) in new.spec().node_affinity().required().node_selector_terms().iter().enumerate() {
-        node_labels::term_warnings(term, false, &terms.index(i), &mut warnings);
+        node_labels::term_warnings(term, WarnAbout::Keys, &terms.index(i), &mut warnings);
     }
 
     for (source, path_name, text) in [

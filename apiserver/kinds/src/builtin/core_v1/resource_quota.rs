@@ -164,7 +164,7 @@ fn validate_update(new: &ResourceQuota, old: &ResourceQuota, context: &Context) 
 fn validate_resource_list(list: &Value, path: &Path, errors: &mut Errors) {
     for (name, value) in list.as_object().into_iter().flatten() {
         let field_path = path.key(name);
-        validate_resource_name(name, false, &field_path, errors);
+        validate_resource_name(name, &field_path, errors);
         if !name.contains('/') && !is_quota_resource(name) {
             errors.push(FieldError::invalid_named(
                 field_path,

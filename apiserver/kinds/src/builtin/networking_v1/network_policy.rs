@@ -18,7 +18,7 @@ use kuorum_schema::{Value, json};
 use crate::equality::identical_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
-use crate::label_selector;
+use crate::label_selector::{self, AllowedValues};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{one_of, validate_legacy_cidr, validate_port, validate_port_or_name};
@@ -112,10 +112,10 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
         }
     };
 
-    let any_value = label_selector::has_invalid_value(old.spec().pod_selector());
+    let allowed_values = AllowedValues::replacing([old.spec().pod_selector()]);
     label_selector::validate_with(
         spec.pod_selector(),
-        any_value,
+        allowed_values,
         &path.child(NetworkPolicySpec::POD_SELECTOR),
         &mut errors,
     );
@@ -131,7 +131,7 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
 
             let list = path.child(peers);
             for (j, entry) in Items::<&NetworkPolicyPeer>::of(&rule[peers]).iter().enumerate() {
-                validate_peer(entry, any_value, &validate_cidr, &list.index(j), &mut errors);
+                validate_peer(entry, allowed_values, &validate_cidr, &list.index(j), &mut errors);
             }
         }
     }
@@ -192,12 +192,18 @@ fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Err
 type CidrRule<'a> = &'a dyn Fn(Path, &str, &mut Errors);
 
 /// Upstream: `ValidateNetworkPolicyPeer`.
-fn validate_peer(peer: &NetworkPolicyPeer, any_value: bool, validate_cidr: CidrRule, path: &Path, errors: &mut Errors) {
+fn validate_peer(
+    peer: &NetworkPolicyPeer,
+    allowed_values: AllowedValues,
+    validate_cidr: CidrRule,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let mut count = 0;
     for (key, selector) in [("podSelector", peer.pod_selector()), ("namespaceSelector", peer.namespace_selector())] {
         if selector.is_object() {
             count += 1;
-            label_selector::validate_with(selector, any_value, &path.child(key), errors);
+            label_selector::validate_with(selector, allowed_values, &path.child(key), errors);
         }
     }
 

@@ -9,6 +9,7 @@ use crate::hooks::Hooks;
 use crate::metadata::Pass;
 use crate::node_labels;
 use crate::path::Path;
+use crate::pod_template::validate::{Comparisons, validate_tolerations};
 use crate::table::{self, AGE, NAME, TablePrinter};
 
 pub const HOOKS: Hooks<RuntimeClass> = Hooks {
@@ -56,7 +57,7 @@ fn validate(class: &RuntimeClass) -> Errors {
     crate::metadata::validate_labels(selector, &scheduling.child(Scheduling::NODE_SELECTOR), &mut errors);
     let tolerations = class.scheduling().tolerations();
     let list = scheduling.child(Scheduling::TOLERATIONS);
-    crate::pod_template::validate::validate_tolerations(tolerations, false, &list, &mut errors);
+    validate_tolerations(tolerations, Comparisons::Forbidden, &list, &mut errors);
 
     let mut seen = HashSet::new();
     for (i, toleration) in tolerations.iter().enumerate() {

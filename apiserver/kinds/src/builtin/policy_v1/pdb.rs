@@ -5,19 +5,19 @@ use kuorum_schema::api::policy_v1::{PodDisruptionBudget, PodDisruptionBudgetSpec
 
 use crate::field::{Errors, FieldError, as_json};
 use crate::hooks::{Context, Hooks};
-use crate::label_selector;
+use crate::label_selector::{self, AllowedValues};
 use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{non_negative, optional_one_of, validate_int_or_percent, validate_max_100_percent};
 
 pub const HOOKS: Hooks<PodDisruptionBudget> = Hooks {
     default_spec: Some(drop_legacy_requirements),
-    validate_create: Some(|budget, _| validate(budget, false)),
+    validate_create: Some(|budget, _| validate(budget, AllowedValues::Labels)),
     validate_update: Some(|new, old, context| {
         if context.subresource == "status" {
             validate_status(new, context)
         } else {
-            validate(new, label_selector::has_invalid_value(old.spec().selector()))
+            validate(new, AllowedValues::replacing([old.spec().selector()]))
         }
     }),
     table: Some(TABLE),
@@ -73,7 +73,7 @@ fn drop_legacy_requirements(budget: &mut PodDisruptionBudget) {
 }
 
 /// Upstream: `ValidatePodDisruptionBudgetSpec`.
-fn validate(budget: &PodDisruptionBudget, any_selector_value: bool) -> Errors {
+fn validate(budget: &PodDisruptionBudget, allowed_values: AllowedValues) -> Errors {
     let mut errors = Errors::new();
     let spec = budget.spec();
     let path = Path::SPEC;
@@ -99,7 +99,7 @@ fn validate(budget: &PodDisruptionBudget, any_selector_value: bool) -> Errors {
     if spec.selector().is_object() {
         label_selector::validate_with(
             spec.selector(),
-            any_selector_value,
+            allowed_values,
             &path.child(PodDisruptionBudgetSpec::SELECTOR),
             &mut errors,
         );

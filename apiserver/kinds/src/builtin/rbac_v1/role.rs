@@ -4,6 +4,7 @@ use kuorum_schema::api::rbac_v1::ClusterRole;
 use kuorum_schema::changes::Change;
 
 use super::validate;
+use crate::descriptor::Scope;
 use crate::field::Errors;
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
@@ -31,14 +32,14 @@ pub fn validate_name(name: &str, _: bool) -> Vec<String> {
 /// Upstream: `ValidateRole`.
 fn validate_role(role: &ClusterRole) -> Errors {
     let mut errors = Errors::new();
-    validate::validate_rules(role, true, &mut errors);
+    validate::validate_rules(role, Scope::Namespaced, &mut errors);
     errors
 }
 
 /// Upstream: `ValidateClusterRole`.
 fn validate_cluster_role(role: &ClusterRole) -> Errors {
     let mut errors = Errors::new();
-    validate::validate_rules(role, false, &mut errors);
+    validate::validate_rules(role, Scope::Cluster, &mut errors);
     validate::validate_aggregation_rule(role, &mut errors);
     errors
 }

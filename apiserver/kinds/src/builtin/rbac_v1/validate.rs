@@ -4,6 +4,7 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::rbac_v1::{ClusterRole, PolicyRule, RoleBinding, RoleRef, Subject};
 
+use crate::descriptor::Scope;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
@@ -13,7 +14,7 @@ use crate::validators::{invalid_each, plain_one_of};
 const GROUP: &str = "rbac.authorization.k8s.io";
 
 /// Upstream: `ValidatePolicyRule`.
-pub fn validate_rules(role: &ClusterRole, namespaced: bool, errors: &mut Errors) {
+pub fn validate_rules(role: &ClusterRole, scope: Scope, errors: &mut Errors) {
     let list = Path::root(ClusterRole::RULES);
     for (i, rule) in role.rules().iter().enumerate() {
         let path = list.index(i);
@@ -24,7 +25,7 @@ pub fn validate_rules(role: &ClusterRole, namespaced: bool, errors: &mut Errors)
         if !rule.non_resource_urls().is_empty() {
             let field_path = path.child(PolicyRule::NON_RESOURCE_URLS);
             let urls = rule.non_resource_urls().raw();
-            if namespaced {
+            if scope == Scope::Namespaced {
                 errors.push(FieldError::invalid(
                     field_path,
                     urls,

@@ -10,6 +10,7 @@ use kuorum_schema::value::name::{
 use kuorum_schema::{Value, catalog};
 
 use super::POOL_STATUS_REQUEST;
+use crate::descriptor::StorageKind;
 use crate::equality::equal_member;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
@@ -57,7 +58,7 @@ fn validate_status(new: &Value, old: &Value, context: &Context) -> Errors {
 }
 
 fn has_same_status(new: &Value, old: &Value) -> bool {
-    let (group, version, kind) = POOL_STATUS_REQUEST.storage_kind();
+    let StorageKind { group, version, kind } = POOL_STATUS_REQUEST.storage_kind();
     catalog()
         .kind(group, version, kind)
         .is_some_and(|schema| equal_member(&schema, new, old, STATUS))

@@ -7,16 +7,17 @@ use kuorum_schema::names;
 use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
+use crate::label_selector::AllowedValues;
 use crate::metadata::Pass;
-use crate::node_labels;
+use crate::node_labels::{self, WarnAbout};
 use crate::path::Path;
 use crate::pod_template::resources::quantity;
 use crate::validators::{invalid_each, validate_immutable};
 use crate::{internal, label_selector};
 
 pub const HOOKS: Hooks<CSIStorageCapacity> = Hooks {
-    validate_create: Some(|capacity, _| validate(capacity, false)),
-    revalidate: Some(|new, old, _| validate(new, label_selector::has_invalid_value(old.node_topology()))),
+    validate_create: Some(|capacity, _| validate(capacity, AllowedValues::Labels)),
+    revalidate: Some(|new, old, _| validate(new, AllowedValues::replacing([old.node_topology()]))),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
@@ -29,7 +30,7 @@ fn warnings(capacity: &CSIStorageCapacity, _: Option<&CSIStorageCapacity>) -> Ve
     let topology = capacity.node_topology();
     node_labels::term_warnings(
         NodeSelectorTerm::of(topology),
-        false,
+        WarnAbout::Keys,
         &Path::root(CSIStorageCapacity::NODE_TOPOLOGY),
         &mut warnings,
     );
@@ -43,11 +44,16 @@ fn warnings(capacity: &CSIStorageCapacity, _: Option<&CSIStorageCapacity>) -> Ve
 }
 
 /// Upstream: `ValidateCSIStorageCapacity`.
-fn validate(capacity: &CSIStorageCapacity, any_value: bool) -> Errors {
+fn validate(capacity: &CSIStorageCapacity, allowed_values: AllowedValues) -> Errors {
     let mut errors = Errors::new();
     let topology = capacity.node_topology();
     if topology.is_object() {
-        label_selector::validate_with(topology, any_value, &Path::root(CSIStorageCapacity::NODE_TOPOLOGY), &mut errors);
+        label_selector::validate_with(
+            topology,
+            allowed_values,
+            &Path::root(CSIStorageCapacity::NODE_TOPOLOGY),
+            &mut errors,
+        );
     }
 
     let class = capacity.storage_class_name();

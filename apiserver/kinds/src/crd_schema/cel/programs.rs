@@ -51,13 +51,14 @@ impl<'a> SelfType<'a> {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_cel::SchemaLevel;
     use kuorum_schema::json;
 
     use super::*;
 
     fn compile(source: &str, item_type: &str, optional_old: bool) -> SharedProgram {
         let list = json!({"type": "array", "items": {"type": item_type}});
-        let schema = Schema::from_openapi(&list, false).unwrap();
+        let schema = Schema::from_openapi(&list, SchemaLevel::Value).unwrap();
         SelfType::new(&schema).compile(source, optional_old).unwrap()
     }
 

@@ -9,7 +9,7 @@ use kuorum_schema::{Map, Value};
 use super::SchemaNode;
 use super::check::ValuePath;
 use crate::field::{Errors, FieldError};
-use crate::metadata;
+use crate::metadata::{self, Scope};
 use crate::path::Path;
 
 /// Validates every embedded resource in `value`.
@@ -77,7 +77,11 @@ fn validate_embedded_resource(members: &Map, field_path: &Path, features: Featur
         meta.name_mut().set("unnamed");
     }
 
-    let namespaced = !meta.namespace().is_empty();
+    let scope = if meta.namespace().is_empty() {
+        Scope::Cluster
+    } else {
+        Scope::Namespaced
+    };
     let rule: metadata::NameRule = |name, prefix| {
         if prefix {
             names::validate_path_segment_prefix(name)
@@ -85,5 +89,5 @@ fn validate_embedded_resource(members: &Map, field_path: &Path, features: Featur
             names::validate_path_segment_name(name)
         }
     };
-    metadata::validate_at(meta, &field_path.child("metadata"), namespaced, rule, features, errors);
+    metadata::validate_at(meta, &field_path.child("metadata"), scope, rule, features, errors);
 }

@@ -8,7 +8,6 @@ use super::CrdVersion;
 use crate::crd::fields::FieldPath;
 use crate::crd_schema::cel;
 use crate::crd_schema::openapi::SchemaValidator;
-use crate::descriptor::Scope;
 use crate::field::{Errors, FieldError, name_is_dns_subdomain};
 use crate::hooks::Context;
 use crate::kind::Kind;
@@ -21,15 +20,8 @@ impl CrdVersion {
         let mut errors = validate_type_meta(kind, object);
         if errors.is_empty() {
             let meta = metadata::object_meta(object);
-            let namespaced = kind.descriptor.scope == Scope::Namespaced;
-            metadata::validate_at(
-                meta,
-                &Path::METADATA,
-                namespaced,
-                name_is_dns_subdomain,
-                context.features,
-                &mut errors,
-            );
+            let scope = kind.descriptor.scope;
+            metadata::validate_at(meta, &Path::METADATA, scope, name_is_dns_subdomain, context.features, &mut errors);
             self.validate_values(object, None, context, &mut errors);
         }
 
@@ -43,7 +35,7 @@ impl CrdVersion {
     /// [`Kind::validate_update`] for custom resources.
     pub fn validate_update(&self, kind: &Kind, new: &Value, old: &Value, context: &Context) -> Errors {
         let mut errors = Errors::new();
-        metadata::validate_generic(new, kind.descriptor.scope == Scope::Namespaced, context.features, &mut errors);
+        metadata::validate_generic(new, kind.descriptor.scope, context.features, &mut errors);
         let mut update_errors = Errors::new();
         metadata::validate_update(new, old, context.features, &mut update_errors);
         errors.extend(update_errors.iter().cloned());

@@ -41,7 +41,7 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
         match parse_tolerations(list) {
             Ok(list) => scheduling::validate_tolerations(
                 Items::of(&list),
-                options.allows_comparisons(),
+                options.comparisons(),
                 &path.child(TOLERATIONS),
                 errors,
             ),

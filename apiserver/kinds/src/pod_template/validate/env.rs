@@ -71,7 +71,7 @@ fn validate_value_from(variable: &EnvVar, options: &Options, field: &Path, error
         match kind {
             EnvVarSource::FIELD_REF => validate_field_ref(source.field_ref(), &ENV_FIELDS, &field, errors),
             EnvVarSource::RESOURCE_FIELD_REF => {
-                validate_resource_field_ref(source.resource_field_ref(), false, &field, errors)
+                validate_resource_field_ref(source.resource_field_ref(), ExposedIn::Environment, &field, errors)
             }
             EnvVarSource::FILE_KEY_REF => validate_file_key_ref(source.file_key_ref(), &field, errors),
             _ => {
@@ -212,9 +212,21 @@ pub fn validate_field_ref(reference: &ObjectFieldSelector, allowed: &[&str], fie
 
 const UNITS: &str = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei";
 
+/// Where a container receives a referenced value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ExposedIn {
+    Environment,
+    Volume,
+}
+
 /// Validates a reference to a request or limit. In a volume it must name the container. Upstream:
 /// `validateContainerResourceFieldSelector`.
-pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bool, field: &Path, errors: &mut Errors) {
+pub fn validate_resource_field_ref(
+    reference: &ResourceFieldSelector,
+    exposed_in: ExposedIn,
+    field: &Path,
+    errors: &mut Errors,
+) {
     let resource = reference.resource();
     let supported = [
         "limits.cpu",
@@ -230,7 +242,7 @@ pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bo
         .iter()
         .any(|prefix| resource.starts_with(prefix));
 
-    if volume && reference.container_name().is_empty() {
+    if exposed_in == ExposedIn::Volume && reference.container_name().is_empty() {
         errors.push(FieldError::required(field.child(ResourceFieldSelector::CONTAINER_NAME), ""));
     } else if resource.is_empty() {
         errors.push(FieldError::required(field.child(ResourceFieldSelector::RESOURCE), ""));

@@ -22,6 +22,13 @@ pub struct Options<'a> {
     pub old: &'a PodTemplateSpec,
 }
 
+/// Whether tolerations may use the operators `Lt` and `Gt`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Comparisons {
+    Allowed,
+    Forbidden,
+}
+
 impl<'a> Options<'a> {
     pub fn for_create(features: Features) -> Self {
         Options::for_update(features, PodTemplateSpec::of(&Value::Null))
@@ -37,12 +44,13 @@ impl<'a> Options<'a> {
     }
 
     /// Whether tolerations may have the operators `Lt` and `Gt`.
-    pub fn allows_comparisons(&self) -> bool {
-        self.allows(Gate::TaintTolerationComparisonOperators, |old| {
+    pub fn comparisons(&self) -> Comparisons {
+        let is_allowed = self.allows(Gate::TaintTolerationComparisonOperators, |old| {
             old.tolerations()
                 .iter()
                 .any(|toleration| matches!(toleration.operator(), "Lt" | "Gt"))
-        })
+        });
+        if is_allowed { Comparisons::Allowed } else { Comparisons::Forbidden }
     }
 
     /// Whether containers other than sidecars may have a restart policy.

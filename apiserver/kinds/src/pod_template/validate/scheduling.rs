@@ -10,8 +10,10 @@ use kuorum_schema::api::core_v1::{
 use kuorum_schema::features::Gate;
 use kuorum_schema::names;
 
+use super::options::Comparisons;
 use super::{Options, PodSpecContext};
 use crate::field::{Errors, FieldError};
+use crate::label_selector::AllowedValues;
 use crate::path::Path;
 use crate::validators::{invalid_each, one_of, optional_one_of, parse_int};
 use crate::{label_selector, metadata};
@@ -38,20 +40,20 @@ pub fn validate_affinity(affinity: &Affinity, old: &Affinity, path: &Path, error
             // An invalid label value is harmless in a preferred term.
             validate_node_selector_term(
                 term.preference(),
-                true,
+                AllowedValues::Any,
                 &path.child(PreferredSchedulingTerm::PREFERENCE),
                 errors,
             );
         }
     }
 
-    let any_value = has_invalid_pod_selector(old);
+    let allowed_values = values_allowed_after(old);
     for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
         let rules = PodAffinity::of(&affinity[kind]);
         let path = path.child(kind);
         let required = path.child(REQUIRED);
         for (i, term) in rules.required_during_scheduling_ignored_during_execution().iter().enumerate() {
-            validate_pod_affinity_term(term, any_value, &required.index(i), errors);
+            validate_pod_affinity_term(term, allowed_values, &required.index(i), errors);
         }
 
         let preferred = path.child(PREFERRED);
@@ -60,7 +62,7 @@ pub fn validate_affinity(affinity: &Affinity, old: &Affinity, path: &Path, error
             validate_weight(weighted.weight(), &path, errors);
             validate_pod_affinity_term(
                 weighted.pod_affinity_term(),
-                any_value,
+                allowed_values,
                 &path.child(WeightedPodAffinityTerm::POD_AFFINITY_TERM),
                 errors,
             );
@@ -69,7 +71,7 @@ pub fn validate_affinity(affinity: &Affinity, old: &Affinity, path: &Path, error
 }
 
 /// Upstream: `hasInvalidLabelValueInAffinitySelector`.
-fn has_invalid_pod_selector(affinity: &Affinity) -> bool {
+fn values_allowed_after(affinity: &Affinity) -> AllowedValues {
     let terms = [affinity.pod_affinity(), PodAffinity::of(affinity.pod_anti_affinity())]
         .into_iter()
         .flat_map(|rules| {
@@ -78,9 +80,7 @@ fn has_invalid_pod_selector(affinity: &Affinity) -> bool {
                 .map(WeightedPodAffinityTerm::pod_affinity_term)
                 .chain(rules.required_during_scheduling_ignored_during_execution())
         });
-    terms
-        .flat_map(|term| [term.label_selector(), term.namespace_selector()])
-        .any(label_selector::has_invalid_value)
+    AllowedValues::replacing(terms.flat_map(|term| [term.label_selector(), term.namespace_selector()]))
 }
 
 fn validate_weight(weight: i64, path: &Path, errors: &mut Errors) {
@@ -92,9 +92,14 @@ fn validate_weight(weight: i64, path: &Path, errors: &mut Errors) {
 /// Requires at least one term, and valid label values unless `old` has an invalid one. Upstream: `ValidateNodeSelector`.
 pub fn validate_node_selector_update(selector: &NodeSelector, old: &NodeSelector, path: &Path, errors: &mut Errors) {
     let old_requirements = old.node_selector_terms().iter().flat_map(NodeSelectorTerm::match_expressions);
-    let any_value = old_requirements
+    let had_invalid_value = old_requirements
         .flat_map(NodeSelectorRequirement::values)
         .any(|value| !names::validate_label_value(value).is_empty());
+    let allowed_values = if had_invalid_value {
+        AllowedValues::Any
+    } else {
+        AllowedValues::Labels
+    };
 
     let terms = selector.node_selector_terms();
     let path = path.child(NodeSelector::NODE_SELECTOR_TERMS);
@@ -102,15 +107,20 @@ pub fn validate_node_selector_update(selector: &NodeSelector, old: &NodeSelector
         errors.push(FieldError::required(path, "must have at least one node selector term"));
     }
     for (i, term) in terms.iter().enumerate() {
-        validate_node_selector_term(term, any_value, &path.index(i), errors);
+        validate_node_selector_term(term, allowed_values, &path.index(i), errors);
     }
 }
 
 /// Upstream: `ValidateNodeSelectorTerm`.
-fn validate_node_selector_term(term: &NodeSelectorTerm, any_value: bool, path: &Path, errors: &mut Errors) {
+fn validate_node_selector_term(
+    term: &NodeSelectorTerm,
+    allowed_values: AllowedValues,
+    path: &Path,
+    errors: &mut Errors,
+) {
     for (i, requirement) in term.match_expressions().iter().enumerate() {
         let list = path.child(NodeSelectorTerm::MATCH_EXPRESSIONS);
-        validate_node_requirement(requirement, any_value, &list.index(i), errors);
+        validate_node_requirement(requirement, allowed_values, &list.index(i), errors);
     }
     for (i, requirement) in term.match_fields().iter().enumerate() {
         let list = path.child(NodeSelectorTerm::MATCH_FIELDS);
@@ -119,7 +129,12 @@ fn validate_node_selector_term(term: &NodeSelectorTerm, any_value: bool, path: &
 }
 
 /// Upstream: `ValidateNodeSelectorRequirement`.
-fn validate_node_requirement(requirement: &NodeSelectorRequirement, any_value: bool, path: &Path, errors: &mut Errors) {
+fn validate_node_requirement(
+    requirement: &NodeSelectorRequirement,
+    allowed_values: AllowedValues,
+    path: &Path,
+    errors: &mut Errors,
+) {
     let values = requirement.values();
     let field_path = path.child(NodeSelectorRequirement::VALUES);
     match requirement.operator() {
@@ -147,7 +162,7 @@ fn validate_node_requirement(requirement: &NodeSelectorRequirement, any_value: b
     }
 
     metadata::validate_label_name(requirement.key(), &path.child(NodeSelectorRequirement::KEY), errors);
-    if any_value {
+    if allowed_values == AllowedValues::Any {
         return;
     }
     for (i, value) in values.iter().enumerate() {
@@ -192,11 +207,11 @@ fn validate_node_field_requirement(requirement: &NodeSelectorRequirement, path: 
 }
 
 /// Upstream: `validatePodAffinityTerm`.
-fn validate_pod_affinity_term(term: &PodAffinityTerm, any_value: bool, path: &Path, errors: &mut Errors) {
+fn validate_pod_affinity_term(term: &PodAffinityTerm, allowed_values: AllowedValues, path: &Path, errors: &mut Errors) {
     for (key, selector) in [("labelSelector", term.label_selector()), ("namespaceSelector", term.namespace_selector())]
     {
         if selector.is_object() {
-            label_selector::validate_with(selector, any_value, &path.child(key), errors);
+            label_selector::validate_with(selector, allowed_values, &path.child(key), errors);
         }
     }
 
@@ -265,8 +280,8 @@ fn repeated_keys(term: &PodAffinityTerm) -> Vec<usize> {
     repeated
 }
 
-/// `comparisons` allows the operators `Lt` and `Gt`. Upstream: `ValidateTolerations`.
-pub fn validate_tolerations(list: Items<&Toleration>, comparisons: bool, path: &Path, errors: &mut Errors) {
+/// Upstream: `ValidateTolerations`.
+pub fn validate_tolerations(list: Items<&Toleration>, comparisons: Comparisons, path: &Path, errors: &mut Errors) {
     for (i, toleration) in list.iter().enumerate() {
         let path = path.index(i);
         let key = toleration.key();
@@ -298,7 +313,9 @@ pub fn validate_tolerations(list: Items<&Toleration>, comparisons: bool, path: &
                 errors.push(FieldError::invalid(field_path, &value.into(), detail));
             }
             "Exists" => {}
-            "Lt" | "Gt" if comparisons => validate_compared_value(value, path.child(Toleration::VALUE), errors),
+            "Lt" | "Gt" if comparisons == Comparisons::Allowed => {
+                validate_compared_value(value, path.child(Toleration::VALUE), errors)
+            }
             // Upstream lists the operators that it rejects here as supported.
             "Lt" | "Gt" => {
                 let supported = ["Equal", "Exists", "Lt", "Gt"];

@@ -7,6 +7,13 @@ use super::{Scanner, TokenKind, YamlError};
 /// Maximum number of digits in a version number. Real ones have at most three.
 const VERSION_DIGITS_MAX: usize = 9;
 
+/// Where a tag handle stands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HandleIn {
+    Directive,
+    Tag,
+}
+
 impl<'t> Scanner<'t> {
     /// A line that begins with `%`.
     pub(super) fn scan_directive(&mut self) -> Result<TokenKind<'t>, YamlError> {
@@ -31,7 +38,7 @@ impl<'t> Scanner<'t> {
             }
             "TAG" => {
                 self.skip_blanks();
-                let handle = self.scan_tag_handle(true)?;
+                let handle = self.scan_tag_handle(HandleIn::Directive)?;
                 if !self.is_blank(0) {
                     return Err(self.error("did not find expected whitespace"));
                 }
@@ -88,7 +95,7 @@ impl<'t> Scanner<'t> {
             }
             self.skip();
         } else {
-            let start = self.scan_tag_handle(false)?;
+            let start = self.scan_tag_handle(HandleIn::Tag)?;
             if start.len() > 1 && start.ends_with('!') {
                 handle = start.into();
                 suffix = self.scan_tag_uri("")?;
@@ -110,7 +117,7 @@ impl<'t> Scanner<'t> {
     }
 
     /// `!`, `!word` or `!word!`; in a directive only the first and the last.
-    fn scan_tag_handle(&mut self, directive: bool) -> Result<&'t str, YamlError> {
+    fn scan_tag_handle(&mut self, place: HandleIn) -> Result<&'t str, YamlError> {
         if self.byte(0) != b'!' {
             return Err(self.error("did not find expected '!'"));
         }
@@ -120,7 +127,7 @@ impl<'t> Scanner<'t> {
         self.word();
         if self.byte(0) == b'!' {
             self.skip();
-        } else if directive && self.offset - start > 1 {
+        } else if place == HandleIn::Directive && self.offset - start > 1 {
             return Err(self.error("did not find expected '!'"));
         }
         Ok(&self.text[start..self.offset])

@@ -41,16 +41,23 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if !features.has(Change::FAILED_CONTAINER_IN_POD_STATUS)
         && let Some(printer) = &mut descriptor.hooks.table
     {
-        printer.cells = |pod, now| row(Pod::of(pod), false, now);
+        printer.cells = |pod, now| row(Pod::of(pod), Failures::Ordinary, now);
     }
 }
 
 fn cells(pod: &Pod, now: i64) -> Vec<Value> {
-    row(pod, true, now)
+    row(pod, Failures::Preferred, now)
 }
 
-fn row(pod: &Pod, shows_failure: bool, now: i64) -> Vec<Value> {
-    let summary = PodSummary::new(pod, shows_failure);
+/// Whether the status column gives precedence to a container that has failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Failures {
+    Preferred,
+    Ordinary,
+}
+
+fn row(pod: &Pod, failures: Failures, now: i64) -> Vec<Value> {
+    let summary = PodSummary::new(pod, failures);
     let restarts = match (summary.restarts, summary.last_restart) {
         (0, _) | (_, None) => summary.restarts.to_string(),
         (count, Some(restarted_at)) => {
@@ -146,7 +153,7 @@ struct PodSummary {
 }
 
 impl PodSummary {
-    fn new(pod: &Pod, shows_failure: bool) -> PodSummary {
+    fn new(pod: &Pod, failures: Failures) -> PodSummary {
         let phase = pod.status().phase();
         let mut summary = PodSummary {
             ready: 0,
@@ -167,7 +174,7 @@ impl PodSummary {
 
         let unfinished = summary.scan_init_containers(pod);
         if unfinished.is_none() || is_initialized(pod) {
-            summary.scan_containers(pod, unfinished, shows_failure);
+            summary.scan_containers(pod, unfinished, failures);
         }
 
         if pod.metadata().deletion_timestamp().is_some() {
@@ -211,7 +218,7 @@ impl PodSummary {
         None
     }
 
-    fn scan_containers(&mut self, pod: &Pod, unfinished_init: Option<usize>, shows_failure: bool) {
+    fn scan_containers(&mut self, pod: &Pod, unfinished_init: Option<usize>, failures: Failures) {
         // From here on only the restarts of sidecars and main containers count.
         self.restarts = 0;
         self.last_restart = None;
@@ -239,7 +246,7 @@ impl PodSummary {
                 self.reason = waiting.to_owned();
             } else if terminated.is_object() {
                 self.reason = exit_reason(terminated);
-                if shows_failure && terminated.exit_code() != 0 {
+                if failures == Failures::Preferred && terminated.exit_code() != 0 {
                     first_failure = Some(terminated);
                 }
             } else if status.ready() && status.state().running().is_object() {

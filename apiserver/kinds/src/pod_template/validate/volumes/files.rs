@@ -104,7 +104,7 @@ fn validate_downward_api_file(item: &DownwardAPIVolumeFile, path: &Path, errors:
     } else if resource.is_object() {
         env::validate_resource_field_ref(
             resource,
-            true,
+            env::ExposedIn::Volume,
             &path.child(DownwardAPIVolumeFile::RESOURCE_FIELD_REF),
             errors,
         );

@@ -124,7 +124,7 @@ fn validate_only_added_tolerations<'a>(
         errors.push(FieldError::forbidden(path, detail));
         return;
     }
-    validate_tolerations(list, options.allows_comparisons(), &path, errors);
+    validate_tolerations(list, options.comparisons(), &path, errors);
 }
 
 /// Upstream: `validateOnlyDeletedSchedulingGates`.
