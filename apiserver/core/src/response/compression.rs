@@ -6,6 +6,7 @@
 //! finds repetitions, `block` writes them in the DEFLATE format, and `huffman` builds the codes for each block. The
 //! fuzz target `gzip` checks it against zlib, and the benchmark of that name compares their speed.
 
+mod base64_block;
 mod block;
 mod encoder;
 mod huffman;

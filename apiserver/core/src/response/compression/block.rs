@@ -11,7 +11,7 @@ const LENGTH_MAX: usize = 258;
 /// Two symbols and their extra bits.
 const MATCH_BYTES_MAX: usize = 6;
 /// The header, the end, and the spare bytes of a [`BitWriter`].
-const FRAMING_BYTES_MAX: usize = 256;
+pub const FRAMING_BYTES_MAX: usize = 256;
 
 #[derive(Default)]
 pub struct Block {
@@ -131,7 +131,7 @@ impl Block {
 }
 
 #[inline(always)]
-fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut BitWriter) {
+pub fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut BitWriter) {
     // Dynamic codes, and the size of each alphabet: literals, distances, and the lengths of their codes.
     let sizes = Code::new(literal_codes.len() as u32 - 257, 5).then(Code::new(distance_codes.len() as u32 - 1, 5));
     out.write(Code::new(0b100, 3).then(sizes).then(Code::new(15, 4)));
@@ -145,7 +145,7 @@ fn write_header(literal_codes: &[Code], distance_codes: &[Code], out: &mut BitWr
 }
 
 /// Ends a block with an empty stored one, which leads to a byte boundary. Returns the size of both.
-fn write_end(literal_codes: &[Code], mut out: BitWriter) -> usize {
+pub fn write_end(literal_codes: &[Code], mut out: BitWriter) -> usize {
     out.write(literal_codes[END_OF_BLOCK].then(Code::new(0, 3)));
     out.pad_to_byte();
     out.write(Code::new(0xffff_0000, 32));

@@ -2,6 +2,7 @@
 
 use flate2::Crc;
 
+use super::base64_block;
 use super::block::Block;
 use super::matcher::Matcher;
 use crate::documents::compressed::{GZIP_HEAD, gzip_tail};
@@ -32,6 +33,14 @@ impl Default for Encoder {
 impl Encoder {
     pub fn write(&mut self, input: &[u8]) {
         self.crc.update(input);
+        if base64_block::is_random_base64(input) {
+            self.block.flush(&mut self.output);
+            if base64_block::append(input, &mut self.output) {
+                // The matcher would misjudge a distance across these bytes.
+                return self.matcher.reset();
+            }
+        }
+
         self.matcher.parse(input, &mut self.block);
         if self.block.memory_bytes() >= BLOCK_BYTES {
             self.block.flush(&mut self.output);
@@ -89,7 +98,7 @@ mod tests {
                 .iter()
                 .flat_map(|byte| [*byte | 0xc0, random.random::<u32>().leading_zeros() as u8])
                 .collect(),
-            // Every byte needs a code.
+            // Every byte has a code, and too many others overflow the block.
             4 => BASE64_STANDARD.encode(&noise).bytes().chain(0..=255).collect(),
             _ => [&noise[..len / 2], BASE64_STANDARD.encode(&noise).as_bytes()].concat(),
         }
@@ -124,5 +133,23 @@ mod tests {
         let mut object = || [&template[..100], &noise(random, 20), &template[100..]].concat();
         let list: Vec<u8> = (0..200).flat_map(|_| object()).collect();
         assert!(round_trip(list.chunks(32 << 10)) < template.len() + 200 * 120);
+    }
+
+    #[test]
+    fn only_base64_without_repetitions_gets_the_fixed_code() {
+        let random = &mut StdRng::seed_from_u64(2);
+        let noise = noise(random, 24_000);
+        let text = BASE64_STANDARD.encode(&noise);
+        let encode = |input: &[u8]| {
+            let mut block = Vec::new();
+            (base64_block::is_random_base64(input) && base64_block::append(input, &mut block)).then_some(block)
+        };
+        assert!(encode(text.as_bytes()).unwrap().len() < noise.len() + noise.len() / 40);
+
+        let hex: String = noise.iter().map(|byte| format!("{byte:02x}")).collect();
+        let half_binary = [&noise[..15_000], &text.as_bytes()[..17_000]].concat();
+        for other in [text[..2000].repeat(16).as_bytes(), hex.as_bytes(), &noise, &half_binary] {
+            assert!(encode(other).is_none());
+        }
     }
 }

@@ -37,7 +37,7 @@ pub fn codes<const N: usize>(counts: [u32; N]) -> [Code; N] {
 }
 
 /// Returns the canonical codes that have these lengths.
-fn with_lengths<const N: usize>(lengths: [u32; N]) -> [Code; N] {
+pub fn with_lengths<const N: usize>(lengths: [u32; N]) -> [Code; N] {
     let mut codes = [Code::default(); N];
     let mut next = 0;
     for len in 1..=lengths.into_iter().max().unwrap_or(0) {

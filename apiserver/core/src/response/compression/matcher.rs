@@ -58,6 +58,11 @@ impl Matcher {
         block.push_literals(&self.window[parsed..]);
     }
 
+    /// Lets no match refer to the earlier input.
+    pub fn reset(&mut self) {
+        self.window.clear();
+    }
+
     fn make_room(&mut self, bytes: usize) {
         if self.window.len() + bytes > WINDOW_BYTES {
             let unreachable = self.window.len().saturating_sub(DISTANCE_MAX);
