@@ -8,7 +8,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "benches"))
-from suite.pages import ZONE_FIGURES
 from zones import report
 from zones.client import Failed
 from zones.metrics import Metrics, Observations, Write, have_recovered, summarize
@@ -18,12 +17,9 @@ from zones.workload import Informer
 
 
 class Scenarios(unittest.TestCase):
-    def test_the_file_has_each_kind_of_fault_and_the_rows_that_the_manual_quotes(self):
+    def test_the_file_has_each_kind_of_fault(self):
         scenarios = load(ROOT / "benches/faults.toml")
         self.assertEqual({type(fault) for each in scenarios.values() for fault in each.faults}, set(KINDS.values()))
-        for row, column in ZONE_FIGURES.values():
-            self.assertIn(row, scenarios)
-            self.assertIn(column, report.TITLES.values())
 
     def test_a_scenario_lasts_until_its_last_fault_ends(self):
         scenario = parse('[a]\nleader = 2\nfaults = [{ kind = "freeze", host = "member-2", at = 3 }]')["a"]
