@@ -15,21 +15,20 @@
 //! not on disk. The member therefore stops writing. At the next start it rewrites all data after the last confirmed
 //! fsync before relying on it.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _};
-use std::os::unix::fs::FileExt;
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use bytes::Bytes;
-use kuorum_raft::invariant::check_contiguous;
-use kuorum_raft::ports::{LogDisk, LogDiskState, LogEntry, LogId, LogOp, LogRead};
+use index::{EntryLocation, LogIndex};
+use kuorum_raft::ports::{LogDisk, LogDiskState, LogOp, LogRead};
 use name::SegmentName;
 use parking_lot::RwLock;
-use record::{RecordContent, WriteStamp};
+use reader::RaftLogReader;
+use record::WriteStamp;
+use segment::{LogFile, allocate, zero_fill};
 use watermark::Watermark;
 
 use crate::data_dir::FormatFile;
@@ -37,8 +36,12 @@ use crate::space::FULL_DISK_RETRY;
 use crate::{Error, Result};
 
 pub(crate) mod codec;
+mod index;
 mod name;
+mod reader;
 mod record;
+mod recovery;
+mod segment;
 mod watermark;
 
 /// Size of a segment. Larger segments slow down a member's first start, and smaller ones rotate more often. A batch
@@ -91,169 +94,6 @@ pub struct RaftLog {
     format: Option<FormatFile>,
 }
 
-/// The in-memory index of the log.
-///
-/// Invariant: `entries` is contiguous and ends at `state.last`.
-#[derive(Default)]
-struct LogIndex {
-    state: LogDiskState,
-    entries: VecDeque<EntryLocation>,
-    /// The segments, by number.
-    files: BTreeMap<u32, Arc<LogFile>>,
-}
-
-/// The position of an entry's record.
-#[derive(Debug, Clone, Copy)]
-struct EntryLocation {
-    file: u32,
-    offset: u32,
-    length: u32,
-}
-
-struct LogFile {
-    number: u32,
-    /// Distinguishes this segment's records from stale bytes in a recycled file.
-    tag: u64,
-    path: PathBuf,
-    /// Open only for the last segment, because a log of large entries has more segments than a process may have files.
-    file: RwLock<Option<File>>,
-    size: u64,
-}
-
-/// What recovery has found in a segment.
-struct SegmentEnd<'a> {
-    file: &'a Arc<LogFile>,
-    /// The offset after its last complete write.
-    end: usize,
-    /// Whether a partial write follows.
-    is_torn: bool,
-}
-
-impl LogFile {
-    fn new(path: PathBuf, name: SegmentName) -> Result<Self> {
-        let size = fs::metadata(&path).map_err(Error::io("stat", &path))?.len();
-        Ok(Self {
-            number: name.number,
-            tag: name.tag(),
-            path,
-            file: RwLock::default(),
-            size,
-        })
-    }
-
-    /// Holds the file open until [`Self::close`]. A failed write-back is reported only to descriptors that were open.
-    fn open_for_writing(&self) -> Result<()> {
-        let file = OpenOptions::new().read(true).write(true).open(&self.path);
-        *self.file.write() = Some(file.map_err(Error::io("open", &self.path))?);
-        Ok(())
-    }
-
-    fn close(&self) {
-        *self.file.write() = None;
-    }
-
-    /// Calls `call` with the open file, or else opens it for reading.
-    fn with_file(&self, operation: &'static str, call: impl FnOnce(&File) -> io::Result<()>) -> Result<()> {
-        let result = match &*self.file.read() {
-            Some(file) => call(file),
-            None => File::open(&self.path).and_then(|file| call(&file)),
-        };
-        result.map_err(Error::io(operation, &self.path))
-    }
-
-    fn write(&self, bytes: &[u8], offset: u64) -> Result<()> {
-        #[cfg(test)]
-        tests::fake_disk::written(&self.path, bytes, offset);
-        self.with_file("write", |file| file.write_all_at(bytes, offset))
-    }
-
-    /// Returns when what was written is on the disk.
-    fn sync(&self) -> Result<()> {
-        #[cfg(test)]
-        tests::fake_disk::sync(&self.path).map_err(Error::io("sync", &self.path))?;
-        self.with_file("sync", File::sync_data)
-    }
-
-    fn read(&self, offset: u64, length: usize) -> Result<Bytes> {
-        let mut bytes = vec![0; length];
-        self.with_file("read", |file| file.read_exact_at(&mut bytes, offset))?;
-        Ok(bytes.into())
-    }
-}
-
-impl LogIndex {
-    fn first_index(&self) -> u64 {
-        self.state.last.map_or(0, |last| last.index + 1) - self.entries.len() as u64
-    }
-
-    fn append(&mut self, id: LogId, location: EntryLocation) -> Result<()> {
-        let expected = self.state.last.map_or(id.index, |last| last.index + 1);
-        if id.index != expected {
-            return Err(Error::Corrupt(format!("raft log entry {expected} is missing, entry {} follows", id.index)));
-        }
-
-        self.state.last = Some(id);
-        self.entries.push_back(location);
-        Ok(())
-    }
-
-    /// Checks that `ops` keep the log contiguous. Once a gap is on the disk, the log can never be opened again.
-    fn check_ops(&self, ops: &[LogOp]) -> Result<()> {
-        let mut last = self.state.last.map(|id| id.index);
-        let mut purged = self.state.purged.map(|id| id.index);
-
-        for op in ops {
-            match op {
-                LogOp::Append(entries) => {
-                    for entry in entries {
-                        check_contiguous(last, entry.id.index)?;
-                        last = Some(entry.id.index);
-                    }
-                }
-                LogOp::TruncateAfter(id) => last = id.map(|id| id.index).or(purged),
-                LogOp::Purge(id) => {
-                    purged = Some(id.index);
-                    last = last.max(purged);
-                }
-                LogOp::SaveVote(_) | LogOp::SaveCommitted(_) => {}
-            }
-        }
-        Ok(())
-    }
-
-    /// Applies an operation to the index. The records of its entries start at `location`.
-    fn apply_op(&mut self, op: &LogOp, mut location: EntryLocation, records: &[u8]) -> Result<()> {
-        match op {
-            LogOp::Append(entries) => {
-                let mut records = records;
-                for entry in entries {
-                    let length = record::length(records);
-                    location.length = length as u32;
-                    self.append(entry.id, location)?;
-                    location.offset += location.length;
-                    records = &records[length..];
-                }
-            }
-            LogOp::TruncateAfter(id) => {
-                let end = id.map_or(0, |id| id.index + 1);
-                self.entries.truncate(end.saturating_sub(self.first_index()) as usize);
-                self.state.last = id.or(self.state.purged);
-            }
-            LogOp::Purge(id) => {
-                let purged = (id.index + 1).saturating_sub(self.first_index()).min(self.entries.len() as u64);
-                self.entries.drain(..purged as usize);
-                self.state.purged = Some(*id);
-                if self.entries.is_empty() {
-                    self.state.last = self.state.last.filter(|last| last.index > id.index).or(Some(*id));
-                }
-            }
-            LogOp::SaveVote(vote) => self.state.vote = Some(*vote),
-            LogOp::SaveCommitted(id) => self.state.committed = *id,
-        }
-        Ok(())
-    }
-}
-
 impl RaftLog {
     /// Opens the log in the existing `directory`. Its contents are read and verified later, by `load`.
     ///
@@ -294,74 +134,6 @@ impl RaftLog {
     #[must_use]
     pub fn with_format(self, format: FormatFile) -> Self {
         Self { format: Some(format), ..self }
-    }
-
-    /// Replays and verifies all segments. A member starts only on an intact log.
-    fn recover(&mut self) -> Result<LogDiskState> {
-        let mut contents = LogIndex {
-            files: std::mem::take(&mut self.contents.write().files),
-            ..LogIndex::default()
-        };
-        let files: Vec<Arc<LogFile>> = contents.files.values().cloned().collect();
-
-        let mut ends = Vec::new();
-        let mut acknowledged = self.watermark.read()?;
-        for file in &files {
-            let bytes = file.read(0, file.size as usize)?;
-            let end = replay(&mut contents, file, &bytes, &mut self.written)?;
-            let later_durable = record::durable_before(&bytes[end..], file.tag);
-            ends.push(SegmentEnd { file, end, is_torn: later_durable.is_some() });
-            acknowledged = acknowledged.max(later_durable);
-        }
-
-        if let Some(acknowledged) = acknowledged.filter(|acknowledged| *acknowledged > self.written) {
-            return Err(self.truncation_error(&contents.state, acknowledged));
-        }
-
-        self.durable = self.written;
-        let begin = contents.state.purged.map_or(0, |id| id.index + 1);
-        let first = contents.first_index();
-        if begin < first {
-            return Err(Error::Corrupt(format!("raft log entry {begin} is missing, the first one is {first}")));
-        }
-
-        if let Some(SegmentEnd { file, .. }) = ends.pop_if(|segment| segment.end == 0) {
-            // The last segment was created but holds no durable write, so the log ends in the previous one.
-            contents.files.remove(&file.number);
-            fs::remove_file(&file.path).map_err(Error::io("remove", &file.path))?;
-        }
-
-        if let Some(SegmentEnd { file, end, is_torn }) = ends.pop() {
-            file.open_for_writing()?;
-            self.end = end as u64;
-            if is_torn {
-                file.write(&vec![0; file.size as usize - end], self.end)?;
-            }
-
-            // Data after the last confirmed fsync may exist only in the page cache, and is marked clean if the next
-            // fsync failed. All of it is in this segment, so rewrite the segment.
-            if acknowledged.is_none_or(|acknowledged| acknowledged < self.written) {
-                file.write(&file.read(0, end)?, 0)?;
-            }
-
-            // Make the recovered state durable before relying on it.
-            self.sync_file(file)?;
-        }
-
-        let state = contents.state.clone();
-        *self.contents.write() = contents;
-        Ok(state)
-    }
-
-    fn truncation_error(&self, recovered: &LogDiskState, acknowledged: u64) -> Error {
-        let end = recovered
-            .last
-            .map_or("is empty".to_string(), |last| format!("ends at entry {}", last.index));
-        Error::Corrupt(format!(
-            "raft log {} {end}, but the later write {acknowledged} was acknowledged as durable: its tail was truncated \
-             or damaged. Remove this member and add it again under a new id, or restore the directory",
-            self.directory.display()
-        ))
     }
 
     /// Returns the segment for the next `bytes` of records: the last one if they fit, or else a new one.
@@ -535,20 +307,6 @@ impl RaftLog {
     }
 }
 
-/// Creates a zero-filled file, and syncs it if `fsync` is set.
-fn zero_fill(path: &Path, size: usize, fsync: bool) -> io::Result<()> {
-    let mut file = File::create(path)?;
-    io::copy(&mut io::repeat(0).take(size as u64), &mut file)?;
-    if fsync { file.sync_all() } else { Ok(()) }
-}
-
-/// Creates a file that reads as zeros without writing them, and syncs it if `fsync` is set.
-fn allocate(path: &Path, size: usize, fsync: bool) -> io::Result<()> {
-    let file = File::create(path)?;
-    kuorum_platform::preallocate(&file, size as u64)?;
-    if fsync { file.sync_all() } else { Ok(()) }
-}
-
 /// Preallocates the next segment if there is no spare. On a full disk the log can then still record the deletes and
 /// compactions that free space, and no write waits for a segment to be created.
 ///
@@ -566,39 +324,6 @@ pub fn prepare_spare(directory: &Path) -> Result<()> {
     created
         .inspect_err(|_| drop(fs::remove_file(&temporary)))
         .map_err(Error::io("create", &path))
-}
-
-/// Replays the complete writes of a segment and stores the last write number in `written`. Returns their end offset.
-fn replay(contents: &mut LogIndex, file: &LogFile, bytes: &Bytes, written: &mut u64) -> Result<usize> {
-    let mut end = 0;
-    let mut offset = 0;
-    let mut write = Vec::new();
-
-    while let Some(record) = record::read(&bytes.slice(offset..), file.tag) {
-        write.push((offset, record.content));
-        offset += record.length;
-        let Some(number) = record.ends else { continue };
-
-        for (offset, content) in write.drain(..) {
-            match content {
-                // The state differs if the previous segments are fully purged or some are missing. `recover` detects
-                // the latter.
-                RecordContent::Begin(state) if state != contents.state => {
-                    contents.entries.clear();
-                    contents.state = state;
-                }
-                RecordContent::Begin(_) => {}
-                RecordContent::Op(op) => {
-                    let location = EntryLocation { file: file.number, offset: offset as u32, length: 0 };
-                    contents.apply_op(&op, location, &bytes[offset..])?;
-                }
-            }
-        }
-
-        end = offset;
-        *written = number;
-    }
-    Ok(end)
 }
 
 impl LogDisk for RaftLog {
@@ -621,50 +346,6 @@ impl LogDisk for RaftLog {
 
     fn blocked_flag(&self) -> Arc<AtomicBool> {
         self.blocked.clone()
-    }
-}
-
-struct RaftLogReader(Arc<RwLock<LogIndex>>);
-
-impl RaftLogReader {
-    /// Returns the locations of at least one entry, up to about `bytes_max`.
-    fn locations(&self, start: u64, end: u64, bytes_max: usize) -> Vec<(Arc<LogFile>, EntryLocation)> {
-        let contents = self.0.read();
-        let first = contents.first_index();
-        let start = start.max(first);
-        let end = end.max(first);
-        let in_range = contents
-            .entries
-            .iter()
-            .skip((start - first) as usize)
-            .take(end.saturating_sub(start) as usize);
-
-        let mut bytes = 0;
-        let within = in_range.take_while(|location| {
-            let fits = bytes <= bytes_max;
-            bytes += location.length as usize;
-            fits
-        });
-        within
-            .filter_map(|location| Some((contents.files.get(&location.file)?.clone(), *location)))
-            .collect()
-    }
-}
-
-impl LogRead for RaftLogReader {
-    fn read(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
-        let mut entries = Vec::new();
-        for (file, location) in self.locations(start, end, max_bytes) {
-            let bytes = file.read(location.offset.into(), location.length as usize)?;
-            match record::read(&bytes, file.tag).map(|record| record.content) {
-                Some(RecordContent::Op(LogOp::Append(read))) => entries.extend(read),
-                _ => {
-                    let position = format!("raft log {}, byte {}", file.path.display(), location.offset);
-                    return Err(io::Error::from(Error::Corrupt(format!("{position}: entry checksum mismatch"))));
-                }
-            }
-        }
-        Ok(entries)
     }
 }
 

@@ -1,6 +1,10 @@
 //! Tests that the log recovers from crashes and rejects corruption that a crash cannot cause.
 
-use kuorum_raft::ports::{Payload, Vote};
+use std::collections::BTreeMap;
+use std::fs::OpenOptions;
+
+use bytes::Bytes;
+use kuorum_raft::ports::{LogEntry, LogId, Payload, Vote};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
