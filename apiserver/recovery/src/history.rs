@@ -52,10 +52,11 @@ impl View {
                 yaml::write(&shown)
             })
         };
-        let (old, new) = (text(old, new, " (before)"), text(new, old, " (after)"));
+        let old_text = text(old, new, " (before)");
+        let new_text = text(new, old, " (after)");
         TextDiff::configure()
             .timeout(DIFF_TIMEOUT)
-            .diff_lines(&old, &new)
+            .diff_lines(&old_text, &new_text)
             .unified_diff()
             .to_string()
     }

@@ -170,9 +170,11 @@ proptest! {
 
     #[test]
     fn equal_objects_do_not_differ_and_different_ones_do(a in spec(), b in spec()) {
-        let (a, b) = (thing(a), thing(b));
+        let a = thing(a);
+        let b = thing(b);
         prop_assert!(compare(&TYPE, &a, &a).is_empty());
-        let (forward, backward) = (compare(&TYPE, &a, &b), compare(&TYPE, &b, &a));
+        let forward = compare(&TYPE, &a, &b);
+        let backward = compare(&TYPE, &b, &a);
         prop_assert_eq!(forward.is_empty(), backward.is_empty());
         prop_assert!(forward.changed.intersection(&forward.removed).is_empty());
     }

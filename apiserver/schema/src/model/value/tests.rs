@@ -57,7 +57,8 @@ proptest! {
 
     #[test]
     fn a_map_behaves_like_a_btree_map(steps in prop::collection::vec((key(), prop::option::weighted(0.8, 0..9)), 0..150)) {
-        let (mut map, mut model) = (Map::new(), BTreeMap::new());
+        let mut map = Map::new();
+        let mut model = BTreeMap::new();
         for (key, number) in steps {
             match number.map(Value::from) {
                 Some(value) => prop_assert_eq!(map.insert(&key, value.clone()), model.insert(key.to_string(), value)),
