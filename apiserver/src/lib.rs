@@ -1,4 +1,5 @@
-//! The API server front-end: the write pipeline, the verbs, the handler chain and the server. It holds no durable state.
+//! The API server front-end: the write pipeline, the verbs, the handler chain and the server. It holds no durable
+//! state.
 //!
 //! A module uses only modules of its own group and of the groups above it.
 

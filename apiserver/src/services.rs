@@ -87,8 +87,8 @@ pub fn reallocate(
     })
 }
 
-/// Deletes the object at `key`, and releases its values if it is a Service. If one of its IPAddresses changes meanwhile,
-/// only this step is repeated.
+/// Deletes the object at `key`, and releases its values if it is a Service. If one of its IPAddresses changes
+/// meanwhile, only this step is repeated.
 pub async fn release_and_delete(
     request: &ResourceRequest<'_>,
     key: String,

@@ -45,8 +45,8 @@ pub fn connect(endpoint: Endpoint, dialer: Dialer) -> Connecting {
     Box::pin(async move { endpoint.connect_with_connector(dialer.0).await })
 }
 
-/// Returns the endpoint for a channel whose [`Dialer`] runs the TLS handshake, if there is one. Its scheme is `http`, or
-/// tonic would run another.
+/// Returns the endpoint for a channel whose [`Dialer`] runs the TLS handshake, if there is one. Its scheme is `http`,
+/// or tonic would run another.
 pub fn endpoint(url: &str) -> Result<Endpoint, Error> {
     let origin = Endpoint::from_shared(url.to_owned())?.uri().clone();
     let Some(authority) = origin.authority().filter(|_| origin.scheme_str() == Some("https")) else {

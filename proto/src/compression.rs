@@ -1,5 +1,5 @@
-//! Compresses large messages with LZ4, which shrinks objects to about a third for a few microseconds. That is cheap enough
-//! to do between all members, so nothing has to guess which links cross zones.
+//! Compresses large messages with LZ4, which shrinks objects to about a third for a few microseconds. That is cheap
+//! enough to do between all members, so nothing has to guess which links cross zones.
 //!
 //! A compressed message has one field, `bytes compressed = 2047`, which holds the whole message. [`crate::codec`]
 //! unwraps it for the receiver. Release 0.3 cannot, so a sender first checks [`is_accepted`].

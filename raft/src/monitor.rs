@@ -140,8 +140,8 @@ impl Monitor {
             .iter()
             .filter(|(id, _)| **id != status.id && is_healthy(**id));
 
-        // openraft's metrics show an installed snapshot only after its transfer has ended. The transfers are read first,
-        // so that one that ends meanwhile is not missed.
+        // openraft's metrics show an installed snapshot only after its transfer has ended. The transfers are read
+        // first, so that one that ends meanwhile is not missed.
         let transfers = &self.peers.transfers;
         let sending = transfers.needed_from();
         let stored =

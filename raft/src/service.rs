@@ -38,7 +38,8 @@ use crate::{
 type AppendRequests = Pin<Box<dyn Stream<Item = Result<v1::AppendRequest, Status>> + Send>>;
 type AppendResponses = Pin<Box<dyn Stream<Item = Result<v1::AppendResponse, Status>> + Send>>;
 
-/// How long `LeaderLost` waits for this member's own evidence, which follows the sender's closely if the leader is gone.
+/// How long `LeaderLost` waits for this member's own evidence, which follows the sender's closely if the leader is
+/// gone.
 const LEADER_LOST_WAIT: Duration = Duration::from_millis(50);
 
 /// The ids that incoming messages must be addressed to.
@@ -135,8 +136,9 @@ impl RaftService {
     }
 }
 
-/// Checks that the certificate belongs to member `from`, as far as the local membership tells. That may be outdated, and
-/// only the leader can update it. An unknown id is therefore accepted even with a known name, which a replacement keeps.
+/// Checks that the certificate belongs to member `from`, as far as the local membership tells. That may be outdated,
+/// and only the leader can update it. An unknown id is therefore accepted even with a known name, which a replacement
+/// keeps.
 fn check_identity(membership: &crate::types::Membership, from: NodeId, peer: &PeerIdentity) -> Result<(), Status> {
     let PeerIdentity { name } = peer;
     let Some(sender) = membership.get_node(&from) else { return Ok(()) };

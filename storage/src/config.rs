@@ -61,8 +61,8 @@ pub struct Config {
     /// Token that identifies the cluster. Members with different tokens reject each other
     #[arg(long, default_value = "kuorum-cluster", help_heading = "Clustering")]
     pub initial_cluster_token: String,
-    /// Storage quota in bytes for objects and their history. At the quota, history is compacted, then puts are rejected.
-    /// 0 means the default, and a negative value no quota
+    /// Storage quota in bytes for objects and their history. At the quota, history is compacted, then puts are
+    /// rejected. 0 means the default, and a negative value no quota
     #[arg(long, default_value_t = DEFAULT_QUOTA_BYTES, value_parser = parse_quota, help_heading = "Disk and history")]
     pub quota_backend_bytes: u64,
     /// Size limit in bytes for a Kubernetes object, counted as etcd does. It can only be raised, and front-ends accept
@@ -78,7 +78,8 @@ pub struct Config {
     /// Number of Raft log entries between snapshots. One entry can hold many transactions
     #[arg(long, default_value_t = DEFAULT_SNAPSHOT_COUNT, value_parser = parse_snapshot_count, help_heading = "Raft")]
     pub snapshot_count: u64,
-    /// Number of Raft log entries kept after a snapshot is taken, up to about 1 GiB. A follower that lags by more receives a full snapshot
+    /// Number of Raft log entries kept after a snapshot is taken, up to about 1 GiB. A follower that lags by more
+    /// receives a full snapshot
     #[arg(long, alias = "experimental-snapshot-catchup-entries", default_value_t = 5_000, help_heading = "Raft")]
     pub snapshot_catchup_entries: u64,
     /// Reject puts while the disk has fewer free bytes than this; 0 disables the check. Defaults to 2% of the disk, but

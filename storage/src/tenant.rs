@@ -161,7 +161,8 @@ impl Tenant {
 
     /// Waits until a transaction of this cost may be proposed. Keep the permit until it has been applied.
     ///
-    /// A transaction above the limit waits as long again, so that a series of them leaves the log free half of the time.
+    /// A transaction above the limit waits as long again, so that a series of them leaves the log free half of the
+    /// time.
     pub async fn admit_to_log(&self, cost: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = cost.min(UNAPPLIED_BYTES_MAX) as u32;
         if let Ok(permit) = self.unapplied_bytes.clone().try_acquire_many_owned(bytes) {

@@ -148,7 +148,8 @@ impl Hub {
         self.progress.send_replace(progress);
     }
 
-    /// Clears the ring after a snapshot install or a skip of revisions, because its events do not lead up to `progress`.
+    /// Clears the ring after a snapshot install or a skip of revisions, because its events do not lead up to
+    /// `progress`.
     pub fn reset(&self, progress: Progress) {
         let mut ring = self.ring.write();
         ring.txns.clear();

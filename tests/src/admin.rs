@@ -37,7 +37,8 @@ impl Admin {
         self.curl(path, &flags, &object.to_string())
     }
 
-    /// Waits for the ServiceAccount that pods in `default` need. A controller creates it, so readiness does not cover it.
+    /// Waits for the ServiceAccount that pods in `default` need. A controller creates it, so readiness does not cover
+    /// it.
     pub(crate) fn wait_for_default_account(&self) -> Result<()> {
         wait::until("the default ServiceAccount", || {
             Ok((self.get("/api/v1/namespaces/default/serviceaccounts/default")?.code == 200).then_some(()))

@@ -32,8 +32,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster. It then has a leader, every member has caught up and knows the history, every front-end is ready
-    /// (and so has the bootstrap roles), and the namespace `default` has its ServiceAccount if controllers run.
+    /// Starts a cluster. It then has a leader, every member has caught up and knows the history, every front-end is
+    /// ready (and so has the bootstrap roles), and the namespace `default` has its ServiceAccount if controllers run.
     pub fn start(stores: usize, apiservers: usize) -> Result<Self> {
         Self::start_with(stores, apiservers, &[])
     }

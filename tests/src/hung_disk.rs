@@ -1,5 +1,5 @@
-//! Makes `fsync` and `fdatasync` of a process hang, lag or lie, with an `LD_PRELOAD` library. The servers need no support
-//! for it.
+//! Makes `fsync` and `fdatasync` of a process hang, lag or lie, with an `LD_PRELOAD` library. The servers need no
+//! support for it.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -18,8 +18,8 @@ pub const TOKEN: &str = "restore-1";
 /// The commands of one code block.
 pub type Step = Vec<String>;
 
-/// Returns the `console` blocks under a `##` heading of a page in `docs/operations`. Fails unless there are `N`, so that
-/// no step is added without a test.
+/// Returns the `console` blocks under a `##` heading of a page in `docs/operations`. Fails unless there are `N`, so
+/// that no step is added without a test.
 pub fn steps<const N: usize>(page: &str, heading: &str) -> Result<[Step; N]> {
     let text = fs::read_to_string(paths::repository().join("docs/operations").join(page))?;
     let section = text.split("\n## ").find(|section| section.lines().next() == Some(heading));

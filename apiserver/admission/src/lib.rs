@@ -92,7 +92,8 @@ pub trait Plugin: Send + Sync {
     }
 
     /// Adds the plugin's own writes and preconditions to the transaction, after all plugins have admitted the request.
-    /// It may be called again without the other phases, so it has no other effects. `None` means there is nothing to add.
+    /// It may be called again without the other phases, so it has no other effects. `None` means there is nothing to
+    /// add.
     fn add_to_transaction<'a>(
         &'a self,
         _review: &'a Review<'_>,

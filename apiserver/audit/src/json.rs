@@ -3,8 +3,8 @@
 use kuorum_schema::Value;
 use serde_json::value::RawValue;
 
-/// Returns the document as it is recorded, or `None` if it is not valid JSON. The server's encoders write whitespace only
-/// when they indent, so a single line is taken as it is.
+/// Returns the document as it is recorded, or `None` if it is not valid JSON. The server's encoders write whitespace
+/// only when they indent, so a single line is taken as it is.
 pub fn to_recorded_json(json: &[u8], omit_managed_fields: bool) -> Option<Box<RawValue>> {
     let text = str::from_utf8(json.trim_ascii_end()).ok()?;
     if omit_managed_fields && text.contains("\"managedFields\"") {

@@ -1,8 +1,8 @@
 //! A persistent ordered set of objects: a B+ tree, copied on write, that counts its subtrees.
 //!
-//! A reader clones it in O(1) and keeps it as long as it likes. A writer copies only the nodes that it touches, each at most
-//! once per batch. Chosen over a general map because lists walk it in long runs and count what remains, and because a
-//! separator key would keep an old object version alive.
+//! A reader clones it in O(1) and keeps it as long as it likes. A writer copies only the nodes that it touches, each at
+//! most once per batch. Chosen over a general map because lists walk it in long runs and count what remains, and
+//! because a separator key would keep an old object version alive.
 
 use std::sync::Arc;
 

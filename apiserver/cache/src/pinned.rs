@@ -1,9 +1,9 @@
 //! The budget for object versions that are no longer current, but that a paged list or a response still refers to.
 //!
-//! A snapshot shares its objects with the cache and costs nothing until they change. A version that is replaced is charged
-//! to the newest snapshot that contains it, and passes to the next older one when that is released, so every version is
-//! counted once (the dead lists of ZFS). Beyond the budget snapshots are evicted: first those that only wait for a
-//! continue token, which the store can serve as well, then those of responses that are still being sent.
+//! A snapshot shares its objects with the cache and costs nothing until they change. A version that is replaced is
+//! charged to the newest snapshot that contains it, and passes to the next older one when that is released, so every
+//! version is counted once (the dead lists of ZFS). Beyond the budget snapshots are evicted: first those that only wait
+//! for a continue token, which the store can serve as well, then those of responses that are still being sent.
 //!
 //! Small responses, and changes of a resource without pins, do not take the ledger's lock.
 

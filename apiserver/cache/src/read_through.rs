@@ -114,8 +114,9 @@ impl Resource {
         })
     }
 
-    /// Passes the objects of `namespace`, or of all if it is empty, from the key `start` on to `visit`, until it breaks.
-    /// They are those of one revision, which is current after a fence, and may lack their [bodies](Object::has_body).
+    /// Passes the objects of `namespace`, or of all if it is empty, from the key `start` on to `visit`, until it
+    /// breaks. They are those of one revision, which is current after a fence, and may lack their
+    /// [bodies](Object::has_body).
     pub async fn for_each(
         &self,
         namespace: &str,

@@ -1,7 +1,8 @@
 //! Watch fan-out for a resource: a ring of shared events, buckets of watchers, and a cursor per watcher.
 //!
-//! An event is added only to the buckets that it may match (by object, field, label, namespace, or all), so its cost depends
-//! on the matching watchers. A watcher that falls behind the ring catches up from the store, and never delays others.
+//! An event is added only to the buckets that it may match (by object, field, label, namespace, or all), so its cost
+//! depends on the matching watchers. A watcher that falls behind the ring catches up from the store, and never delays
+//! others.
 //!
 //! The `hub` appends each `event` to the ring in `recent`, and to each matching `bucket`. A `watcher` takes events
 //! through its `cursor`, applies its `selection`, and encodes them. A cursor that is behind its bucket asks the `index`

@@ -1,9 +1,9 @@
 //! CEL for Kubernetes, with kube-apiserver's libraries, types, limits and error messages.
 //!
 //! An expression is parsed ([`parse`]) and type-checked ([`check`]), and then evaluated as a [`Program`] on values that
-//! borrow from JSON where possible. A [`Budget`] limits the runtime cost, and the cost of CRD validation rules ([`Rule`])
-//! and of a [`device_selector`] is also estimated statically. One table, in `declarations.rs`, declares all functions with
-//! their signatures and cost models.
+//! borrow from JSON where possible. A [`Budget`] limits the runtime cost, and the cost of CRD validation rules
+//! ([`Rule`]) and of a [`device_selector`] is also estimated statically. One table, in `declarations.rs`, declares all
+//! functions with their signatures and cost models.
 //!
 //! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 

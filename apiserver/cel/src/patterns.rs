@@ -36,7 +36,8 @@ pub(crate) fn compile(source: &str, budget: &Budget) -> Result<Pattern, Error> {
     check_syntax(source).and(Err(Error::new(PatternError::TooLarge.to_string())))
 }
 
-/// Rejects what only the `regex` crate accepts. The literals of stored expressions are exempt, so that they keep working.
+/// Rejects what only the `regex` crate accepts. The literals of stored expressions are exempt, so that they keep
+/// working.
 fn check_syntax(source: &str) -> Result<(), Error> {
     pattern::check_syntax(source).map_err(|error| Error::new(error.to_string()))
 }

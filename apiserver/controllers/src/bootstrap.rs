@@ -54,8 +54,8 @@ pub async fn run(app: Arc<App>, port: u16) -> bool {
     is_complete
 }
 
-/// Retries until the cluster counts as bootstrapped, and returns whether all objects are in place. The last ones must not
-/// delay readiness: a webhook from a manifest file may reject them until it runs, as a pod of this cluster.
+/// Retries until the cluster counts as bootstrapped, and returns whether all objects are in place. The last ones must
+/// not delay readiness: a webhook from a manifest file may reject them until it runs, as a pod of this cluster.
 async fn first_start(app: &Arc<App>, port: u16) -> bool {
     retry_until(app, port, || was_bootstrapped(app)).await
 }

@@ -259,7 +259,8 @@ fn unknown_usage(name: &str, recorded: &Quantity) -> Quantity {
     if name.starts_with("count/") { Quantity::ZERO } else { *recorded }
 }
 
-/// Admission changes the usage with each create. As upstream, only the resync corrects one that somebody else has written.
+/// Admission changes the usage with each create. As upstream, only the resync corrects one that somebody else has
+/// written.
 fn is_only_usage_changed(change: Change<'_>) -> bool {
     let Change { before: Some(before), after: Some(after) } = change else {
         return false;

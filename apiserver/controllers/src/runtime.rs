@@ -45,8 +45,8 @@ pub trait Controller: Send + Sync {
     }
 }
 
-/// A [`Controller`] as a trait object. The lifetime bounds of `async_trait` would defeat the compiler's trait cache, and
-/// add two minutes to this crate's build.
+/// A [`Controller`] as a trait object. The lifetime bounds of `async_trait` would defeat the compiler's trait cache,
+/// and add two minutes to this crate's build.
 trait DynController: Send + Sync {
     fn reconcile<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Outcome>;
     fn start<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, ()>;

@@ -1,5 +1,6 @@
 //! Tells the operator, in the log and with kube-apiserver's Events, where the Service ranges of the flags, the
-//! ServiceCIDRs and the Services disagree. It changes none of them, and runs on every front-end, as their flags may differ.
+//! ServiceCIDRs and the Services disagree. It changes none of them, and runs on every front-end, as their flags may
+//! differ.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -145,8 +145,8 @@ impl ServedKinds {
 }
 
 impl App {
-    /// Registers the built-in kinds with the store's cache. Call before [`Store::start`], and run [`release::run`] after
-    /// it.
+    /// Registers the built-in kinds with the store's cache. Call before [`Store::start`], and run [`release::run`]
+    /// after it.
     ///
     /// Kinds that are turned off are cached too. One load then serves any release, and what is stored stays in force
     /// for authorizers and admission plugins.

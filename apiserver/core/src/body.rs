@@ -105,8 +105,8 @@ impl Body {
         self.on_part(move |bytes| counter.add(bytes));
     }
 
-    /// Calls `generated` with the size of each part as it is generated, and drops it with the body. For a buffered body,
-    /// it is dropped at once.
+    /// Calls `generated` with the size of each part as it is generated, and drops it with the body. For a buffered
+    /// body, it is dropped at once.
     pub fn on_part(&mut self, mut generated: impl FnMut(usize) + Send + 'static) {
         self.0 = match std::mem::replace(&mut self.0, Inner::Empty) {
             Inner::Pull(parts) => Inner::Pull(Box::new(parts.inspect(move |part| generated(part.len())))),

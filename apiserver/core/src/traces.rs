@@ -148,8 +148,8 @@ impl Span {
     }
 }
 
-/// The span of a request, or a null pointer if tracing is off. The span is created after authentication, which determines
-/// whether the client is trusted, and is dated back to the arrival.
+/// The span of a request, or a null pointer if tracing is off. The span is created after authentication, which
+/// determines whether the client is trusted, and is dated back to the arrival.
 pub struct RequestSpan(Option<Box<Arrived>>);
 
 struct Arrived {

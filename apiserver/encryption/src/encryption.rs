@@ -135,8 +135,8 @@ impl Encryption {
         self.current.load().is_stale(prefix, key_tag)
     }
 
-    /// Has the KMS plugin decrypt the DEK source that [`Encryption::decrypt`] needs for this value. The future ends with
-    /// the first call for that DEK source, or when that has lasted for `timeout`.
+    /// Has the KMS plugin decrypt the DEK source that [`Encryption::decrypt`] needs for this value. The future ends
+    /// with the first call for that DEK source, or when that has lasted for `timeout`.
     pub fn prepare(&self, prefix: &str, stored: &Bytes, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
         self.current.load().prepare(prefix, stored, timeout)
     }

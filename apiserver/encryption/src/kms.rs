@@ -206,8 +206,8 @@ impl Kms {
         Ok((plaintext, self.key_tags.tag_for(&format!("{}{}", self.prefix(), envelope.key_id()))))
     }
 
-    /// Has the plugin decrypt a value's seed, unless it is cached. The future ends with the first call for that seed, or
-    /// when that has lasted for `timeout`.
+    /// Has the plugin decrypt a value's seed, unless it is cached. The future ends with the first call for that seed,
+    /// or when that has lasted for `timeout`.
     pub fn prepare(&self, ciphertext: &Bytes, timeout: Duration) -> Option<impl Future<Output = ()> + use<>> {
         self.seeds.request(&Envelope::decode(ciphertext).ok()?.0, timeout)
     }

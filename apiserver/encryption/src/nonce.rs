@@ -1,5 +1,5 @@
-//! The bytes that make each encryption unique. Front-ends use random ones. An import derives them from the value, as SIV
-//! does, so that every member that imports the same file gets the same ciphertext.
+//! The bytes that make each encryption unique. Front-ends use random ones. An import derives them from the value, as
+//! SIV does, so that every member that imports the same file gets the same ciphertext.
 
 use aws_lc_rs::digest::{Context, SHA256};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};

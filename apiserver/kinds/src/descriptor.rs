@@ -236,7 +236,8 @@ impl ResourceDescriptor {
     /// Like `NAMESPACED`, but cluster-scoped.
     pub const CLUSTER: ResourceDescriptor = ResourceDescriptor { scope: Scope::Cluster, ..Self::NAMESPACED };
 
-    /// Returns this kind in an alpha or beta version that is stored as this one, shares its rules, and is in the oldest release.
+    /// Returns this kind in an alpha or beta version that is stored as this one, shares its rules, and is in the oldest
+    /// release.
     pub const fn in_version(self, version: &'static str) -> Self {
         ResourceDescriptor {
             version,

@@ -1,4 +1,5 @@
-//! Accessors by name, for old API versions, which have no generated ones. Absent, `null` and, for non-pointer Go fields, zero are equivalent.
+//! Accessors by name, for old API versions, which have no generated ones. Absent, `null` and, for non-pointer Go
+//! fields, zero are equivalent.
 //!
 //! Paths are dotted field names such as `spec.template.spec`. They cannot address map keys that contain dots, so they
 //! are for struct fields only.

@@ -207,8 +207,8 @@ pub struct Config {
     /// release or one of the three before it gets a warning.
     #[arg(long, value_name = "VERSION", value_delimiter = ',', num_args = 0..=1, help_heading = "APIs and features")]
     pub min_compatibility_version: Vec<String>,
-    /// Comma-separated `Name=true` or `Name=false` pairs. AllAlpha and AllBeta stand for all gates of that stage. A gate
-    /// that is unknown, locked or not built gets a warning.
+    /// Comma-separated `Name=true` or `Name=false` pairs. AllAlpha and AllBeta stand for all gates of that stage. A
+    /// gate that is unknown, locked or not built gets a warning.
     #[arg(long, value_delimiter = ',', help_heading = "APIs and features")]
     pub feature_gates: Vec<String>,
     /// Comma-separated `key=true` or `key=false` pairs that turn APIs on and off. A key is `group/version`,

@@ -37,7 +37,8 @@ pub struct Process {
     pub has_member: bool,
     /// Whether it replaces another front-end, which goes on serving if this one exits.
     pub is_replacement: bool,
-    /// Whether it serves a copy of a cluster for inspection. See [`Config::restrict_to_reading`](crate::Config::restrict_to_reading).
+    /// Whether it serves a copy of a cluster for inspection. See
+    /// [`Config::restrict_to_reading`](crate::Config::restrict_to_reading).
     pub is_read_only: bool,
 }
 

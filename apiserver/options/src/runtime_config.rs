@@ -68,7 +68,8 @@ impl RuntimeConfig {
 
     /// Whether a flag adds this version from a later release. Upstream: `shouldServeBasedOnVersionIntroduced`.
     ///
-    /// The release must have the resource in another version, because its admission and authorization follow the release.
+    /// The release must have the resource in another version, because its admission and authorization follow the
+    /// release.
     fn is_brought_forward(&self, later: &ResourceDescriptor, features: Features) -> bool {
         if later.since <= features.release() || !later.exists_in(Release::LATEST) {
             return false;

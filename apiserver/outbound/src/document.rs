@@ -87,7 +87,8 @@ pub fn review_status(review: &Value, mut response: Value) -> Result<Value, CallE
     Ok(decoded.map_err(|error| CallError::BadResponse(error.to_string()))?.value["status"].take())
 }
 
-/// Parses a JSON object and converts the names of its members to lower case, because `encoding/json` ignores their case.
+/// Parses a JSON object and converts the names of its members to lower case, because `encoding/json` ignores their
+/// case.
 pub fn parse_case_insensitive(json: &[u8]) -> Result<Value, CallError> {
     let members = match codec::parse(json).map_err(|error| CallError::BadResponse(error.to_string()))? {
         Value::Object(members) => members,

@@ -32,7 +32,8 @@ pub trait Api: Sync {
         self.call(Method::GET, path, None)
     }
 
-    /// Posts a review to a webhook, without the user's credentials. `ca_bundle` is in Base64, or empty for the system's.
+    /// Posts a review to a webhook, without the user's credentials. `ca_bundle` is in Base64, or empty for the
+    /// system's.
     ///
     /// # Errors
     /// Why the call has failed.

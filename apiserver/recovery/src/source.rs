@@ -33,7 +33,8 @@ pub trait Source {
     /// Visits the changes of `keys` after the start of `range`, up to its end, in order.
     fn changes(&self, range: &RangeInclusive<u64>, keys: &Keys, visit: Visit<'_>) -> Result<()>;
 
-    /// Returns whether the gap after the range that ends at `revision` is a restore of the cluster, which lacks nothing.
+    /// Returns whether the gap after the range that ends at `revision` is a restore of the cluster, which lacks
+    /// nothing.
     fn is_restored_after(&self, _revision: u64) -> bool {
         false
     }

@@ -54,8 +54,8 @@ pub struct Decoded {
     /// Strict decoding errors such as `unknown field "spec.foo"` or `duplicate field "metadata.name"`, in Go's order.
     /// Deduplicated and limited to [`STRICT_ERRORS_MAX`].
     pub strict_errors: Vec<String>,
-    /// Describes the first `metadata`, `apiVersion` or `kind` of the wrong type in a custom resource or an embedded one.
-    /// A request is rejected for it, but a stored object must stay readable.
+    /// Describes the first `metadata`, `apiVersion` or `kind` of the wrong type in a custom resource or an embedded
+    /// one. A request is rejected for it, but a stored object must stay readable.
     pub malformed: Option<String>,
 }
 

@@ -203,7 +203,8 @@ fn is_date(text: &str) -> bool {
     text.len() == 10 && time::Timestamp::parse(&format!("{text}T00:00:00Z")).is_ok()
 }
 
-/// Accepts more than RFC 3339: lower case, any offset, any character before the fraction, and anything after a second `T`.
+/// Accepts more than RFC 3339: lower case, any offset, any character before the fraction, and anything after a second
+/// `T`.
 fn is_date_time(text: &str) -> bool {
     let mut parts = text.split(['T', 't']);
     let date = parts.next().unwrap_or_default();

@@ -41,7 +41,8 @@ fn truncate(text: &str, bytes_max: usize) -> Cow<'_, str> {
     Cow::Owned(format!("{}...", &text[..end]))
 }
 
-/// Joins error messages like upstream's `utilerrors.Aggregate`: duplicates are dropped, and several are put in brackets.
+/// Joins error messages like upstream's `utilerrors.Aggregate`: duplicates are dropped, and several are put in
+/// brackets.
 pub fn aggregate(errors: &[String]) -> String {
     let mut seen = std::collections::HashSet::new();
     let distinct: Vec<&str> = errors.iter().map(String::as_str).filter(|error| seen.insert(*error)).collect();

@@ -24,7 +24,8 @@ pub enum PatchError {
     /// The patch is malformed: 400 `BadRequest` with this message.
     #[error("{0}")]
     BadRequest(String),
-    /// The patch has too many operations, or they take too much work: 413 with this message, after "Request entity too large: ".
+    /// The patch has too many operations, or they take too much work: 413 with this message, after "Request entity too
+    /// large: ".
     #[error("{0}")]
     TooLarge(String),
     /// An operation cannot be applied to this object: 422 `Invalid` with upstream's generic message. This message is

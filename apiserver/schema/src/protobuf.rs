@@ -72,8 +72,8 @@ pub fn decode(message: &[u8], schema: &Schema) -> Result<Value, DecodeError> {
     decode_update(message, schema, &Value::Null)
 }
 
-/// Like [`decode`], for a message that replaces the stored object `old`. Clients send its managed fields back unchanged,
-/// so their field sets are shared instead of parsed.
+/// Like [`decode`], for a message that replaces the stored object `old`. Clients send its managed fields back
+/// unchanged, so their field sets are shared instead of parsed.
 pub fn decode_update(message: &[u8], schema: &Schema, old: &Value) -> Result<Value, DecodeError> {
     let old_entries = old[name::METADATA][name::MANAGED_FIELDS]
         .as_array()

@@ -16,8 +16,8 @@ use smallvec::SmallVec;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
-/// A connection yields its worker after encrypting this much in one poll. tokio's own budget would allow 8 MiB, and a few
-/// connections with large lists would then delay every other task by tens of milliseconds.
+/// A connection yields its worker after encrypting this much in one poll. tokio's own budget would allow 8 MiB, and a
+/// few connections with large lists would then delay every other task by tens of milliseconds.
 const BYTES_PER_POLL_MAX: usize = 256 << 10;
 /// The TLS buffer also counts the records' headers and tags. Without room for them, a poll would need two writes.
 const BUFFERED_BYTES_MAX: usize = BYTES_PER_POLL_MAX + (2 << 10);

@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The time between two connections, if the grace period allows. A kubelet costs its next front-end about a third of it.
+/// The time between two connections, if the grace period allows. A kubelet costs its next front-end about a third of
+/// it.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Bounds of the time that a client has to reconnect. client-go lists again after an empty watch of less than a second.
 const RECONNECT_MIN: Duration = Duration::from_secs(1);

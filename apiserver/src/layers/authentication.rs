@@ -1,5 +1,5 @@
-//! Authentication stage: determines the user and the deadline of a request, and ends its stream if the client certificate
-//! is revoked.
+//! Authentication stage: determines the user and the deadline of a request, and ends its stream if the client
+//! certificate is revoked.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! The steps of a front-end's start that can reject its settings, without those that listen, connect or write.
 //!
-//! The flags that name a store and a serving certificate may be missing, so that a part of a command line can be checked.
+//! The flags that name a store and a serving certificate may be missing, so that a part of a command line can be
+//! checked.
 
 use std::sync::Arc;
 

@@ -84,8 +84,8 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
             let encoder = EventEncoder::new(renderer);
             let end = Instant::now() + watch_timeout(&options, request.app.config.min_request_timeout);
 
-            // A client that is behind gets the events that are already queued. Its progress shows only when a part of the
-            // socket's buffer has drained, which can take many seconds.
+            // A client that is behind gets the events that are already queued. Its progress shows only when a part of
+            // the socket's buffer has drained, which can take many seconds.
             let idle_timeout = request.app.config.request_timeout / 2;
             limits = SendLimits {
                 eviction: watcher.eviction(),

@@ -10,8 +10,8 @@ use crate::log::logged;
 /// Stands for the index in the path of a list's item.
 const ITEM: &str = "[]";
 
-/// Asserts that each field of `shape` is in one of the YAML `examples`, and that it matters there: another value changes
-/// the settings, no other value is accepted, or the log names the field as ignored.
+/// Asserts that each field of `shape` is in one of the YAML `examples`, and that it matters there: another value
+/// changes the settings, no other value is accepted, or the log names the field as ignored.
 ///
 /// `load` describes the settings that the server would use, or returns `None` if it rejects the document.
 #[track_caller]

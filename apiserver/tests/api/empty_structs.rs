@@ -1,4 +1,5 @@
-//! `{}` in every struct of the catalog: behind a pointer it differs from an absent field, and anywhere else it does not.
+//! `{}` in every struct of the catalog: behind a pointer it differs from an absent field, and anywhere else it does
+//! not.
 
 use kuorum_kinds::equality::equal_objects;
 use kuorum_kinds::hooks::Context;

@@ -1,4 +1,5 @@
-//! Responses in indented JSON, YAML and CBOR are encoded while they are sent, with the same bytes as when encoded whole.
+//! Responses in indented JSON, YAML and CBOR are encoded while they are sent, with the same bytes as when encoded
+//! whole.
 
 use http::Request;
 use http_body_util::BodyExt;

@@ -60,8 +60,8 @@ impl Fixture {
             .is(201);
     }
 
-    /// Defines widgets whose `spec.replicas` is `spec.size` in `v1beta1`. Only `v1`, which is stored, can be scaled, and
-    /// only `v1beta1` has a default.
+    /// Defines widgets whose `spec.replicas` is `spec.size` in `v1beta1`. Only `v1`, which is stored, can be scaled,
+    /// and only `v1beta1` has a default.
     async fn define_widgets(&self) {
         self.serve("/convert", convert);
         let number = json!({"type": "integer"});

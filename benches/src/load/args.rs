@@ -44,7 +44,8 @@ pub struct Args {
     /// Bytes of payload in one ConfigMap or Helm release.
     #[arg(long, default_value_t = 1024)]
     pub size: usize,
-    /// Objects that must exist before `get`, `list`, `list-paged`, `fairness` and `mixed` begin; missing ones are created.
+    /// Objects that must exist before `get`, `list`, `list-paged`, `fairness` and `mixed` begin; missing ones are
+    /// created.
     #[arg(long, default_value_t = 1000)]
     pub objects: u64,
     /// Page size of `list-paged` and of `--victim list`.
@@ -94,8 +95,9 @@ pub struct Args {
     pub ca_key: Option<PathBuf>,
     /// Runs `kubelets` until the standard input ends, for a script that injects faults. It prints one line of JSON when
     /// the load begins, and one for each line that it reads, with the figures of the current phase. An empty line ends
-    /// the phase, and `status` does not. These add clients to it: `agents COUNT` list all Pods in a loop, `pause SECONDS`
-    /// is an informer that stops reading, and `resume VERSION` is one that begins at an old resourceVersion.
+    /// the phase, and `status` does not. These add clients to it: `agents COUNT` list all Pods in a loop,
+    /// `pause SECONDS` is an informer that stops reading, and `resume VERSION` is one that begins at an old
+    /// resourceVersion.
     #[arg(long, conflicts_with_all = ["seconds", "json", "plot", "pids"])]
     pub phases: bool,
     /// Process ids of the servers: their CPU time and peak memory go into the report (Linux, same machine).
@@ -130,8 +132,8 @@ pub enum Scenario {
     UpdateConflict,
     /// One user keeps --concurrency requests of --flood in flight, while another sends --victim at --rate.
     Fairness,
-    /// A cluster of --nodes, whose kubelets watch, renew their Leases and patch statuses. Pods are created at --rate, or
-    /// at 20 per second and 5,000 nodes.
+    /// A cluster of --nodes, whose kubelets watch, renew their Leases and patch statuses. Pods are created at --rate,
+    /// or at 20 per second and 5,000 nodes.
     Kubelets,
     /// --requests of one --row: what kubelets, controllers and kubectl send, mostly in protobuf.
     Traffic,

@@ -1,6 +1,7 @@
 //! The `kubelets` scenario: a cluster whose size and rates are in the proportions of Kubernetes' official limits. With
 //! 5,000 nodes it has 150,000 Pods and 90,000 watches, and each second 500 Lease renewals, 300 status patches, 70
-//! TokenRequests, 50 Events and 20 new Pods. Beside the kubelets there are two controllers, a user and two administrators.
+//! TokenRequests, 50 Events and 20 new Pods. Beside the kubelets there are two controllers, a user and two
+//! administrators.
 //!
 //! All of them dial, retry, back off and list again as client-go does, but accept no compression. A request's latency
 //! includes client-go's retries, and it fails if its caller sees an error. The report's own figures are the writes'.
@@ -182,8 +183,8 @@ async fn serve_commands(users: &Users, agent: &Rest) -> Result<()> {
     Ok(())
 }
 
-/// Runs clients apart from the kubelets, so that neither's work counts as the other's latency. Dropping it ends them and
-/// closes their connections.
+/// Runs clients apart from the kubelets, so that neither's work counts as the other's latency. Dropping it ends them
+/// and closes their connections.
 struct Thread {
     _stop: oneshot::Sender<()>,
 }

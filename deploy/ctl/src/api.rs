@@ -141,7 +141,8 @@ impl Api for ApiClient {
     }
 }
 
-/// Encodes a body as JSON, or as protobuf where only that fits into a request: JSON has six bytes for a control character.
+/// Encodes a body as JSON, or as protobuf where only that fits into a request: JSON has six bytes for a control
+/// character.
 fn encode(method: &Method, body: &Value) -> (HeaderMap, Bytes) {
     let typed = |content_type, bytes: Vec<u8>| {
         (HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]), bytes.into())

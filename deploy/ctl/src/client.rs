@@ -83,7 +83,8 @@ impl Client {
         self.channel(endpoint, Some(self.stream_timeout.0)).await
     }
 
-    /// Opens a channel for any service, with this timeout for each request. Pings end the calls to a member that freezes.
+    /// Opens a channel for any service, with this timeout for each request. Pings end the calls to a member that
+    /// freezes.
     pub async fn channel(&self, endpoint: &str, timeout: Option<Duration>) -> Result<Channel> {
         let mut transport = match &self.tls {
             None => Endpoint::from_static("http://localhost"),

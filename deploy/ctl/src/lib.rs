@@ -111,7 +111,8 @@ enum CtlCommand {
     /// Rewrite all encrypted objects with the current key, after a key rotation
     ///
     /// The command creates a StorageVersionMigration for each resource, and shows its progress. It succeeds only if the
-    /// objects were written with the first key in the file, and every front-end writes with that key. After an interruption, run the command again.
+    /// objects were written with the first key in the file, and every front-end writes with that key. After an
+    /// interruption, run the command again.
     Reencrypt(reencrypt::ReencryptArgs),
     /// Show which resources, namespaces and objects fill the store, and which are written most
     Usage(usage::UsageArgs),

@@ -1,4 +1,5 @@
-//! `ctl reencrypt`: has the cluster rewrite every encrypted resource with its current key, and checks which key it used.
+//! `ctl reencrypt`: has the cluster rewrite every encrypted resource with its current key, and checks which key it
+//! used.
 
 mod discovery;
 mod front_ends;

@@ -28,8 +28,8 @@ const SPINNER_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Source of the history")]
 struct SourceArgs {
-    /// Read this instead of the store's own history: a continuous backup (a directory or s3:// URL), a snapshot file, or
-    /// the data directory of a stopped member
+    /// Read this instead of the store's own history: a continuous backup (a directory or s3:// URL), a snapshot file,
+    /// or the data directory of a stopped member
     #[arg(long, value_name = "PATH")]
     backup: Option<String>,
     #[command(flatten)]

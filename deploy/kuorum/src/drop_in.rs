@@ -134,8 +134,8 @@ pub fn server_arguments(
     Ok([prefix, &line.into_arguments()].concat())
 }
 
-/// Applies the program's rules for repeated flags. Under kuorum's own name, a Service range of each IP family adds up to
-/// dual stack.
+/// Applies the program's rules for repeated flags. Under kuorum's own name, a Service range of each IP family adds up
+/// to dual stack.
 fn drop_overridden_values(line: &mut CommandLine<'_>, program: Option<Program>) {
     let ranges_add_up = program.is_none() && !repeats_an_ip_family(line);
     line.keep_last_values(|flag| match flag.name() {

@@ -12,8 +12,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// A store member runs one worker thread per this many cores. RocksDB and the Raft log have their own threads.
 const STORAGE_CORES_PER_WORKER: usize = 4;
 
-/// A front-end's busy worker checks for I/O events after this many polls. With tokio's default of 61, a request that competes with
-/// many large responses waits milliseconds for each socket operation.
+/// A front-end's busy worker checks for I/O events after this many polls. With tokio's default of 61, a request that
+/// competes with many large responses waits milliseconds for each socket operation.
 const EVENT_INTERVAL: u32 = 7;
 
 /// The default limit on the cores of a development or test server, of which one machine may run dozens.

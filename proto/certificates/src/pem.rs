@@ -1,5 +1,5 @@
-//! PEM parsing. Like Go's `pem.Decode`, it skips malformed blocks, so one damaged certificate does not disable a bundle.
-//! [`blocks`] reads fields of API objects, and [`sections`] reads the server's files.
+//! PEM parsing. Like Go's `pem.Decode`, it skips malformed blocks, so one damaged certificate does not disable a
+//! bundle. [`blocks`] reads fields of API objects, and [`sections`] reads the server's files.
 
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
@@ -74,7 +74,8 @@ pub fn decoded(base64: &str) -> String {
 /// Returns the PEM blocks in order, ignoring other text. An END line pairs with the nearest BEGIN line before it, so
 /// unmatched BEGIN lines add no cost.
 ///
-/// Go programs read the fields that are validated with this function, so it must find exactly the blocks that they find.
+/// Go programs read the fields that are validated with this function, so it must find exactly the blocks that they
+/// find.
 pub fn blocks(text: &str) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut rest = text;

@@ -1,7 +1,7 @@
 //! Closes a connection whose peer has fallen silent.
 //!
-//! hyper's own ping timeout ends only with the ping's acknowledgement, which on a slow link waits behind all the data in
-//! the socket buffers. So hyper only sends the pings, and any sign of life counts as their answer.
+//! hyper's own ping timeout ends only with the ping's acknowledgement, which on a slow link waits behind all the data
+//! in the socket buffers. So hyper only sends the pings, and any sign of life counts as their answer.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -20,7 +20,8 @@ pub struct SilenceTimeout<S> {
     ping_interval: Duration,
     timeout: Duration,
     heard_at: Instant,
-    /// Whether a ping is due. The timeout begins when that is noticed, so a pause of this process is not the peer's fault.
+    /// Whether a ping is due. The timeout begins when that is noticed, so a pause of this process is not the peer's
+    /// fault.
     is_pinged: bool,
     is_write_blocked: bool,
     timer: Pin<Box<Sleep>>,

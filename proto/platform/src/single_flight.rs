@@ -1,5 +1,5 @@
-//! Blocking calls that may hang. A caller that gives up leaves its thread behind, so callers share the call in progress.
-//! Otherwise their retries would take all of the runtime's blocking threads.
+//! Blocking calls that may hang. A caller that gives up leaves its thread behind, so callers share the call in
+//! progress. Otherwise their retries would take all of the runtime's blocking threads.
 
 use std::collections::BTreeMap;
 use std::io;

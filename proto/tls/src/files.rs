@@ -52,8 +52,8 @@ impl KeyPair {
         self.certificate.path().unwrap_or(Path::new(""))
     }
 
-    /// A certificate from a machine whose clock is ahead would lock everybody out, so it does not replace a `current` one
-    /// that is valid.
+    /// A certificate from a machine whose clock is ahead would lock everybody out, so it does not replace a `current`
+    /// one that is valid.
     fn parse(&self, contents: &Contents, current: Option<&Identity>) -> Result<Identity, LoadError> {
         let identity = kuorum_certificates::identity(&self.certificate.text(contents)?, &self.key.text(contents)?)
             .map_err(|reason| LoadError::KeyPair { pair: Box::new(self.clone()), reason })?;

@@ -1,6 +1,7 @@
 //! What all TLS endpoints share: keys and CAs that follow their files, and the client's side of a handshake.
 //!
-//! `kuorum-certificates` decides whom to trust, and `kuorum_platform::reloading` when to reload. This crate joins the two.
+//! `kuorum-certificates` decides whom to trust, and `kuorum_platform::reloading` when to reload. This crate joins the
+//! two.
 
 mod client;
 mod files;

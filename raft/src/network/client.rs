@@ -260,7 +260,8 @@ impl Peer {
             .map_err(StreamError::Status)
     }
 
-    /// Resolves when the peer has been silent for as long as a ping would allow. Heartbeats do not wait behind a snapshot.
+    /// Resolves when the peer has been silent for as long as a ping would allow. Heartbeats do not wait behind a
+    /// snapshot.
     async fn heartbeats_stop(&self) {
         let mut heard_at = Some(Instant::now());
         while let Some(last) = heard_at {

@@ -52,7 +52,8 @@ impl ApplyBacklog {
         self.applied.notify_waiters();
     }
 
-    /// Resolves when the entries up to the local commit index `committed` that are not yet applied are within the limit.
+    /// Resolves when the entries up to the local commit index `committed` that are not yet applied are within the
+    /// limit.
     pub(crate) async fn wait_for_room(&self, committed: u64) {
         loop {
             // This future also gets the notifications that are sent before it is first polled.

@@ -30,7 +30,8 @@ const FORMAT_MAX: u32 = format_at(SUPPORTED_LEVEL);
 
 const FORMAT_PREFIX: &str = "kuorum-storage ";
 
-/// What a member's data consists of. `FORMAT` is last, because no member starts on a directory with data but without it.
+/// What a member's data consists of. `FORMAT` is last, because no member starts on a directory with data but without
+/// it.
 const PARTS: [&str; 6] = ["state", "raft-log", "DIRECTORY", "MEMBER", "RESTORED", "FORMAT"];
 
 /// Each feature level has its own format, because that is what makes a release below the level reject the directory.
@@ -190,8 +191,8 @@ impl DataDir {
         }
     }
 
-    /// Moves restored data to a vacant directory on the same file system, creating it if needed. The parts move one by one,
-    /// because `root` may be a mount point.
+    /// Moves restored data to a vacant directory on the same file system, creating it if needed. The parts move one by
+    /// one, because `root` may be a mount point.
     ///
     /// # Errors
     /// Those of [`Self::check_vacant`], and failures of the file system.

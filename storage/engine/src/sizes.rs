@@ -16,8 +16,8 @@ const FREE_SPACE_PART: u64 = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Sizes {
     pub memtable: u64,
-    /// How many flushed files are merged at once. Objects compress well, so with RocksDB's default of 4, a merge rewrites
-    /// much more than it adds.
+    /// How many flushed files are merged at once. Objects compress well, so with RocksDB's default of 4, a merge
+    /// rewrites much more than it adds.
     pub files_per_merge: i32,
     /// Flushed files span all keys, so every merge of them rewrites this whole level. They are also merged once they
     /// have its size.

@@ -38,8 +38,9 @@ const SMALL_ENTRY_BYTES: usize = 64 << 10;
 /// Maximum entries in flight: enough for a round trip of 100 ms.
 const ENTRIES_IN_FLIGHT_MAX: usize = 64;
 
-/// An entry that makes no progress for this long has lost its quorum or is on a stalled disk. Its transactions fail with
-/// an unknown outcome, and it keeps its slot. Longer than a write to a loaded disk, shorter than a front-end's timeout.
+/// An entry that makes no progress for this long has lost its quorum or is on a stalled disk. Its transactions fail
+/// with an unknown outcome, and it keeps its slot. Longer than a write to a loaded disk, shorter than a front-end's
+/// timeout.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
 
 /// How long a leader with an expired lease retries an entry. Longer than a healthy leader's lease gaps, and short

@@ -1,5 +1,5 @@
-//! Enforces `--quota-backend-bytes` on the leader. The change log is compacted before a put is rejected, and the NOSPACE
-//! alarm is raised and cleared automatically (`docs/decisions/storage.md`).
+//! Enforces `--quota-backend-bytes` on the leader. The change log is compacted before a put is rejected, and the
+//! NOSPACE alarm is raised and cleared automatically (`docs/decisions/storage.md`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,8 +64,8 @@ impl Quota {
         needed <= self.limit - self.limit / HEADROOM_PART
     }
 
-    /// Tries to make room for `bytes` of puts, and returns how many bytes fit afterwards. If the store is full, raises the
-    /// alarm, under which the state machine rejects the puts that fit too.
+    /// Tries to make room for `bytes` of puts, and returns how many bytes fit afterwards. If the store is full, raises
+    /// the alarm, under which the state machine rejects the puts that fit too.
     ///
     /// # Errors
     /// If this member is no longer the leader.

@@ -141,7 +141,8 @@ impl History {
             return Refusal::NotLeader;
         }
 
-        // Without equal ids, this may be a newly founded cluster, which must not pass for the successor of the lost one.
+        // Without equal ids, this may be a newly founded cluster, which must not pass for the successor of the lost
+        // one.
         let is_same_store = own.id != 0 && own.id == seen.id;
         let is_trusted = restriction.prefix().is_none();
         if !is_same_store || !is_trusted || !self.is_level_raised() || position.revision > FIRST_REVISION_MAX {

@@ -1,4 +1,5 @@
-//! Builds and checks Raft snapshots, so that no log is purged behind an incomplete one, and no damage spreads to other members.
+//! Builds and checks Raft snapshots, so that no log is purged behind an incomplete one, and no damage spreads to other
+//! members.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -192,8 +192,8 @@ impl Store {
             .map_err(io::Error::other)
     }
 
-    /// Writes a durable copy of the state into `directory`, which must not exist, and checks that it is complete. Returns
-    /// how far the copy reaches.
+    /// Writes a durable copy of the state into `directory`, which must not exist, and checks that it is complete.
+    /// Returns how far the copy reaches.
     ///
     /// # Errors
     /// Storage failures. An incomplete copy shows that the database is corrupt.

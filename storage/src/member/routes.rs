@@ -27,7 +27,8 @@ use crate::transport::access::peer_interceptor;
 
 /// Flow-control window of a stream and of a connection: a session's events and several ranges in flight.
 const WINDOW_BYTES: u32 = 4 << 20;
-/// A ping would wait behind bulk data, but none is sent while requests arrive, and a front-end sends one every few seconds.
+/// A ping would wait behind bulk data, but none is sent while requests arrive, and a front-end sends one every few
+/// seconds.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 impl Member {

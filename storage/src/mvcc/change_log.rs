@@ -157,7 +157,8 @@ impl<'a> ChangeLogReader<'a> {
 }
 
 /// Returns the revision and the time of the last change at or before `time_ms`, or else of the oldest change after
-/// `compacted`. If the time is ambiguous, it returns only the candidates. Any row may have a wrong time, so all are read.
+/// `compacted`. If the time is ambiguous, it returns only the candidates. Any row may have a wrong time, so all are
+/// read.
 pub fn revision_at(view: &dyn Read, time_ms: u64, newest: u64, compacted: u64) -> Result<RevisionAtResponse> {
     let unique = |revision, time_ms| RevisionAtResponse { revision, time_ms, candidates: Vec::new() };
 

@@ -33,8 +33,8 @@ struct Undo {
     value_bytes: u64,
 }
 
-/// Calls `visit` for each key in `bounds` that exists or is in the change log, in order, until it returns false. Writes are
-/// counted after the revision `since`, as far as they are not compacted. Returns the view's counters.
+/// Calls `visit` for each key in `bounds` that exists or is in the change log, in order, until it returns false. Writes
+/// are counted after the revision `since`, as far as they are not compacted. Returns the view's counters.
 pub fn footprints(
     view: &dyn Read,
     bounds: &Bounds,

@@ -74,8 +74,8 @@ impl Now {
     }
 }
 
-/// Identifies the change at `revision`, unless it is compacted. Without that, a store that has gone back in time and has
-/// passed the revision again would go on from it.
+/// Identifies the change at `revision`, unless it is compacted. Without that, a store that has gone back in time and
+/// has passed the revision again would go on from it.
 fn fingerprint_at(store: &Store, revision: u64) -> Vec<Fingerprint> {
     let (txns, _) = store
         .change_log(EventQuery::new(&[], revision.saturating_sub(1), revision), usize::MAX)

@@ -89,7 +89,8 @@ impl StoreService {
         }
     }
 
-    /// Sets the limit that sessions announce. Front-ends enforce it, because it applies to an object's size in protobuf.
+    /// Sets the limit that sessions announce. Front-ends enforce it, because it applies to an object's size in
+    /// protobuf.
     #[must_use]
     pub fn with_request_limit(self, request_bytes_max: u64) -> Self {
         Self { request_bytes_max, ..self }

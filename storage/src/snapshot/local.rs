@@ -1,8 +1,8 @@
 //! Snapshots of one member's own data, made without a quorum: from a running member or a stopped data directory.
 //!
-//! A member learns that an entry is committed only after the client does, so its state may lack acknowledged writes that
-//! its log has. The whole log is therefore applied to a private copy of the state. This may also apply writes whose
-//! outcome no client learned, which is allowed.
+//! A member learns that an entry is committed only after the client does, so its state may lack acknowledged writes
+//! that its log has. The whole log is therefore applied to a private copy of the state. This may also apply writes
+//! whose outcome no client learned, which is allowed.
 
 mod salvage;
 

@@ -19,8 +19,8 @@ impl Scratch {
         Ok(Self(path))
     }
 
-    /// Creates the directory on the file system that has, or will have, `target`, so that files can be renamed to it. An
-    /// existing directory may be a mount point, so it is used itself.
+    /// Creates the directory on the file system that has, or will have, `target`, so that files can be renamed to it.
+    /// An existing directory may be a mount point, so it is used itself.
     pub fn beside(target: &Path) -> Result<Self> {
         Self::create(target.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new(".")))
     }

@@ -1,7 +1,7 @@
 //! Monitors free space on a member's data disk. Before the disk is full, the leader rejects puts (NOSPACE). Reads,
 //! deletes, compaction and membership changes continue, because they need little space and some of them free it. Puts
-//! resume automatically when space is available. Inodes count as space, and so does a write that has failed with ENOSPC,
-//! since a file system may report space that it cannot give.
+//! resume automatically when space is available. Inodes count as space, and so does a write that has failed with
+//! ENOSPC, since a file system may report space that it cannot give.
 //!
 //! Another process may still fill the disk completely. A ballast file is deleted in that case, so that RocksDB can
 //! flush its memtables.
@@ -52,8 +52,8 @@ pub struct DiskMonitor {
     status: Arc<DiskStatus>,
     store: Arc<Store>,
     preallocate: bool,
-    /// Whether a missing ballast is to be created: at the start, and after space was short. At other times it is missing
-    /// because `kubeadm reset` has emptied the directory, which must stay empty for the next `init` or `join`.
+    /// Whether a missing ballast is to be created: at the start, and after space was short. At other times it is
+    /// missing because `kubeadm reset` has emptied the directory, which must stay empty for the next `init` or `join`.
     ballast_is_due: bool,
     /// Whether the reserve is in use.
     low: bool,
@@ -68,8 +68,8 @@ pub struct DiskMonitor {
 }
 
 impl DiskMonitor {
-    /// Creates a monitor. `reserve_bytes` is 0 to react only to ENOSPC, or `None` for the default. With `preallocate`, it
-    /// maintains the ballast file and a spare log segment.
+    /// Creates a monitor. `reserve_bytes` is 0 to react only to ENOSPC, or `None` for the default. With `preallocate`,
+    /// it maintains the ballast file and a spare log segment.
     pub fn new(
         directory: &DataDir,
         reserve_bytes: Option<u64>,
@@ -210,7 +210,8 @@ impl DiskMonitor {
         }
     }
 
-    /// Deletes the ballast when the disk is almost full or a write `has_failed`, and recreates it when space is available.
+    /// Deletes the ballast when the disk is almost full or a write `has_failed`, and recreates it when space is
+    /// available.
     fn preallocate(&mut self, space: FsUsage, reserve: u64, has_failed: bool) -> io::Result<()> {
         let ballast = self.data_dir.join(BALLAST);
         if self.low || has_failed || space.free < reserve + 2 * BALLAST_BYTES {

@@ -30,7 +30,8 @@ enum PublishError {
 
 impl Housekeeping {
     /// Updates this member's addresses and directory id in the membership whenever they differ from the local values.
-    /// The peer URLs are published once per start, so that an operator can record the next ones before the member moves.
+    /// The peer URLs are published once per start, so that an operator can record the next ones before the member
+    /// moves.
     pub(super) async fn publish(mut self) {
         let mut retries = RetryLog::default();
         let mut has_published_peer_urls = false;

@@ -66,7 +66,8 @@ fn database(cluster: &Cluster, name: &str) -> PathBuf {
     cluster.configs[name].data_dir.join("state/1")
 }
 
-/// Returns a running single member whose table file has a damaged value: the current one of `/value/4`, or a former one.
+/// Returns a running single member whose table file has a damaged value: the current one of `/value/4`, or a former
+/// one.
 async fn damaged_member(is_overwritten: bool) -> (Cluster, Vec<u8>) {
     let mut cluster = Cluster::start(1).await;
     let client = Client::new(cluster.front_end());

@@ -63,7 +63,8 @@ impl Identity {
             return reject("has a CA with name constraints that cannot be enforced");
         }
 
-        // `openssl req -x509` marks every certificate as a CA, and some clusters of etcd use one of these for everything.
+        // `openssl req -x509` marks every certificate as a CA, and some clusters of etcd use one of these for
+        // everything.
         let is_self_trusted = path.is_pinned && claimed.role.is_none() && default_role.is_some();
         if certificate.is_ca() && !is_self_trusted {
             return reject("belongs to a CA, and has no role");

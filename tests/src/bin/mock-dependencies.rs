@@ -7,8 +7,8 @@ use serde_json::json;
 
 /// Serves mocks of everything that a front-end calls, until standard input ends.
 ///
-/// It prints one line of JSON: the front-end's flags, the objects to create, and a request for each dependency, in which
-/// $NAME stands for a new name. Each line of input is `refuse`, `hang`, `slow`, `restart` or `repair`.
+/// It prints one line of JSON: the front-end's flags, the objects to create, and a request for each dependency, in
+/// which $NAME stands for a new name. Each line of input is `refuse`, `hang`, `slow`, `restart` or `repair`.
 #[derive(Parser)]
 struct Args {
     /// IP address to listen on

@@ -9,8 +9,8 @@ use super::Cluster;
 use crate::wait;
 
 impl Cluster {
-    /// Waits until a front-end is ready, or until a member follows a leader and has applied all that was in the leader's
-    /// log by then. Fails at once if the process exits.
+    /// Waits until a front-end is ready, or until a member follows a leader and has applied all that was in the
+    /// leader's log by then. Fails at once if the process exits.
     pub fn wait_until_usable(&self, name: &str) -> Result<()> {
         let pid = self.pid(name)?;
         let front_end = name.strip_prefix("apiserver-").map(str::parse).transpose()?;

@@ -1,5 +1,5 @@
-//! The Priority plugin resolves the priority and preemption policy of a pod or a pod group from its PriorityClass or the
-//! default class. It also allows only one default class and protects the system classes from deletion.
+//! The Priority plugin resolves the priority and preemption policy of a pod or a pod group from its PriorityClass or
+//! the default class. It also allows only one default class and protects the system classes from deletion.
 
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::fence;

@@ -3,7 +3,8 @@
 //! File names follow kube-apiserver's, so existing log shippers work: `audit.log` becomes
 //! `audit-2026-01-31T10-20-30.123.log`, with `.gz` appended when compressed.
 //!
-//! During a takeover, two processes write the same log. Advisory locks order them, where the file system has such locks.
+//! During a takeover, two processes write the same log. Advisory locks order them, where the file system has such
+//! locks.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

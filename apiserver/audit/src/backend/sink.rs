@@ -17,7 +17,8 @@ use super::truncate::{TruncateConfig, encode_within_limit};
 use super::webhook::{self, Sender, WebhookConfig};
 use crate::event::Event;
 
-/// The events of ended requests that may wait for a blocking backend. As many as the default buffer of batch mode holds.
+/// The events of ended requests that may wait for a blocking backend. As many as the default buffer of batch mode
+/// holds.
 const BACKGROUND_EVENTS_MAX: u32 = 10_000;
 /// Further batches stay in the buffer, whose size is bounded.
 const BATCHES_IN_FLIGHT_MAX: usize = 64;

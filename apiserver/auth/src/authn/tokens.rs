@@ -53,7 +53,8 @@ impl TokenChain {
         Ok(authenticated)
     }
 
-    /// Authenticates a token for the TokenReview of `reviewer`. The result lists the `requested` audiences for which it is valid.
+    /// Authenticates a token for the TokenReview of `reviewer`. The result lists the `requested` audiences for which it
+    /// is valid.
     pub async fn review(&self, token: &str, requested: &[String], reviewer: &str) -> Result<Authenticated, AuthnError> {
         let (authenticated, _) = self
             .run_authenticators(token, requested, reviewer)

@@ -1,7 +1,7 @@
 //! Keeps bytes as their difference from a similar text, the *base*.
 //!
-//! Unlike a compressed text, a delta is read in pieces, so long ones are sent without a copy. The search is fast because
-//! it expects the common parts to be in the same order, as they are in objects of one template.
+//! Unlike a compressed text, a delta is read in pieces, so long ones are sent without a copy. The search is fast
+//! because it expects the common parts to be in the same order, as they are in objects of one template.
 
 use std::ops::Range;
 

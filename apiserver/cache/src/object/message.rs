@@ -25,7 +25,8 @@ const COMPARED_BYTES_MAX: usize = 64 << 10;
 static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
     LazyLock::new(|| catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
 
-/// Lets the budget grow with the JSON of all cached objects. A typical object's message takes less than a third of that.
+/// Lets the budget grow with the JSON of all cached objects. A typical object's message takes less than a third of
+/// that.
 pub(crate) fn scale_message_budget(json_bytes: usize) {
     BUDGET.raise_to(json_bytes / 3);
 }
@@ -43,8 +44,8 @@ enum Repr<'o> {
     Encoded(Vec<u8>),
 }
 
-/// The lengths of an object's messages, or 0 while unknown. A list begins with its total length, and finds these without
-/// following a pointer or encoding an uncached message twice.
+/// The lengths of an object's messages, or 0 while unknown. A list begins with its total length, and finds these
+/// without following a pointer or encoding an uncached message twice.
 #[derive(Default)]
 pub(super) struct MessageLengths {
     whole: AtomicU32,

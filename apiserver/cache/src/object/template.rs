@@ -1,7 +1,8 @@
 //! Finds an object that resembles a new one, so that only their difference needs memory.
 //!
-//! The first field set of `managedFields` lists the fields that an object was created with, and the UID of its owner. It
-//! is therefore equal among the Pods of one ReplicaSet. The number of field sets tells whether they have a status yet.
+//! The first field set of `managedFields` lists the fields that an object was created with, and the UID of its owner.
+//! It is therefore equal among the Pods of one ReplicaSet. The number of field sets tells whether they have a status
+//! yet.
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -50,8 +50,8 @@ impl Object {
             .find_map(|cached| cached.json.upgrade())
     }
 
-    /// Caches JSON for as long as both this object version and `form` exist, if the budget allows. Otherwise it is found
-    /// only while the result is kept.
+    /// Caches JSON for as long as both this object version and `form` exist, if the budget allows. Otherwise it is
+    /// found only while the result is kept.
     #[must_use]
     pub fn cache_variant<T: Send + Sync + 'static>(&self, form: &Arc<T>, json: Bytes) -> Variant {
         let mut variants = self.variants.get_or_init(Box::default).lock();

@@ -122,8 +122,8 @@ impl Connect for TlsFiles {
     }
 }
 
-/// Each step needs its own timeout. A channel also reconnects by itself, and nothing else would abort a handshake with a
-/// member that died during it.
+/// Each step needs its own timeout. A channel also reconnects by itself, and nothing else would abort a handshake with
+/// a member that died during it.
 async fn dial_tls(client: GrpcClient, url: Uri) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin, BoxError> {
     let stream = BufReader::with_capacity(TRANSFER_BYTES as usize, dial(url.clone()).await?);
     let handshake = tokio::time::timeout(CONNECT_TIMEOUT, client.handshake(&url, stream));

@@ -31,7 +31,8 @@ pub(super) async fn query_all(members: &Members) -> Vec<MemberState> {
     join_all(listed.iter().map(|member| member_state(members, member, &statuses))).await
 }
 
-/// Asks the member that serves the session. Alerts compare the size with the quota, which counts bytes before compression.
+/// Asks the member that serves the session. Alerts compare the size with the quota, which counts bytes before
+/// compression.
 pub(super) async fn size_bytes(members: &Members) -> Option<u64> {
     let channel = members.session().borrow().clone()?.channel;
     let mut client = ClusterClient::new(channel);

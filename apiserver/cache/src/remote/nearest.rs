@@ -1,7 +1,8 @@
 //! Chooses the member for the session, which is the front-end's entrance to the store (`docs/decisions/consensus.md`).
 //!
 //! Among equally near members that is the leader, where a request takes one hop less. A member that is much nearer is
-//! in the front-end's zone, and has each object already. If `--storage-servers` omits the leader, a named member is used.
+//! in the front-end's zone, and has each object already. If `--storage-servers` omits the leader, a named member is
+//! used.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

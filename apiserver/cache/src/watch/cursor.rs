@@ -1,5 +1,5 @@
-//! A watcher's position in the events of its bucket. Behind the bucket, it catches up from the ring or the store. It also
-//! reads those events from the store whose previous version it needs, if that was evicted.
+//! A watcher's position in the events of its bucket. Behind the bucket, it catches up from the ring or the store. It
+//! also reads those events from the store whose previous version it needs, if that was evicted.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -18,8 +18,8 @@ use crate::object::Object;
 use crate::pinned::{Eviction, Pinned};
 use crate::snapshot::{Snapshot, SnapshotCursor};
 
-/// A chunk ends after about this many objects or events, even if none was selected: a filter may be slow, and the caller
-/// must get a chance to yield.
+/// A chunk ends after about this many objects or events, even if none was selected: a filter may be slow, and the
+/// caller must get a chance to yield.
 const EXAMINED_MAX: usize = 256;
 
 /// Encodes watch events for a client.

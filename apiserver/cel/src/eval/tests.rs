@@ -170,7 +170,8 @@ impl<'a> ReferenceEvaluator<'a> {
     }
 }
 
-/// Fills the holes of a form with random forms of their types, `depth` levels deep; `fixed` goes into the hole of that number.
+/// Fills the holes of a form with random forms of their types, `depth` levels deep; `fixed` goes into the hole of that
+/// number.
 fn fill(form: &str, fixed: Option<(usize, &str)>, depth: usize, rng: &mut StdRng) -> String {
     let mut parts = form.split('$');
     let mut source = parts.next().unwrap().to_owned();

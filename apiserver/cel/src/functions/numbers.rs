@@ -146,8 +146,8 @@ fn shift_offset(by: i64) -> Result<Option<u32>, Error> {
     Ok(u32::try_from(by).ok().filter(|by| *by < 64))
 }
 
-/// Returns whether `ParseQuantity` gives a valid text an int64 form without decimal places. That depends on the spelling:
-/// `1.5k` has one, but `1000m` and `1.5Gi` do not.
+/// Returns whether `ParseQuantity` gives a valid text an int64 form without decimal places. That depends on the
+/// spelling: `1.5k` has one, but `1000m` and `1.5Gi` do not.
 fn is_whole_in_go(text: &str) -> bool {
     let text = text.trim_start_matches(['+', '-', '0']);
     let (number, suffix) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));

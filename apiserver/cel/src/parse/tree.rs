@@ -419,8 +419,8 @@ impl Parser {
         Ok(self.operation(open, &name, args))
     }
 
-    /// Parses the rest of a list, map or message literal. `end` is its closing bracket and the comma, and `entry` is told
-    /// whether the entry is optional.
+    /// Parses the rest of a list, map or message literal. `end` is its closing bracket and the comma, and `entry` is
+    /// told whether the entry is optional.
     fn entries<T>(
         &mut self,
         first: Kinds,

@@ -91,8 +91,8 @@ impl Candidate {
         self.is_expired(now) && !is_within(Some(self.created), CANDIDATE_LIFETIME, now)
     }
 
-    /// client-go answers only a ping that is later than its `renewTime`, which may be in this front-end's future. A ping
-    /// must also differ from the previous one, or it would not be observed.
+    /// client-go answers only a ping that is later than its `renewTime`, which may be in this front-end's future. A
+    /// ping must also differ from the previous one, or it would not be observed.
     pub fn ping_time(&self, now: SystemTime) -> SystemTime {
         self.last_written
             .map_or(now, |written| now.max(written + Duration::from_micros(1)))

@@ -45,7 +45,8 @@ impl PartialEq for ExtensionResource {
     }
 }
 
-/// Whether the controllers track a resource. As in kube-controller-manager, read-only ones such as metrics are left out.
+/// Whether the controllers track a resource. As in kube-controller-manager, read-only ones such as metrics are left
+/// out.
 pub fn is_followed(resource: &APIResourceDiscovery) -> bool {
     ["list", "watch", "delete"]
         .into_iter()
@@ -147,8 +148,8 @@ impl ExtensionResource {
         }
     }
 
-    /// Passes the objects of `namespace` to `each`, and returns the list's resource version. Returns `None` if the server
-    /// lacks the resource, although its discovery lists it.
+    /// Passes the objects of `namespace` to `each`, and returns the list's resource version. Returns `None` if the
+    /// server lacks the resource, although its discovery lists it.
     pub async fn list(
         &self,
         app: &App,

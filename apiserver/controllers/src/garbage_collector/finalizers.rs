@@ -86,8 +86,8 @@ impl GarbageCollector {
 
     /// Removes `owner` from a dependent's references.
     ///
-    /// Owners that are gone are removed with it, as the dependent's own turn would do while `owner` exists. If that turn
-    /// came later, it would find only those, and delete the dependent.
+    /// Owners that are gone are removed with it, as the dependent's own turn would do while `owner` exists. If that
+    /// turn came later, it would find only those, and delete the dependent.
     pub(super) async fn orphan(&self, dependent: &GcItem, owner: &GcItem) -> Result<(), ControllerError> {
         let mut removed = vec![owner.meta.uid.as_str()];
 

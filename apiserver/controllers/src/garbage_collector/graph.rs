@@ -169,8 +169,8 @@ impl OwnerGraph {
 }
 
 impl Links {
-    /// Records and returns whether a new dependent's only owner is already blocked by other dependents. As upstream, the
-    /// new dependent stays until one of those is gone.
+    /// Records and returns whether a new dependent's only owner is already blocked by other dependents. As upstream,
+    /// the new dependent stays until one of those is gone.
     fn defer_latecomer(&mut self, key: &str, links: &[Link]) -> bool {
         let [link] = links else { return false };
         let Some(owner) = self.owners.get_mut(&link.uid) else {

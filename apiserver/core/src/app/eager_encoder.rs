@@ -1,5 +1,5 @@
-//! Encodes large objects of a built-in type as protobuf when they change. In a cluster, nearly every change is sent to a
-//! protobuf watcher at once, and a list that finds all messages cached is a mere copy.
+//! Encodes large objects of a built-in type as protobuf when they change. In a cluster, nearly every change is sent to
+//! a protobuf watcher at once, and a list that finds all messages cached is a mere copy.
 
 use std::sync::Arc;
 

@@ -55,7 +55,8 @@ impl App {
         }
     }
 
-    /// Whether the authorizers have all objects that could grant `user` a permission. Until then, a denial is unreliable.
+    /// Whether the authorizers have all objects that could grant `user` a permission. Until then, a denial is
+    /// unreliable.
     pub fn can_authorize(&self, user: &User) -> bool {
         self.is_loaded() && !self.lacks_node_graph(user)
     }
@@ -71,8 +72,8 @@ impl App {
         }
     }
 
-    /// Returns the error for a request that needs objects which are not loaded. It is a 429, because client-go resumes a
-    /// watch after that, and lists again after any other.
+    /// Returns the error for a request that needs objects which are not loaded. It is a 429, because client-go resumes
+    /// a watch after that, and lists again after any other.
     pub fn not_loaded(&self, priority: Priority) -> Undecided {
         if self.features.initialized() && !self.store.ready() {
             // The front-end has left service, and its clients must list again anyway.

@@ -1,8 +1,8 @@
 //! Copies bytes between upgraded connections. An idle connection holds no buffer.
 //!
-//! A socket that is closed with output still unsent answers the next byte from its peer with a reset, which discards that
-//! output. A slow client keeps sending pings, so its connection stays open until it has read everything, and its pings
-//! do not reach a backend that may have closed.
+//! A socket that is closed with output still unsent answers the next byte from its peer with a reset, which discards
+//! that output. A slow client keeps sending pings, so its connection stays open until it has read everything, and its
+//! pings do not reach a backend that may have closed.
 
 mod pings;
 #[cfg(test)]
@@ -32,7 +32,8 @@ const SKEW_BYTES: usize = 256;
 pub const LINGER: Duration = Duration::from_secs(2);
 /// After the last output, a client that is silent for this long sends no pings, so closing loses nothing.
 const SILENCE: Duration = Duration::from_secs(30);
-/// An hour of client-go's pings. A client that keeps sending data reaches this at once, and learns that nobody reads it.
+/// An hour of client-go's pings. A client that keeps sending data reaches this at once, and learns that nobody reads
+/// it.
 const LATE_MESSAGES_MAX: usize = 720;
 
 /// Copies in both directions until either side closes or the front-end drains.

@@ -1,5 +1,5 @@
-//! Decides in which order requests start while the CPU is short. Seats limit concurrency, but say nothing about what the
-//! CPU can finish.
+//! Decides in which order requests start while the CPU is short. Seats limit concurrency, but say nothing about what
+//! the CPU can finish.
 //!
 //! A request holds its turn for one pass through a worker's run queue. So few requests start while that queue is long,
 //! any number while it is short, and every priority keeps its share at any delay.
@@ -13,8 +13,8 @@ use super::fair_queue::{FairQueue, Limits, Urgency};
 use super::owner::Owner;
 use super::priority::Priority;
 
-/// Work that waits longer than this for a thread shows that the CPU is short. A write passes through the run queue about
-/// six times, and must complete within a second.
+/// Work that waits longer than this for a thread shows that the CPU is short. A write passes through the run queue
+/// about six times, and must complete within a second.
 pub(super) const DELAY_MAX: Duration = Duration::from_millis(75);
 /// The requests that start in one pass on each core, by [`Priority`].
 pub const TURNS_PER_CORE: [usize; 4] = [1, 4, 8, 32];

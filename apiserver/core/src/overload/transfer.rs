@@ -1,7 +1,7 @@
 //! What a response holds until it is sent: its seats, and for a large one its turn.
 //!
-//! Responses that share the CPU and the network all finish late, and beyond some number none finishes before its timeout.
-//! So an owner's further large responses wait while earlier ones are in danger of that.
+//! Responses that share the CPU and the network all finish late, and beyond some number none finishes before its
+//! timeout. So an owner's further large responses wait while earlier ones are in danger of that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,8 @@ pub enum Postponed {
 pub struct TransferGuard(pub Transfer);
 
 impl Transfer {
-    /// Returns whether a large response of `bytes` may be sent now. Otherwise [`Transfer::take_postponed`] tells why not.
+    /// Returns whether a large response of `bytes` may be sent now. Otherwise [`Transfer::take_postponed`] tells why
+    /// not.
     pub fn admit(&self, queue: &FairQueue, owner: &Owner, bytes: usize, urgency: Urgency) -> bool {
         let mut state = self.0.lock();
         state.unsent_bytes = bytes;

@@ -61,8 +61,8 @@ pub fn encode_list_meta(metadata: &Value, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends a watch frame: a four-byte length, then a `WatchEvent` without an envelope. `write` appends the object, which
-/// has its own envelope.
+/// Appends a watch frame: a four-byte length, then a `WatchEvent` without an envelope. `write` appends the object,
+/// which has its own envelope.
 pub fn encode_frame(kind: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     write(out);

@@ -10,8 +10,8 @@ use kuorum_schema::{Value, codec, object};
 use super::json_path::JsonPath;
 use crate::table::{self, ColumnDefinition};
 
-/// The text of a row may take this much, plus [`ROW_OBJECT_FACTOR`] times the JSON of its object. Without a limit, each of
-/// thousands of columns could repeat the whole object.
+/// The text of a row may take this much, plus [`ROW_OBJECT_FACTOR`] times the JSON of its object. Without a limit, each
+/// of thousands of columns could repeat the whole object.
 const ROW_BYTES_MIN: usize = 16 << 10;
 const ROW_OBJECT_FACTOR: usize = 4;
 /// The cell of a text column that is beyond the limit.

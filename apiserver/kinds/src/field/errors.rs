@@ -39,7 +39,8 @@ impl Errors {
         self.extend(std::mem::take(other));
     }
 
-    /// Removes the errors that `keep` rejects. A truncated list keeps its last error, which stands for the dropped ones.
+    /// Removes the errors that `keep` rejects. A truncated list keeps its last error, which stands for the dropped
+    /// ones.
     pub fn retain(&mut self, keep: impl FnMut(&FieldError) -> bool) {
         let omitted = self.listed.pop_if(|_| self.truncated);
         self.listed.retain(keep);

@@ -96,8 +96,8 @@ impl Step {
     }
 }
 
-/// Blocks the claims and snapshots that the garbage collector will delete after their owner, as in a scale-down whose pod
-/// is still terminating. A StatefulSet that was written meanwhile would replace such a claim with an empty one.
+/// Blocks the claims and snapshots that the garbage collector will delete after their owner, as in a scale-down whose
+/// pod is still terminating. A StatefulSet that was written meanwhile would replace such a claim with an empty one.
 pub(super) fn block_garbage(steps: &mut [Step], resources: &Resources, api: &dyn Api) -> Result<()> {
     let owners = concurrently(steps, |step| match &step.live {
         Some(live) if volumes::requested_by(&step.id).is_some() => departing_owner(&step.id, live, resources, api, 0),
@@ -145,8 +145,8 @@ fn departing_owner(
     Ok(found)
 }
 
-/// Warns of each running StatefulSet that replaces a terminating claim sooner than a recovery can. Scaling it down is no
-/// remedy, since that may delete its other claims.
+/// Warns of each running StatefulSet that replaces a terminating claim sooner than a recovery can. Scaling it down is
+/// no remedy, since that may delete its other claims.
 pub(super) fn replaced_claims(steps: &[Step], api: &dyn Api) -> Result<Vec<String>> {
     let claims = Vec::from_iter(steps.iter().filter(|step| step.id.resource == CLAIMS && step.awaits_deletion()));
     let mut warnings = Vec::new();

@@ -5,8 +5,9 @@ use crate::model::unset::{is_kept_empty, is_unset, zero_value};
 use crate::model::{Field, Node, ScalarKind, Schema};
 use crate::value::{Array, Map, Value};
 
-/// Returns what parsing the output of [`encode`](super::encode()) would: `value` with the zero values that Go serializes.
-/// Patches and applies start from this form. The parts of a stored object already have that text, and stay unparsed.
+/// Returns what parsing the output of [`encode`](super::encode()) would: `value` with the zero values that Go
+/// serializes. Patches and applies start from this form. The parts of a stored object already have that text, and stay
+/// unparsed.
 pub fn serialized(value: &Value, schema: &Schema) -> Value {
     match (value, value.source(), schema.node()) {
         (_, Some(source), _) if source.is_untyped() => value.clone(),

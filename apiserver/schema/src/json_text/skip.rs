@@ -108,8 +108,8 @@ pub(super) fn plain_string_len(bytes: &[u8]) -> usize {
     len
 }
 
-/// Returns the length of a prefix without `special` bytes, in whole blocks. `special` must combine comparisons with `|`,
-/// because `||` and `matches!` become branches, which are 40 times slower on random text than vector instructions.
+/// Returns the length of a prefix without `special` bytes, in whole blocks. `special` must combine comparisons with
+/// `|`, because `||` and `matches!` become branches, which are 40 times slower on random text than vector instructions.
 #[inline]
 pub(crate) fn plain_prefix_len(bytes: &[u8], special: impl Fn(u8) -> bool) -> usize {
     const BLOCK: usize = 16;

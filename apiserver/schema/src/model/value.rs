@@ -59,8 +59,8 @@ impl Value {
         self.get(name).unwrap_or(&NULL)
     }
 
-    /// Like indexing, but a list, map or byte string that the request sent empty is returned instead of `Null`. Go tells
-    /// those from nil until the object is stored. They take no part in equality, iteration or encoding.
+    /// Like indexing, but a list, map or byte string that the request sent empty is returned instead of `Null`. Go
+    /// tells those from nil until the object is stored. They take no part in equality, iteration or encoding.
     pub fn as_sent(&self, key: impl AsKey) -> &Value {
         let empty = || Some(self.as_object()?.0.empty_members()?.get(&key)?.1);
         self.get(&key).or_else(empty).unwrap_or(&NULL)

@@ -1,4 +1,5 @@
-//! The extensions that upstream publishes although they affect no request, so that the type model has no place for them.
+//! The extensions that upstream publishes although they affect no request, so that the type model has no place for
+//! them.
 
 use super::operations::capitalize;
 use crate::model::Object;

@@ -1,7 +1,7 @@
 //! A Pike VM over code points, for the patterns that are too large for the `regex` crate.
 //!
-//! That crate copies the UTF-8 automaton of a class for each repetition, so `\pL{256}` takes over 10 MB. Here a class is
-//! one instruction, as in Go. A search takes at most one step per instruction for each character of the text.
+//! That crate copies the UTF-8 automaton of a class for each repetition, so `\pL{256}` takes over 10 MB. Here a class
+//! is one instruction, as in Go. A search takes at most one step per instruction for each character of the text.
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -19,8 +19,8 @@ pub fn encode(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
     write_content(value, schema, out);
 }
 
-/// Like [`encode`], but copies the top-level structs that `value` shares with `old` from `old_fields`, which are some of
-/// the fields of its message. A change of the status thus does not encode the spec again.
+/// Like [`encode`], but copies the top-level structs that `value` shares with `old` from `old_fields`, which are some
+/// of the fields of its message. A change of the status thus does not encode the spec again.
 pub fn encode_update(value: &Value, schema: &Schema, old: &Value, old_fields: &[u8], out: &mut Vec<u8>) {
     let is_flat = |object: &&Object| object.fields().iter().all(|field| field.proto_path().len() <= 1);
     let Some(object) = schema.as_object().filter(is_flat) else {

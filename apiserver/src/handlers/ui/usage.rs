@@ -1,4 +1,5 @@
-//! The top of `kuorum ctl usage` for the status page. It names no objects, since a viewer may not be allowed to list them.
+//! The top of `kuorum ctl usage` for the status page. It names no objects, since a viewer may not be allowed to list
+//! them.
 
 use kuorum_cache::{Store, UsageRow};
 use kuorum_schema::{Value, json};

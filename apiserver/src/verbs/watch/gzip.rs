@@ -21,7 +21,8 @@ use kuorum_schema::features::Gate;
 
 use super::EventStream;
 
-/// Gives about the size of Go's level 1, which kube-apiserver uses. zlib-rs has only fixed Huffman codes at its level 1.
+/// Gives about the size of Go's level 1, which kube-apiserver uses. zlib-rs has only fixed Huffman codes at its
+/// level 1.
 const LEVEL: Compression = Compression::new(2);
 /// Smaller batches are not worth setting up a compressor.
 const COMPRESS_BYTES_MIN: usize = 4 << 10;

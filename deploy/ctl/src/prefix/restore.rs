@@ -32,7 +32,8 @@ const CHUNK_BYTES_MAX: u64 = 1 << 20;
 // A front-end's `KUORUM_ETCD_PREFIX` must not choose the cluster that is replaced.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Snapshot file of one cluster or of a whole store, or directory or s3:// URL of a continuous backup. It is unpacked in $TMPDIR
+    /// Snapshot file of one cluster or of a whole store, or directory or s3:// URL of a continuous backup. It is
+    /// unpacked in $TMPDIR
     file: PathBuf,
     #[command(flatten)]
     moment: MomentArgs,

@@ -52,7 +52,8 @@ pub fn stored_resources(api: &ApiClient) -> Result<Vec<StoredResource>> {
     Ok(resources)
 }
 
-/// Returns the group and path of each group version, without those of extension API servers, which have their own store.
+/// Returns the group and path of each group version, without those of extension API servers, which have their own
+/// store.
 fn local_group_versions(api: &ApiClient) -> Result<Vec<(String, String)>> {
     let services = call(api, Method::GET, "/apis/apiregistration.k8s.io/v1/apiservices", None)?;
     let specs = Items::<&APIService>::of(&services[ITEMS]).iter().map(APIService::spec);

@@ -69,7 +69,8 @@ pub fn check(server: &Server, report: &mut Report) {
     }
 }
 
-/// Looks at the parsed settings, because etcd also takes them from variables and a file, and a quota of 0 is the default.
+/// Looks at the parsed settings, because etcd also takes them from variables and a file, and a quota of 0 is the
+/// default.
 pub fn check_member(config: &kuorum_storage::Config, report: &mut Report) {
     let source = Program::Etcd.name();
     if config.quota_backend_bytes == DEFAULT_QUOTA_BYTES {

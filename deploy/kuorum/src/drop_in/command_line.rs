@@ -1,4 +1,5 @@
-//! Reads a server's command line as Go's `flag` and `pflag` packages do, and writes it in the spelling that clap parses.
+//! Reads a server's command line as Go's `flag` and `pflag` packages do, and writes it in the spelling that clap
+//! parses.
 //!
 //! A flag's type decides which spellings it takes, so a new flag needs no code here.
 

@@ -13,7 +13,8 @@ use super::issued::record;
 use super::layout::{CertKeyPaths, Layout, replaced_dir};
 use crate::files::{keep_copy, write_keeping_access};
 
-/// Waits for other commands that change the directory, such as a timer's, and excludes them until the result is dropped.
+/// Waits for other commands that change the directory, such as a timer's, and excludes them until the result is
+/// dropped.
 pub fn lock(layout: &Layout) -> Result<File> {
     let dir = File::open(layout.dir()).with_context(|| format!("open {}", layout.dir().display()))?;
     // Some network file systems cannot lock a directory.

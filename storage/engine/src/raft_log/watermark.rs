@@ -1,4 +1,5 @@
-//! The number of the last write that was acknowledged as durable, in a file that survives the process and is not synced.
+//! The number of the last write that was acknowledged as durable, in a file that survives the process and is not
+//! synced.
 
 use std::fs::{File, OpenOptions};
 use std::io;

@@ -1,7 +1,7 @@
 //! Deletes and writes the keys of one cluster in ordinary transactions, behind a key that marks it as incomplete.
 //!
-//! Front-ends do not serve a marked cluster. Every transaction requires the mark to be this run's, so a second run takes
-//! over from one that was interrupted or still runs.
+//! Front-ends do not serve a marked cluster. Every transaction requires the mark to be this run's, so a second run
+//! takes over from one that was interrupted or still runs.
 
 use std::sync::Arc;
 

@@ -69,7 +69,8 @@ impl PrefixInfo {
         Ok(info)
     }
 
-    /// Returns whether `key` is under the prefix, and in no nested cluster. The record of who owns those goes with them.
+    /// Returns whether `key` is under the prefix, and in no nested cluster. The record of who owns those goes with
+    /// them.
     pub fn owns(&self, key: &[u8]) -> bool {
         let is_nested = || Prefix::owner(&self.nested, key).is_some() || is_owns_nested_key(&self.prefix, key);
         self.prefix.contains(key) && (self.is_recursive || !is_nested())

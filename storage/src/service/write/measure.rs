@@ -24,8 +24,9 @@ const TXN_COST_MAX: usize = 16 << 20;
 const TURN_COST: usize = 1 << 20;
 /// The cost of a turn itself. Each entry rewrites the rows of its clients, which hold their unacknowledged results.
 const CLIENT_ROW_COST: usize = 32 << 10;
-/// The cost of a later expiry. All prefixes share one queue of those, of which the leader proposes 256 at a time, behind
-/// the entries in flight. With this cost an entry has fewer than 64 puts with a TTL, unless it is one transaction.
+/// The cost of a later expiry. All prefixes share one queue of those, of which the leader proposes 256 at a time,
+/// behind the entries in flight. With this cost an entry has fewer than 64 puts with a TTL, unless it is one
+/// transaction.
 const EXPIRY_COST: usize = 16 << 10;
 /// The cost of a result that waits for its client.
 const REJECTION_COST: usize = 2 << 10;

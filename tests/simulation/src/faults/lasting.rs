@@ -1,4 +1,5 @@
-//! Faults that outlast the product's timeouts. Each leaves a connected majority, which the front-ends' probes must find.
+//! Faults that outlast the product's timeouts. Each leaves a connected majority, which the front-ends' probes must
+//! find.
 
 use std::net::IpAddr;
 use std::ops::Range;

@@ -120,8 +120,8 @@ impl Cluster {
         probe.status().is_ok_and(|status| status.success())
     }
 
-    /// Waits until the cluster is healthy: all members follow one leader without errors, have caught up with it and have
-    /// equal hashes, and every front-end is ready. Returns the elapsed time.
+    /// Waits until the cluster is healthy: all members follow one leader without errors, have caught up with it and
+    /// have equal hashes, and every front-end is ready. Returns the elapsed time.
     ///
     /// # Errors
     /// The last health error, once `limit` has elapsed.

@@ -126,7 +126,8 @@ fn a_frozen_endpoint_hangs_no_command() -> Result<()> {
 fn a_stalled_snapshot_ends_without_a_file() -> Result<()> {
     let _machine = lock_machine();
     let cluster = &Cluster::start(1, 1)?;
-    // The size of a snapshot varies, but it cannot be smaller than these random bytes, and nothing before it is as large.
+    // The size of a snapshot varies, but it cannot be smaller than these random bytes, and nothing before it is as
+    // large.
     const RANDOM_BYTES: usize = 200_000;
 
     let text: String = (0..RANDOM_BYTES).map(|_| format!("{:02x}", rand::random::<u8>())).collect();

@@ -17,7 +17,8 @@ fn steps<const N: usize>(heading: &str) -> Result<[Step; N]> {
     runbook::steps("disaster-recovery.md", heading)
 }
 
-/// Runs `disaster` on three members and a front-end. The ConfigMap `kept` must survive, and writes must work afterwards.
+/// Runs `disaster` on three members and a front-end. The ConfigMap `kept` must survive, and writes must work
+/// afterwards.
 fn survive(disaster: impl FnOnce(&Cluster, &mut Operator) -> Result<()>) -> Result<()> {
     survive_with(&[], disaster)
 }

@@ -1,5 +1,6 @@
-//! Deletes a namespace with a Helm release, Secrets, Services and custom resources, and gets it back: with `ctl recover`
-//! from the store's history and from a backup, and with a restore to a moment. Also runs `docs/operations/undo.md`.
+//! Deletes a namespace with a Helm release, Secrets, Services and custom resources, and gets it back: with
+//! `ctl recover` from the store's history and from a backup, and with a restore to a moment. Also runs
+//! `docs/operations/undo.md`.
 
 use std::collections::BTreeMap;
 

@@ -139,7 +139,8 @@ fn unusual_names_nesting_and_sizes_are_shown_and_recovered() -> Result<()> {
         session.shell(&format!("kubectl get --raw {deep} | grep -c leaf"))?;
         session.shell("kuorum ctl history widget/deep --diff | grep -c 'a: leaf'")?;
 
-        // Each of these characters takes six bytes in JSON, so the object exceeds the limit of a request in that format.
+        // Each of these characters takes six bytes in JSON, so the object exceeds the limit of a request in that
+        // format.
         let large = json!({"data": {"a": "\u{1}".repeat(400_000)}});
         session.shell("kubectl create configmap large")?;
         for patch in [large.clone(), json!({"data": {"b": large["data"]["a"]}})] {

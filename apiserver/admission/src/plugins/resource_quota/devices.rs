@@ -1,5 +1,6 @@
 //! Devices under their extended resource names. A pod can request a device as `example.com/gpu` or as
-//! `deviceclass.resource.kubernetes.io/<class>`, so a quota on one of these names also counts ResourceClaims of that class.
+//! `deviceclass.resource.kubernetes.io/<class>`, so a quota on one of these names also counts ResourceClaims of that
+//! class.
 
 use std::collections::BTreeMap;
 

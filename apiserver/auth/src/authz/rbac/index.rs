@@ -212,7 +212,8 @@ impl Index {
         replace_scopes(&mut self.roles, cluster, fresh.roles);
     }
 
-    /// Replaces the ClusterRoleBindings (`cluster`), or the RoleBindings of all namespaces, with the bindings in `fresh`.
+    /// Replaces the ClusterRoleBindings (`cluster`), or the RoleBindings of all namespaces, with the bindings in
+    /// `fresh`.
     pub fn replace_bindings(&mut self, cluster: bool, fresh: Index) {
         replace_scopes(&mut self.bindings, cluster, fresh.bindings);
         replace_scopes(&mut self.scopes, cluster, fresh.scopes);

@@ -114,8 +114,8 @@ async fn wait_for_work(writer: &TxnWriter, members: &Members) {
     }
 }
 
-/// Resolves when the session has left the member at `url`, but not while that reports progress. A large transaction makes
-/// a follower lag, and sending it again would block the links between the members a second time.
+/// Resolves when the session has left the member at `url`, but not while that reports progress. A large transaction
+/// makes a follower lag, and sending it again would block the links between the members a second time.
 async fn session_leaves(writer: &TxnWriter, members: &Members, url: &str) {
     loop {
         members.entrance_moves_elsewhere(url).await;

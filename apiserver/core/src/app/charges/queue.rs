@@ -1,10 +1,11 @@
 //! The task that commits the waiting writes of one namespace, one batch at a time. It ends when none is left.
 //!
 //! Each round gathers the writes that have arrived, applies their charges to the shared objects, and commits the
-//! [`Batch`]. If a precondition fails, only the writes that have it get the conflict, and the others join the next batch.
+//! [`Batch`]. If a precondition fails, only the writes that have it get the conflict, and the others join the next
+//! batch.
 //!
-//! The result of a commit can arrive before the caches show it. So that the next batch need not wait for them, the queue
-//! remembers the shared objects and the keys that it has written. Before it ends, it waits for the caches.
+//! The result of a commit can arrive before the caches show it. So that the next batch need not wait for them, the
+//! queue remembers the shared objects and the keys that it has written. Before it ends, it waits for the caches.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;

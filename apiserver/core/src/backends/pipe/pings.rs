@@ -1,5 +1,6 @@
-//! Holds back a client's pings while output flows. The kubelet closes its socket once it has written the last output, and
-//! a ping would then discard what a slow client has not yet made room for. Other input, such as Ctrl-C, is never held.
+//! Holds back a client's pings while output flows. The kubelet closes its socket once it has written the last output,
+//! and a ping would then discard what a slow client has not yet made room for. Other input, such as Ctrl-C, is never
+//! held.
 
 use std::io::Cursor;
 use std::time::Duration;

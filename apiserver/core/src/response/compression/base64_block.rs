@@ -1,6 +1,7 @@
 //! Encodes Base64 of compressed or encrypted data, such as Helm's releases, as a DEFLATE block (RFC 1951).
 //!
-//! Such data has no repetitions. The only gain is a code of six bits for each character, and that code is known beforehand.
+//! Such data has no repetitions. The only gain is a code of six bits for each character, and that code is known
+//! beforehand.
 
 use std::sync::LazyLock;
 

@@ -1,7 +1,7 @@
 //! Finds the repetitions in a list, whose objects mostly repeat the previous one between a few names and times.
 //!
-//! It therefore tries the distance of the last match first, and indexes no position within a match. Where nothing matches,
-//! as in compressed data, its steps grow.
+//! It therefore tries the distance of the last match first, and indexes no position within a match. Where nothing
+//! matches, as in compressed data, its steps grow.
 
 use kuorum_schema::common_prefix_len;
 

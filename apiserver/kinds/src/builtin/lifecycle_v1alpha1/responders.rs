@@ -1,5 +1,5 @@
-//! Validation of `status.targetResponders` of an Eviction. Responders become active one at a time, in the order of their
-//! priority, and none leaves a final state.
+//! Validation of `status.targetResponders` of an Eviction. Responders become active one at a time, in the order of
+//! their priority, and none leaves a final state.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -93,7 +93,8 @@ fn changed_keys(after: &[Value], before: &[Value]) -> Option<&'static str> {
     (!has_names_of(after, before)).then_some("must preserve the same keys")
 }
 
-/// Returns the responders with their positions, by falling priority, then by domain from the top level down, then by key.
+/// Returns the responders with their positions, by falling priority, then by domain from the top level down, then by
+/// key.
 fn in_turn(responders: &[Value]) -> Vec<(usize, &Value)> {
     let mut sorted: Vec<_> = responders.iter().enumerate().collect();
     sorted.sort_by_key(|&(_, responder)| {

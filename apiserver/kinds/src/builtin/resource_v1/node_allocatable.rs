@@ -1,4 +1,5 @@
-//! Validation of how much of a node's own resources, such as `cpu`, a device stands for. 1.37 replaced the field of 1.36.
+//! Validation of how much of a node's own resources, such as `cpu`, a device stands for. 1.37 replaced the field
+//! of 1.36.
 
 use kuorum_schema::Value;
 use kuorum_schema::api::resource_v1::{

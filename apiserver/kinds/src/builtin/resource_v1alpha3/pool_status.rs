@@ -1,4 +1,5 @@
-//! Hooks and table printer for ResourcePoolStatusRequest, which a controller answers once. Tags state most of its rules.
+//! Hooks and table printer for ResourcePoolStatusRequest, which a controller answers once. Tags state most of its
+//! rules.
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::meta_v1::Condition;

@@ -336,7 +336,8 @@ impl<'a> SchemaValidator<'a> {
         let mut result = CheckResult::default();
         let same = |allowed: &Value| match (allowed, value) {
             (_, Value::Null) => false,
-            // Go converts the value to the type of the allowed one, which truncates a fraction and makes a character of an integer.
+            // Go converts the value to the type of the allowed one, which truncates a fraction and makes a character of
+            // an integer.
             (Value::Number(a), Value::Number(b)) if a.is_i64() => {
                 a.as_i64() == b.as_i64().or(b.as_f64().map(|b| b as i64))
             }

@@ -89,7 +89,8 @@ fn validate_weight(weight: i64, path: &Path, errors: &mut Errors) {
     }
 }
 
-/// Requires at least one term, and valid label values unless `old` has an invalid one. Upstream: `ValidateNodeSelector`.
+/// Requires at least one term, and valid label values unless `old` has an invalid one. Upstream:
+/// `ValidateNodeSelector`.
 pub fn validate_node_selector_update(selector: &NodeSelector, old: &NodeSelector, path: &Path, errors: &mut Errors) {
     let old_requirements = old.node_selector_terms().iter().flat_map(NodeSelectorTerm::match_expressions);
     let had_invalid_value = old_requirements

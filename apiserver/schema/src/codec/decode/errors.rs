@@ -25,8 +25,8 @@ pub(super) struct StrictError {
 }
 
 impl StrictError {
-    /// Upstream reports duplicate fields first. The unknown ones follow: in the metadata, elsewhere, and in the metadata
-    /// of embedded resources.
+    /// Upstream reports duplicate fields first. The unknown ones follow: in the metadata, elsewhere, and in the
+    /// metadata of embedded resources.
     pub fn rank_in_custom_resource(&self) -> (u8, String) {
         match self.problem {
             Problem::Duplicate => (0, String::new()),

@@ -17,7 +17,8 @@ pub(super) struct Shared<T>(Option<Arc<Node<T>>>);
 
 #[derive(Clone)]
 enum Node<T> {
-    /// The contents, and beside them the members that are empty but not nil. See [`Value::as_sent`](super::Value::as_sent).
+    /// The contents, and beside them the members that are empty but not nil. See
+    /// [`Value::as_sent`](super::Value::as_sent).
     Built(T, Option<Box<T>>),
     /// An unmodified part of a stored object. It is never empty.
     Stored(Source, OnceLock<T>),

@@ -1,4 +1,5 @@
-//! Validation of a new PodCertificateRequest: the identities, the lifetime, and the key with the proof of its possession.
+//! Validation of a new PodCertificateRequest: the identities, the lifetime, and the key with the proof of its
+//! possession.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
