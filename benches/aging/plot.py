@@ -3,7 +3,8 @@
 import math
 from collections.abc import Iterator
 
-from suite.chart import COLUMNS, STYLE, text
+from suite.chart import STYLE, text
+from suite.headlines import COLUMNS
 
 from aging.records import CURVES, Run
 
