@@ -7,14 +7,13 @@
 pub mod catalog;
 pub(crate) mod depth;
 pub(crate) mod lazy;
+mod merge_strategy;
 pub(crate) mod plan;
 mod types;
 pub(crate) mod unset;
 pub mod value;
 
+pub use merge_strategy::{ListType, MapType, PatchStrategy};
 pub(crate) use types::INT_OR_STRING;
-pub use types::{
-    AnyKind, Field, GroupVersionKind, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy, ScalarKind,
-    Schema, Text, Union,
-};
+pub use types::{AnyKind, Field, GroupVersionKind, List, Map, Node, Object, Omit, ScalarKind, Schema, Text, Union};
 pub(crate) use types::{History, ProtoPath, TypeRef};

@@ -51,6 +51,7 @@ mod node_restriction;
 mod overload;
 mod pages;
 mod paths;
+mod permission_matrix;
 mod pod_admission;
 mod pod_certificates;
 mod pods;
