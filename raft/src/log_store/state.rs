@@ -37,6 +37,7 @@ impl CachedLogState {
         Ok(())
     }
 
+    /// The disk checks its own index too, but only after readers could have taken the entries from `tail`.
     fn check_append(&self, entries: &[Entry]) -> Result<(), Violation> {
         let mut last = index(self.last);
         for entry in entries {
