@@ -108,7 +108,6 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
                 timeout: Box::pin(sleep_until(end)),
                 drain: drained(request),
                 schema: Box::pin(custom::schema_changed(request.app.clone(), request.kind.clone())),
-                shares_write: true,
                 ended: false,
             };
             gzip::response(request, events)
@@ -224,8 +223,6 @@ struct EventStream {
     drain: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// Resolves when the CRD's schema has changed. The watch then ends, and the client reconnects.
     schema: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// Whether the last output was headers or a bookmark, which the watches of a connection tend to send together.
-    shares_write: bool,
     ended: bool,
 }
 
@@ -234,12 +231,6 @@ impl Stream for EventStream {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let this = &mut *self;
-        if std::mem::take(&mut this.shares_write) {
-            // That output has just woken the connection's task, which tokio would run next, to write it alone. Another
-            // task takes that place (the LIFO slot), and moves the connection behind its other watches.
-            tokio::spawn(async {});
-        }
-
         if this.ended || this.is_overdue() {
             return Poll::Ready(None);
         }
@@ -300,7 +291,6 @@ impl EventStream {
             .watcher
             .synced_revision()
             .filter(|_| self.bookmarks.is_some() && !self.store.is_stale())?;
-        self.shares_write = true;
         Some(self.encoder.bookmark(revision, Bookmark::Progress))
     }
 
