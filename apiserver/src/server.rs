@@ -22,7 +22,7 @@ use kuorum_apiserver_core::tls::{Certificates, ClientCa, TlsAcceptors, TlsError}
 use kuorum_apiserver_core::{audit, auth, encryption, monitoring};
 use kuorum_apiserver_options::{Config, ConfigError, sni};
 use kuorum_cache::{PlainText, Store};
-use kuorum_platform::listener::Port;
+use kuorum_platform::listener::{Port, Sharing};
 use tokio_util::sync::CancellationToken;
 
 use crate::connection::Handshakes;
@@ -214,7 +214,12 @@ fn bind(config: &Config) -> Result<Port, ServeError> {
         return Ok(port);
     }
     let address = SocketAddr::new(config.bind_address, config.secure_port);
-    Port::bind(address, config.serving.permit_port_sharing).map_err(|source| ServeError::Listen { address, source })
+    let sharing = if config.serving.permit_port_sharing {
+        Sharing::Shared
+    } else {
+        Sharing::Exclusive
+    };
+    Port::bind(address, sharing).map_err(|source| ServeError::Listen { address, source })
 }
 
 async fn when_ready(app: Arc<App>, ready: ReadyCallback) {

@@ -28,7 +28,7 @@ use crate::machine::prefix_quota::PrefixQuotas;
 use crate::machine::{Machine, Store};
 use crate::metrics;
 use crate::service::{ClusterService, Peering, StoreService};
-use crate::tasks::disk::DiskMonitor;
+use crate::tasks::disk::{DiskMonitor, Preallocation};
 use crate::tasks::{Housekeeping, spawn_until};
 use crate::tenant::Tenants;
 use crate::tls::{Certificates, Tls};
@@ -220,10 +220,10 @@ impl Member {
     }
 
     /// Starts the disk monitor, which rejects puts while the disk is almost full. See [`crate::tasks::disk`].
-    pub fn start_disk_monitor(&self, config: &Config, preallocate: bool) {
+    pub fn start_disk_monitor(&self, config: &Config, preallocation: Preallocation) {
         let status = self.node.disk().clone();
         let store = self.store.clone();
-        let monitor = DiskMonitor::new(&self.directory, config.disk_reserve_bytes, status, store, preallocate);
+        let monitor = DiskMonitor::new(&self.directory, config.disk_reserve_bytes, status, store, preallocation);
         kuorum_raft::threads::spawn(monitor.run(self.stop.clone()));
     }
 

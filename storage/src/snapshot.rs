@@ -26,7 +26,7 @@ pub use self::builder::Builder;
 pub use self::contents::Contents;
 pub use self::decode::status;
 pub use self::encode::SnapshotEncoder;
-pub use self::local::{LocalSnapshot, Loss};
+pub use self::local::{LocalSnapshot, LogUse, Loss};
 pub use self::restore::{RestoreOptions, restore};
 use crate::engine::{Error, Result, RocksEngine};
 use crate::machine::load_applied;

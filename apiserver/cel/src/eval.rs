@@ -60,6 +60,22 @@ pub(crate) struct Evaluator<'a, 'e> {
     patterns: Patterns<'a>,
 }
 
+/// How a field or an index is selected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    /// `operand[key]`
+    Required,
+    /// `operand[?key]`
+    Optional,
+}
+
+/// `&&` or `||`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LogicalOperator {
+    And,
+    Or,
+}
+
 /// Whether the variable at the root of an attribute costs a unit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RootCost {
@@ -157,7 +173,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             }
             Expr::Select(select) => {
                 let operand = self.eval_operand(&select.operand, root_cost)?;
-                self.select(&operand, &text(&select.field), false, 1)
+                self.select(&operand, &text(&select.field), Access::Required, 1)
             }
             Expr::Call(Call { function, args, .. }) => match (function.as_str(), args.as_slice()) {
                 (names::CONDITIONAL, [condition, yes, no]) => self.eval_conditional(condition, yes, no),
@@ -167,7 +183,12 @@ impl<'a, 'e> Evaluator<'a, 'e> {
                     // evaluation.
                     let step = u64::from(self.plan.constant[index.id] || !is_attribute(index));
                     let key = self.eval(index)?;
-                    self.select(&operand, &key, function != names::INDEX, step)
+                    let access = if function == names::INDEX {
+                        Access::Required
+                    } else {
+                        Access::Optional
+                    };
+                    self.select(&operand, &key, access, step)
                 }
                 _ => Err(Error::no_overload()),
             },
@@ -197,9 +218,9 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         Ok(value)
     }
 
-    /// Evaluates `operand[key]`, or `operand[?key]` if `optional`. A missing optional key is not charged `step`.
-    fn select(&self, operand: &Value<'a>, key: &Value<'a>, optional: bool, step: u64) -> EvalResult<'a> {
-        let optional = optional || matches!(operand, Value::Optional(_));
+    /// Evaluates `operand[key]` or `operand[?key]`. A missing optional key is not charged `step`.
+    fn select(&self, operand: &Value<'a>, key: &Value<'a>, access: Access, step: u64) -> EvalResult<'a> {
+        let optional = access == Access::Optional || matches!(operand, Value::Optional(_));
         let found = self.lookup(operand, key)?;
         self.spend(if optional && found.is_none() { 0 } else { step })?;
         if optional {
@@ -285,8 +306,8 @@ impl<'a, 'e> Evaluator<'a, 'e> {
 
     fn eval_call(&mut self, node: &'a Node, call: &'a Call) -> EvalResult<'a> {
         match (call.function.as_str(), &call.target, call.args.as_slice()) {
-            (names::AND, _, args) => return self.eval_logical(args, false),
-            (names::OR, _, args) => return self.eval_logical(args, true),
+            (names::AND, _, args) => return self.eval_logical(args, LogicalOperator::And),
+            (names::OR, _, args) => return self.eval_logical(args, LogicalOperator::Or),
             (names::NOT_STRICTLY_FALSE, _, [argument]) => {
                 let result = self.eval(argument);
                 self.spend(1)?;
@@ -363,7 +384,8 @@ impl<'a, 'e> Evaluator<'a, 'e> {
     }
 
     /// Evaluates `&&` or `||`. A decisive operand wins, even over an error in the other.
-    fn eval_logical(&mut self, arguments: &'a [Node], decisive: bool) -> EvalResult<'a> {
+    fn eval_logical(&mut self, arguments: &'a [Node], operator: LogicalOperator) -> EvalResult<'a> {
+        let decisive = operator == LogicalOperator::Or;
         let mut failed = None;
         for argument in arguments {
             match self.eval(argument) {

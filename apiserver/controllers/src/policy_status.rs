@@ -85,7 +85,7 @@ fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Va
             .chain(params.clone())
             .collect();
         let scope = Scope {
-            names: variables::untyped(true),
+            names: variables::UNTYPED_WITH_PARAMS,
             typed: variables::typed(),
             kinds: &kinds,
             libraries: Libraries::ALL,

@@ -169,7 +169,7 @@ impl Kms {
         }
 
         let envelope = Envelope::new(response)?;
-        let dek_source = Arc::new(DekSource::new(&seed, true)?);
+        let dek_source = Arc::new(DekSource::from_seed(&seed)?);
         self.seeds.insert(&envelope, dek_source.clone());
         let key_tag = self.key_tags.tag_for(&format!("{}{}", self.prefix(), envelope.key_id()));
         tracing::info!(provider = self.name, "KMS seed renewed under the plugin's current key");

@@ -215,10 +215,19 @@ pub fn name_is_dns_subdomain(name: &str, prefix: bool) -> Vec<String> {
     kuorum_schema::names::validate_dns1123_subdomain(&if prefix { mask_trailing_dash(name) } else { name.into() })
 }
 
+/// Like [`name_is_dns_subdomain`], for the start of a name, which may end in a dash.
+pub fn prefix_is_dns_subdomain(prefix: &str) -> Vec<String> {
+    kuorum_schema::names::validate_dns1123_subdomain(&mask_trailing_dash(prefix))
+}
+
 /// Like [`name_is_dns_subdomain`], for kinds with declarative validation. It counts bytes, and accepts every prefix.
 /// Upstream: `LongName`.
 pub fn name_is_long_name(name: &str, prefix: bool) -> Vec<String> {
-    let messages = if prefix { Vec::new() } else { name_is_dns_subdomain(name, false) };
+    let messages = if prefix {
+        Vec::new()
+    } else {
+        kuorum_schema::names::validate_dns1123_subdomain(name)
+    };
     messages
         .iter()
         .map(|message| message.replace("253 characters", "253 bytes"))

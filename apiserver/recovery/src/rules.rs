@@ -59,14 +59,14 @@ pub(crate) fn is_installed(id: &ObjectId) -> bool {
 /// Returns why an object is not recovered. Only its controller can keep out an object that the user has named.
 ///
 /// What an operator owns is recovered, except for pods: it would recreate a Secret with another password.
-pub(crate) fn reason_to_leave_out(id: &ObjectId, object: &Value, is_named: bool) -> Option<&'static str> {
+pub(crate) fn reason_to_leave_out(id: &ObjectId, object: &Value, role: Role) -> Option<&'static str> {
     let label = |name: &str| object_meta(object).labels().get(name);
     match (id.resource.as_str(), controller(object).map(|owner| owner.kind())) {
         (PODS | "endpointslices.discovery.k8s.io", Some(_))
         | (REVISIONS, Some("StatefulSet" | "DaemonSet"))
         | (REPLICA_SETS, Some("Deployment")) => Some(RECREATED),
         (JOBS, Some("CronJob")) => Some(NOT_REPEATED),
-        _ if is_named => None,
+        _ if role == Role::Target => None,
         _ if jobs::has_finished(id, object) => Some(jobs::FINISHED),
         ("leases.coordination.k8s.io", _) => Some(RENEWED),
         ("configmaps", _) if id.name == "kube-root-ca.crt" => Some(RECREATED),

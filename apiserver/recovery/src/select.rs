@@ -259,7 +259,7 @@ impl Loader<'_> {
 
 impl Item {
     fn new(id: &ObjectId, mut object: Value, role: Role) -> Self {
-        let left_out = rules::reason_to_leave_out(id, &object, role == Role::Target);
+        let left_out = rules::reason_to_leave_out(id, &object, role);
         if left_out.is_some() {
             let mut summary = identity_of(&object);
             workloads::summarize(id, &object, &mut summary);

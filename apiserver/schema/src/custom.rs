@@ -30,7 +30,7 @@ pub(crate) const FORMATTED_STRING: &str = "strfmt.Format";
 /// Only the structure is compiled: types, list and map types, defaults and preserved fields. Value validations
 /// (patterns, limits, CEL rules) stay in the JSON for the validator.
 pub fn compile(group: &str, version: &str, kind: &str, open_api_v3_schema: &Value) -> Arc<Schema> {
-    let mut object = compile_object(open_api_v3_schema, true);
+    let mut object = compile_object(open_api_v3_schema, ObjectRole::Resource);
     // Only in an embedded resource does a null type or metadata differ from an absent one.
     object
         .fields
@@ -179,15 +179,25 @@ fn restore_member(name: &str, sent: &Value, decoded: &mut crate::Map, schema: &S
     }
 }
 
-fn compile_object(json: &Value, resource: bool) -> Object {
+/// What an object in a schema stands for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ObjectRole {
+    /// The root or an embedded resource, which has `apiVersion`, `kind` and `metadata`.
+    Resource,
+    Plain,
+}
+
+fn compile_object(json: &Value, role: ObjectRole) -> Object {
+    let resource = role == ObjectRole::Resource;
     let required: HashSet<&str> = strings(&json["required"]).collect();
     let properties = json["properties"].as_object();
     let mut fields: Vec<Field> = properties
         .into_iter()
         .flatten()
         .filter(|(name, _)| !(resource && is_object_field(name)))
-        .map(|(name, schema)| {
-            compile_field(name, TypeRef::Inline(compile_value(schema)), schema, required.contains(name.as_str()))
+        .map(|(name, schema)| Field {
+            required: required.contains(name.as_str()),
+            ..compile_field(name, TypeRef::Inline(compile_value(schema)), schema)
         })
         .collect();
 
@@ -196,7 +206,7 @@ fn compile_object(json: &Value, resource: bool) -> Object {
         let builtin_field = |name: &str, schema: Arc<Schema>, typed: fn(&Value) -> Option<Value>| Field {
             default: default_of(&json["properties"][name]).as_ref().and_then(typed),
             keeps_null: json["properties"][name].is_null(),
-            ..compile_field(name, TypeRef::Inline(schema), &Value::Null, false)
+            ..compile_field(name, TypeRef::Inline(schema), &Value::Null)
         };
 
         let text = |name| builtin_field(name, scalar(ScalarKind::String), |value| value.as_str().map(Value::from));
@@ -233,7 +243,7 @@ fn is_object_field(name: &str) -> bool {
     matches!(name, "apiVersion" | "kind" | "metadata")
 }
 
-fn compile_field(name: &str, schema: TypeRef, json: &Value, required: bool) -> Field {
+fn compile_field(name: &str, schema: TypeRef, json: &Value) -> Field {
     Field {
         key: Key::of_field(name),
         schema,
@@ -241,7 +251,7 @@ fn compile_field(name: &str, schema: TypeRef, json: &Value, required: bool) -> F
         pointer: true,
         keeps_null: is_nullable(json),
         distinguishes_empty: false,
-        required,
+        required: false,
         map_type: None,
         patch_strategy: PatchStrategy::default(),
         patch_merge_key: None,
@@ -279,7 +289,10 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
                 drops_null: false,
                 null_value: None,
             }),
-            _ => Node::Object(compile_object(json, json["x-kubernetes-embedded-resource"] == true)),
+            _ if json["x-kubernetes-embedded-resource"] == true => {
+                Node::Object(compile_object(json, ObjectRole::Resource))
+            }
+            _ => Node::Object(compile_object(json, ObjectRole::Plain)),
         },
         Some("array") => Node::List(List {
             items: TypeRef::Inline(compile_items(json)),
@@ -295,7 +308,7 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
         Some("integer") => Node::Scalar(ScalarKind::Int64),
         Some("number") => Node::Scalar(ScalarKind::Float64),
         // A value without a type is only legal where everything is preserved.
-        _ if json["properties"].is_object() => Node::Object(compile_object(json, false)),
+        _ if json["properties"].is_object() => Node::Object(compile_object(json, ObjectRole::Plain)),
         _ => return any(),
     };
 

@@ -104,6 +104,14 @@ pub enum Encoding {
     Protobuf,
 }
 
+/// The upstream server whose conventions a document follows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Publisher {
+    ApiServer,
+    /// Publishes the v3 documents that contain only custom resources. They have no security schemes.
+    ApiExtensions,
+}
+
 /// The two versions of OpenAPI.
 #[derive(Clone, Copy, PartialEq)]
 enum OpenApiVersion {

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use smallvec::SmallVec;
 
-use crate::codec::{self, CUSTOM_DEPTH_MAX, DecodeError, STRICT_ERRORS_MAX, TypeMeta};
+use crate::codec::{self, CUSTOM_DEPTH_MAX, DecodeError, STRICT_ERRORS_MAX, TypeMeta, set_field};
 use crate::model::{AnyKind, Field, Node, Object, ScalarKind, Schema, Text};
 use crate::time::Timestamp;
 use crate::value::{Members, Str, Value, name};
@@ -384,10 +384,6 @@ fn push_item(out: &mut Members, field: &Field, item: Value) {
         Value::Array(items) => items.push(item),
         absent => *absent = vec![item].into(),
     }
-}
-
-fn set_field(out: &mut Members, field: &Field, value: Value) {
-    codec::set_field(out, field, Some(value), false);
 }
 
 fn is_varint(schema: &Schema) -> bool {

@@ -215,7 +215,7 @@ fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
         tracing::warn!(path = %path.display(), "CA had expired or was not yet valid; renewed it");
     }
 
-    pki::init(layout, &spec, false)?;
+    pki::init(layout, &spec, pki::ExistingFiles::Keep)?;
     renew(layout, &[])?;
     pki::ensure_serving_names(layout, &spec)?;
     pki::defaults::front_end(layout, config);

@@ -263,7 +263,12 @@ pub fn run(args: PkiArgs) -> Result<()> {
                 service_cluster_ip_range: args.service_cluster_ip_range,
                 days: args.days,
             };
-            print("wrote", init(&Layout::new(args.dir), &spec, args.overwrite)?);
+            let existing = if args.overwrite {
+                ExistingFiles::Overwrite
+            } else {
+                ExistingFiles::Keep
+            };
+            print("wrote", init(&Layout::new(args.dir), &spec, existing)?);
         }
         PkiCommand::FrontEnd(args) => print("wrote", issue_confined(&args)?),
         PkiCommand::Rotate(RotateArgs { dir, expiring_within, days, kubeconfigs }) => {
@@ -287,12 +292,20 @@ pub fn run(args: PkiArgs) -> Result<()> {
     Ok(())
 }
 
-/// Creates the missing files under `layout`, or all of them with `overwrite`, and returns the paths written.
+/// What [`init`] does with the files that it finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ExistingFiles {
+    Keep,
+    Overwrite,
+}
+
+/// Creates the files under `layout`, and returns the paths written.
 ///
 /// # Errors
 ///
 /// Fails if a file cannot be written, a host name is invalid, or only one of a certificate and its key exists.
-pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<PathBuf>> {
+pub fn init(layout: &Layout, spec: &PkiSpec, existing: ExistingFiles) -> Result<Vec<PathBuf>> {
+    let overwrite = existing == ExistingFiles::Overwrite;
     let mut written = Vec::new();
     create_private_dir(&layout.store_dir()).with_context(|| format!("create {}", layout.store_dir().display()))?;
     let _lock = lock(layout)?;

@@ -2,7 +2,7 @@
 
 use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::signature::{self as sig, UnparsedPublicKey, VerificationAlgorithm};
-use rustls::SignatureScheme;
+use rustls::{ProtocolVersion, SignatureScheme};
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::RSAPublicKey;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
@@ -254,10 +254,11 @@ impl PublicKey {
     pub fn verify_handshake(
         &self,
         scheme: SignatureScheme,
-        tls13: bool,
+        version: ProtocolVersion,
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), VerificationError> {
+        let tls13 = version == ProtocolVersion::TLSv1_3;
         let (method, curve) = match scheme {
             SignatureScheme::ECDSA_NISTP256_SHA256 => (SigningAlgorithm::Ecdsa(Hash::Sha256), Some(KeyType::P256)),
             SignatureScheme::ECDSA_NISTP384_SHA384 => (SigningAlgorithm::Ecdsa(Hash::Sha384), Some(KeyType::P384)),

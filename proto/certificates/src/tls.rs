@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, ProtocolVersion, SignatureScheme,
+};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::certificate::{Certificate, Purpose};
@@ -81,12 +83,12 @@ fn check_handshake(
     message: &[u8],
     certificate: &CertificateDer<'_>,
     signed: &DigitallySignedStruct,
-    tls13: bool,
+    version: ProtocolVersion,
 ) -> Result<HandshakeSignatureValid, rustls::Error> {
     let key = Certificate::parse(certificate)?
         .key
         .ok_or(VerificationError::UnknownAlgorithm)?;
-    key.verify_handshake(signed.scheme, tls13, message, signed.signature())?;
+    key.verify_handshake(signed.scheme, version, message, signed.signature())?;
     Ok(HandshakeSignatureValid::assertion())
 }
 
@@ -99,7 +101,7 @@ macro_rules! check_handshakes {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            check_handshake(message, certificate, signed, false)
+            check_handshake(message, certificate, signed, ProtocolVersion::TLSv1_2)
         }
 
         fn verify_tls13_signature(
@@ -108,7 +110,7 @@ macro_rules! check_handshakes {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            check_handshake(message, certificate, signed, true)
+            check_handshake(message, certificate, signed, ProtocolVersion::TLSv1_3)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

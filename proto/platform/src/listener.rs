@@ -15,6 +15,13 @@ pub const ALL_IPV4: IpAddr = IpAddr::V6(Ipv4Addr::UNSPECIFIED.to_ipv6_mapped());
 /// restart would wait for their SYN to be retransmitted.
 const BACKLOG: u16 = u16::MAX;
 
+/// Whether other processes can bind the same port.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Sharing {
+    Exclusive,
+    Shared,
+}
+
 /// A bound socket on which this process does not accept connections yet.
 #[derive(Debug)]
 pub struct Port {
@@ -26,13 +33,13 @@ pub struct Port {
 impl Port {
     /// Binds `address`. `0.0.0.0` and `::` both stand for all interfaces in both IP families, or in IPv4 on a host
     /// without IPv6. Other processes of the same user can bind a shared port too.
-    pub fn bind(address: SocketAddr, is_shared: bool) -> io::Result<Self> {
-        Self::bind_with(address, is_shared, TcpSocket::new_v6)
+    pub fn bind(address: SocketAddr, sharing: Sharing) -> io::Result<Self> {
+        Self::bind_with(address, sharing, TcpSocket::new_v6)
     }
 
     fn bind_with(
         address: SocketAddr,
-        is_shared: bool,
+        sharing: Sharing,
         new_ipv6_socket: fn() -> io::Result<TcpSocket>,
     ) -> io::Result<Self> {
         let (socket, bound) = match canonical(address) {
@@ -45,6 +52,7 @@ impl Port {
         };
         socket.set_reuseaddr(true)?;
 
+        let is_shared = sharing == Sharing::Shared;
         if is_shared {
             crate::share_port(&socket)?;
         }
@@ -107,7 +115,7 @@ pub struct Listener {
 impl Listener {
     /// Listens on a port that is not shared. See [`Port::bind`].
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        Port::bind(address, false)?.listen()
+        Port::bind(address, Sharing::Exclusive)?.listen()
     }
 
     /// Whether another socket listens on this shared port.
@@ -184,10 +192,13 @@ mod tests {
     async fn without_ipv6_an_unspecified_address_accepts_ipv4() {
         let no_ipv6 = || Err(io::ErrorKind::Unsupported.into());
         for all in ["0.0.0.0", "::"] {
-            let listener = Port::bind_with(any_port(all), false, no_ipv6).unwrap().listen().unwrap();
+            let listener = Port::bind_with(any_port(all), Sharing::Exclusive, no_ipv6)
+                .unwrap()
+                .listen()
+                .unwrap();
             assert_eq!(client_address(&listener, IPV4).await, IPV4, "{all}");
         }
-        let error = Port::bind_with(any_port("::1"), false, no_ipv6)
+        let error = Port::bind_with(any_port("::1"), Sharing::Exclusive, no_ipv6)
             .map(drop)
             .unwrap_err()
             .to_string();
@@ -213,12 +224,12 @@ mod tests {
 
     #[tokio::test]
     async fn each_successor_gets_all_connections_once_it_listens() {
-        let mut old = Port::bind(any_port("127.0.0.1"), true).unwrap().listen().unwrap();
+        let mut old = Port::bind(any_port("127.0.0.1"), Sharing::Shared).unwrap().listen().unwrap();
         let address = old.address();
         let connect = || [(); 20].map(|()| std::net::TcpStream::connect(address).unwrap());
 
         for _ in 0..3 {
-            let port = Port::bind(address, true).unwrap();
+            let port = Port::bind(address, Sharing::Shared).unwrap();
             assert_eq!((port.has_other_listener(), old.has_other_listener()), (true, false));
 
             let before = connect();

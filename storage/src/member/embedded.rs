@@ -15,6 +15,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::Member;
 use crate::config::Config;
 use crate::error::Result;
+use crate::tasks::disk::Preallocation;
 use crate::transport::listen::Connection;
 
 /// Bytes in a pipe before its writer waits.
@@ -88,7 +89,7 @@ impl Embedded {
         config.initial_cluster = String::new();
         config.validate()?;
         let member = Member::open(&config, None).await?;
-        member.start_disk_monitor(&config, false);
+        member.start_disk_monitor(&config, Preallocation::Disabled);
 
         let (connections, waiting) = mpsc::channel(CONNECTIONS_WAITING);
         let incoming = ReceiverStream::new(waiting).map(|io| Ok::<_, io::Error>(Connection::pipe(io)));

@@ -43,6 +43,12 @@ pub(crate) async fn report_without_data<T>(platform: &dyn Platform, config: &Con
 
     // The other machines of a new cluster may not exist yet.
     let is_new_cluster = config.initial_cluster_state != "existing";
+    let unreachable = if is_new_cluster {
+        Unreachable::IsStopped
+    } else {
+        Unreachable::MayBeRunning
+    };
+
     // Unless a majority suffices, a new cluster waits for every member, as a pair of voters does.
     let voters = if is_new_cluster && !config.bootstrap_with_majority {
         members.len().min(2)
@@ -52,7 +58,7 @@ pub(crate) async fn report_without_data<T>(platform: &dyn Platform, config: &Con
 
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
-        if lacks_quorum(platform, voters, &peers, is_new_cluster).await {
+        if lacks_quorum(platform, voters, &peers, unreachable).await {
             report(Readiness::AwaitingPeers);
             return std::future::pending().await;
         }
@@ -95,11 +101,18 @@ async fn majority_is_stopped(platform: &dyn Platform, status: watch::Receiver<St
                 .filter(|voter| **voter != id)
                 .filter_map(|voter| Some(&membership.members.get(voter)?.peer_urls))
                 .collect();
-            if lacks_quorum(platform, voters.len(), &peers, false).await {
+            if lacks_quorum(platform, voters.len(), &peers, Unreachable::MayBeRunning).await {
                 return;
             }
         }
     }
+}
+
+/// What to assume of a peer that neither accepts nor refuses a connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unreachable {
+    IsStopped,
+    MayBeRunning,
 }
 
 /// Returns whether so many `peers` are stopped that the remaining `voters` cannot form a majority.
@@ -107,15 +120,15 @@ async fn lacks_quorum(
     platform: &dyn Platform,
     voters: usize,
     peers: &[&Vec<String>],
-    unreachable_is_stopped: bool,
+    unreachable: Unreachable,
 ) -> bool {
-    let probes = join_all(peers.iter().map(|urls| is_stopped(platform, urls, unreachable_is_stopped)));
+    let probes = join_all(peers.iter().map(|urls| is_stopped(platform, urls, unreachable)));
     let stopped = probes.await;
     2 * stopped.into_iter().filter(|stopped| *stopped).count() >= voters.max(1)
 }
 
 /// Only a refused connection proves that a peer is stopped: one that is unreachable may be serving beyond a partition.
-async fn is_stopped(platform: &dyn Platform, urls: &[String], unreachable_is_stopped: bool) -> bool {
+async fn is_stopped(platform: &dyn Platform, urls: &[String], unreachable: Unreachable) -> bool {
     for url in urls {
         let Ok(Address { host, port, .. }) = Address::parse("peer URL", url) else {
             return false;
@@ -124,7 +137,7 @@ async fn is_stopped(platform: &dyn Platform, urls: &[String], unreachable_is_sto
         match tokio::time::timeout(PROBE_TIMEOUT, platform.connect(&host, port)).await {
             Ok(Ok(_)) => return false,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {}
-            _ if unreachable_is_stopped => {}
+            _ if unreachable == Unreachable::IsStopped => {}
             _ => return false,
         }
     }
@@ -151,7 +164,8 @@ mod tests {
         let (_closed, stopped) = bound();
         let (open, running) = bound();
         let _listener = open.listen(16).unwrap();
-        let lacks = async |peers: &[&Vec<String>]| lacks_quorum(&Os, peers.len() + 1, peers, false).await;
+        let lacks =
+            async |peers: &[&Vec<String>]| lacks_quorum(&Os, peers.len() + 1, peers, Unreachable::MayBeRunning).await;
         assert!(!lacks(&[]).await);
         assert!(lacks(&[&stopped]).await);
         assert!(lacks(&[&stopped, &stopped]).await);

@@ -14,6 +14,7 @@ use crate::config::{Config, Serves};
 use crate::engine::data_dir::DataDir;
 use crate::error::{Error, Result};
 use crate::metrics;
+use crate::tasks::disk::Preallocation;
 use crate::transport::connect::PeerConnector;
 use crate::transport::listen::Socket;
 use crate::transport::platform::{Os, Platform};
@@ -87,7 +88,7 @@ async fn serve_member(
     let mut member =
         Member::start(&config, directory, connector, identity, |directory| platform.open_storage(directory, &config))
             .await?;
-    member.start_disk_monitor(&config, true);
+    member.start_disk_monitor(&config, Preallocation::Enabled);
     member.monitor_certificates(certificates.clone());
 
     let stop = CancellationToken::new();

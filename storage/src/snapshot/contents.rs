@@ -9,7 +9,7 @@ use kuorum_proto::v1::RevisionAtResponse;
 
 use super::decode::unpack;
 use super::scratch::Scratch;
-use super::{LocalSnapshot, SnapshotInfo};
+use super::{LocalSnapshot, LogUse, SnapshotInfo};
 use crate::engine::{Error, Read, Result, RocksEngine};
 use crate::mvcc::{self, Bounds, ChangeLogReader, EventQuery, MvccState, ObjectCursor, RangeReader, prefix_end};
 
@@ -42,7 +42,7 @@ impl Contents {
     pub fn of_directory(data_dir: &Path, temporary: &Path) -> Result<Self> {
         let scratch = Scratch::create(temporary)?;
         let path = scratch.path().join("snapshot");
-        let mut snapshot = LocalSnapshot::of_directory(data_dir, temporary, false)?;
+        let mut snapshot = LocalSnapshot::of_directory(data_dir, temporary, LogUse::Replay)?;
         File::create(&path)
             .and_then(|mut file| io::copy(&mut snapshot, &mut file))
             .map_err(Error::io("write", &path))?;

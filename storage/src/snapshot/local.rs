@@ -33,6 +33,14 @@ pub struct LocalSnapshot {
     _scratch: Scratch,
 }
 
+/// What a snapshot of a data directory does with the member's log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LogUse {
+    Replay,
+    /// Only the state is read.
+    Skip,
+}
+
 impl LocalSnapshot {
     /// Captures a running member's state and log, using space below `saves`.
     pub(crate) fn of_member(store: &Store, log: &dyn LogRead, saves: &Path) -> Result<Self> {
@@ -44,14 +52,13 @@ impl LocalSnapshot {
         Self::replay(location, Some(log), None, scratch)
     }
 
-    /// Captures a stopped member's data directory without writing to it, using space below `temporary`. With
-    /// `skip_log`, only the state is read.
+    /// Captures a stopped member's data directory without writing to it, using space below `temporary`.
     ///
     /// # Errors
     /// If the directory is in use, holds no data, or is corrupt.
-    pub fn of_directory(data_dir: &Path, temporary: &Path, skip_log: bool) -> Result<Self> {
+    pub fn of_directory(data_dir: &Path, temporary: &Path, log_use: LogUse) -> Result<Self> {
         let scratch = Scratch::create(temporary)?;
-        let copy = DirectoryCopy::create(data_dir, &scratch, skip_log)?;
+        let copy = DirectoryCopy::create(data_dir, &scratch, log_use)?;
         let state = StateLocation::Disk(copy.directory.state());
         if copy.lacks_entries(load_applied(state.open()?.as_ref())?.log_id)? {
             let problem = format!("the state machine is older than log entry {}, which it had stored", copy.flushed);
@@ -114,10 +121,10 @@ struct DirectoryCopy {
 }
 
 impl DirectoryCopy {
-    fn create(data_dir: &Path, scratch: &Scratch, skip_log: bool) -> Result<Self> {
+    fn create(data_dir: &Path, scratch: &Scratch, log_use: LogUse) -> Result<Self> {
         let _lock = lock_stopped(data_dir)?;
         let root = scratch.path().join("copy");
-        copy_data(data_dir, &root, skip_log)?;
+        copy_data(data_dir, &root, log_use)?;
 
         let directory = DataDir::open(&root)?;
         let mut log = RaftLog::open(&directory.raft_log(), LogTuning { fsync: false, ..LogTuning::default() })?;
@@ -127,7 +134,7 @@ impl DirectoryCopy {
         let flushed = purged.max(snapshot).map_or(0, |id| id.index);
         Ok(Self {
             directory,
-            log: (!skip_log).then(|| log.reader()),
+            log: (log_use == LogUse::Replay).then(|| log.reader()),
             purged,
             flushed,
             member_id,
@@ -187,16 +194,16 @@ fn lock_stopped(data_dir: &Path) -> Result<Option<File>> {
 }
 
 /// Copies the parts of a data directory that a snapshot needs.
-fn copy_data(from: &Path, to: &Path, skip_log: bool) -> Result<()> {
+fn copy_data(from: &Path, to: &Path, log_use: LogUse) -> Result<()> {
     fs::create_dir(to).map_err(Error::io("create", to))?;
     for part in ["FORMAT", "MEMBER", "state"] {
         copy_tree(&from.join(part), &to.join(part))?;
     }
 
     let log = to.join("raft-log");
-    match skip_log {
-        true => fs::create_dir(&log).map_err(Error::io("create", &log)),
-        false => copy_tree(&from.join("raft-log"), &log),
+    match log_use {
+        LogUse::Skip => fs::create_dir(&log).map_err(Error::io("create", &log)),
+        LogUse::Replay => copy_tree(&from.join("raft-log"), &log),
     }
 }
 
@@ -289,21 +296,21 @@ mod tests {
     async fn directory_must_be_stopped_and_a_damaged_log_can_be_skipped() {
         let root = tempfile::tempdir().unwrap();
         let temporary = tempfile::tempdir().unwrap();
-        let save = |skip_log| LocalSnapshot::of_directory(root.path(), temporary.path(), skip_log).map(count_keys);
-        assert!(matches!(save(false), Err(Error::NotFound(_))));
+        let save = |log_use| LocalSnapshot::of_directory(root.path(), temporary.path(), log_use).map(count_keys);
+        assert!(matches!(save(LogUse::Replay), Err(Error::NotFound(_))));
         let (directory, log, machine, store) = member(root.path());
-        assert!(matches!(save(false), Err(Error::InUse(_))));
+        assert!(matches!(save(LogUse::Replay), Err(Error::InUse(_))));
 
         let segment = directory.raft_log().join("0000000001.log");
         drop(machine);
         store.close().await.unwrap();
         drop((directory, log));
-        assert_eq!(save(false).unwrap(), 5);
+        assert_eq!(save(LogUse::Replay).unwrap(), 5);
 
         File::options().write(true).open(segment).unwrap().set_len(100).unwrap();
-        let error = save(false).unwrap_err().to_string();
+        let error = save(LogUse::Replay).unwrap_err().to_string();
         assert!(error.contains("its tail was truncated"), "{error}");
-        assert_eq!(save(true).unwrap(), 3);
+        assert_eq!(save(LogUse::Skip).unwrap(), 3);
         assert_eq!(fs::read_dir(temporary.path()).unwrap().count(), 0);
     }
 

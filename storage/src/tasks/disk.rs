@@ -44,6 +44,13 @@ fn default_reserve(space: FsUsage) -> u64 {
         .min(space.total / RESERVE_PART_MAX)
 }
 
+/// Whether the monitor maintains the ballast file and a spare log segment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Preallocation {
+    Enabled,
+    Disabled,
+}
+
 /// Keeps a [`DiskStatus`] up to date.
 pub struct DiskMonitor {
     data_dir: PathBuf,
@@ -68,14 +75,13 @@ pub struct DiskMonitor {
 }
 
 impl DiskMonitor {
-    /// Creates a monitor. `reserve_bytes` is 0 to react only to ENOSPC, or `None` for the default. With `preallocate`,
-    /// it maintains the ballast file and a spare log segment.
+    /// Creates a monitor. `reserve_bytes` is 0 to react only to ENOSPC, or `None` for the default.
     pub fn new(
         directory: &DataDir,
         reserve_bytes: Option<u64>,
         status: Arc<DiskStatus>,
         store: Arc<Store>,
-        preallocate: bool,
+        preallocation: Preallocation,
     ) -> Self {
         Self {
             data_dir: directory.root().to_owned(),
@@ -83,7 +89,7 @@ impl DiskMonitor {
             reserve_bytes,
             status,
             store,
-            preallocate: preallocate && reserve_bytes != Some(0),
+            preallocate: preallocation == Preallocation::Enabled && reserve_bytes != Some(0),
             ballast_is_due: true,
             low: false,
             is_alarmed: false,

@@ -17,7 +17,7 @@ use super::damaged_files::assert_data_loss;
 use crate::engine::{Error, StateLocation};
 use crate::machine::{Machine, STATE_FILES};
 use crate::mvcc::key;
-use crate::snapshot::LocalSnapshot;
+use crate::snapshot::{LocalSnapshot, LogUse};
 
 fn database(cluster: &Cluster, name: &str) -> PathBuf {
     cluster.configs[name].data_dir.join("state/1")
@@ -168,18 +168,16 @@ async fn a_stopped_directory_that_is_older_than_its_raft_snapshot_is_not_saved()
     cluster.launch("m1").await;
     outrun_log(&cluster, &cluster.leader().await, &Client::new(cluster.front_end())).await;
     cluster.stop("m1").await;
-    LocalSnapshot::of_directory(&data_dir, temporary.path(), true).unwrap();
+    LocalSnapshot::of_directory(&data_dir, temporary.path(), LogUse::Skip).unwrap();
 
     fs::remove_dir_all(database(&cluster, "m1")).unwrap();
     copy_files(&earlier, &database(&cluster, "m1"));
-    for skip_log in [false, true] {
-        let error = LocalSnapshot::of_directory(&data_dir, temporary.path(), skip_log)
-            .err()
-            .unwrap();
+    for log_use in [LogUse::Replay, LogUse::Skip] {
+        let error = LocalSnapshot::of_directory(&data_dir, temporary.path(), log_use).err().unwrap();
         assert!(matches!(&error, Error::Corrupt(problem) if problem.contains("is older than log entry")), "{error}");
     }
 
-    let (_, loss) = LocalSnapshot::salvage(&data_dir, temporary.path(), true).unwrap();
+    let (_, loss) = LocalSnapshot::salvage(&data_dir, temporary.path(), LogUse::Skip).unwrap();
     assert!(loss.unwrap().may_be_outdated);
 }
 

@@ -48,6 +48,13 @@ const TEMPLATES: [(&str, &str, &[Name]); 8] = [
     ("batch", "CronJob", &[SPEC, JOB_TEMPLATE, SPEC, TEMPLATE]),
 ];
 
+/// The modes in which a pod is evaluated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Modes {
+    All,
+    AuditAndWarn,
+}
+
 pub struct PodSecurity {
     defaults: Policy,
     exemptions: Exemptions,
@@ -199,7 +206,7 @@ impl PodSecurity {
         let (policy, errors) = self.effective_policy(review)?;
         if errors.is_empty() && policy.is_privileged() {
             annotate(review, "enforce-policy", policy.enforce);
-            record_evaluation(review, "enforce", policy.enforce, true);
+            record_evaluation(review, "enforce", policy.enforce, Decision::Allow);
             return Ok(());
         }
         if old.is_some_and(|old| !is_significant_update(pod, old)) {
@@ -207,7 +214,7 @@ impl PodSecurity {
         }
 
         let pod = Pod::of(pod);
-        self.evaluate_pod(review, &pod, &policy, &errors, true)
+        self.evaluate_pod(review, &pod, &policy, &errors, Modes::All)
     }
 
     fn validate_pod_template(&self, review: &Review<'_>, template: &Value) -> Result<(), ApiError> {
@@ -225,7 +232,7 @@ impl PodSecurity {
         }
 
         let pod = Pod::of(template);
-        self.evaluate_pod(review, &pod, &policy, &errors, false)
+        self.evaluate_pod(review, &pod, &policy, &errors, Modes::AuditAndWarn)
     }
 
     /// Returns the policy of the request's namespace, using the labels in the cache without decoding the object.
@@ -254,15 +261,14 @@ impl PodSecurity {
         true
     }
 
-    /// Evaluates a pod in the audit and warn modes and, if `enforce` is set, in the enforce mode. Upstream:
-    /// `EvaluatePod`.
+    /// Evaluates a pod in `modes`. Upstream: `EvaluatePod`.
     fn evaluate_pod(
         &self,
         review: &Review<'_>,
         pod: &Pod<'_>,
         policy: &Policy,
         errors: &[LabelError],
-        enforce: bool,
+        modes: Modes,
     ) -> Result<(), ApiError> {
         if self
             .exemptions
@@ -280,7 +286,7 @@ impl PodSecurity {
         }
 
         let release = review.request.app.features().release();
-        let enforced = enforce.then(|| {
+        let enforced = (modes == Modes::All).then(|| {
             annotate(review, "enforce-policy", policy.enforce);
             evaluate(policy.enforce, release, pod)
         });
@@ -291,12 +297,13 @@ impl PodSecurity {
         };
 
         if let Some(result) = &enforced {
-            record_evaluation(review, "enforce", policy.enforce, result.is_allowed());
+            let decision = if result.is_allowed() { Decision::Allow } else { Decision::Deny };
+            record_evaluation(review, "enforce", policy.enforce, decision);
         }
 
         let audit = result_for(policy.audit);
         if !audit.is_allowed() {
-            record_evaluation(review, "audit", policy.audit, false);
+            record_evaluation(review, "audit", policy.audit, Decision::Deny);
             let text = format!("would violate PodSecurity {:?}: {}", policy.audit.to_string(), audit.details());
             annotate(review, "audit-violations", text);
         }
@@ -308,7 +315,7 @@ impl PodSecurity {
 
         let warn = result_for(policy.warn);
         if !warn.is_allowed() {
-            record_evaluation(review, "warn", policy.warn, false);
+            record_evaluation(review, "warn", policy.warn, Decision::Deny);
             let text = format!("would violate PodSecurity {:?}: {}", policy.warn.to_string(), warn.details());
             review.request.warnings.add(text);
         }
@@ -341,11 +348,18 @@ fn metric_labels(review: &Review<'_>) -> Vec<metrics::Label> {
     ]
 }
 
+/// The outcome of an evaluation, as the metric reports it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Decision {
+    Allow,
+    Deny,
+}
+
 /// Counts an evaluation. As upstream does, callers count audit and warn evaluations only when they find a violation.
-fn record_evaluation(review: &Review<'_>, mode: &'static str, policy: LevelVersion, allowed: bool) {
+fn record_evaluation(review: &Review<'_>, mode: &'static str, policy: LevelVersion, decision: Decision) {
     let mut labels = metric_labels(review);
     labels.extend([
-        metrics::Label::new("decision", if allowed { "allow" } else { "deny" }),
+        metrics::Label::new("decision", if decision == Decision::Allow { "allow" } else { "deny" }),
         metrics::Label::new("mode", mode),
         metrics::Label::new("policy_level", policy.level.to_string()),
         metrics::Label::new("policy_version", policy.version.metric_label()),

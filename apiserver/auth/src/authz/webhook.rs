@@ -112,12 +112,12 @@ impl Webhook {
             Ok(status) => status,
             Err(error) => {
                 let error = error.into_failure()?;
-                evaluation.finish(Some(&error), failure_policy == FailurePolicy::NoOpinion);
+                evaluation.fail(&error, failure_policy == FailurePolicy::NoOpinion);
                 tracing::warn!(%error, "authorization webhook failed; applying its failure policy");
                 return Ok(self.apply_failure_policy(error.to_string()));
             }
         };
-        evaluation.finish(None, false);
+        evaluation.succeed();
 
         let decision = parse_status(SubjectAccessReviewStatus::of(&status));
         if let Some(key) = key {

@@ -23,11 +23,12 @@ impl Version {
             + self.build.len()
     }
 
-    /// Parses a version. If `lenient`, it is normalized first, so `v1.02` is 1.2.0.
-    pub fn parse(text: &str, lenient: bool) -> Result<Version, String> {
-        if lenient {
-            return Self::parse(&normalized(text)?, false);
-        }
+    /// Normalizes a version and parses it, so `v1.02` is 1.2.0.
+    pub fn parse_lenient(text: &str) -> Result<Version, String> {
+        Self::parse(&normalized(text)?)
+    }
+
+    pub fn parse(text: &str) -> Result<Version, String> {
         if text.is_empty() {
             return Err("Version string empty".to_owned());
         }

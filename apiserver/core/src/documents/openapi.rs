@@ -238,7 +238,7 @@ impl Inner {
                 .flat_map(|group| group.group.kinds())
                 .filter(|kind| kind.custom.is_none());
             let resources: Vec<_> = kinds.map(|kind| resource(kind)).collect();
-            let fragment = descriptions.builder(&resources).v2_fragment(encoding, false);
+            let fragment = descriptions.builder(&resources).v2_fragment(encoding);
             V2Fragment {
                 paths: CompressedPart::new(&fragment.paths),
                 definitions: CompressedPart::new(&fragment.definitions),
@@ -297,7 +297,7 @@ impl CrdFragment {
 
     fn fragment(&self, encoding: Encoding, descriptions: &mut Descriptions) -> V2Fragment {
         let resources: Vec<_> = self.kinds.iter().map(|kind| resource(kind)).collect();
-        V2Fragment::appended(descriptions.builder(&resources).v2_fragment(encoding, true), encoding)
+        V2Fragment::appended(descriptions.builder(&resources).v2_custom_fragment(encoding), encoding)
     }
 }
 

@@ -10,11 +10,10 @@ use std::time::Duration;
 use kuorum_auth::authn::service_account::{group_names, split_username};
 use kuorum_auth::authz::message::forbidden;
 use kuorum_go_syntax::{quote, quote_list};
-use kuorum_kinds::field::name_is_dns_subdomain;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::features::Gate;
 use kuorum_schema::messages::aggregate;
-use kuorum_schema::names::validate_domain_prefixed_path;
+use kuorum_schema::names::{validate_dns1123_subdomain, validate_domain_prefixed_path};
 use kuorum_schema::request::user::ANONYMOUS;
 
 use crate::auth::authorizer::{Attributes, Decision};
@@ -106,7 +105,7 @@ impl Mode {
 fn node_name(user: &User) -> Option<&str> {
     user.name
         .strip_prefix(NODE_PREFIX)
-        .filter(|name| name_is_dns_subdomain(name, false).is_empty())
+        .filter(|name| validate_dns1123_subdomain(name).is_empty())
 }
 
 /// Caches each caller's last successful mode. Trying it first saves the other modes' checks, and makes a denial refer

@@ -61,7 +61,12 @@ impl Client {
 
         let plaintext = self.with_timeout(call).await?.plaintext;
         let invalid = |error: CipherError| CallError { message: error.to_string(), is_transient: false };
-        DekSource::new(&plaintext, envelope.is_seed()).map(Arc::new).map_err(invalid)
+        let source = if envelope.is_seed() {
+            DekSource::from_seed(&plaintext)
+        } else {
+            DekSource::from_key(&plaintext)
+        };
+        source.map(Arc::new).map_err(invalid)
     }
 
     async fn with_timeout<T>(

@@ -19,13 +19,14 @@ enum KeyMaterial {
 }
 
 impl DekSource {
-    pub fn new(plaintext: &[u8], is_seed: bool) -> Result<Self, CipherError> {
-        let material = if is_seed {
-            KeyMaterial::Seed(Seed::new(plaintext)?)
-        } else {
-            KeyMaterial::Key(GcmKey::new(plaintext)?)
-        };
-        Ok(DekSource { material, nonce_key: NonceKey::new(plaintext) })
+    pub fn from_seed(seed: &[u8]) -> Result<Self, CipherError> {
+        let material = KeyMaterial::Seed(Seed::new(seed)?);
+        Ok(DekSource { material, nonce_key: NonceKey::new(seed) })
+    }
+
+    pub fn from_key(key: &[u8]) -> Result<Self, CipherError> {
+        let material = KeyMaterial::Key(GcmKey::new(key)?);
+        Ok(DekSource { material, nonce_key: NonceKey::new(key) })
     }
 
     pub fn encrypt(&self, nonce: &Nonce, plaintext: &[u8], aad: &[u8]) -> Result<Bytes, CipherError> {

@@ -67,7 +67,7 @@ fn objects_in(scope: &ObjectId, discovery: &Value, api: &dyn Api) -> Result<Opti
     for version in versions_of(&scope.resource, discovery) {
         let code = list_metadata(api, scope, version, |object| {
             let id = ObjectId::new(&scope.resource, object_meta(object).namespace(), object_meta(object).name());
-            if !is_terminating(object) && rules::reason_to_leave_out(&id, object, false).is_none() {
+            if !is_terminating(object) && rules::reason_to_leave_out(&id, object, Role::Content).is_none() {
                 found.push(id);
             }
         })?;

@@ -15,8 +15,8 @@ use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, embedded, raw, scalar};
 use crate::json_text::reader::{NotJson, Reader};
 use crate::json_text::scan;
 use crate::model::depth::{MANAGED_FIELDS_LEVELS, depth_max, too_deep};
-use crate::model::lazy::untyped_number;
-use crate::model::unset::{is_dropped_empty, set_field, zero_value};
+use crate::model::lazy::{custom_resource_number, untyped_number};
+use crate::model::unset::{is_dropped_empty, set_field, set_repeated_field, zero_value};
 use crate::model::{AnyKind, Field, INT_OR_STRING, Node, Object, ScalarKind, Schema, TypeRef, Union};
 use crate::value::{Map, Members, Number, Value};
 
@@ -239,7 +239,11 @@ impl<'s, 't> Decoder<'s, 't> {
             if let Some(value) = value.as_ref().filter(|value| is_dropped_empty(field, value)) {
                 empty.insert(field.key.clone(), value.clone());
             }
-            set_field(&mut members, field, value, repeated);
+            if repeated {
+                set_repeated_field(&mut members, field, value);
+            } else if let Some(value) = value {
+                set_field(&mut members, field, value);
+            }
         }
 
         self.lenient = lenient;
@@ -379,7 +383,7 @@ impl<'s, 't> Decoder<'s, 't> {
     fn decode_number(&mut self, kind: ScalarKind, schema: &'s Schema) -> ValueResult {
         let text = self.reader.number()?;
         if self.lenient {
-            return Ok(Some(Value::Number(untyped_number(text, true)?)));
+            return Ok(Some(Value::Number(custom_resource_number(text)?)));
         }
 
         let number = match kind {
@@ -477,7 +481,8 @@ impl<'s, 't> Decoder<'s, 't> {
                 self.reader.literal("null")?;
                 Value::Null
             }
-            b'-' | b'0'..=b'9' => Value::Number(untyped_number(self.reader.number()?, self.lenient)?),
+            b'-' | b'0'..=b'9' if self.lenient => Value::Number(custom_resource_number(self.reader.number()?)?),
+            b'-' | b'0'..=b'9' => Value::Number(untyped_number(self.reader.number()?)?),
             b'[' => {
                 self.enter_container()?;
                 let mut items = Vec::new();

@@ -32,11 +32,7 @@ pub(crate) fn value(json: &str, at: usize) -> Shallow {
         b'"' => reader.string().ok().map(|text| Value::from(&*text)),
         b't' => Some(Value::Bool(true)),
         b'f' => Some(Value::Bool(false)),
-        _ => reader
-            .number()
-            .and_then(|text| untyped_number(text, false))
-            .ok()
-            .map(Value::Number),
+        _ => reader.number().and_then(untyped_number).ok().map(Value::Number),
     };
     Shallow::Leaf(leaf.unwrap_or_default())
 }

@@ -76,6 +76,13 @@ impl Deref for VersionSchema<'_> {
 /// Each conflicting manager with its conflicting fields.
 type ConflictSets = Vec<(ManagedFieldsEntry, FieldSet)>;
 
+/// What happens when an apply changes a field of another manager.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnConflict {
+    Report,
+    TakeOwnership,
+}
+
 enum ApplyOutcome {
     Merged(Value),
     Conflicts(ConflictSets),
@@ -140,7 +147,12 @@ impl Apply<'_> {
         }
 
         self.tracker.validate_config(config, None)?;
-        let mut merged = match self.try_apply(&base, config, managed.clone(), self.force)? {
+        let on_conflict = if self.force {
+            OnConflict::TakeOwnership
+        } else {
+            OnConflict::Report
+        };
+        let mut merged = match self.try_apply(&base, config, managed.clone(), on_conflict)? {
             ApplyOutcome::Merged(object) => object,
             ApplyOutcome::Conflicts(conflicts) => {
                 self.upgrade_from_client_side_apply(&base, config, managed, conflicts)?
@@ -167,7 +179,7 @@ impl Apply<'_> {
         live: &Live,
         config: &Value,
         mut managed: ManagedFields,
-        force: bool,
+        on_conflict: OnConflict,
     ) -> Result<ApplyOutcome, ApplyError> {
         let tracker = self.tracker;
         let mut applier = tracker.entry(self.manager, Operation::Apply);
@@ -202,7 +214,7 @@ impl Apply<'_> {
 
             let conflict = entry.set.intersection(&comparison.changed);
             if !conflict.is_empty() {
-                if force {
+                if on_conflict == OnConflict::TakeOwnership {
                     entry.set.subtract(&conflict);
                 } else {
                     conflicts.push((entry.clone(), conflict));
@@ -409,7 +421,7 @@ impl Apply<'_> {
             return rejected(conflicts);
         }
 
-        match self.try_apply(live, config, managed, true)? {
+        match self.try_apply(live, config, managed, OnConflict::TakeOwnership)? {
             ApplyOutcome::Merged(object) => Ok(object),
             ApplyOutcome::Conflicts(conflicts) => rejected(conflicts),
         }

@@ -27,6 +27,14 @@ impl Operation {
     }
 }
 
+/// Where encoded entries come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Client,
+    /// Their field sets are already canonical.
+    Storage,
+}
+
 /// A field manager and the fields that it owns.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ManagedFieldsEntry {
@@ -118,7 +126,7 @@ impl ManagedFieldsEntry {
             .then_with(|| self.subresource.cmp(&other.subresource))
     }
 
-    fn decode(mut entry: Value, trusted: bool) -> Result<ManagedFieldsEntry, String> {
+    fn decode(mut entry: Value, origin: Origin) -> Result<ManagedFieldsEntry, String> {
         let fields = entry.get_mut("fieldsV1").map(Value::take);
         let text = |key: &str| entry.get(key).and_then(Value::as_str).unwrap_or_default();
         let operation = match text("operation") {
@@ -138,7 +146,7 @@ impl ManagedFieldsEntry {
 
         let set = match fields {
             None | Some(Value::Null) => FieldSet::default(),
-            Some(Value::Object(tree)) if trusted => FieldSet::from_tree(tree),
+            Some(Value::Object(tree)) if origin == Origin::Storage => FieldSet::from_tree(tree),
             Some(fields) => FieldSet::parse(&fields)?,
         };
         Ok(ManagedFieldsEntry {
@@ -190,22 +198,22 @@ impl ManagedFields {
     /// # Errors
     /// An entry is malformed.
     pub fn decode(entries: Value) -> Result<ManagedFields, String> {
-        Self::decode_as(entries, false)
+        Self::decode_from(entries, Origin::Client)
     }
 
     /// Decodes stored `metadata.managedFields`, whose field sets are already canonical.
     pub(super) fn decode_stored(entries: Value) -> Result<ManagedFields, String> {
-        Self::decode_as(entries, true)
+        Self::decode_from(entries, Origin::Storage)
     }
 
-    fn decode_as(entries: Value, trusted: bool) -> Result<ManagedFields, String> {
+    fn decode_from(entries: Value, origin: Origin) -> Result<ManagedFields, String> {
         let Value::Array(entries) = entries else {
             return Ok(ManagedFields::default());
         };
 
         let mut entries = entries
             .into_iter()
-            .map(|entry| ManagedFieldsEntry::decode(entry, trusted))
+            .map(|entry| ManagedFieldsEntry::decode(entry, origin))
             .collect::<Result<Vec<_>, _>>()?;
         if entries.len() > 1 {
             // If a manager has several entries, the last one wins.

@@ -32,7 +32,7 @@ pub fn validate(schema: &Schema, value: &Value) -> Result<(), TypeError> {
 /// Like [`validate`]. Given a release, the fields that it lacks are unknown too.
 pub(super) fn validate_in(release: Option<Release>, schema: &Schema, value: &Value) -> Result<(), TypeError> {
     let mut validator = TypeValidator { release, ..TypeValidator::default() };
-    validator.validate_value(TypeUse::new(schema), value, false);
+    validator.validate_root(schema, value);
     if messages::is_full(validator.errors.len(), validator.bytes) {
         validator.errors.push(messages::omitted());
     }
@@ -48,7 +48,7 @@ pub(super) fn validate_in(release: Option<Release>, schema: &Schema, value: &Val
 /// Like [`validate`], but for a complete object, in which duplicate items are allowed.
 pub(super) fn conforms(schema: &Schema, value: &Value) -> bool {
     let mut validator = TypeValidator { allow_duplicates: true, ..TypeValidator::default() };
-    validator.validate_value(TypeUse::new(schema), value, false);
+    validator.validate_root(schema, value);
     validator.errors.is_empty()
 }
 
@@ -102,6 +102,11 @@ impl<'v> TypeValidator<'v> {
         self.path.push(segment);
         validator(self);
         self.path.pop();
+    }
+
+    fn validate_root(&mut self, schema: &Schema, value: &'v Value) {
+        let preserves_unknown_fields = false;
+        self.validate_value(TypeUse::new(schema), value, preserves_unknown_fields);
     }
 
     /// `preserve` is set if an enclosing schema preserves unknown fields.

@@ -134,7 +134,7 @@ impl<'d> Parser<'d> {
             b't' => self.reader.literal("true").map(|()| Value::Bool(true)),
             b'f' => self.reader.literal("false").map(|()| Value::Bool(false)),
             b'n' => self.reader.literal("null").map(|()| Value::Null),
-            _ => Ok(Value::Number(untyped_number(self.reader.number()?, false)?)),
+            _ => Ok(Value::Number(untyped_number(self.reader.number()?)?)),
         }
     }
 
@@ -223,7 +223,7 @@ impl<'d> Parser<'d> {
         let mut members = Members::for_fields(object.fields.len());
         self.for_each_field(object, depth, |parser, position| {
             let field = &object.fields[position];
-            set_field(&mut members, field, Some(parser.value(Some(field.schema()), depth + 1)?), false);
+            set_field(&mut members, field, parser.value(Some(field.schema()), depth + 1)?);
             Ok(())
         })?;
         Ok(members)
@@ -282,16 +282,26 @@ fn has_set_field(json: &[u8]) -> bool {
     })
 }
 
-/// Parses an untyped number as an integer if it fits, otherwise as a float. Custom resources (`custom`) do not preserve
-/// the original text, so they have neither integers beyond `i64` nor negative zero.
-pub(crate) fn untyped_number(text: &str, custom: bool) -> Result<Number, NotJson> {
+/// Parses an untyped number as an integer if it fits, otherwise as a float.
+pub(crate) fn untyped_number(text: &str) -> Result<Number, NotJson> {
     if let Ok(number) = text.parse::<i64>() {
         return Ok(number.into());
     }
-    if !custom && let Ok(number) = text.parse::<u64>() {
+    if let Ok(number) = text.parse::<u64>() {
         return Ok(number.into());
     }
 
     let float: f64 = text.parse().map_err(|_| NotJson)?;
-    Number::from_f64(if custom && float == 0.0 { 0.0 } else { float }).ok_or(NotJson)
+    Number::from_f64(float).ok_or(NotJson)
+}
+
+/// Like [`untyped_number`]. Custom resources do not preserve the original text, so they have neither integers beyond
+/// `i64` nor negative zero.
+pub(crate) fn custom_resource_number(text: &str) -> Result<Number, NotJson> {
+    if let Ok(number) = text.parse::<i64>() {
+        return Ok(number.into());
+    }
+
+    let float: f64 = text.parse().map_err(|_| NotJson)?;
+    Number::from_f64(if float == 0.0 { 0.0 } else { float }).ok_or(NotJson)
 }

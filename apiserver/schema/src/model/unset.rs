@@ -60,28 +60,33 @@ pub(crate) fn is_dropped_empty(field: &Field, value: &Value) -> bool {
     !value.is_set() && !is_kept(field, value) && (can_be_nil() || value.has_sent_empty())
 }
 
-/// Stores a field's value. A repeated struct or map is merged into the earlier value, as in Go.
-pub(crate) fn set_field(members: &mut Members, field: &Field, value: Option<Value>, repeated: bool) {
+/// Stores a field's value, unless decoding drops it.
+pub(crate) fn set_field(members: &mut Members, field: &Field, value: Value) {
+    if is_kept(field, &value) {
+        members.insert(field.key.clone(), value);
+    }
+}
+
+/// Stores a field that has occurred before. A struct or map is merged into the earlier value, as in Go.
+pub(crate) fn set_repeated_field(members: &mut Members, field: &Field, value: Option<Value>) {
     let Some(value) = value else {
         let scalar = matches!(field.schema().node, Node::Scalar(_) | Node::Object(_)) && !field.pointer;
-        if repeated && !scalar {
+        if !scalar {
             members.remove(&field.key);
         }
         return;
     };
     if !is_kept(field, &value) {
-        if repeated && !matches!(value, Value::Object(_)) {
+        if !matches!(value, Value::Object(_)) {
             members.remove(&field.key);
         }
         return;
     }
 
-    if repeated {
-        let mergeable = matches!(field.schema().node, Node::Object(_) | Node::Map(_));
-        if let (true, Some(Value::Object(old)), Value::Object(new)) = (mergeable, members.get_mut(&field.key), &value) {
-            merge(old, new);
-            return;
-        }
+    let mergeable = matches!(field.schema().node, Node::Object(_) | Node::Map(_));
+    if let (true, Some(Value::Object(old)), Value::Object(new)) = (mergeable, members.get_mut(&field.key), &value) {
+        merge(old, new);
+        return;
     }
     members.insert(field.key.clone(), value);
 }

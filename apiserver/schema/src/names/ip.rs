@@ -17,11 +17,11 @@ pub fn validate_ip(value: &str) -> Vec<String> {
 /// Validates an IP address and rejects ambiguous forms.
 pub fn validate_ip_strict(value: &str) -> Vec<String> {
     let Some(address) = parse_ip_sloppy(value) else {
-        return error_if(true, INVALID_IP);
+        return vec![INVALID_IP.to_owned()];
     };
     // Only leading zeros make the standard parser reject an address that the sloppy parser accepts.
     if value.parse::<IpAddr>().is_err() {
-        return error_if(true, "must not have leading 0s");
+        return vec!["must not have leading 0s".to_owned()];
     }
     error_if(is_mapped(address), "must not be an IPv4-mapped IPv6 address")
 }
@@ -83,7 +83,7 @@ pub fn validate_cidr(value: &str) -> Vec<String> {
 /// Validates a CIDR value and rejects leading zeros and bits beyond the prefix length.
 pub fn validate_cidr_strict(value: &str) -> Vec<String> {
     let Some((address, prefix)) = parse_cidr_sloppy(value) else {
-        return error_if(true, INVALID_CIDR);
+        return vec![INVALID_CIDR.to_owned()];
     };
 
     let mut errors = Vec::new();
@@ -148,7 +148,7 @@ pub fn cidr_warnings(value: &str) -> Vec<String> {
 /// Validates a canonical interface address such as `192.168.1.5/24`. Upstream: `IsValidInterfaceAddress`.
 pub fn validate_interface_address(value: &str) -> Vec<String> {
     let Some((address, prefix)) = parse_cidr_sloppy(value) else {
-        return error_if(true, "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)");
+        return vec!["must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)".to_owned()];
     };
     let canonical = format_cidr(address, prefix);
     error_if(value != canonical, &format!("must be in canonical form ({canonical:?})"))

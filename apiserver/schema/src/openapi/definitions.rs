@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{Map as JsonMap, Value, json};
 
 use super::descriptions::{self, Descriptions};
-use super::{OpenApiVersion, extensions};
+use super::{OpenApiVersion, Publisher, extensions};
 use crate::catalog::catalog;
 use crate::features::{Features, Gate};
 use crate::model::{AnyKind, Field, List, MapType, Node, Object, Omit, ScalarKind, Schema};
@@ -20,8 +20,7 @@ const GROUPS_NOT_IN_CRD_DOCUMENTS: [&str; 4] =
 /// Collects the definitions that a document refers to.
 pub(super) struct Definitions<'d> {
     pub(super) dialect: OpenApiVersion,
-    /// Whether the document contains only custom resources.
-    custom: bool,
+    publisher: Publisher,
     pub(super) features: Features,
     pub(super) descriptions: &'d Descriptions,
     done: BTreeMap<String, Value>,
@@ -31,13 +30,13 @@ pub(super) struct Definitions<'d> {
 impl<'d> Definitions<'d> {
     pub(super) fn new(
         dialect: OpenApiVersion,
-        custom: bool,
+        publisher: Publisher,
         features: Features,
         descriptions: &'d Descriptions,
     ) -> Self {
         Definitions {
             dialect,
-            custom,
+            publisher,
             features,
             descriptions,
             done: BTreeMap::new(),
@@ -118,7 +117,9 @@ impl<'d> Definitions<'d> {
 
         let kinds: Vec<Value> = (object.kinds().iter())
             .filter(|served| served.releases.contains(release))
-            .filter(|served| !self.custom || !GROUPS_NOT_IN_CRD_DOCUMENTS.contains(&&*served.group))
+            .filter(|served| {
+                self.publisher == Publisher::ApiServer || !GROUPS_NOT_IN_CRD_DOCUMENTS.contains(&&*served.group)
+            })
             .map(|served| json!({"group": served.group, "kind": served.kind, "version": served.version}))
             .collect();
         if !kinds.is_empty() {

@@ -10,7 +10,7 @@ use super::media_types::{Handler, JSON};
 use super::operations::{self, Operation, Path, ResponseBody};
 use super::render::path_item;
 use super::writer::{Writer, frame};
-use super::{Encoding, OpenApiVersion, Resource, custom};
+use super::{Encoding, OpenApiVersion, Publisher, Resource, custom};
 use crate::features::{Features, Release};
 
 pub use super::writer::DocumentFragment;
@@ -25,7 +25,7 @@ pub struct Builder<'r> {
 /// Returns the fixed parts of the v2 document: before the paths, between paths and definitions, and after the
 /// definitions.
 pub fn v2_frame(encoding: Encoding, release: Release) -> [Vec<u8>; 3] {
-    frame(OpenApiVersion::V2, encoding, false, release)
+    frame(OpenApiVersion::V2, encoding, Publisher::ApiServer, release)
 }
 
 impl<'r> Builder<'r> {
@@ -53,17 +53,17 @@ impl<'r> Builder<'r> {
             .finish(self.features.release())
     }
 
-    /// Builds the resources' fragment of `/openapi/v2`, to be placed between the parts of [`v2_frame`]. If `custom` is
-    /// set, they are custom resources and the shared built-in definitions are omitted.
-    pub fn v2_fragment(&self, encoding: Encoding, custom: bool) -> DocumentFragment {
-        if !custom {
-            return self
-                .write(OpenApiVersion::V2, encoding, &v3_paths(self.resources))
-                .into_fragment();
-        }
+    /// Builds the resources' fragment of `/openapi/v2`, to be placed between the parts of [`v2_frame`].
+    pub fn v2_fragment(&self, encoding: Encoding) -> DocumentFragment {
+        self.write(OpenApiVersion::V2, encoding, &v3_paths(self.resources))
+            .into_fragment()
+    }
 
-        let mut definitions = Definitions::new(OpenApiVersion::V2, false, self.features, &self.descriptions);
-        let mut writer = Writer::new(OpenApiVersion::V2, encoding, false);
+    /// Like [`Self::v2_fragment`], for custom resources. The shared built-in definitions are omitted.
+    pub fn v2_custom_fragment(&self, encoding: Encoding) -> DocumentFragment {
+        let mut definitions =
+            Definitions::new(OpenApiVersion::V2, Publisher::ApiServer, self.features, &self.descriptions);
+        let mut writer = Writer::new(OpenApiVersion::V2, encoding, Publisher::ApiServer);
         self.resources
             .iter()
             .for_each(|resource| write_resource(resource, OpenApiVersion::V2, &mut definitions, &mut writer));
@@ -94,8 +94,14 @@ impl<'r> Builder<'r> {
             members.peek().is_some() && members.all(Resource::is_custom)
         };
         let only_custom = dialect == OpenApiVersion::V3 && parts.iter().all(|part| custom(part));
-        let mut definitions = Definitions::new(dialect, only_custom, self.features, &self.descriptions);
-        let mut writer = Writer::new(dialect, encoding, only_custom);
+        let publisher = if only_custom {
+            Publisher::ApiExtensions
+        } else {
+            Publisher::ApiServer
+        };
+
+        let mut definitions = Definitions::new(dialect, publisher, self.features, &self.descriptions);
+        let mut writer = Writer::new(dialect, encoding, publisher);
         for part in parts.iter().filter(|part| !custom(part)) {
             if let Some(path) = discovery_path(part) {
                 writer.write_path(&path.path, &path_item(&path, &discovery_tag(part), &mut definitions, dialect));
@@ -227,7 +233,7 @@ fn discovery_path(document: &str) -> Option<Path> {
 
 /// Builds a v2 fragment from external paths and definitions.
 pub fn v2_external_fragment(encoding: Encoding, paths: &crate::Map, definitions: &crate::Map) -> DocumentFragment {
-    let mut writer = Writer::new(OpenApiVersion::V2, encoding, false);
+    let mut writer = Writer::new(OpenApiVersion::V2, encoding, Publisher::ApiServer);
     paths.iter().for_each(|(path, item)| writer.write_path(path, item));
     definitions
         .iter()

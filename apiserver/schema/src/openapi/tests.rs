@@ -316,7 +316,7 @@ fn v2_can_be_assembled_from_fragments() {
     let (custom, built_in): (Vec<Resource>, Vec<Resource>) = sample().into_iter().partition(Resource::is_custom);
     let builder = Builder::new(&built_in, Features::default());
     let fragments =
-        [builder.v2_fragment(Encoding::Json, false), builder.with_resources(&custom).v2_fragment(Encoding::Json, true)];
+        [builder.v2_fragment(Encoding::Json), builder.with_resources(&custom).v2_custom_fragment(Encoding::Json)];
     let [head, between, tail] = v2_frame(Encoding::Json, Release::BASELINE);
     let joined = |part: fn(&DocumentFragment) -> &Vec<u8>| {
         fragments.each_ref().map(|fragment| part(fragment).as_slice()).join(&b',')

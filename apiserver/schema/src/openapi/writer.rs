@@ -2,7 +2,7 @@
 
 use crate::{Value, json};
 
-use super::{Encoding, OpenApiVersion, gnostic};
+use super::{Encoding, OpenApiVersion, Publisher, gnostic};
 use crate::codec::print;
 use crate::features::Release;
 
@@ -11,8 +11,7 @@ pub(super) struct Writer {
     encoding: Encoding,
     /// The paths and definitions written so far. JSON lacks the enclosing braces.
     fragment: DocumentFragment,
-    /// Set for documents of custom resources, which have no security schemes.
-    custom: bool,
+    publisher: Publisher,
 }
 
 /// The serialized paths and definitions that a set of resources contributes to a document.
@@ -23,13 +22,12 @@ pub struct DocumentFragment {
 }
 
 impl Writer {
-    /// `custom` is set if the document contains only custom resources.
-    pub(super) fn new(dialect: OpenApiVersion, encoding: Encoding, custom: bool) -> Self {
+    pub(super) fn new(dialect: OpenApiVersion, encoding: Encoding, publisher: Publisher) -> Self {
         Writer {
             dialect,
             encoding,
             fragment: DocumentFragment::default(),
-            custom,
+            publisher,
         }
     }
 
@@ -56,7 +54,7 @@ impl Writer {
     }
 
     pub(super) fn finish(self, release: Release) -> Vec<u8> {
-        let [mut out, between, end] = frame(self.dialect, self.encoding, self.custom, release);
+        let [mut out, between, end] = frame(self.dialect, self.encoding, self.publisher, release);
         for part in [&self.fragment.paths, &between, &self.fragment.definitions, &end] {
             out.extend_from_slice(part);
         }
@@ -65,7 +63,13 @@ impl Writer {
 }
 
 /// Returns the fixed parts of a document: before the paths, between paths and definitions, and after the definitions.
-pub(super) fn frame(dialect: OpenApiVersion, encoding: Encoding, custom: bool, release: Release) -> [Vec<u8>; 3] {
+pub(super) fn frame(
+    dialect: OpenApiVersion,
+    encoding: Encoding,
+    publisher: Publisher,
+    release: Release,
+) -> [Vec<u8>; 3] {
+    let custom = publisher == Publisher::ApiExtensions;
     let info = match dialect {
         _ if custom => json!({"title": "Kubernetes CRD Swagger", "version": "v0.1.0"}),
         OpenApiVersion::V2 => json!({"title": "Kubernetes", "version": release.tag()}),

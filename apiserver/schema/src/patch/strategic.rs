@@ -119,29 +119,42 @@ fn merge_map(original: &mut Map, patch: &Map, schema: &Schema) -> Result<(), Pat
             continue;
         }
 
-        let deleting = key.starts_with(DELETE_FROM_LIST);
-        let name = match deleting {
-            true => directive_field(key, DELETE_FROM_LIST)
+        let action = if key.starts_with(DELETE_FROM_LIST) {
+            Action::DeleteFromList
+        } else {
+            Action::Merge
+        };
+        let name = match action {
+            Action::DeleteFromList => directive_field(key, DELETE_FROM_LIST)
                 .ok_or_else(|| PatchError::BadRequest("invalid patch format of primitive list".to_owned()))?,
-            false => key,
+            Action::Merge => key,
         };
         if change.is_null() {
             original.remove(name);
             continue;
         }
-        merge_field(original, name, change, deleting, schema)?;
+        merge_field(original, name, change, action, schema)?;
     }
     Ok(())
 }
 
-/// Merges one non-null field. If `deleting` is set, `change` lists the scalars to delete from a list.
+/// What a patch does with the value of a field.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Merge,
+    /// The value lists the scalars to delete.
+    DeleteFromList,
+}
+
+/// Merges one non-null field.
 fn merge_field(
     original: &mut Map,
     name: &str,
     change: &Value,
-    deleting: bool,
+    action: Action,
     schema: &Schema,
 ) -> Result<(), PatchError> {
+    let deleting = action == Action::DeleteFromList;
     match (original.get_mut(name), change) {
         (Some(Value::Object(current)), Value::Object(change)) => {
             let field = lookup::field(schema, name)?;
@@ -153,7 +166,7 @@ fn merge_field(
         }
         (Some(Value::Array(current)), Value::Array(change)) => {
             let field = lookup::list_field(schema, name)?;
-            *current = merge_list(std::mem::take(current).into_vec(), change, &field, deleting)?.into();
+            *current = merge_list(std::mem::take(current).into_vec(), change, &field, action)?.into();
             Ok(())
         }
         // There is nothing to delete from.
@@ -174,10 +187,10 @@ fn merge_list(
     original: Vec<Value>,
     change: &[Value],
     field: &ListField<'_>,
-    deleting: bool,
+    action: Action,
 ) -> Result<Vec<Value>, PatchError> {
-    if field.merge || deleting {
-        lists::merge(original, change, field, deleting)
+    if field.merge || action == Action::DeleteFromList {
+        lists::merge(original, change, field, action)
     } else {
         Ok(change.to_vec())
     }
@@ -225,7 +238,7 @@ fn set_order<'p>(
         (None, None) => return Ok(None),
         (Some(current), None) => current.to_vec(),
         (None, Some(change)) => change.iter().filter_map(without_directives_keeping_nulls).collect(),
-        (Some(current), Some(change)) => merge_list(current.to_vec(), change, &field, false)?,
+        (Some(current), Some(change)) => merge_list(current.to_vec(), change, &field, Action::Merge)?,
     };
     let merged =
         lists::apply_order(merged, order, current.unwrap_or_default(), change.unwrap_or_default(), field.merge_key)?;

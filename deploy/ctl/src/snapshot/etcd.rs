@@ -35,6 +35,13 @@ pub struct Etcd {
     interrupted: CancellationToken,
 }
 
+/// Whether a file should have a hash. A copy of etcd's database has none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum HashPolicy {
+    Expected,
+    Optional,
+}
+
 /// Returns whether a source is a running server instead of a file.
 pub fn is_url(location: &str) -> bool {
     location.contains("://")
@@ -53,11 +60,11 @@ impl Etcd {
     pub fn open(
         location: &str,
         connection: &ConnectionArgs,
-        expect_hash: bool,
+        hash_policy: HashPolicy,
         interrupted: CancellationToken,
     ) -> Result<Self> {
         if !is_url(location) {
-            return Self::from_file(Path::new(location), expect_hash, interrupted);
+            return Self::from_file(Path::new(location), hash_policy, interrupted);
         }
 
         let mut failures = Vec::new();
@@ -71,9 +78,9 @@ impl Etcd {
         bail!("{}", failures.join("; "))
     }
 
-    pub fn from_file(path: &Path, expect_hash: bool, interrupted: CancellationToken) -> Result<Self> {
+    pub fn from_file(path: &Path, hash_policy: HashPolicy, interrupted: CancellationToken) -> Result<Self> {
         let name = path.display().to_string();
-        let reader = open_file(path, expect_hash).with_context(|| name.clone())?;
+        let reader = open_file(path, hash_policy).with_context(|| name.clone())?;
         Ok(Self { name, reader: Box::new(reader), interrupted })
     }
 
@@ -92,13 +99,13 @@ impl Source for Etcd {
     }
 }
 
-fn open_file(path: &Path, expect_hash: bool) -> Result<snapshot::Reader> {
+fn open_file(path: &Path, hash_policy: HashPolicy) -> Result<snapshot::Reader> {
     ensure!(!path.is_dir(), "this is a directory: name a snapshot file, or member/snap/db of a stopped etcd");
     ensure!(path.metadata()?.is_file(), "{NO_PIPE}");
     ensure_uncompressed(path)?;
 
     let reader = snapshot::Reader::open(path)?;
-    if expect_hash && !reader.is_hash_verified() {
+    if hash_policy == HashPolicy::Expected && !reader.is_hash_verified() {
         eprintln!("Warning: {} {NO_HASH}", path.display());
     }
     if reader.has_auth() {

@@ -14,7 +14,7 @@ use kuorum_storage::snapshot::{Builder, RestoreOptions, SnapshotInfo};
 use tokio_util::sync::CancellationToken;
 
 use super::conversion::{ConversionArgs, progress_bar, run_blocking, with_advice};
-use super::etcd::{Etcd, is_url};
+use super::etcd::{Etcd, HashPolicy, is_url};
 use super::report;
 use crate::{ConnectionArgs, Output};
 
@@ -40,7 +40,7 @@ pub async fn run(args: ImportArgs, connection: &ConnectionArgs, out: Output) -> 
         source: args.source,
         target: args.file.map(Target::File),
         for_several_members: false,
-        expect_hash: true,
+        hash_policy: HashPolicy::Expected,
         conversion: args.conversion,
     };
     job.run(connection, out).await
@@ -53,7 +53,7 @@ pub struct Job {
     pub target: Option<Target>,
     /// Whether other members run the same import, and must get the same state.
     pub for_several_members: bool,
-    pub expect_hash: bool,
+    pub hash_policy: HashPolicy,
     pub conversion: ConversionArgs,
 }
 
@@ -85,7 +85,7 @@ impl Job {
             options.encryption.require_reproducible();
         }
 
-        let open = |location| Etcd::open(location, connection, self.expect_hash, interrupted.clone());
+        let open = |location| Etcd::open(location, connection, self.hash_policy, interrupted.clone());
         let etcds = locations.into_iter().map(open).collect::<Result<Vec<_>>>()?;
         let overrides = overrides
             .into_iter()

@@ -9,7 +9,7 @@ use kuorum_storage::engine::Error;
 use kuorum_storage::snapshot::{self, Builder, RestoreOptions};
 
 use super::conversion::{load_keys, run_blocking};
-use super::etcd::{Etcd, NO_PIPE, is_etcd_file};
+use super::etcd::{Etcd, HashPolicy, NO_PIPE, is_etcd_file};
 use super::import::BuilderSink;
 use super::moment::{self, MomentArgs};
 use super::restore::DEFAULT_PEER_URL;
@@ -89,7 +89,7 @@ impl ClusterData {
                 on_unreadable: OnUnreadable::Keep,
             };
 
-            let etcd = Etcd::from_file(&data.source, true, interrupted)?;
+            let etcd = Etcd::from_file(&data.source, HashPolicy::Expected, interrupted)?;
             let builder = target.as_ref().map(|target| Builder::beside(&target.data_dir)).transpose()?;
             let mut sink = BuilderSink::new(builder, etcd.key_count())?;
             let report = Import { source: &etcd, overrides: Vec::new() }.run(options, &mut sink)?;

@@ -69,7 +69,7 @@ fn resources_table(report: &Report) -> Table {
         let objects = counts.objects.to_string();
         let encrypted = counts.encrypted.to_string();
         brief.row([name.clone(), objects.clone(), encrypted.clone()]);
-        full.row([name.clone(), objects, encrypted, list(&counts.versions, counts.versions.len() > 1)]);
+        full.row([name.clone(), objects, encrypted, list_versions(&counts.versions)]);
     }
     if has_versions { full } else { brief }
 }
@@ -136,7 +136,7 @@ fn warnings(report: &Report) -> Vec<String> {
         }
 
         if !counts.dropped_fields.is_empty() {
-            let fields = list(&counts.dropped_fields, true);
+            let fields = list_with_counts(&counts.dropped_fields);
             warnings.push(format!("{name} had fields that the current API lacks, which are dropped: {fields}."));
         }
     }
@@ -149,9 +149,18 @@ fn warnings(report: &Report) -> Vec<String> {
     warnings
 }
 
-/// Formats `v1, v2` or `v1 (3), v2 (1)`.
-fn list(counts: &BTreeMap<String, u64>, with_counts: bool) -> String {
-    let item = |(name, count): (&String, _)| if with_counts { format!("{name} ({count})") } else { name.clone() };
+/// Formats the versions of a resource. A single one needs no count.
+fn list_versions(counts: &BTreeMap<String, u64>) -> String {
+    if counts.len() > 1 {
+        list_with_counts(counts)
+    } else {
+        counts.keys().next().cloned().unwrap_or_default()
+    }
+}
+
+/// Formats `v1 (3), v2 (1)`.
+fn list_with_counts(counts: &BTreeMap<String, u64>) -> String {
+    let item = |(name, count): (&String, &u64)| format!("{name} ({count})");
     counts.iter().map(item).collect::<Vec<_>>().join(", ")
 }
 

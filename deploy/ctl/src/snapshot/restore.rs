@@ -9,7 +9,7 @@ use kuorum_storage::config::parse_initial_cluster;
 use kuorum_storage::snapshot::{self, RestoreOptions};
 
 use super::conversion::ConversionArgs;
-use super::etcd::{is_etcd_file, is_url};
+use super::etcd::{HashPolicy, is_etcd_file, is_url};
 use super::import::{Job, Target};
 use super::moment::{self, MomentArgs};
 use super::print_info;
@@ -73,12 +73,16 @@ pub async fn run(args: RestoreArgs, connection: &ConnectionArgs, out: Output) ->
     if is_url(&source) || args.file.is_dir() || is_etcd_file(&args.file).with_context(|| source.clone())? {
         options.as_ref().map(RestoreOptions::check).transpose()?;
         let target = options.map(Target::Member);
-        let expect_hash = !args.skip_hash_check;
+        let hash_policy = if args.skip_hash_check {
+            HashPolicy::Optional
+        } else {
+            HashPolicy::Expected
+        };
         let job = Job {
             source,
             target,
             for_several_members,
-            expect_hash,
+            hash_policy,
             conversion: args.conversion,
         };
         return job.run(connection, out).await;

@@ -11,7 +11,7 @@ use kuorum_proto::Prefix;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{LocalLog, LogId, PrefixRequest, SnapshotChunk, SnapshotRequest};
 use kuorum_storage::engine;
-use kuorum_storage::snapshot::{Builder, LocalSnapshot, Loss};
+use kuorum_storage::snapshot::{Builder, LocalSnapshot, LogUse, Loss};
 use serde_json::{Value, json};
 use tonic::{Code, Status, Streaming};
 
@@ -199,10 +199,10 @@ fn advice(error: &engine::Error, args: &SaveArgs) -> String {
 
 fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Result<Saved> {
     let temporary = parent_of(file.path());
-    let skip_log = args.skip_log;
+    let log_use = if args.skip_log { LogUse::Skip } else { LogUse::Replay };
     let read = match args.skip_damaged {
-        true => LocalSnapshot::salvage(data_dir, &temporary, skip_log),
-        false => LocalSnapshot::of_directory(data_dir, &temporary, skip_log).map(|snapshot| (snapshot, None)),
+        true => LocalSnapshot::salvage(data_dir, &temporary, log_use),
+        false => LocalSnapshot::of_directory(data_dir, &temporary, log_use).map(|snapshot| (snapshot, None)),
     };
 
     let (mut snapshot, loss) = read.map_err(|error| anyhow!("{error}{}", advice(&error, args)))?;

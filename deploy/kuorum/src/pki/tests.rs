@@ -30,13 +30,13 @@ fn hosts(path: &Path) -> Vec<String> {
 fn init_creates_everything_once() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path().join("pki"));
-    let first = init(&layout, &spec(), false).unwrap();
+    let first = init(&layout, &spec(), ExistingFiles::Keep).unwrap();
     assert_eq!(
         first.len(),
         28,
         "three CAs, nine leaves, two files each, the service-account pair, and two revocation lists"
     );
-    assert!(init(&layout, &spec(), false).unwrap().is_empty(), "a second run keeps everything");
+    assert!(init(&layout, &spec(), ExistingFiles::Keep).unwrap().is_empty(), "a second run keeps everything");
 
     let serving = hosts(&layout.apiserver().cert);
     for name in ["kubernetes.default.svc", "localhost", "::1", "10.96.0.1", "api.example.com", "192.0.2.7"] {
@@ -60,7 +60,7 @@ fn init_creates_everything_once() {
 fn rotate_keeps_names_and_cas_and_changes_keys() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path());
-    init(&layout, &spec(), false).unwrap();
+    init(&layout, &spec(), ExistingFiles::Keep).unwrap();
     let ca = read(&layout.ca().cert).unwrap();
     let key = read(&layout.apiserver().key).unwrap();
     let before = hosts(&layout.apiserver().cert);
@@ -78,7 +78,7 @@ fn rotate_keeps_names_and_cas_and_changes_keys() {
 fn a_new_name_reissues_the_serving_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path());
-    init(&layout, &spec(), false).unwrap();
+    init(&layout, &spec(), ExistingFiles::Keep).unwrap();
     assert!(!ensure_serving_names(&layout, &spec()).unwrap());
 
     let more = PkiSpec { sans: vec!["other.example.com".into()], ..spec() };
@@ -91,9 +91,9 @@ fn a_new_name_reissues_the_serving_certificate() {
 fn an_incomplete_pair_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path());
-    init(&layout, &spec(), false).unwrap();
+    init(&layout, &spec(), ExistingFiles::Keep).unwrap();
     fs::remove_file(layout.ca().key).unwrap();
-    let error = init(&layout, &spec(), false).unwrap_err().to_string();
+    let error = init(&layout, &spec(), ExistingFiles::Keep).unwrap_err().to_string();
     assert!(error.contains("ca.key") && error.contains("both"), "{error}");
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use kuorum_raft::ports::{LogRead, StateMachine};
 
-use super::{DirectoryCopy, LocalSnapshot, entries_after};
+use super::{DirectoryCopy, LocalSnapshot, LogUse, entries_after};
 use crate::engine::{
     Batch, Cursor, DamagedDatabase, Engine, Gap, Read, Result, StateLocation, Unreadable, decode_applied,
 };
@@ -46,9 +46,9 @@ impl LocalSnapshot {
     ///
     /// # Errors
     /// If the directory is in use or holds no data, or its log is damaged and not skipped.
-    pub fn salvage(data_dir: &Path, temporary: &Path, skip_log: bool) -> Result<(Self, Option<Loss>)> {
+    pub fn salvage(data_dir: &Path, temporary: &Path, log_use: LogUse) -> Result<(Self, Option<Loss>)> {
         let scratch = Scratch::create(temporary)?;
-        let copy = DirectoryCopy::create(data_dir, &scratch, skip_log)?;
+        let copy = DirectoryCopy::create(data_dir, &scratch, log_use)?;
         let log = copy.log.as_deref();
         let member_id = copy.member_id;
         let is_outdated =

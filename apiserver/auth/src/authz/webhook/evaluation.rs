@@ -18,14 +18,18 @@ impl<'a> Evaluation<'a> {
         Evaluation { name, started: Instant::now(), result: "canceled" }
     }
 
-    /// `fails_open` is set if an error leaves the decision to the next authorizer.
-    pub fn finish(mut self, error: Option<&CallError>, fails_open: bool) {
+    pub fn succeed(mut self) {
+        self.result = "success";
+        drop(self);
+    }
+
+    /// `fails_open` is set if the error leaves the decision to the next authorizer.
+    pub fn fail(mut self, error: &CallError, fails_open: bool) {
         self.result = match error {
-            None => "success",
-            Some(CallError::Timeout(_) | CallError::Status { code: StatusCode::GATEWAY_TIMEOUT, .. }) => "timeout",
-            Some(_) => "error",
+            CallError::Timeout(_) | CallError::Status { code: StatusCode::GATEWAY_TIMEOUT, .. } => "timeout",
+            _ => "error",
         };
-        if error.is_some() && fails_open {
+        if fails_open {
             counter!("apiserver_authorization_webhook_evaluations_fail_open_total", &self.labels()).increment(1);
         }
     }

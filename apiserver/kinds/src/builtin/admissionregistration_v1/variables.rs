@@ -5,10 +5,13 @@ use std::sync::{Arc, LazyLock};
 
 use kuorum_cel::check::Type;
 
+/// The dynamically typed variables of a policy that has a `paramKind`.
+pub const UNTYPED_WITH_PARAMS: &[&str] = &["object", "oldObject", "params"];
+
 /// Returns the dynamically typed variables. `params` is included only for a policy that has a `paramKind`.
 pub fn untyped(has_params: bool) -> &'static [&'static str] {
     if has_params {
-        &["object", "oldObject", "params"]
+        UNTYPED_WITH_PARAMS
     } else {
         &["object", "oldObject"]
     }

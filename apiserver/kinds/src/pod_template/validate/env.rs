@@ -10,7 +10,7 @@ use kuorum_schema::api::core_v1::{
 use kuorum_schema::names;
 
 use super::{Options, validate_optional_name, validate_required_name};
-use crate::field::{Errors, FieldError, name_is_dns_subdomain};
+use crate::field::{Errors, FieldError, prefix_is_dns_subdomain};
 use crate::path::Path;
 use crate::pod_template::all_containers;
 use crate::pod_template::resources::parse_quantity;
@@ -297,12 +297,7 @@ fn validate_env_from(source: &EnvFromSource, list: &Path, index: usize, errors: 
 
         count += 1;
         let field = field.child(kind);
-        validate_required_name(
-            field.child(SecretEnvSource::NAME),
-            reference.name(),
-            |name| name_is_dns_subdomain(name, true),
-            errors,
-        );
+        validate_required_name(field.child(SecretEnvSource::NAME), reference.name(), prefix_is_dns_subdomain, errors);
     }
 
     let detail = match count {

@@ -15,6 +15,15 @@ pub(super) enum Problem {
     Duplicate,
 }
 
+/// How a path shows a map key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyStyle {
+    /// `labels.app`
+    Dotted,
+    /// `labels[app]`
+    Bracketed,
+}
+
 /// An unknown or duplicate field.
 pub(super) struct StrictError {
     pub message: String,
@@ -53,7 +62,11 @@ impl Decoder<'_, '_> {
         self.malformed = Some(if self.path.is_empty() {
             detail
         } else {
-            format!("{}: Invalid value: {}: {detail}", self.path_to(name, true), abbreviate(&value.to_string()))
+            format!(
+                "{}: Invalid value: {}: {detail}",
+                self.path_to(name, KeyStyle::Bracketed),
+                abbreviate(&value.to_string())
+            )
         });
     }
 
@@ -92,7 +105,12 @@ impl Decoder<'_, '_> {
 
         let in_custom_metadata = !self.lenient
             && matches!(self.path.first(), Some(PathSegment::Field(_, root)) if root.as_object().is_some_and(|root| root.custom));
-        let path = self.path_to(key, in_custom_metadata);
+        let style = if in_custom_metadata {
+            KeyStyle::Bracketed
+        } else {
+            KeyStyle::Dotted
+        };
+        let path = self.path_to(key, style);
         let error = match problem {
             Problem::Unknown => format!("unknown field \"{path}\""),
             Problem::Duplicate => format!("duplicate field \"{path}\""),
@@ -112,7 +130,7 @@ impl Decoder<'_, '_> {
 
     /// Returns the path of the current value's member `key`, for a message. Upstream puts map keys in brackets when it
     /// checks an embedded resource.
-    fn path_to(&self, key: &str, bracket_keys: bool) -> String {
+    fn path_to(&self, key: &str, style: KeyStyle) -> String {
         let mut path = String::new();
         let name = |path: &mut String, name: &str| {
             if !path.is_empty() {
@@ -125,7 +143,7 @@ impl Decoder<'_, '_> {
             match step {
                 PathSegment::Field(field, _) => name(&mut path, field.name()),
                 PathSegment::Key(_) if self.map_keys == MapKeys::Omitted => {}
-                PathSegment::Key(key) if bracket_keys => drop(write!(path, "[{}]", abbreviate(key))),
+                PathSegment::Key(key) if style == KeyStyle::Bracketed => drop(write!(path, "[{}]", abbreviate(key))),
                 PathSegment::Key(key) => name(&mut path, key),
                 // Writing to a String cannot fail.
                 PathSegment::Index(index) => drop(write!(path, "[{index}]")),

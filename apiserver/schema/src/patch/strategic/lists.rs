@@ -11,26 +11,26 @@ use crate::{Map, Value};
 use super::super::PatchError;
 use super::super::json::json_length;
 use super::lookup::ListField;
-use super::{PATCH, SET_ORDER, merge_map, unknown_directive};
+use super::{Action, PATCH, SET_ORDER, merge_map, unknown_directive};
 use crate::gofmt;
 
 /// Patch items that share a key are merged into the same item repeatedly, each time at the cost of its size. That work
 /// is limited to this multiple of the size of both lists.
 const REPEAT_FACTOR_MAX: usize = 16;
 
-/// Merges `change` into `original`, or removes its scalars if `deleting` is set. Upstream: `mergeSlice`.
+/// Merges `change` into `original`, or removes its scalars. Upstream: `mergeSlice`.
 pub(super) fn merge(
     original: Vec<Value>,
     change: &[Value],
     field: &ListField<'_>,
-    deleting: bool,
+    action: Action,
 ) -> Result<Vec<Value>, PatchError> {
     if original.is_empty() && change.is_empty() {
         return Ok(original);
     }
 
     if !items_are_objects(&original, change)? {
-        if deleting {
+        if action == Action::DeleteFromList {
             let deleted: HashSet<&Value> = change.iter().collect();
             return Ok(original.into_iter().filter(|item| !deleted.contains(item)).collect());
         }
@@ -42,7 +42,7 @@ pub(super) fn merge(
             .filter(|item| seen.insert(*item))
             .cloned()
             .collect();
-        return interleave(merged, change, &original, field.merge_key, false);
+        return interleave(merged, change, &original, field.merge_key, ItemType::Scalar);
     }
 
     let key = field.merge_key;
@@ -87,7 +87,7 @@ pub(super) fn merge(
     }
 
     let change: Vec<Value> = change.iter().copied().cloned().collect();
-    interleave(merged, &change, &original, key, true)
+    interleave(merged, &change, &original, key, ItemType::Object)
 }
 
 /// Orders a merged list according to `$setElementOrder`.
@@ -108,7 +108,9 @@ pub(super) fn apply_order(
     {
         return Err(PatchError::Internal(format!("value for key {at} is not a map")));
     }
-    interleave(merged, order, original, key, objects)
+
+    let item_type = if objects { ItemType::Object } else { ItemType::Scalar };
+    interleave(merged, order, original, key, item_type)
 }
 
 /// Rejects a patch unless its items all appear in the `$setElementOrder` list, in the same order. Upstream:
@@ -186,6 +188,13 @@ fn apply_directives<'c>(
     Ok((kept, plain))
 }
 
+/// What a list holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ItemType {
+    Scalar,
+    Object,
+}
+
 /// Splits `merged` into the items in `order` and the others, sorts the former by `order` and the latter by `original`,
 /// and merges both by their positions in `original`. Upstream: `normalizeElementOrder`.
 fn interleave(
@@ -193,16 +202,16 @@ fn interleave(
     order: &[Value],
     original: &[Value],
     key: &str,
-    objects: bool,
+    item_type: ItemType,
 ) -> Result<Vec<Value>, PatchError> {
-    if objects {
+    if item_type == ItemType::Object {
         for item in merged.iter().chain(order).chain(original) {
             key_value(as_object(item)?, key)?;
         }
     }
 
     // Scalars are their own identity. So are objects when there is no merge key, as in Go.
-    let key = if objects { key } else { "" };
+    let key = if item_type == ItemType::Object { key } else { "" };
     let in_order = first_indices(order, key);
     let in_original = first_indices(original, key);
     let position = |map: &HashMap<Value, usize>, item: &Value| identity(item, key).and_then(|id| map.get(id)).copied();

@@ -23,7 +23,7 @@ fn key_in(path: &Path) -> KeyPair {
 fn a_certificate_that_is_not_yet_valid_is_due() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path());
-    init(&layout, &spec(), false).unwrap();
+    init(&layout, &spec(), ExistingFiles::Keep).unwrap();
     let admin = layout.admin();
     let issuer = Issuer::from_ca_cert_pem(&read(&layout.ca().cert).unwrap(), key_in(&layout.ca().key)).unwrap();
     let early = dated("admin", Duration::DAY).signed_by(&key_in(&admin.key), &issuer).unwrap();
@@ -37,7 +37,7 @@ fn a_certificate_that_is_not_yet_valid_is_due() {
 fn an_invalid_ca_is_renewed_with_its_key() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path());
-    init(&layout, &spec(), false).unwrap();
+    init(&layout, &spec(), ExistingFiles::Keep).unwrap();
     assert!(renew::renew_invalid_cas(&layout).unwrap().is_empty());
 
     for offset in [Duration::DAY, Duration::days(-400)] {

@@ -13,17 +13,17 @@ use crate::pki::bundle::{Bundle, PublicKey};
 use crate::pki::ca::{CertificateAuthority, IssuedCertificate, client_leaf};
 use crate::pki::directory::{load_ca, read, read_bundle, write_signer};
 use crate::pki::embedded::{Kubeconfig, users};
-use crate::pki::init;
 use crate::pki::layout::{CertKeyPaths, Layout};
 use crate::pki::renew::{leaves, rotate};
 use crate::pki::replace::{Phase, replace};
 use crate::pki::signer::Signer;
+use crate::pki::{ExistingFiles, init};
 use crate::settings::parse_yaml;
 
 fn new_directory() -> (TempDir, Layout) {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path());
-    init(&layout, &spec(), false).unwrap();
+    init(&layout, &spec(), ExistingFiles::Keep).unwrap();
     (dir, layout)
 }
 
@@ -232,13 +232,13 @@ fn overwriting_keeps_every_key() {
     let mut keys = Vec::new();
     for _ in 0..2 {
         keys.extend(contents(layout.dir()).into_values().filter(|text| text.contains("PRIVATE KEY")));
-        init(&layout, &spec(), true).unwrap();
+        init(&layout, &spec(), ExistingFiles::Overwrite).unwrap();
     }
     assert!(keys.iter().all(|key| is_kept(&layout, key)));
 
     let public = read(&layout.service_account_public_key()).unwrap();
     fs::remove_file(layout.service_account_key()).unwrap();
-    init(&layout, &spec(), false).unwrap();
+    init(&layout, &spec(), ExistingFiles::Keep).unwrap();
     assert!(is_kept(&layout, &public));
 }
 

@@ -22,7 +22,7 @@ impl Directory {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let layout = Layout::new(dir.path());
-        init(&layout, &spec(), false).unwrap();
+        init(&layout, &spec(), ExistingFiles::Keep).unwrap();
         Self { layout, _dir: dir }
     }
 
@@ -106,7 +106,7 @@ fn a_certificate_goes_into_the_list_of_its_ca_and_is_renewed() {
         assert_eq!(report.written, [list.clone(), pair.key.clone(), pair.cert.clone()]);
         assert!(pki.revoke(pki.file(&leaked.pem())).unwrap().written.is_empty(), "it is revoked already");
 
-        init(layout, &spec(), false).unwrap();
+        init(layout, &spec(), ExistingFiles::Keep).unwrap();
         assert!(revokes(&list, &leaked) && !revokes(&list, &certificate(&pair)));
         assert!(serials_for_release_0_4(&list).contains(&leaked.serial));
     }

@@ -107,11 +107,11 @@ impl Stopped {
     fn salvage(&self) -> (String, Option<Loss>) {
         let root = self.0.path();
         let file = self.0.path().join("snapshot");
-        let plain = LocalSnapshot::of_directory(&root.join("data"), root, false);
+        let plain = LocalSnapshot::of_directory(&root.join("data"), root, LogUse::Replay);
         let error = plain.map(drop).unwrap_err().to_string();
         assert!(error.contains("data directory is corrupt"), "{error}");
 
-        let (mut snapshot, loss) = LocalSnapshot::salvage(&root.join("data"), root, false).unwrap();
+        let (mut snapshot, loss) = LocalSnapshot::salvage(&root.join("data"), root, LogUse::Replay).unwrap();
         std::io::copy(&mut snapshot, &mut fs::File::create(&file).unwrap()).unwrap();
         let seeds: BTreeMap<_, _> = (0..LARGE + 5).map(|seed| (value(seed), seed)).collect();
         let contents = Contents::open(&file, root).unwrap();

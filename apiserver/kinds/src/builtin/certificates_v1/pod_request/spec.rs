@@ -6,9 +6,10 @@ use base64::engine::general_purpose::STANDARD;
 use kuorum_certificates::{KeyError, SubjectKey, request_key, verify_request};
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::PodCertificateRequestSpec as Spec;
+use kuorum_schema::names::validate_dns1123_subdomain;
 
 use super::legacy_key::{KEY, PROOF};
-use crate::field::{Errors, FieldError, name_is_dns_subdomain};
+use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::signers;
 use crate::validators::invalid_each;
@@ -36,7 +37,7 @@ pub fn validate(spec: &Spec) -> Errors {
         ("serviceAccountName", spec.service_account_name(), "serviceAccountUID", spec.service_account_uid()),
         ("nodeName", spec.node_name(), "nodeUID", spec.node_uid()),
     ] {
-        invalid_each(path.child(name_field), name, name_is_dns_subdomain(name, false), &mut errors);
+        invalid_each(path.child(name_field), name, validate_dns1123_subdomain(name), &mut errors);
         if uid.is_empty() {
             errors.push(FieldError::invalid(path.child(uid_field), &uid.into(), "must not be empty"));
         } else if uid.len() > UID_BYTES_MAX {
