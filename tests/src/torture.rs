@@ -262,6 +262,7 @@ fn run_plan(
     let mut backup = Backup::start(cluster, recorder, settings.seed)?;
     let mut epoch = 0;
     let mut load = start(epoch)?;
+    disasters::save_early_snapshot(cluster)?;
     let end = Instant::now() + settings.duration;
 
     for step in plan.take(settings.steps_max) {

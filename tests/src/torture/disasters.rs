@@ -24,6 +24,13 @@ use crate::wait;
 
 /// The number of writes that a restore or rollback discards.
 const DISCARDED_WRITES: u32 = 20;
+const EARLY_SNAPSHOT: &str = "early.db";
+
+/// Saves the snapshot from which a repeated election starts. That disaster doubles the log index, which a restore
+/// preserves, so a later snapshot would make it slower the longer a run lasts.
+pub(super) fn save_early_snapshot(cluster: &Cluster) -> Result<()> {
+    membership::save_snapshot(cluster, EARLY_SNAPSHOT).map(drop)
+}
 
 /// A healthy cluster without load.
 pub struct IdleCluster<'a> {
@@ -53,13 +60,13 @@ impl IdleCluster<'_> {
             Disaster::LostQuorum { offline } => membership::restore(self.cluster, epoch, &self.lose_quorum(offline)?)?,
             Disaster::Rollback => self.roll_back()?,
             Disaster::MajorityRollback => self.roll_back_majority()?,
-            Disaster::RepeatedElection => self.undo_by_restore(epoch, |snapshot| {
-                // A restored cluster has short logs.
-                self.kill_and_restore(format!("{epoch}-before"), snapshot)?;
+            Disaster::RepeatedElection => self.undo_by_restore(epoch, || {
+                let snapshot = self.cluster.dir().join(EARLY_SNAPSHOT).display().to_string();
+                self.kill_and_restore(format!("{epoch}-before"), &snapshot)?;
                 self.cluster.converge(RECOVERY_TIMEOUT)?;
                 self.repeat_election(|_| Ok(()))
             })?,
-            Disaster::RemovedMembers => self.undo_by_restore(epoch, |_| self.return_removed_members())?,
+            Disaster::RemovedMembers => self.undo_by_restore(epoch, || self.return_removed_members())?,
         }
 
         self.cluster.forget_terms();
@@ -67,10 +74,10 @@ impl IdleCluster<'_> {
         self.check_restored(contents)
     }
 
-    /// Saves a snapshot, passes it to `disaster`, and restores it.
-    fn undo_by_restore(&self, epoch: u32, disaster: impl FnOnce(&str) -> Result<()>) -> Result<()> {
+    /// Saves a snapshot, causes `disaster`, and restores the snapshot.
+    fn undo_by_restore(&self, epoch: u32, disaster: impl FnOnce() -> Result<()>) -> Result<()> {
         let snapshot = membership::save_snapshot(self.cluster, "undo.db")?;
-        disaster(&snapshot)?;
+        disaster()?;
         self.kill_and_restore(epoch.to_string(), &snapshot)
     }
 
