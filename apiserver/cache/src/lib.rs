@@ -16,7 +16,7 @@
 //!
 //! 1. Data: `error`, `invariants`, `key`, `value`, `resource_metrics`, `slow_path`, `transform`, `object`, `memory`,
 //!    `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`, `shared_reads`, `negotiation`,
-//!    `own_writes`, `repoll`.
+//!    `own_writes`.
 //! 2. One resource: `context`, `watch`, `resource`, `uncached`, `past_objects`, `bodies`, `read_through`, `unreadable`,
 //!    `eviction`, `replay`, `initial_events`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `pressure`, `apply`, `backend`.
@@ -47,7 +47,6 @@ mod pressure;
 mod read_through;
 mod remote;
 mod replay;
-mod repoll;
 mod resource;
 mod resource_metrics;
 mod shared_reads;
@@ -80,7 +79,6 @@ pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
 pub use policy::{CachePolicy, Evictable};
 pub use read_through::Lookup;
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
-pub use repoll::repolled;
 pub use resource::{Resource, ResourceSpec};
 pub use slow_path::SlowPath;
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};

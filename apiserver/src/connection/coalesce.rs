@@ -7,7 +7,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io::{IoSlice, Result, Write};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -50,8 +50,7 @@ pub fn coalesce<S>(mut stream: TlsStream<S>) -> (Coalesced<S>, Flusher<S>) {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Flusher<S> {
     /// Drives a connection, flushing after each poll.
-    pub async fn drive<F: Future>(&self, connection: Pin<&mut F>) -> F::Output {
-        let mut connection = pin!(kuorum_cache::repolled(connection));
+    pub async fn drive<F: Future>(&self, mut connection: Pin<&mut F>) -> F::Output {
         poll_fn(|cx| {
             let result = connection.as_mut().poll(cx);
             let mut shared = self.0.lock();

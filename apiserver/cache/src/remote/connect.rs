@@ -177,7 +177,6 @@ pub fn until_silent<S>(stream: S) -> SilenceTimeout<S> {
 pub fn endpoint(url: &str) -> Result<Endpoint, ConnectError> {
     let endpoint = channel::endpoint(url).map_err(|source| ConnectError::Transport { url: url.to_owned(), source })?;
     Ok(endpoint
-        .executor(crate::repoll::Executor)
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(NO_PING_TIMEOUT)
