@@ -212,7 +212,10 @@ pub fn as_raw_json(value: &Value) -> String {
 
 /// The default name rule: an RFC 1123 subdomain of at most 253 characters. Upstream: `NameIsDNSSubdomain`.
 pub fn name_is_dns_subdomain(name: &str, prefix: bool) -> Vec<String> {
-    kuorum_schema::names::validate_dns1123_subdomain(&if prefix { mask_trailing_dash(name) } else { name.into() })
+    if prefix {
+        return prefix_is_dns_subdomain(name);
+    }
+    kuorum_schema::names::validate_dns1123_subdomain(name)
 }
 
 /// Like [`name_is_dns_subdomain`], for the start of a name, which may end in a dash.
