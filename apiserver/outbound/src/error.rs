@@ -27,7 +27,7 @@ pub enum CallError {
     /// The server could not be reached, or the response was incomplete.
     #[error("{0}")]
     Transport(String),
-    /// The server has refused the stream, or was closing the HTTP/2 connection gracefully.
+    /// The server has refused the stream, or has closed the HTTP/2 connection before it came to the stream.
     #[error("{0}")]
     NotProcessed(String),
     #[error("read: connection reset by peer")]
@@ -166,14 +166,10 @@ impl From<CallError> for GuardError<CallError> {
     }
 }
 
-/// Only the streams above the last ID of a GOAWAY get it as their error.
+/// Only the streams above the last ID of a GOAWAY get it as their error, so its error code does not matter.
 fn is_not_processed(error: &h2::Error) -> bool {
-    let reason = if error.is_go_away() {
-        h2::Reason::NO_ERROR
-    } else {
-        h2::Reason::REFUSED_STREAM
-    };
-    error.is_remote() && error.reason() == Some(reason)
+    let is_refused = error.reason() == Some(h2::Reason::REFUSED_STREAM);
+    error.is_remote() && (error.is_go_away() || is_refused)
 }
 
 /// Returns the certificate verification failure in `error`, if any.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use h2::server::SendResponse;
+use tokio::io::AsyncWrite;
 
 use super::*;
 
@@ -47,6 +48,64 @@ async fn requests_that_a_server_has_not_processed_are_sent_again() {
     }))
     .await;
     assert_eq!(PROCESSED.load(Ordering::SeqCst), 100);
+}
+
+/// Waits for a request, and ends the connection with ENHANCE_YOUR_CALM. h2 does not let a server choose the last ID.
+async fn go_away(mut connection: impl AsyncRead + AsyncWrite + Unpin, last_stream_id: u8) -> std::io::Result<()> {
+    const PREFACE_BYTES: usize = 24;
+    const HEADERS: u8 = 1;
+    const SETTINGS: u8 = 4;
+    const GOAWAY: u8 = 7;
+    const ENHANCE_YOUR_CALM: u8 = 11;
+
+    connection.read_exact(&mut [0; PREFACE_BYTES]).await?;
+    let mut header = [0; 9];
+    while header[3] != HEADERS {
+        connection.read_exact(&mut header).await?;
+        let length = u16::from_be_bytes([header[1], header[2]]);
+        connection.read_exact(&mut vec![0; length.into()]).await?;
+    }
+
+    connection.write_all(&[0, 0, 0, SETTINGS, 0, 0, 0, 0, 0]).await?;
+    connection.write_all(&[0, 0, 8, GOAWAY, 0, 0, 0, 0, 0]).await?;
+    connection
+        .write_all(&[0, 0, 0, last_stream_id, 0, 0, 0, ENHANCE_YOUR_CALM])
+        .await?;
+    connection.shutdown().await?;
+
+    // Closing a socket with unread data would reset the connection.
+    connection.read_to_end(&mut Vec::new()).await.map(drop)
+}
+
+/// Calls a server that ends its first connection with [`go_away`], and responds on later ones.
+async fn post_during_go_away(last_stream_id: u8) -> Result<Value, CallError> {
+    let connections = Arc::new(AtomicUsize::new(0));
+    let server = TestServer::start_custom(move |connection| {
+        let is_first = connections.fetch_add(1, Ordering::SeqCst) == 0;
+        async move {
+            if is_first {
+                return go_away(connection, last_stream_id).await;
+            }
+
+            let mut connection = h2::server::handshake(connection).await.unwrap();
+            let mut open = Vec::new();
+            while let Some(Ok((request, stream))) = connection.accept().await {
+                open.push((request, respond(stream, true)));
+            }
+            Ok(())
+        }
+    })
+    .await;
+
+    post(&Client::from_kubeconfig(&kubeconfig(&server)).unwrap()).await
+}
+
+#[tokio::test]
+async fn after_a_goaway_with_an_error_only_unprocessed_requests_are_sent_again() {
+    assert_eq!(post_during_go_away(0).await.unwrap(), json!({}));
+
+    let error = post_during_go_away(1).await.unwrap_err();
+    assert!(matches!(error, CallError::Transport(_)), "{error:?}");
 }
 
 #[test]
