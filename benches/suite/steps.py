@@ -53,7 +53,6 @@ STEPS = {
     "production": Step(benchmark("measure --production --peer --rows traffic"), BESIDE_PEER),
     "crds": Step(lambda runner: runner.benchmark("crds", runner.options.crds), [*SERVERS, "--crds"]),
     "failover": Step(reliability.failover, ["kuorum", "torture"]),
-    "faults": Step(benchmark("faults --jobs 5 --allow-worse"), [*SERVERS, "mock-dependencies"]),
     "upgrade": Step(reliability.upgrade, ["kuorum", "torture", "kuorum-previous"]),
     "torture": Step(reliability.torture, ["kuorum", "torture", "kuorum-previous"]),
     "limits": Step(lambda runner: limits.measure(runner, runner.options.nodes), ALONE),
@@ -65,6 +64,7 @@ STEPS = {
 # The manual shows no result of these steps, so they only run a command.
 UNPUBLISHED = {
     "traffic": "benches/measure --peer --rows traffic",
+    "faults": "benches/faults --jobs 5 --allow-worse",
     "simulation": "make simulate SEEDS={seeds} ARGS=",
     "fuzz": "make fuzz SECONDS={fuzz_seconds}",
 }
