@@ -42,7 +42,10 @@ impl Backend {
             let state = shared.clone();
             let service = hyper::service::service_fn(move |request| state.clone().serve(request));
             async move {
+                // By default, h2 ends the connection if 20 calls are canceled before a busy machine gets to them.
                 auto::Builder::new(TokioExecutor::new())
+                    .http2()
+                    .max_pending_accept_reset_streams(usize::MAX)
                     .serve_connection(TokioIo::new(connection), service)
                     .await
             }
