@@ -1,7 +1,7 @@
 //! Fuzzes the gzip encoder of responses. zlib must restore whatever it has compressed.
 //!
-//! A fuzzer's inputs are much shorter than the encoder's window and blocks. Each is therefore also read as a list of
-//! instructions that build a long text.
+//! A fuzzer's inputs are much shorter than the encoder's window and blocks. An input that is not UTF-8 is therefore
+//! also read as a list of instructions that build a long text.
 #![no_main]
 
 use std::io::Read;
@@ -27,7 +27,11 @@ fn run(input: &[u8]) {
     let piece_bytes = usize::from(u16::from_le_bytes(*head)) + 1;
 
     check_round_trip(rest, piece_bytes);
-    check_round_trip(&expand(rest), piece_bytes);
+
+    // The seeds are text. Expanding thousands of them would use up a run before its first mutation.
+    if str::from_utf8(input).is_err() {
+        check_round_trip(&expand(rest), piece_bytes);
+    }
 }
 
 fn check_round_trip(text: &[u8], piece_bytes: usize) {
