@@ -50,11 +50,12 @@ fn with_zlib(text: &[u8]) -> Vec<u8> {
     encoder.finish().expect("writing to memory succeeds")
 }
 
-/// The Pods differ in their names, and in random text that stands for their UIDs and container IDs.
+/// The Pods differ only in their names, whose random part stands for UIDs and container IDs.
 fn pods(count: usize) -> Vec<u8> {
     let mut text = Vec::new();
     for index in 0..count {
-        text.extend_from_slice(&manifest(ObjectKind::Pod, &format!("web-{index}"), &random_base64(48)));
+        let name = format!("web-{index}-{}", random_base64(48));
+        text.extend_from_slice(&manifest(ObjectKind::Pod, &name, ""));
     }
     text
 }
