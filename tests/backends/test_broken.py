@@ -167,6 +167,26 @@ class Broken(unittest.TestCase):
         # The front-end reads for itself now and then.
         self.assertLess(fenced() - before, 100)
 
+    def test_a_write_ends_although_the_configuration_changes_during_every_call(self):
+        def reconfigure_and_respond(request):
+            cluster.ok("PATCH", HOOK + "/broken", {"metadata": {"labels": {"call": request.asked["uid"]}}})
+            return request.response(allowed=request.asked["name"] != "denied")
+
+        backend.answer = reconfigure_and_respond
+        path = CONFIG_MAPS + "/admitted"
+        for name, write, code in [
+            ("denial", lambda: create("denied"), 400),
+            ("dry run", lambda: create("admitted", query="?dryRun=All"), 201),
+            ("create", lambda: create("admitted"), 201),
+            ("update", lambda: cluster.call("PATCH", path, {"data": {"a": "b"}}), 200),
+            ("no-op", lambda: cluster.call("PATCH", path, {"data": {"a": "b"}}), 200),
+            ("delete", lambda: cluster.call("DELETE", path), 200),
+        ]:
+            with self.subTest(name):
+                backend.seen.clear()
+                self.assertEqual(write()[0], code)
+                self.assertEqual(len([call for call in backend.seen if call["asked"]]), 2)
+
     def test_those_who_wait_for_a_webhook_hold_no_seats_and_few_connections(self):
         go_on = threading.Event()
         backend.answer = lambda request: go_on.wait() and request.response(allowed=True)

@@ -172,7 +172,7 @@ impl VersionKey<'_> {
         }
 
         // An old front-end that was cut off is refused its session, but not its transactions. It never learns the new
-        // epoch, so those fail too.
+        // epoch, so those fail too, except an attempt whose fence preceded the raise.
         let txn = epoch_key::bump().expect(KEY, unchanged).expect(ROLLBACK_KEY, Expect::Absent);
         if self.write(txn, requested).await? {
             tracing::info!(from = %cluster, to = %requested, "raised the cluster's Kubernetes version");

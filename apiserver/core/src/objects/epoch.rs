@@ -1,6 +1,6 @@
-//! The admission epoch: a key that every change to a webhook configuration, policy or binding rewrites, and that every
-//! write compares if one of them can apply to it. A write admitted by an outdated configuration therefore never
-//! commits, and no write needs a fence.
+//! The admission epoch: a key that every change to a webhook configuration, policy or binding rewrites, and that a
+//! write compares if one of them can apply to it. A write is therefore subject to every change that was acknowledged
+//! before it arrived, and needs a fence only if the comparison fails.
 
 use kuorum_cache::{Expect, Txn};
 use kuorum_kinds::kind::Kind;
@@ -11,9 +11,18 @@ use crate::app::epoch_key::{KEY, NAME, PREFIX, bump};
 use crate::context::ResourceRequest;
 use crate::status::ApiError;
 
-/// The revision of the last admission configuration change, if there has been one.
+/// How an attempt of a write knows that its admission configuration is current.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AdmissionEpoch(pub Option<u64>);
+pub enum AdmissionEpoch {
+    /// The cache has seen no change.
+    #[default]
+    Initial,
+    /// The revision of the last change that the cache has seen.
+    Revision(u64),
+    /// The attempt follows a fence, so it can miss only changes that are concurrent with the request. It ignores them,
+    /// or it would never end while the configuration changes faster than a webhook responds.
+    Fenced,
+}
 
 impl AdmissionEpoch {
     /// Returns an epoch whose configuration this front-end's plugins have already observed.
@@ -27,14 +36,15 @@ impl AdmissionEpoch {
         if revision.is_some_and(|revision| revision > store.revision()) {
             fence(request.app, request.deadline).await?;
         }
-        Ok(AdmissionEpoch(revision))
+        Ok(revision.map_or(Self::Initial, Self::Revision))
     }
 
     /// Adds the epoch to a write: compares it unless `kind` is exempt from webhooks and policies alike, and bumps it if
     /// `kind` configures admission.
     pub fn add_to(self, kind: &Kind, transaction: &mut Transaction) {
-        if !kind.descriptor.configures_policies {
-            let unchanged = self.0.map_or(Expect::Absent, Expect::ModRevision);
+        if !kind.descriptor.configures_policies
+            && let Some(unchanged) = self.precondition()
+        {
             transaction.add(PreconditionReason::Admission, Txn::new().expect(KEY, unchanged));
         }
 
@@ -42,6 +52,14 @@ impl AdmissionEpoch {
             transaction.add(PreconditionReason::Admission, bump());
             // Otherwise the next write on this front-end would conflict and call its webhooks twice.
             transaction.wait_for_caches();
+        }
+    }
+
+    fn precondition(self) -> Option<Expect> {
+        match self {
+            Self::Initial => Some(Expect::Absent),
+            Self::Revision(revision) => Some(Expect::ModRevision(revision)),
+            Self::Fenced => None,
         }
     }
 }

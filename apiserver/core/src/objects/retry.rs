@@ -14,7 +14,6 @@ use kuorum_cache::{Lookup, Object};
 use super::epoch::AdmissionEpoch;
 use super::transaction::{AttemptError, PreconditionReason, Transaction};
 use super::{CurrentObject, ObjectStorage};
-use crate::app::epoch_key;
 use crate::app::key_locks::{HOLD_TIME_MAX, KeyLockGuard};
 use crate::conversion;
 use crate::status::ApiError;
@@ -82,7 +81,7 @@ impl<'a> Observed<'a> {
     /// Confirms a result that was reached without a commit, such as a rejection or a dry run. Fails with a conflict
     /// unless the object and the admission epoch are current.
     pub async fn confirm(&self) -> Result<(), AttemptError> {
-        if self.confirmed && self.epoch.0.is_none() {
+        if self.confirmed && matches!(self.epoch, AdmissionEpoch::Initial | AdmissionEpoch::Fenced) {
             return Ok(());
         }
 
@@ -95,10 +94,9 @@ impl<'a> Observed<'a> {
         }
     }
 
-    /// Fails with a conflict if webhooks or policies have changed since the attempt began. Must be called after a
-    /// fence.
+    /// Fails with a conflict if the attempt may have used outdated webhooks or policies. Must be called after a fence.
     pub async fn check_epoch(&self) -> Result<(), AttemptError> {
-        if AdmissionEpoch::current(self.objects.request).await? == self.epoch {
+        if self.epoch == AdmissionEpoch::Fenced || self.epoch == AdmissionEpoch::current(self.objects.request).await? {
             return Ok(());
         }
         Err(AttemptError::Conflict { reason: PreconditionReason::Admission, current: None })
@@ -149,14 +147,14 @@ impl<'a> Observed<'a> {
     async fn yield_to_queue(&mut self) {
         let locks = &self.objects.request.app.key_locks;
         if locks.is_contended(|| self.key().unwrap_or_default()) {
-            let _ = tokio::time::timeout(HOLD_TIME_MAX, self.acquire_lock(self.key())).await;
+            let _ = tokio::time::timeout(HOLD_TIME_MAX, self.acquire_lock()).await;
             self.catch_up();
         }
     }
 
-    async fn acquire_lock(&mut self, key: Option<String>) {
+    async fn acquire_lock(&mut self) {
         self.lock.take_if(|lock| lock.has_expired());
-        if let Some(key) = key.filter(|_| self.lock.is_none()) {
+        if let Some(key) = self.key().filter(|_| self.lock.is_none()) {
             self.lock = Some(Box::pin(self.objects.request.app.key_locks.lock(key)).await);
         }
     }
@@ -179,14 +177,9 @@ impl<'a> Observed<'a> {
             PreconditionReason::Object => {
                 self.object = current;
                 self.confirmed = true;
-                self.acquire_lock(self.key()).await;
+                self.acquire_lock().await;
                 self.catch_up();
                 Ok(self)
-            }
-            // Writers of webhook configurations both compare and bump the epoch, so they race for it.
-            PreconditionReason::Admission if self.objects.request.kind.descriptor.configures_admission => {
-                self.acquire_lock(Some(epoch_key::KEY.to_owned())).await;
-                self.refreshed().await
             }
             _ => self.refreshed().await,
         }
@@ -215,7 +208,13 @@ where
     observed.await_own_write().await;
     observed.yield_to_queue().await;
     while attempts < ATTEMPTS_MAX {
-        observed.epoch = AdmissionEpoch::current(observed.objects.request).await?;
+        observed.epoch = match contended {
+            // `recover` has just fenced. A later attempt compares again, because its object may come from a conflict,
+            // and so from after a raise of the Kubernetes version that this front-end has missed.
+            PreconditionReason::Admission => AdmissionEpoch::Fenced,
+            _ => AdmissionEpoch::current(observed.objects.request).await?,
+        };
+
         let failure = match attempt(observed.clone()).await {
             Ok(done) => return Ok(done),
             // A webhook used up the time. A fence could only fail, and the error would wrongly blame the store.
