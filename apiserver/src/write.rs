@@ -1,6 +1,7 @@
 //! The write pipeline of create, update, patch and apply. [`Write::attempt`] lists the steps, `steps.rs` and
 //! `commit.rs` implement them, and [`retry`] repeats them if the object or the admission configuration has changed.
-//! After any other conflict, only the transaction is built again.
+//! A new definition of a custom kind repeats the whole request. After any other conflict, only the transaction is built
+//! again.
 
 mod commit;
 mod permissions;
@@ -152,7 +153,7 @@ impl<'a> Write<'a> {
             return draft.delete_finalized(old, transaction).await;
         }
 
-        draft.add_preconditions(&mut transaction)?;
+        draft.add_preconditions(&mut transaction).await?;
         draft.claim_resources(&mut transaction).await?;
         draft.commit(&observed, transaction).await
     }

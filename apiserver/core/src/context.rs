@@ -60,6 +60,7 @@ pub struct ReceivedRequest {
     response_headers: Mutex<SmallVec<[(HeaderName, HeaderValue); 2]>>,
     terminated: AtomicBool,
     waits_for_backend: AtomicBool,
+    may_have_committed: AtomicBool,
     pub conversions: Conversions,
     /// Set for a list or watch that is subject to priority and fairness.
     pub transfer: OnceLock<Transfer>,
@@ -80,6 +81,7 @@ impl ReceivedRequest {
             response_headers: Mutex::default(),
             terminated: AtomicBool::new(false),
             waits_for_backend: AtomicBool::new(false),
+            may_have_committed: AtomicBool::new(false),
             conversions: Conversions::default(),
             transfer: OnceLock::new(),
             body_memory: Mutex::default(),
@@ -128,6 +130,15 @@ impl ReceivedRequest {
 
     pub fn has_released_seats(&self) -> bool {
         self.waits_for_backend.load(Ordering::Relaxed)
+    }
+
+    /// Records that a transaction may have committed, so that repeating the request could apply it twice.
+    pub fn mark_possible_commit(&self) {
+        self.may_have_committed.store(true, Ordering::Relaxed);
+    }
+
+    pub fn may_have_committed(&self) -> bool {
+        self.may_have_committed.load(Ordering::Relaxed)
     }
 
     pub fn release_body_memory(&self) {

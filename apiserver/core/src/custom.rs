@@ -85,18 +85,14 @@ pub struct ResolvedKind {
     pub kind: Option<Arc<Kind>>,
     /// Whether the caches contain every write that was acknowledged before the request arrived.
     pub fenced: bool,
-    /// For a write of a custom resource, the revision of its CRD. If the store has a newer revision, the write fails
-    /// and is retried.
+    /// For a write of a custom resource, the revision of its CRD. See [`add_crd_precondition`].
     pub crd_revision: Option<u64>,
 }
 
 impl ResolvedKind {
-    pub fn is_same(&self, other: &ResolvedKind) -> bool {
-        let same = match (&self.kind, &other.kind) {
-            (Some(kind), Some(other)) => Arc::ptr_eq(kind, other),
-            (kind, other) => kind.is_none() && other.is_none(),
-        };
-        same && self.crd_revision == other.crd_revision
+    /// Whether `kind` is still the one served. A new spec, new accepted names or the CRD's deletion replaces it.
+    pub fn is_kind(&self, kind: Option<&Arc<Kind>>) -> bool {
+        self.kind.as_ref().map(Arc::as_ptr) == kind.map(Arc::as_ptr)
     }
 }
 
@@ -168,21 +164,33 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
     Ok(ResolvedKind { kind, fenced, crd_revision: crd_revision.filter(|_| writes) })
 }
 
-/// Adds the precondition that the CRD which validated this write is unchanged. Fails if the cache already has a newer
-/// CRD, in which case the request is retried.
-pub fn add_crd_precondition(request: &ResourceRequest<'_>, transaction: &mut Transaction) -> Result<(), ApiError> {
-    let Some(revision) = request.crd_revision else { return Ok(()) };
+/// Adds the precondition that the CRD still defines the kind which validated this write. Fails if the cached CRD no
+/// longer does, in which case the request is retried.
+pub async fn add_crd_precondition(
+    request: &ResourceRequest<'_>,
+    transaction: &mut Transaction,
+) -> Result<(), ApiError> {
+    let Some(mut revision) = request.crd_revision else { return Ok(()) };
     let name = request.kind.qualified_resource();
     let (_, crds) = crd_resource(request.app)?;
     if crds.get("", &name).is_none_or(|crd| crd.revision() != revision) {
-        return Err(ApiError::unavailable(
-            format!("{name} has a changed CustomResourceDefinition, please try again"),
-            1,
-        ));
+        revision = Box::pin(equivalent_crd_revision(request)).await?;
     }
 
     transaction.require(PreconditionReason::Crd, crds.key("", &name), revision);
     Ok(())
+}
+
+/// Returns the revision of the cached CRD, if its changes since the request began have left the kind as it was.
+async fn equivalent_crd_revision(request: &ResourceRequest<'_>) -> Result<u64, ApiError> {
+    let latest = resolve_kind(request.base, Freshness::AsNeeded).await?;
+    match latest.crd_revision {
+        Some(revision) if latest.is_kind(Some(request.kind)) => Ok(revision),
+        _ => {
+            let name = request.kind.qualified_resource();
+            Err(ApiError::unavailable(format!("{name} has a changed CustomResourceDefinition, please try again"), 1))
+        }
+    }
 }
 
 /// Resolves when the schema of a custom kind changes. Never resolves for a built-in kind.

@@ -25,7 +25,7 @@ use kuorum_schema::features::Gate;
 use crate::{subresources, verbs, virtual_resources};
 use route::Route;
 
-/// Maximum number of attempts for a write whose CRD keeps changing.
+/// Maximum number of attempts for a write whose CRD keeps getting a new spec.
 const ATTEMPTS_MAX: usize = 8;
 
 pub async fn serve(
@@ -47,7 +47,7 @@ pub async fn serve(
 }
 
 /// Writes a custom resource using the cached CRD. Checking for a newer CRD first would cost every write a fence.
-/// Instead the transaction compares the CRD's revision, and a failed write is retried if the CRD has changed.
+/// Instead the transaction compares the CRD's revision, and a rejected write is retried if the kind has changed.
 async fn write_custom_resource(
     request: &Request,
     admission: &Chain,
@@ -58,11 +58,12 @@ async fn write_custom_resource(
     let mut attempts = 1;
     loop {
         let error = match dispatch(request, admission, &resolved, body.clone().into()).await {
-            Ok(response) => return Ok(response),
-            Err(error) => error,
+            Err(error) if !request.may_have_committed() => error,
+            outcome => return outcome,
         };
+
         let latest = custom::resolve_kind(request, Freshness::Fenced).await?;
-        if latest.is_same(&resolved) || attempts == ATTEMPTS_MAX {
+        if latest.is_kind(resolved.kind.as_ref()) || attempts == ATTEMPTS_MAX {
             return Err(error);
         }
 

@@ -61,7 +61,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Rejects a `resourceVersion` on create, and adds the CRD precondition for custom resources.
-    pub fn add_preconditions(&self, transaction: &mut Transaction) -> Result<(), ApiError> {
+    pub async fn add_preconditions(&self, transaction: &mut Transaction) -> Result<(), ApiError> {
         // kube-apiserver ignores a non-numeric version, and any version in a dry run.
         let has_version = || {
             object_meta(&self.object)
@@ -72,7 +72,7 @@ impl<'a> Draft<'a> {
         if self.write.intent == WriteIntent::Create && !self.write.options.dry_run && has_version() {
             return Err(ApiError::plain_500("resourceVersion should not be set on objects to be created"));
         }
-        custom::add_crd_precondition(self.write.request, transaction)
+        custom::add_crd_precondition(self.write.request, transaction).await
     }
 
     /// Adds the object's cluster IPs, node ports and quota usage to the transaction.
@@ -205,7 +205,7 @@ impl<'a> Draft<'a> {
             *encoded = self.encode().await?;
         }
 
-        self.add_preconditions(&mut transaction)?;
+        self.add_preconditions(&mut transaction).await?;
         self.claim_resources(&mut transaction).await?;
         Ok(transaction)
     }
@@ -223,7 +223,7 @@ impl<'a> Draft<'a> {
             }
         }
 
-        custom::add_crd_precondition(self.write.request, &mut Transaction::default())?;
+        custom::add_crd_precondition(self.write.request, &mut Transaction::default()).await?;
         Ok(observed.revision().unwrap_or(0))
     }
 

@@ -1,5 +1,6 @@
 //! CRDs: every front-end serves them as soon as they are established, and deleting one deletes its objects.
 
+mod concurrent_changes;
 mod edge_cases;
 mod released_schemas;
 mod type_meta;

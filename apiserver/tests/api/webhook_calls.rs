@@ -62,7 +62,7 @@ impl Fixture {
 
     /// Defines widgets whose `spec.replicas` is `spec.size` in `v1beta1`. Only `v1`, which is stored, can be scaled,
     /// and only `v1beta1` has a default.
-    async fn define_widgets(&self) {
+    pub async fn define_widgets(&self) {
         self.serve("/convert", convert);
         let number = json!({"type": "integer"});
         let text = json!({"type": "string"});
@@ -103,7 +103,7 @@ impl Fixture {
     }
 }
 
-fn convert(request: &Value) -> Value {
+pub fn convert(request: &Value) -> Value {
     let mut objects = request["objects"].clone();
     let is_to_v1 = request["desiredAPIVersion"] == "example.com/v1";
     let (from, to) = if is_to_v1 { ("size", "replicas") } else { ("replicas", "size") };
@@ -116,7 +116,7 @@ fn convert(request: &Value) -> Value {
     json!({"result": {"status": "Success"}, "convertedObjects": objects})
 }
 
-fn widgets(version: &str) -> String {
+pub fn widgets(version: &str) -> String {
     format!("/apis/example.com/{version}/namespaces/default/widgets")
 }
 

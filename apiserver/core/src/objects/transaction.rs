@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use http::StatusCode;
 use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
 use smallvec::SmallVec;
@@ -107,7 +108,14 @@ impl Transaction {
                 self.require(PreconditionReason::Controller, precondition.key.clone(), precondition.revision);
             }
         }
-        self.commit_to(&request.app.store, &request.app.charges, request.deadline, &request.base.span)
+
+        let base = request.base;
+        let commit = self.commit_to(&request.app.store, &request.app.charges, request.deadline, &base.span);
+        commit.inspect(move |outcome| {
+            if matches!(outcome, Ok(_) | Err(AttemptError::Final(_))) {
+                base.mark_possible_commit();
+            }
+        })
     }
 
     /// Not an `async fn`, whose future would hold both the arguments and the variables that they are moved into.
