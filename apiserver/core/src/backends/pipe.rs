@@ -25,9 +25,6 @@ use crate::app::App;
 
 /// The amount that TLS writes in one system call.
 const CHUNK_BYTES_MAX: usize = 64 * 1024;
-/// Offsets a chunk from the start of its page. TLS copies it to five bytes after the start of another page, and AMD's
-/// `rep movsb` is very slow between such addresses.
-const SKEW_BYTES: usize = 256;
 /// How long one side may keep sending, or take to shut down, after the other has closed.
 pub const LINGER: Duration = Duration::from_secs(2);
 /// After the last output, a client that is silent for this long sends no pings, so closing loses nothing.
@@ -145,13 +142,13 @@ pub async fn wait_for_client<T, E>(mut messages: impl Stream<Item = Result<T, E>
 pub async fn read_chunk(from: &mut (impl AsyncRead + Unpin)) -> Option<Bytes> {
     std::future::poll_fn(|cx| {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES_MAX);
-        chunk.resize(SKEW_BYTES, 0);
         let mut read = |chunk: &mut Vec<u8>| pin!(from.read_buf(chunk)).poll(cx);
         let mut more = matches!(ready!(read(&mut chunk)), Ok(1..));
         while more && chunk.len() < CHUNK_BYTES_MAX {
             more = matches!(read(&mut chunk), Poll::Ready(Ok(1..)));
         }
-        Poll::Ready(Some(Bytes::from(chunk).slice(SKEW_BYTES..)).filter(|chunk| !chunk.is_empty()))
+
+        Poll::Ready((!chunk.is_empty()).then(|| Bytes::from(chunk)))
     })
     .await
 }
