@@ -40,6 +40,9 @@ pub struct Report {
 #[derive(Debug, Default, Serialize)]
 pub struct ResourceCounts {
     pub objects: u64,
+    /// The size of their keys and values in the result.
+    #[serde(skip)]
+    pub bytes: u64,
     /// How many are encrypted in the result.
     pub encrypted: u64,
     /// How many were encrypted in the source and are not now, because the write provider is `identity`.

@@ -6,6 +6,7 @@ mod flags;
 mod input;
 mod report;
 mod server;
+mod sizing;
 #[cfg(test)]
 mod tests;
 

@@ -298,7 +298,11 @@ fn a_damaged_or_foreign_file_is_named_and_check_finds_a_missing_key() -> Result<
     let (code, report) = check(&[&saved.encryption_flag])?;
     assert_eq!((code, &report["blockers"]), (Some(0), &0.into()), "{report}");
 
-    ensure!(report["requirements"]["objects"].as_u64() > Some(100), "{report}");
+    let requirement = |name: &str| report["requirements"][name].as_u64().unwrap_or_default();
+    ensure!(requirement("objects") > 100, "{report}");
+    // Most of a new cluster's data is RBAC objects, which count five times before the sum is doubled.
+    ensure!(requirement("front_end_memory_bytes") > (64 << 20) + 6 * requirement("data_bytes"), "{report}");
+
     let (code, report) = check(&[])?;
     assert_eq!((code, &report["blockers"]), (Some(1), &1.into()), "{report}");
     expect_contains(&report["findings"].to_string(), "/registry/secrets/default/password")

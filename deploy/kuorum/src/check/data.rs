@@ -1,4 +1,4 @@
-//! Checks what an import of a cluster's snapshot would lose or leave unserved, and sizes the servers.
+//! Checks what an import of a cluster's snapshot would lose or leave unserved.
 
 use std::collections::HashSet;
 
@@ -9,17 +9,11 @@ use kuorum_kinds::registry::Registry;
 use kuorum_migration::report::Reason;
 use kuorum_schema::features::Release;
 
+use super::report::Report;
 use super::report::Severity::{Blocker, NotChecked, Warning};
-use super::report::{Report, Requirements};
+use super::sizing;
 
 const SOURCE: &str = "snapshot";
-const MIB: u64 = 1 << 20;
-// The figures of `docs/hardware.md`.
-const CACHE_BASE_BYTES: u64 = 32 * MIB;
-const CACHE_BYTES_PER_OBJECT: u64 = 300;
-const MEMBER_MEMORY_BYTES: u64 = 256 * MIB;
-/// Room for the Raft log, the history and the reserve.
-const DISK_BASE_BYTES: u64 = 4096 * MIB;
 
 pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Report) -> Result<()> {
     let import = &survey.report;
@@ -65,14 +59,7 @@ pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Re
         report.add(Warning, SOURCE, format!("another cluster is below {prefix}, and needs a check of its own"));
     }
 
-    let objects = import.resources.values().map(|counts| counts.objects).sum::<u64>() + import.unreadable.len() as u64;
-    report.requirements = Some(Requirements {
-        objects,
-        data_bytes: survey.bytes,
-        front_end_memory_bytes: 2 * (CACHE_BASE_BYTES + survey.bytes + objects * CACHE_BYTES_PER_OBJECT),
-        member_memory_bytes: MEMBER_MEMORY_BYTES,
-        member_disk_bytes: DISK_BASE_BYTES + 2 * survey.bytes,
-    });
+    report.requirements = Some(sizing::estimate(survey));
     Ok(())
 }
 
