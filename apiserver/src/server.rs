@@ -193,6 +193,8 @@ async fn start_and_serve(
     if let Some(tracer) = &app.tracer {
         tracer.shutdown().await;
     }
+
+    app.executor.stop().await;
     result
 }
 

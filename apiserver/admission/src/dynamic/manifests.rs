@@ -13,7 +13,6 @@ use anyhow::{Context, bail};
 use arc_swap::ArcSwap;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::overload::cpu_isolation;
 use kuorum_apiserver_core::tasks::supervise;
 use kuorum_apiserver_options::ConfigError;
 use kuorum_kinds::kind::Kind;
@@ -83,7 +82,8 @@ impl Manifests {
         let this = self.clone();
         let shared = app.clone();
         let task = supervise("admission-manifests", move || this.clone().watch(shared.clone(), files.clone()));
-        tokio::spawn(app.drain.clone().run_until_cancelled_owned(cpu_isolation::blocking(task)));
+        let task = app.executor.clone().blocking(Box::pin(task));
+        tokio::spawn(app.drain.clone().run_until_cancelled_owned(task));
         Ok(())
     }
 

@@ -6,7 +6,6 @@ use futures_util::future::BoxFuture;
 use tokio_util::task::TaskTracker;
 
 use super::App;
-use crate::overload::cpu_isolation;
 use crate::tasks::supervise;
 
 /// The set of running tasks. They are boxed, so that what wraps them is compiled only once.
@@ -52,7 +51,8 @@ impl Background {
         F: Future<Output = ()> + Send + 'static,
     {
         let state = state.clone();
-        self.spawn_until_drain(Box::pin(cpu_isolation::blocking(supervise(name, move || task(state.clone())))));
+        let supervised = Box::pin(supervise(name, move || task(state.clone())));
+        self.spawn_until_drain(Box::pin(self.app.executor.clone().blocking(supervised)));
     }
 
     fn supervise(&self, name: &'static str, task: Box<dyn Fn() -> BoxFuture<'static, ()> + Send>) {

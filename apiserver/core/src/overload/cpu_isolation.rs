@@ -10,6 +10,7 @@
 
 mod account;
 mod pool;
+mod shutdown;
 pub mod watchdog;
 
 use std::cell::Cell;
@@ -19,11 +20,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, StreamExt};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use account::Account;
 use pool::Pool;
+use shutdown::BlockingPolls;
 
 /// A body or stored object of this size takes about a millisecond to decode, validate and encode.
 pub const LARGE_INPUT_BYTES: usize = 32 << 10;
@@ -49,6 +52,7 @@ pub struct Executor {
     pool: Arc<Pool>,
     /// What is left of [`TOLERATED_MICROS`].
     tolerance: Semaphore,
+    blocking_polls: BlockingPolls,
 }
 
 /// The account that the work of a task is charged to. A task without one never leaves its worker.
@@ -88,6 +92,7 @@ impl Executor {
             hasher: RandomState::new(),
             pool: Pool::new(2 * threads_per_user),
             tolerance: Semaphore::new(TOLERATED_MICROS),
+            blocking_polls: BlockingPolls::default(),
         }
     }
 
@@ -117,6 +122,31 @@ impl Executor {
             tolerated: false,
         };
         async move { this.drive(Box::pin(work), task).await.0 }
+    }
+
+    /// Runs a task that reads files. Each poll has a blocking thread of its own, so a disk that hangs stops only this
+    /// task.
+    pub async fn blocking(self: Arc<Self>, mut work: BoxFuture<'static, ()>) {
+        let wakeup = Arc::new(Wakeup::default());
+        loop {
+            let this = self.clone();
+            let waker = Waker::from(wakeup.clone());
+            let poll = move || {
+                let progress = this.blocking_polls.track(|| work.poll_unpin(&mut Context::from_waker(&waker)));
+                progress.is_pending().then_some(work)
+            };
+            let Ok(Some(unfinished)) = tokio::task::spawn_blocking(poll).await else {
+                return;
+            };
+
+            work = unfinished;
+            wakeup.0.notified().await;
+        }
+    }
+
+    /// Stops polling tasks outside of the workers. Must be called before the runtime shuts down.
+    pub async fn stop(&self) {
+        self.blocking_polls.stop().await;
     }
 
     /// Runs the producer of a response body.
@@ -218,27 +248,16 @@ impl Executor {
         };
         let slice = TimeSlice { task, ends: started + length, thread };
 
+        let mut poll = || match thread {
+            Thread::Worker => work.poll_unpin(cx),
+            Thread::Pool => self.blocking_polls.track(|| work.poll_unpin(cx)),
+        };
         // The work changes its task's state through `SLICE`, so that state is read back after the poll.
-        let (progress, task) = SLICE.sync_scope(Cell::new(slice), || (work.poll_unpin(cx), SLICE.with(Cell::get).task));
+        let (progress, task) = SLICE.sync_scope(Cell::new(slice), || (poll(), SLICE.with(Cell::get).task));
         if let Some(account) = task.account {
             self.accounts[account.0].record_poll(started.elapsed());
         }
         (task, progress)
-    }
-}
-
-/// Runs a task that reads files. Each poll has a blocking thread of its own, so a disk that hangs stops only this task.
-pub async fn blocking(work: impl Future<Output = ()> + Send + 'static) {
-    let mut work = work.boxed();
-    let wakeup = Arc::new(Wakeup::default());
-    loop {
-        let waker = Waker::from(wakeup.clone());
-        let poll = move || work.poll_unpin(&mut Context::from_waker(&waker)).is_pending().then_some(work);
-        let Ok(Some(unfinished)) = tokio::task::spawn_blocking(poll).await else {
-            return;
-        };
-        work = unfinished;
-        wakeup.0.notified().await;
     }
 }
 

@@ -153,3 +153,51 @@ async fn a_background_task_runs_in_the_pool_and_its_panic_reaches_the_caller() {
     });
     assert!(tokio::spawn(task).await.unwrap_err().is_panic());
 }
+
+/// Returns work whose first poll blocks its thread until `release` is dropped, and which must not be polled again.
+fn blocked_work(started: oneshot::Sender<()>, release: mpsc::Receiver<()>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        started.send(()).unwrap();
+        assert_eq!(release.recv(), Err(mpsc::RecvError));
+        yield_once().await;
+        unreachable!("polled after the executor has stopped");
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn stop_waits_for_the_poll_in_progress_and_prevents_the_next() {
+    type Run = fn(Arc<Executor>, BoxFuture<'static, ()>) -> BoxFuture<'static, ()>;
+    let in_pool: Run = |executor, work| executor.background("task", work).boxed();
+    let on_own_thread: Run = |executor, work| executor.blocking(work).boxed();
+
+    for run in [in_pool, on_own_thread] {
+        let executor = executor();
+        let (started, has_started) = oneshot::channel();
+        let (release, released) = mpsc::channel();
+        let task = tokio::spawn(run(executor.clone(), blocked_work(started, released)));
+        has_started.await.unwrap();
+
+        let mut stop = std::pin::pin!(executor.stop());
+        assert!(stop.as_mut().now_or_never().is_none());
+        drop(release);
+        stop.await;
+
+        // The paused clock advances only once all threads are idle.
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert!(!task.is_finished());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stop_does_not_wait_for_a_disk_that_hangs() {
+    let executor = executor();
+    let (started, has_started) = oneshot::channel();
+    let (_release, released) = mpsc::channel();
+    tokio::spawn(executor.clone().blocking(blocked_work(started, released)));
+    has_started.await.unwrap();
+
+    let mut stop = std::pin::pin!(executor.stop());
+    assert!(stop.as_mut().now_or_never().is_none());
+    tokio::time::advance(Duration::from_secs(60)).await;
+    assert!(stop.now_or_never().is_some());
+}
