@@ -1,7 +1,7 @@
 //! Converts YAML to JSON values, like `sigs.k8s.io/yaml` (go-yaml v2).
 //!
-//! Supports YAML 1.1 scalars (`yes`, `0777`, `~`), merge keys, anchors, and aliases with bounded expansion. Only the
-//! first document of a stream is read. Nesting uses an explicit stack, so no input can overflow the call stack.
+//! Supports YAML 1.1 scalars (`yes`, `0777`, `~`), merge keys, anchors, and aliases with bounded expansion. Nesting
+//! uses an explicit stack, so no input can overflow the call stack.
 
 mod error;
 mod parser;
@@ -24,13 +24,15 @@ pub const ALIAS_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Maximum total size of anchored values. Each is kept as a copy, and nested anchors multiply the copies.
 const ANCHOR_BYTES_MAX: usize = 4 * ALIAS_BYTES_MAX;
 
-/// The first document of a YAML stream.
+/// A document of a YAML stream.
 #[derive(Debug, Default)]
 pub struct Document {
     /// Its value; `null` when the stream is empty.
     pub value: Value,
     /// Errors for duplicate keys, of which the last wins: `line 4: key "k" already set in map`.
     pub duplicates: Vec<String>,
+    /// The line on which it begins, from 1.
+    pub line: usize,
 }
 
 impl Document {
@@ -73,16 +75,43 @@ pub fn split_documents(stream: &str) -> Vec<&str> {
 pub fn to_json(yaml: &[u8]) -> Result<Document, YamlError> {
     let text = error::read(yaml)?;
     if let Some(value) = read_json(&text) {
-        return Ok(Document { value, duplicates: Vec::new() });
+        return Ok(Document { value, duplicates: Vec::new(), line: 1 });
     }
+    Ok(next_document(&mut Parser::new(&text))?.unwrap_or_default())
+}
+
+/// Reads the documents of `yaml` that are not empty. An error is the last item, because the rest cannot be parsed.
+pub fn documents(yaml: &[u8]) -> Vec<Result<Document, YamlError>> {
+    let text = match error::read(yaml) {
+        Ok(text) => text,
+        Err(error) => return vec![Err(error)],
+    };
 
     let mut parser = Parser::new(&text);
+    let mut documents = Vec::new();
+    loop {
+        match next_document(&mut parser) {
+            Ok(Some(document)) if document.value.is_null() => {}
+            Ok(Some(document)) => documents.push(Ok(document)),
+            Ok(None) => return documents,
+            Err(error) => {
+                documents.push(Err(error));
+                return documents;
+            }
+        }
+    }
+}
+
+/// Returns `None` at the end of the stream.
+fn next_document(parser: &mut Parser<'_>) -> Result<Option<Document>, YamlError> {
     let mut builder = Builder::default();
+    let mut start = 0;
     loop {
         let (event, line) = parser.next()?;
         match event {
-            Event::DocumentStart => {}
-            Event::DocumentEnd | Event::StreamEnd => break,
+            Event::DocumentStart => start = line,
+            Event::DocumentEnd => break,
+            Event::StreamEnd => return Ok(None),
             // The rest is only parsed, because upstream's errors about it come first.
             _ if builder.abandoned => {}
             _ => builder.handle_event(event, line)?,
@@ -92,7 +121,11 @@ pub fn to_json(yaml: &[u8]) -> Result<Document, YamlError> {
     // go-yaml decodes after it has parsed, so syntax errors anywhere win over these.
     match builder.failure {
         Some(failure) => Err(failure),
-        None => Ok(Document { value: builder.root, duplicates: builder.duplicates }),
+        None => Ok(Some(Document {
+            value: builder.root,
+            duplicates: builder.duplicates,
+            line: start + 1,
+        })),
     }
 }
 

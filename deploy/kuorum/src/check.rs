@@ -12,14 +12,14 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use kuorum_apiserver_options::Config;
 use kuorum_ctl::{ClusterData, Output};
 use kuorum_schema::features::Release;
 
 pub use self::flags::{Parsed, Refusal, Settings};
-use self::report::{CheckedServer, Report};
+use self::report::{CheckedServer, Report, Severity};
 use self::server::Server;
 use crate::drop_in::Program;
 
@@ -68,7 +68,12 @@ pub async fn run(args: CheckArgs, parse: flags::Parser) -> Result<()> {
 }
 
 fn print_defaults(args: &CheckArgs) -> Result<()> {
-    let mut servers = read_servers(args, &mut Report::default())?;
+    let mut report = Report::default();
+    let mut servers = read_servers(args, &mut report)?;
+    if let Some(unread) = report.findings.iter().find(|finding| finding.severity == Severity::Blocker) {
+        bail!("{}", unread.message);
+    }
+
     servers.retain(|server| server.program == Program::KubeApiserver);
     ensure!(servers.len() == 1, "--print-defaults needs one command line of kube-apiserver, not {}", servers.len());
 

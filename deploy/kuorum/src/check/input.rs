@@ -1,5 +1,6 @@
 //! Finds kube-apiserver and etcd in manifests, systemd units, scripts and running processes.
 
+mod directory;
 mod files;
 mod manifest;
 mod shell;
@@ -9,15 +10,17 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
+use self::manifest::Manifests;
 use super::report::Severity::NotChecked;
 use super::report::{INPUT, Report};
 use super::server::{Server, Word};
+use crate::drop_in::Program;
 
 /// Returns the servers of a file, or of the manifests in a directory.
 pub fn read(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
     let earlier_findings = report.findings.len();
     let servers = if path.is_dir() {
-        read_directory(path, report)?
+        directory::servers(path, report)?
     } else {
         read_file(path, report)?
     };
@@ -30,39 +33,29 @@ pub fn read(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
     Ok(servers)
 }
 
-fn read_directory(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
-    let mut servers = Vec::new();
-    for file in files::list(path)? {
-        let origin = file.display().to_string();
-        // The kubelet also continues after a file that it cannot use.
-        match files::read(&file, report).and_then(|text| manifest::parse(&text).context("it is not YAML")) {
-            Ok(objects) => servers.extend(objects.iter().flat_map(|object| manifest::servers(object, &origin, report))),
-            Err(error) => report.add(NotChecked, INPUT, format!("{origin}: {error:#}")),
-        }
-    }
-    Ok(servers)
-}
-
 fn read_file(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
     let origin = path.display().to_string();
     let text = files::read(path, report)?;
 
-    match manifest::parse(&text) {
-        Ok(objects) if objects.iter().any(|object| object["kind"].is_set()) => Ok(objects
-            .iter()
-            .flat_map(|object| manifest::servers(object, &origin, report))
-            .collect()),
-        _ if unit::is_unit(&text) => {
-            let servers = unit::servers(path, &text, report).with_context(|| origin.clone())?;
-            if servers.is_empty() {
-                let message = format!("{origin}, because ExecStart names neither kube-apiserver nor etcd: use --pid");
-                report.add(NotChecked, INPUT, message);
-            }
-            Ok(servers)
+    let manifests = Manifests::parse(&text);
+    let has_kind = manifests.objects.iter().any(|object| object["kind"].is_set());
+    if !has_kind && unit::is_unit(&text) {
+        let servers = unit::servers(path, &text, report).with_context(|| origin.clone())?;
+        if servers.is_empty() {
+            let message = format!("{origin}, because ExecStart names neither kube-apiserver nor etcd: use --pid");
+            report.add(NotChecked, INPUT, message);
         }
-        Err(error) if text.contains("kind:") => Err(error.context(format!("{origin} is not YAML"))),
+        return Ok(servers);
+    }
+
+    match manifests.error {
+        None if has_kind => Ok(manifests.servers(&origin, report)),
+        Some(error) if manifest::resembles_manifest(&text) => Err(error).context(format!("{origin} is not YAML")),
         _ => {
-            shell::servers_of_text(&text, &origin).with_context(|| format!("{origin}: a quotation mark is not closed"))
+            // MicroK8s keeps each server's flags in a file with the server's name.
+            let program = Program::from_argv0(path.as_os_str()).unwrap_or(Program::KubeApiserver);
+            shell::servers_of_text(&text, program, &origin)
+                .with_context(|| format!("{origin}: a quotation mark is not closed"))
         }
     }
 }

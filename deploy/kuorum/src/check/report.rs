@@ -43,7 +43,7 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// The server would not start, or the cluster would not work.
+    /// The server would not start, the cluster would not work, or a file that may describe a server cannot be read.
     Blocker,
     /// Something would differ.
     Warning,

@@ -217,6 +217,8 @@ async fn other_files_are_errors() {
         ("kube-apiserver --v='2", "quotation mark is not closed"),
         ("kind: Pod\nspec: {}", "has no command line"),
         ("kind: Pod\nspec: {", "is not YAML"),
+        ("{\"kind\": \"Pod\", \"command\": [\n\"kube-apiserver\"\n", "is not YAML"),
+        ("kind: Pod\n---\nspec: {", "is not YAML"),
     ] {
         let error = findings(content).await.map(drop).unwrap_err().to_string();
         assert!(error.contains(expected), "{content}: {error}");
@@ -234,6 +236,71 @@ async fn a_file_that_is_not_yaml_does_not_hide_the_rest_of_its_directory() {
     assert_eq!(report.servers.len(), 1);
     assert_eq!(report.findings[0].severity, NotChecked);
     assert!(report.findings[0].message.contains("a.txt: it is not YAML"), "{report}");
+}
+
+#[tokio::test]
+async fn a_manifest_is_read_as_the_kubelet_reads_it() {
+    let repeated = (Warning, "repeats a key");
+
+    let last_wins = "kind: Pod\nspec:\n  containers:\n  - command: [etcd]\n    command: [kube-apiserver, --teleport]";
+    assert_findings(last_wins, &[(Warning, "line 5: key \"command\""), REFUSED]).await;
+
+    let spec = r#"{"containers": [{"command": ["\/bin\/kube-apiserver", "--teleport"]}]}"#;
+    assert_findings(&format!(r#"{{"kind": "Pod", "spec": {spec}}}"#), &[REFUSED]).await;
+    let merged = format!(r#"{{"kind": "Pod", "spec": {spec}, "spec": {{"hostNetwork": true}}}}"#);
+    assert_findings(&merged, &[repeated, REFUSED]).await;
+
+    let refused = pod(&["kube-apiserver", "--teleport"]);
+    assert_findings(&format!("%YAML 1.1\n---\n{refused}"), &[REFUSED]).await;
+    assert_findings(&format!("# {}\n{refused}", "x".repeat(2 << 20)), &[REFUSED]).await;
+}
+
+#[tokio::test]
+async fn an_unreadable_file_of_a_directory_is_a_blocker_unless_it_is_plainly_unrelated() {
+    let too_large = format!("# {}", "x".repeat(10 << 20));
+    for (name, content, blockers) in [
+        ("kube-apiserver.yaml", "spec: {", 1),
+        ("kube-apiserver.yaml", "", 1),
+        ("etcd.json", too_large.as_str(), 1),
+        ("a.bak", "kind: Pod\nspec:\n\tcontainers: [{command: [etcd]}]", 1),
+        ("a.conf", "[Service]\nExecStart=/bin/etcd", 1),
+        ("start", "kube-apiserver --teleport", 1),
+        ("kube-scheduler.yaml", "kind: Pod\nspec: {containers: [{command: [kube-scheduler]", 0),
+        ("README", "[Manifests] of etcd and kube-apiserver: do not edit", 0),
+        ("etcd.db", "\0\0 kind: Pod etcd", 0),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(name), content).unwrap();
+        std::fs::write(dir.path().join("b.yaml"), pod(&["etcd"]).to_string()).unwrap();
+
+        let report = report_of(dir.path()).await.unwrap();
+
+        assert_eq!(report.blockers(), blockers, "{name}: {report}");
+        assert!(report.findings.iter().any(|finding| finding.message.contains(name)), "{name}: {report}");
+    }
+}
+
+#[tokio::test]
+async fn a_dangling_link_and_a_broken_later_document_are_blockers() {
+    let dir = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("missing", dir.path().join("a.yaml")).unwrap();
+    std::fs::write(dir.path().join("b.yaml"), format!("{}\n---\nspec: [", pod(&["etcd"]))).unwrap();
+
+    let report = report_of(dir.path()).await.unwrap();
+
+    assert_eq!(report.servers.len(), 1);
+    assert_eq!(report.blockers(), 2, "{report}");
+}
+
+#[tokio::test]
+async fn a_file_of_flags_belongs_to_the_server_that_it_is_named_after() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("etcd"), "--data-dir=a\n--snapshot-count=9\n").unwrap();
+
+    let report = report_of(&dir.path().join("etcd")).await.unwrap();
+
+    assert_eq!(report.servers[0].program, "etcd");
+    assert_eq!(report.blockers(), 0, "{report}");
 }
 
 #[tokio::test]

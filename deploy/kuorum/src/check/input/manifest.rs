@@ -2,27 +2,88 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
 use kuorum_schema::api::core_v1::{Container, Pod};
-use kuorum_schema::{Value, yaml};
+use kuorum_schema::yaml::{self, YamlError};
+use kuorum_schema::{Value, catalog, codec};
 
 use super::shell;
-use crate::check::report::Report;
-use crate::check::report::Severity::NotChecked;
+use crate::check::report::Severity::{NotChecked, Warning};
+use crate::check::report::{INPUT, Report};
 use crate::check::server::{Server, Word};
 use crate::drop_in::Program;
-use crate::settings;
 
-/// Parses each document of a YAML stream.
-pub fn parse(text: &str) -> Result<Vec<Value>> {
-    yaml::split_documents(text)
-        .into_iter()
-        .map(|document| settings::parse_yaml(document.as_bytes()))
-        .collect()
+/// What can be read of a file with manifests.
+#[derive(Default)]
+pub struct Manifests {
+    pub objects: Vec<Value>,
+    /// A message for each key that is repeated.
+    repeated_keys: Vec<String>,
+    /// Why the rest of the file cannot be read. The kubelet runs the first document regardless.
+    pub error: Option<YamlError>,
+}
+
+impl Manifests {
+    /// Reads JSON, or each document of a YAML stream. As in the kubelet, a repeated key is no error.
+    /// Upstream: `tryDecodeSinglePod`.
+    pub fn parse(text: &str) -> Self {
+        if let Some(manifests) = Self::parse_json(text.as_bytes()) {
+            return manifests;
+        }
+
+        let mut manifests = Self::default();
+        for document in yaml::documents(text.as_bytes()) {
+            match document {
+                Ok(document) if document.value.is_object() => {
+                    manifests.objects.push(document.value);
+                    manifests.repeated_keys.extend(document.duplicates);
+                }
+                Ok(_) => {}
+                Err(error) => manifests.error = Some(error),
+            }
+        }
+        manifests
+    }
+
+    /// JSON has escapes that YAML lacks, and Go merges its repeated objects, whereas in YAML the last one counts.
+    fn parse_json(json: &[u8]) -> Option<Self> {
+        let object = codec::parse(json).ok().filter(Value::is_object)?;
+        if object["kind"] != "Pod" {
+            return Some(Self { objects: vec![object], ..Self::default() });
+        }
+
+        let mut pod = codec::decode_json(json, &*catalog().kind("", "v1", "Pod")?).ok()?;
+        pod.strict_errors.retain(|error| error.starts_with("duplicate field"));
+        Some(Self {
+            objects: vec![pod.value],
+            repeated_keys: pod.strict_errors,
+            error: None,
+        })
+    }
+
+    /// Returns the servers of all objects, and warns of the repeated keys in a server's file.
+    pub fn servers(&self, file: &str, report: &mut Report) -> Vec<Server> {
+        let found: Vec<Server> = self.objects.iter().flat_map(|object| servers(object, file, report)).collect();
+        if !found.is_empty() {
+            for key in &self.repeated_keys {
+                report.add(
+                    Warning,
+                    INPUT,
+                    format!("{file} repeats a key, and was read as the kubelet reads it: {key}"),
+                );
+            }
+        }
+        found
+    }
+}
+
+/// Whether a text that does not parse was meant to be a manifest.
+pub fn resembles_manifest(text: &str) -> bool {
+    let words = text.replace(['"', '\'', ' '], "");
+    ["kind:", "apiVersion:", "containers:"].iter().any(|key| words.contains(key))
 }
 
 /// Returns an object's servers, and reports the containers that seem to run one in an unknown way.
-pub fn servers(object: &Value, file: &str, report: &mut Report) -> Vec<Server> {
+fn servers(object: &Value, file: &str, report: &mut Report) -> Vec<Server> {
     if let Some(items) = object["items"].as_array() {
         return items.iter().flat_map(|item| servers(item, file, report)).collect();
     }

@@ -28,8 +28,8 @@ pub fn servers_of_command(words: &[Word], origin: &str) -> Vec<Server> {
 }
 
 /// Returns the servers of a script or a pasted command line, or `None` if a quotation is not closed. A line that begins
-/// with a flag continues the command, and flags without a program are those of kube-apiserver.
-pub fn servers_of_text(text: &str, origin: &str) -> Option<Vec<Server>> {
+/// with a flag continues the command, and flags without a program are those of `default_program`.
+pub fn servers_of_text(text: &str, default_program: Program, origin: &str) -> Option<Vec<Server>> {
     let mut commands: Vec<Command> = Vec::new();
     for line in split(text)? {
         if line[0].flag_name().is_none() {
@@ -37,7 +37,7 @@ pub fn servers_of_text(text: &str, origin: &str) -> Option<Vec<Server>> {
         } else if let Some(command) = commands.last_mut() {
             command.extend(line);
         } else {
-            commands.push([vec![Word::literal(Program::KubeApiserver.name())], line].concat());
+            commands.push([vec![Word::literal(default_program.name())], line].concat());
         }
     }
     Some(servers_of_script(&commands, origin))
