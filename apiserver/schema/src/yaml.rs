@@ -7,6 +7,7 @@ mod error;
 mod parser;
 mod scalar;
 mod scanner;
+pub mod source;
 mod writer;
 
 use std::collections::HashMap;

@@ -10,6 +10,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 use kuorum_apiserver_options::observability::Process;
 use kuorum_schema::features::Release;
 
+use crate::drop_in::command_line::usage_message;
 use crate::drop_in::{self, Program, assets, tables, unsupported};
 use crate::runtime::{self, serve};
 use crate::settings::Environment;
@@ -93,9 +94,7 @@ const SERVERS: [(&str, &[unsupported::FlagGroup]); 4] = [
 
 /// Parses the command line, adding settings from the environment and the configuration file.
 pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocation, ParseError> {
-    let mut command = SERVERS.into_iter().fold(command(), |command, (name, table)| {
-        command.mut_subcommand(name, |server| server.args(unsupported::arguments(table)))
-    });
+    let mut command = command_with_ignored_flags();
     let program = arguments.first().and_then(|path| Program::from_argv0(path));
     if let Some(program) = program {
         command = program.adapt(command, env);
@@ -156,14 +155,7 @@ pub fn parse_server(arguments: Vec<OsString>, env: &Environment) -> Result<check
 fn refusal(error: ParseError) -> check::Refusal {
     match error {
         ParseError::Usage(error) => {
-            // Hints and the usage follow the first paragraph.
-            let text = error.to_string();
-            let message = text
-                .split("\n\n")
-                .next()
-                .unwrap_or_default()
-                .trim_start_matches("error: ")
-                .replace('\n', " ");
+            let message = usage_message(&error);
             match error.kind() {
                 clap::error::ErrorKind::MissingRequiredArgument => check::Refusal::Incomplete(message),
                 _ => check::Refusal::Invalid(message),
@@ -259,6 +251,13 @@ pub fn command() -> clap::Command {
     Cli::command()
         .mut_subcommand("dev", dev::adapt_flags)
         .mut_subcommand("standalone", standalone::adapt_flags)
+}
+
+/// Like [`command`], with the hidden flags of kube-apiserver and etcd that have no effect.
+pub fn command_with_ignored_flags() -> clap::Command {
+    SERVERS.into_iter().fold(command(), |command, (name, table)| {
+        command.mut_subcommand(name, |server| server.args(unsupported::arguments(table)))
+    })
 }
 
 fn print_version(args: &VersionArgs) {

@@ -2,7 +2,7 @@
 
 mod adjust;
 pub mod assets;
-mod command_line;
+pub mod command_line;
 mod compaction;
 pub mod etcd;
 pub mod tables;

@@ -150,20 +150,22 @@ pub fn build(name: &str, server: &str, ca_pem: &str, client: &ClientCredentials)
 }
 
 /// Writes `config` at `path`, readable by its owner only. The previous file is kept if it has a key that would be lost,
-/// and that the CAs in `ca_pem` have not certified.
+/// and that the CAs in `ca_pem` have not certified, or if it cannot be parsed.
 pub fn write(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
-    let previous = fs::read(path)
-        .ok()
-        .and_then(|text| crate::settings::parse_yaml(&text).ok())
-        .unwrap_or_default();
-
     let cas = Bundle::parse(ca_pem);
     let remaining = users(config);
     let is_lost = |User { credentials: old, .. }: &User| {
         !cas.has_signed(&old.cert_pem) && remaining.iter().all(|user| user.credentials.key_pem != old.key_pem)
     };
-    if users(&previous).iter().any(is_lost) {
-        keep_copy(path, &parent_of(path))?;
+
+    if let Ok(previous) = fs::read(path) {
+        let may_lose_a_key = match crate::documents::parse_kubeconfig(&previous) {
+            Ok(previous) => users(&previous).iter().any(is_lost),
+            Err(_) => true,
+        };
+        if may_lose_a_key {
+            keep_copy(path, &parent_of(path))?;
+        }
     }
     write_atomic(path, yaml::write(config).as_bytes(), MODE_SECRET).with_context(|| format!("write {}", path.display()))
 }
@@ -174,8 +176,7 @@ fn merge_into(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
     let merged = match fs::read(&path) {
         Ok(text) if text.iter().any(|byte| !byte.is_ascii_whitespace()) => {
-            let existing =
-                crate::settings::parse_yaml(&text).with_context(|| format!("{} is not YAML", path.display()))?;
+            let existing = crate::documents::parse_kubeconfig(&text).with_context(|| path.display().to_string())?;
             merge(existing, config).with_context(|| format!("{} is not a kubeconfig", path.display()))?
         }
         Ok(_) => config.clone(),
@@ -251,7 +252,7 @@ mod tests {
         merge_into(&path, &config("two", "https://b:2"), "ca").unwrap();
         merge_into(&path, &config("one", "https://c:3"), "ca").unwrap();
 
-        let merged = crate::settings::parse_yaml(&fs::read(&path).unwrap()).unwrap();
+        let merged = crate::documents::parse_kubeconfig(&fs::read(&path).unwrap()).unwrap();
         assert_eq!(merged["current-context"], "one");
         assert_eq!(merged["clusters"].as_array().unwrap().len(), 2);
         assert_eq!(merged["clusters"][0]["cluster"]["server"], "https://c:3");
@@ -290,11 +291,8 @@ mod tests {
             ("'", "is not YAML"),
         ] {
             fs::write(&path, text).unwrap();
-            let error = merge_into(&path, &config("one", "https://a:1"), "ca")
-                .map(drop)
-                .unwrap_err()
-                .to_string();
-            assert!(error.contains(expected), "{text}: {error}");
+            let error = merge_into(&path, &config("one", "https://a:1"), "ca").unwrap_err();
+            assert!(format!("{error:#}").contains(expected), "{text}: {error:#}");
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
         }
     }

@@ -6,6 +6,7 @@ mod check;
 mod cli;
 mod completion;
 mod dev;
+mod documents;
 mod drop_in;
 mod files;
 mod heap;

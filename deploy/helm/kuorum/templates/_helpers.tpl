@@ -80,6 +80,12 @@ command:
 {{/* Turns a map of flags into items of `args`. toJson keeps large numbers out of exponent notation. */}}
 {{- define "kuorum.flags" -}}
 {{- range $flag, $given := . }}
+{{- if and (kindIs "float64" $given) (gt $given 9007199254740992.0) }}
+{{- fail (printf "quote the value of the flag %s, because Helm rounds a number of this size" $flag) }}
+{{- end }}
+{{- if and (eq $flag "admission-control") (kindIs "slice" $given) (empty $given) }}
+- --admission-control=
+{{- end }}
 {{- range $value := kindIs "slice" $given | ternary $given (list $given) }}
 {{- if not (kindIs "invalid" $value) }}
 - {{ printf "--%s=%s" $flag (kindIs "string" $value | ternary $value (toJson $value)) | quote }}

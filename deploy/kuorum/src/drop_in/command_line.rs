@@ -11,8 +11,13 @@ use std::time::Duration;
 use clap::{Arg, ArgAction, Command};
 use kuorum_go_syntax::{parse_bool, parse_integer};
 
-/// The lists that select nothing if they are empty, rather than their default. kwok disables admission this way.
+/// kwok disables admission with an empty list.
 const SELECTIONS: [&str; 2] = ["admission-control", "controllers"];
+
+/// Whether an empty value of this flag selects nothing, rather than the default.
+pub fn is_selection(name: &str) -> bool {
+    SELECTIONS.contains(&name)
+}
 
 /// A flag of the server, and a value for it.
 #[derive(Debug, Clone)]
@@ -88,6 +93,13 @@ impl<'a> CommandLine<'a> {
     }
 }
 
+/// Returns an error's message on one line, without the hints and the usage that follow its first paragraph.
+pub fn usage_message(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let paragraph = text.split("\n\n").next().unwrap_or_default();
+    paragraph.trim_start_matches("error: ").replace('\n', " ")
+}
+
 /// Splits `-name`, `--name` or `--name=value`.
 fn split_flag(text: &str) -> Option<(&str, Option<&str>)> {
     let flag = text.strip_prefix("--").or(text.strip_prefix('-'))?;
@@ -123,13 +135,31 @@ impl<'a> Flag<'a> {
         !is_typed && !matches!(self.arg.get_action(), ArgAction::Append)
     }
 
-    fn is_list(&self) -> bool {
+    pub fn is_list(&self) -> bool {
         self.arg.get_value_delimiter().is_some()
     }
 
-    fn is_integer(&self) -> bool {
+    pub fn is_integer(&self) -> bool {
         let unsigned = self.has_type::<u16>() || self.has_type::<u32>() || self.has_type::<u64>();
         unsigned || self.has_type::<usize>() || self.has_type::<i32>() || self.has_type::<i64>()
+    }
+
+    /// Runs the flag's own parser on the value. The error is clap's message.
+    pub fn validate(&self) -> Result<(), String> {
+        let Some(value) = self.normalized_value() else { return Ok(()) };
+
+        // The copy has none of the flag's relations to others, such as `requires`.
+        let alone = Arg::new("value")
+            .long("value")
+            .value_name("VALUE")
+            .value_parser(self.arg.get_value_parser().clone())
+            .value_delimiter(self.arg.get_value_delimiter())
+            .ignore_case(self.arg.is_ignore_case_set());
+        let command = Command::new("kuorum").disable_help_flag(true).arg(alone);
+        match command.try_get_matches_from(["kuorum", &format!("--value={value}")]) {
+            Ok(_) => Ok(()),
+            Err(error) => Err(usage_message(&error).replace("'--value <VALUE>'", self.name())),
+        }
     }
 
     /// Returns the value as clap parses it, or `None` if it leaves the flag unset. An invalid value stays as it is, for
@@ -144,7 +174,7 @@ impl<'a> Flag<'a> {
             Some(number.map_or_else(|| value.to_owned(), |value| value.to_string()))
         } else if let Some(delimiter) = self.arg.get_value_delimiter() {
             let items: Vec<_> = value.split(delimiter).map(str::trim).filter(|item| !item.is_empty()).collect();
-            (!items.is_empty() || SELECTIONS.contains(&self.name())).then(|| items.join(&delimiter.to_string()))
+            (!items.is_empty() || is_selection(self.name())).then(|| items.join(&delimiter.to_string()))
         } else {
             (!value.is_empty() || self.keeps_empty_value()).then(|| value.to_owned())
         }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::{Arg, Command};
 use kuorum_ctl::cli::flags::COMMAND_LINE_ONLY;
-use kuorum_schema::{Map, Value};
+use kuorum_schema::{Map, Value, yaml};
 
 use super::command_line::{Flag, find};
-use crate::settings::{self, Environment};
+use crate::documents::read_bounded;
+use crate::settings::Environment;
 
 pub const CONFIG_FILE: &str = "config-file";
 /// Stands for `--config`, like the variables of the server's own flags.
@@ -66,7 +67,7 @@ fn describes_a_service(variable: &str) -> bool {
 /// Fails if the file cannot be read, is not a YAML or JSON map, or has a map in place of a value.
 pub fn config_file<'a>(server: &'a Command, path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Flag<'a>>> {
     let mut flags = Vec::new();
-    for (section, key, value) in entries(settings::read_map(path)?) {
+    for (section, key, value) in entries(read_first_document(path, warnings)?) {
         let full_key = if section.is_empty() {
             key.clone()
         } else {
@@ -86,6 +87,31 @@ pub fn config_file<'a>(server: &'a Command, path: &Path, warnings: &mut Vec<Stri
         flags.extend((!flag.value.is_empty()).then_some(flag));
     }
     Ok(flags)
+}
+
+/// Reads a file as etcd does, and warns if it goes on after its first YAML document.
+fn read_first_document(path: &Path, warnings: &mut Vec<String>) -> Result<Map> {
+    let name = path.display();
+    let text = read_bounded(path)?;
+    let first = yaml::to_json(&text).with_context(|| format!("{name} is not YAML"))?;
+    if let Some(error) = first.strict_error() {
+        bail!("{name} is not YAML: {error}");
+    }
+
+    for further in yaml::documents(&text) {
+        let start = match further {
+            Ok(document) if document.line == first.line => continue,
+            Ok(document) => format!("line {}", document.line),
+            Err(error) => error.to_string(),
+        };
+        warnings.push(format!("as in etcd, the settings after the first YAML document of {name} are ignored: {start}"));
+    }
+
+    match first.value {
+        Value::Object(map) => Ok(map),
+        Value::Null => Ok(Map::new()),
+        _ => bail!("{name} must be a map of settings"),
+    }
 }
 
 const SECTIONS: [&str; 4] =

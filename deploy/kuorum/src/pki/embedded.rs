@@ -12,7 +12,7 @@ use kuorum_schema::{Value, yaml};
 use super::bundle::Bundle;
 use super::ca::IssuedCertificate;
 use super::directory::{read, write};
-use crate::settings::parse_yaml;
+use crate::documents::parse_kubeconfig;
 
 const CA: &str = "certificate-authority-data";
 const CERT: &str = "client-certificate-data";
@@ -60,7 +60,7 @@ impl Kubeconfig {
     pub fn open(path: &Path, cas: &Bundle) -> Result<Self> {
         // Resolve symlinks, because the rename would otherwise replace the link with a file.
         let path = fs::canonicalize(path).with_context(|| format!("read {}", path.display()))?;
-        let config = parse_yaml(read(&path)?.as_bytes()).with_context(|| format!("{} is not YAML", path.display()))?;
+        let config = parse_kubeconfig(read(&path)?.as_bytes()).with_context(|| path.display().to_string())?;
         let kubeconfig = Self { path, config, is_changed: false };
         let mut clusters = kubeconfig.config["clusters"].as_array().into_iter().flatten();
         ensure!(

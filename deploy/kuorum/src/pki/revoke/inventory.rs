@@ -3,18 +3,18 @@
 use std::fmt;
 use std::path::Path;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use kuorum_certificates::{Fingerprint, Serial, pem};
 
 use super::lists::Audience;
 use super::selector::Selector;
+use crate::documents::parse_kubeconfig;
 use crate::pki::bundle::Bundle;
 use crate::pki::directory::{certificates_in, read, read_bundle, read_replaced};
 use crate::pki::embedded;
 use crate::pki::inspect::is_ca;
 use crate::pki::issued::{Record, recorded_in};
 use crate::pki::layout::{CertKeyPaths, Layout};
-use crate::settings::parse_yaml;
 
 pub const UNRECORDED: &str = "Certificates from a CertificateSigningRequest, another tool, another copy of the \
     directory, or kuorum 0.4 and earlier are not recorded: revoke those by file or --serial, or replace the CA";
@@ -186,7 +186,8 @@ impl<'a> Inventory<'a> {
 
     fn in_file(&self, path: &Path) -> Result<Vec<Certificate>> {
         let name = path.display();
-        let texts = certificate_texts(read(path)?);
+        let texts = certificate_texts(read(path)?)
+            .with_context(|| format!("{name} is neither a certificate nor a kubeconfig"))?;
         ensure!(!texts.is_empty(), "{name} is neither a certificate nor a kubeconfig that embeds one");
 
         let mut found = Vec::new();
@@ -231,12 +232,10 @@ impl<'a> Inventory<'a> {
 }
 
 /// Returns a PEM file itself, or the certificate of each user of a kubeconfig.
-fn certificate_texts(content: String) -> Vec<String> {
+fn certificate_texts(content: String) -> Result<Vec<String>> {
     if !pem::certificates(content.as_bytes()).is_empty() {
-        return vec![content];
+        return Ok(vec![content]);
     }
-    let users = parse_yaml(content.as_bytes())
-        .map(|config| embedded::users(&config))
-        .unwrap_or_default();
-    users.into_iter().map(|user| user.credentials.cert_pem).collect()
+    let users = embedded::users(&parse_kubeconfig(content.as_bytes())?);
+    Ok(users.into_iter().map(|user| user.credentials.cert_pem).collect())
 }

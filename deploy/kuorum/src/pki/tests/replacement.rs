@@ -8,6 +8,7 @@ use clap::ValueEnum;
 use tempfile::TempDir;
 
 use super::spec;
+use crate::documents::parse_kubeconfig;
 use crate::kubeconfig::{self, ClientCredentials};
 use crate::pki::bundle::{Bundle, PublicKey};
 use crate::pki::ca::{CertificateAuthority, IssuedCertificate, client_leaf};
@@ -18,7 +19,6 @@ use crate::pki::renew::{leaves, rotate};
 use crate::pki::replace::{Phase, replace};
 use crate::pki::signer::Signer;
 use crate::pki::{ExistingFiles, init};
-use crate::settings::parse_yaml;
 
 fn new_directory() -> (TempDir, Layout) {
     let dir = tempfile::tempdir().unwrap();
@@ -69,7 +69,7 @@ fn issue(layout: &Layout, name: &str, days: u32) -> IssuedCertificate {
 }
 
 fn embedded_certificate(path: &Path) -> String {
-    users(&parse_yaml(&fs::read(path).unwrap()).unwrap())
+    users(&parse_kubeconfig(&fs::read(path).unwrap()).unwrap())
         .remove(0)
         .credentials
         .cert_pem
@@ -269,7 +269,11 @@ fn rotate_renews_only_the_due_certificates_of_their_owners_in_kubeconfigs() {
 fn new_and_renewed_kubeconfigs_have_keys_that_java_clients_can_read() {
     let (_dir, layout) = new_directory();
     let paths = [write_kubeconfig(&layout, "jane", issue(&layout, "jane", 1))];
-    let embedded = || users(&parse_yaml(&fs::read(&paths[0]).unwrap()).unwrap()).remove(0).credentials;
+    let embedded = || {
+        users(&parse_kubeconfig(&fs::read(&paths[0]).unwrap()).unwrap())
+            .remove(0)
+            .credentials
+    };
 
     let new = embedded();
     rotate(&layout, &paths, Some(2), 30).unwrap();
