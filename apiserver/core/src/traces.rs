@@ -221,7 +221,7 @@ impl Injector for Headers<&mut HeaderMap> {
     fn set(&mut self, key: &str, value: String) {
         let Ok(name) = HeaderName::try_from(key) else { return };
         self.0.remove(&name);
-        if let Some(value) = HeaderValue::try_from(value).ok().filter(|value| !value.is_empty()) {
+        if let Some(value) = HeaderValue::from_bytes(value.as_bytes()).ok().filter(|value| !value.is_empty()) {
             // A backend does without the header if the client has filled the map.
             let _ = self.0.try_insert(name, value);
         }

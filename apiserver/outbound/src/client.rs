@@ -133,7 +133,7 @@ impl Client {
         let mut headers = HeaderMap::new();
         for (name, value) in &kubeconfig.impersonation {
             let name = http::HeaderName::try_from(name).map_err(|_| TrustError::BadCredentials)?;
-            headers.append(name, HeaderValue::from_str(value).map_err(|_| TrustError::BadCredentials)?);
+            headers.append(name, HeaderValue::from_bytes(value.as_bytes()).map_err(|_| TrustError::BadCredentials)?);
         }
 
         let transport = Transport::new(source, server_name, proxies, route);
@@ -557,7 +557,7 @@ fn transport_error(error: TrustError) -> CallError {
 }
 
 fn sensitive_header(text: String) -> Result<HeaderValue, TrustError> {
-    let mut value = HeaderValue::from_str(&text).map_err(|_| TrustError::BadCredentials)?;
+    let mut value = HeaderValue::from_bytes(text.as_bytes()).map_err(|_| TrustError::BadCredentials)?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -162,7 +162,7 @@ fn aggregated_response(document: &aggregated::Document, request_headers: &Header
         let mut response = respond::json(StatusCode::OK, document.json.to_vec(), accept);
         let content_type =
             format!("{};g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList", accept.format.content_type());
-        if let Ok(value) = HeaderValue::from_str(&content_type) {
+        if let Ok(value) = HeaderValue::from_bytes(content_type.as_bytes()) {
             response.headers_mut().insert(CONTENT_TYPE, value);
         }
         response

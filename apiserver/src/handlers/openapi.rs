@@ -90,7 +90,7 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
 
 fn redirect(path: &str, hash: &str) -> Response {
     let mut response = respond::text(StatusCode::MOVED_PERMANENTLY, "");
-    if let Ok(value) = HeaderValue::from_str(&format!("{path}?hash={hash}")) {
+    if let Ok(value) = HeaderValue::from_bytes(format!("{path}?hash={hash}").as_bytes()) {
         response.headers_mut().insert(LOCATION, value);
     }
     response

@@ -48,7 +48,7 @@ impl<N> Edge<N> {
     pub fn new(options: &ServingOptions, next: N) -> Self {
         let directives = options.strict_transport_security().ok().flatten();
         Edge {
-            strict_transport_security: directives.and_then(|text| HeaderValue::from_str(&text).ok()),
+            strict_transport_security: directives.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()),
             origins: options
                 .cors_allowed_origins
                 .iter()

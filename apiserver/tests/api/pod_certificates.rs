@@ -122,7 +122,7 @@ async fn the_key_of_a_beta_request_is_proven_and_survives_v1() {
         ..Config::default()
     };
     let server = Server::with_config(config).await;
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let public_key = STANDARD.encode(key.subject_public_key_info());
     let proving = |uid: &[u8]| {
         let proof = STANDARD.encode(key.sign(uid).unwrap());

@@ -65,7 +65,7 @@ impl Client {
 
     /// Impersonates `name` on this connection, which the kubeconfig's user must be allowed to do.
     pub fn as_user(mut self, name: &str) -> Result<Client> {
-        self.user = Some(HeaderValue::from_str(name)?);
+        self.user = Some(HeaderValue::from_bytes(name.as_bytes())?);
         Ok(self)
     }
 

@@ -20,7 +20,7 @@ impl ClientCa {
 
     /// Returns a certificate with a new P-256 key, which never leaves this process.
     pub fn issue(&self, name: &str, group: Option<&str>) -> Result<Identity> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         if let Some(group) = group {

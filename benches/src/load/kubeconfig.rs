@@ -96,7 +96,7 @@ pub fn read(path: &Path) -> Result<Target> {
 }
 
 fn bearer(token: &str) -> Result<HeaderValue> {
-    let mut value = HeaderValue::from_str(&format!("Bearer {token}"))?;
+    let mut value = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes())?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -1,15 +1,17 @@
 //! The cryptography of every TLS connection: aws-lc-rs, with the key exchanges that Go offers.
 
 use aws_lc_rs::agreement::{self, ECDH_P521, PrivateKey, PublicKey, UnparsedPublicKey};
+use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
 use rustls::crypto::{ActiveKeyExchange, CryptoProvider, GetRandomFailed, SharedSecret, SupportedKxGroup};
 use rustls::{CipherSuite, Error, NamedGroup, PeerMisbehaved};
 
 use crate::signature::UNCOMPRESSED;
 
-/// Returns rustls' default provider, which prefers the post-quantum X25519MLKEM768, and adds P-521.
+/// Returns rustls' default provider with Go's preferences.
 pub fn provider() -> CryptoProvider {
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
-    provider.kx_groups.push(&P521);
+    // rustls prefers P-384 to X25519, which takes several times the CPU time.
+    provider.kx_groups = vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1, &P521];
     // Go also offers AES-128 first, which takes less CPU time. A member follows its client's order.
     provider
         .cipher_suites

@@ -119,7 +119,7 @@ fn take_websocket_token(headers: &mut HeaderMap) -> Option<Result<String, &'stat
     }
 
     // Rejoining parts of a valid header value should always yield a valid value.
-    match HeaderValue::from_str(&others.join(",")) {
+    match HeaderValue::from_bytes(others.join(",").as_bytes()) {
         Ok(value) => headers.insert(SEC_WEBSOCKET_PROTOCOL, value),
         Err(_) => headers.remove(SEC_WEBSOCKET_PROTOCOL),
     };
@@ -184,7 +184,7 @@ mod tests {
     fn headers(list: &[(&'static str, &str)]) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for (name, value) in list {
-            headers.append(*name, value.parse().unwrap());
+            headers.append(*name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
         headers
     }

@@ -167,18 +167,19 @@ pub fn resolve<'a>(app: &App, extension: &'a Extension) -> Result<ExtensionEndpo
 /// Sets the `X-Remote-*` headers. Fails if a value is not a valid header, since dropping a group would change the
 /// identity.
 fn set_identity_headers(headers: &mut HeaderMap, user: &User) -> Result<(), http::Error> {
-    headers.try_insert("x-remote-user", user.name.parse()?)?;
+    let utf8 = |text: &str| HeaderValue::from_bytes(text.as_bytes());
+    headers.try_insert("x-remote-user", utf8(&user.name)?)?;
     if !user.uid.is_empty() {
-        headers.try_insert("x-remote-uid", user.uid.parse()?)?;
+        headers.try_insert("x-remote-uid", utf8(&user.uid)?)?;
     }
     for group in &user.groups {
-        headers.try_append("x-remote-group", group.parse()?)?;
+        headers.try_append("x-remote-group", utf8(group)?)?;
     }
 
     for (key, values) in &user.extra {
         let name: HeaderName = format!("x-remote-extra-{}", escape(key, b"!#$&'*+^`|")).parse()?;
         for value in values {
-            headers.try_append(&name, value.parse()?)?;
+            headers.try_append(&name, utf8(value)?)?;
         }
     }
     Ok(())
@@ -240,4 +241,25 @@ pub async fn forward(request: &Request, extension: &Extension, payload: Payload)
             respond::text(StatusCode::SERVICE_UNAVAILABLE, format!("error trying to reach service: {error}\n"))
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_identity_is_sent_as_utf8_unless_it_has_a_control_character() {
+        let mut user = User {
+            name: "José".into(),
+            groups: vec!["運用".into()],
+            ..User::default()
+        };
+        let mut headers = HeaderMap::new();
+        set_identity_headers(&mut headers, &user).unwrap();
+        assert_eq!(headers["x-remote-user"].as_bytes(), "José".as_bytes());
+        assert_eq!(headers["x-remote-group"].as_bytes(), "運用".as_bytes());
+
+        user.groups.push("a\nb".into());
+        assert!(set_identity_headers(&mut headers, &user).is_err());
+    }
 }

@@ -90,7 +90,7 @@ pub fn forwarded_request(request: &Request, url: &str, payload: Payload) -> Resu
 
 /// Sets a header, unless `text` is not a valid header value.
 pub fn set_header(headers: &mut HeaderMap, name: impl http::header::IntoHeaderName, text: &str) {
-    if let Ok(value) = HeaderValue::from_str(text) {
+    if let Ok(value) = HeaderValue::from_bytes(text.as_bytes()) {
         headers.insert(name, value);
     }
 }

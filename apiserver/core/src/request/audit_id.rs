@@ -20,7 +20,7 @@ pub fn audit_id(headers: &HeaderMap) -> HeaderValue {
     let id = uuid::Builder::from_random_bytes(rand::random()).into_uuid();
     let mut text = [0; uuid::fmt::Hyphenated::LENGTH];
     let text: &str = id.as_hyphenated().encode_lower(&mut text);
-    HeaderValue::from_str(text).unwrap_or_else(|_| HeaderValue::from_static(""))
+    HeaderValue::from_bytes(text.as_bytes()).unwrap_or_else(|_| HeaderValue::from_static(""))
 }
 
 #[cfg(test)]
@@ -33,7 +33,7 @@ mod tests {
         assert_eq!(audit_id(&headers).len(), 36);
         headers.insert(&AUDIT_ID, HeaderValue::from_static("mine"));
         assert_eq!(audit_id(&headers), "mine");
-        headers.insert(&AUDIT_ID, HeaderValue::from_str(&"x".repeat(100)).unwrap());
+        headers.insert(&AUDIT_ID, HeaderValue::from_bytes(&[b'x'; 100]).unwrap());
         assert_eq!(audit_id(&headers).len(), 64);
     }
 }

@@ -132,7 +132,7 @@ pub fn with_etag(request_headers: &HeaderMap, etag: &str, build: impl FnOnce() -
                 .any(|t| t == etag || t == "*")
         });
     let mut response = if not_modified { empty(StatusCode::NOT_MODIFIED) } else { build() };
-    if let Ok(value) = HeaderValue::from_str(etag) {
+    if let Ok(value) = HeaderValue::from_bytes(etag.as_bytes()) {
         response.headers_mut().insert(ETAG, value);
     }
 

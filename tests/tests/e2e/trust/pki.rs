@@ -149,13 +149,13 @@ pub struct Credential {
 
 impl Credential {
     fn self_signed(params: CertificateParams) -> Result<Self> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.self_signed(&key)?;
         Ok(Self { chain: vec![certificate.der().clone()], params, key })
     }
 
     pub fn issue(&self, params: CertificateParams) -> Result<Self> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.signed_by(&key, &Issuer::from_params(&self.params, &self.key))?;
         Ok(Self { chain: vec![certificate.der().clone()], params, key })
     }

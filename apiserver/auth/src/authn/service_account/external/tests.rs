@@ -43,7 +43,7 @@ struct MockSignerState {
 
 impl MockSigner {
     fn rotate(&self, id: &str, exclude_from_oidc_discovery: bool) {
-        let pair = rcgen::KeyPair::generate().unwrap();
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let key = rcgen::PublicKeyData::subject_public_key_info(&pair);
         let key = proto::Key { key_id: id.to_owned(), key, exclude_from_oidc_discovery };
         self.0.keys.lock().push((key, pair.serialize_der()));
