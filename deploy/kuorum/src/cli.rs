@@ -10,7 +10,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 use kuorum_apiserver_options::observability::Process;
 use kuorum_schema::features::Release;
 
-use crate::drop_in::command_line::usage_message;
+use crate::command_line::usage_message;
 use crate::drop_in::{self, Program, assets, tables, unsupported};
 use crate::runtime::{self, serve};
 use crate::settings::Environment;

@@ -2,7 +2,6 @@
 
 mod adjust;
 pub mod assets;
-pub mod command_line;
 mod compaction;
 pub mod etcd;
 pub mod tables;
@@ -20,7 +19,7 @@ use kuorum_apiserver_core::documents::git_version;
 use kuorum_cache::kubernetes_version;
 use kuorum_schema::features::Release;
 
-use self::command_line::{CommandLine, Flag};
+use crate::command_line::{self, CommandLine, Flag};
 use crate::settings::{self, Environment};
 
 /// The variable of `--emulated-version`.

@@ -4,6 +4,7 @@
 
 mod check;
 mod cli;
+mod command_line;
 mod completion;
 mod dev;
 mod documents;

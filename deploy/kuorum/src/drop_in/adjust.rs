@@ -4,7 +4,7 @@
 use clap::Command;
 use kuorum_storage::config::Address;
 
-use super::command_line::{self, CommandLine, Flag};
+use crate::command_line::{self, CommandLine, Flag};
 
 /// Test tools request plaintext on all interfaces, but then connect from the same machine.
 const ALL_INTERFACES: [&str; 2] = ["http://0.0.0.0:", "http://[::]:"];

@@ -6,7 +6,7 @@
 use clap::Command;
 use kuorum_go_syntax::parse_duration;
 
-use super::command_line::{self, CommandLine, Flag};
+use crate::command_line::{self, CommandLine, Flag};
 
 const INTERVAL: &str = "etcd-compaction-interval";
 const RETENTION: &str = "auto-compaction-retention";

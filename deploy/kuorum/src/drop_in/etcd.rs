@@ -8,7 +8,7 @@ use clap::{Arg, Command};
 use kuorum_ctl::cli::flags::COMMAND_LINE_ONLY;
 use kuorum_schema::{Map, Value, yaml};
 
-use super::command_line::{Flag, find};
+use crate::command_line::{Flag, find};
 use crate::documents::read_bounded;
 use crate::settings::Environment;
 

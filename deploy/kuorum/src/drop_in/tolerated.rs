@@ -3,7 +3,7 @@
 
 use kuorum_go_syntax::{parse_bool, parse_duration, parse_integer};
 
-use super::command_line::CommandLine;
+use crate::command_line::CommandLine;
 
 /// Flags, and the test that kube-apiserver applies to each item of their values.
 type Rule = (&'static [&'static str], fn(&str) -> bool);

@@ -9,8 +9,8 @@ use kuorum_schema::Value;
 use kuorum_schema::yaml::source::{self, Content, Entry, Node, SourceError};
 
 use super::{argument, is_setting};
+use crate::command_line::{Flag, find, is_selection};
 use crate::documents::read_bounded;
-use crate::drop_in::command_line::{Flag, find, is_selection};
 
 /// The flags whose values are pairs of a name and a boolean.
 const MAPS_OF_BOOLEANS: [&str; 2] = ["feature-gates", "runtime-config"];

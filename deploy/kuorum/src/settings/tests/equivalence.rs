@@ -5,7 +5,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::drop_in::command_line::Flag;
+use crate::command_line::Flag;
 
 const SEED: u64 = 1;
 const SETTINGS_PER_FILE: usize = 4;
