@@ -223,6 +223,24 @@ class Helm(Case):
         for conflict in "certificates.generate=false", "apiserver.flags.client-ca-crl-file=other":
             self.assertIn("certificates.revoke", template(*settings, conflict, code=1))
 
+    def test_the_members_get_a_list_only_after_the_front_ends_have_their_new_certificate(self):
+        work = self.dir / "job/work"
+        self.issue("store.replicas=1")
+        self.assertFalse((work / "renewed").exists())
+        before = self.secrets["kuorum-store-0"]["ca.crl"]
+        digest = run("openssl", "x509", "-noout", "-fingerprint", "-sha256", "-in", work / "pki/store/front-end.crt")
+        settings = "store.replicas=1", "certificates.revoke[0]=" + digest.strip().split("=")[1].replace(":", "")
+
+        self.assertLessEqual({"kuorum-store-front-end", "kuorum-store-0"}, self.issue(*settings))
+
+        steps = [container["name"] for container in pod(template(*settings), "Job", "certs")["initContainers"]]
+        self.assertEqual(steps, ["issue", "apply-certificates", "wait-for-kubelets"])
+        self.assertTrue((work / "renewed").exists())
+        first = {one["metadata"]["name"]: one["data"] for one in objects((work / "certificates.yaml").read_text())}
+        renewed = base64.b64decode(first["kuorum-store-front-end"]["tls.crt"])
+        self.assertEqual(renewed, self.secrets["kuorum-store-front-end"]["tls.crt"])
+        self.assertEqual(base64.b64decode(first["kuorum-store-0"]["ca.crl"]), before)
+
     def test_certificates_change_only_for_a_reason(self):
         everything = self.issue()
         self.assertEqual(self.issue(), set())

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
@@ -162,6 +163,27 @@ impl Kubectl {
             .spawn()
             .context("start kubectl")?;
         Ok(KubectlProcess { child, log: log.to_path_buf() })
+    }
+
+    /// Runs `phase` while writing over new connections, and fails if one of those writes does.
+    pub fn while_writing(&self, phase: impl FnOnce() -> Result<()>) -> Result<()> {
+        let is_done = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| self.write_until(&is_done));
+            let result = phase();
+            is_done.store(true, Ordering::Relaxed);
+            println!("{} writes", writer.join().expect("the writer does not panic")?);
+            result
+        })
+    }
+
+    fn write_until(&self, is_done: &AtomicBool) -> Result<usize> {
+        let mut count = 0;
+        while count == 0 || !is_done.load(Ordering::Relaxed) {
+            count += 1;
+            self.run(&["annotate", "--overwrite", "namespace", "default", &format!("count={count}")])?;
+        }
+        Ok(count)
     }
 }
 

@@ -16,6 +16,7 @@ mod list;
 pub mod renew;
 mod replace;
 mod revoke;
+mod revoked;
 pub mod self_signed;
 mod signer;
 

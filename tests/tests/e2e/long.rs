@@ -25,6 +25,7 @@ mod recovery;
 mod reencrypt;
 mod replacing_cas;
 mod resource_limits;
+mod revoking;
 mod runbooks;
 mod torture;
 mod undo;

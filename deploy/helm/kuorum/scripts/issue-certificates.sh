@@ -38,6 +38,10 @@ done
 
 kuorum pki rotate --dir . --days "$DAYS" --expiring-within "$RENEW_BEFORE_DAYS"
 for signer in $REPLACE_SIGNERS; do kuorum pki replace "$signer" --phase "$REPLACE_PHASE" --dir . --days "$DAYS"; done
+
+# Images up to release 0.4 create no revocation list for the store.
+[ ! -e store/ca.crl ] || cp store/ca.crl ../previous.crl
+store_certificates=$(cat store/*.crt)
 for serial in $REVOKE; do
     # The value is hexadecimal even if it has no letter. With more than 40 digits, it is a fingerprint.
     [ ${#serial} -gt 40 ] || serial=0x$serial
@@ -51,6 +55,9 @@ for serial in $REVOKE; do
         *) exit 1 ;;
     esac
 done
+# The pod waits if this file exists, so that the renewed certificates arrive before the list that rejects the old ones.
+[ "$(cat store/*.crt)" = "$store_certificates" ] || touch ../renewed
+
 kuorum pki list --dir .
 kuorum kubeconfig --pki-dir . --name "$NAME" --server "$SERVER" >../kubeconfig
 tar -cf ../archive.tar -- *
@@ -72,11 +79,11 @@ tls_secret() {
     echo "type: kubernetes.io/tls"
 }
 
-# Images up to release 0.4 create no revocation list for the store.
-store_list=
-[ ! -e store/ca.crl ] || store_list=ca.crl=store/ca.crl
+# secrets LIST: all Secrets, with this revocation list for the store if it exists
+secrets() {
+    store_list=
+    [ ! -e "$1" ] || store_list=ca.crl=$1
 
-{
     # The CAs come first, so that an interrupted run leaves no certificate without them.
     secret "$NAME-pki" archive.tar=../archive.tar
     secret "$NAME-admin" kubeconfig=../kubeconfig
@@ -86,4 +93,7 @@ store_list=
     tls_secret "$NAME-apiserver-metrics" metrics ca
     for client in front-end backup operator metrics; do tls_secret "$NAME-store-$client" "store/$client" store/ca; done
     for member in $MEMBERS; do tls_secret "$member" "store/$member" store/ca "$store_list"; done
-} >../secrets.yaml
+}
+
+secrets ../previous.crl >../certificates.yaml
+secrets store/ca.crl >../secrets.yaml

@@ -42,6 +42,17 @@ initContainers:
       - {name: serving, mountPath: /kuorum/serving, readOnly: true}
       - {name: store, mountPath: /kuorum/store, readOnly: true}
       - {name: work, mountPath: /kuorum/work}
+  - name: apply-certificates
+    image: {{ quote .Values.kubectlImage }}
+    args: [apply, --server-side, --force-conflicts, --filename=/kuorum/work/certificates.yaml]
+    volumeMounts:
+      - {name: work, mountPath: /kuorum/work, readOnly: true}
+  {{- /* By default, a kubelet updates the files of a Secret within a minute and a half. */}}
+  - name: wait-for-kubelets
+    {{- include "kuorum.image" . | nindent 4 }}
+    command: [sh, -c, "[ ! -e /kuorum/work/renewed ] || sleep 120"]
+    volumeMounts:
+      - {name: work, mountPath: /kuorum/work, readOnly: true}
 containers:
   - name: apply
     image: {{ quote .Values.kubectlImage }}

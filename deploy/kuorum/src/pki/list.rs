@@ -11,24 +11,27 @@ use super::directory::{certificates_in, read, read_bundle};
 use super::embedded::Kubeconfig;
 use super::inspect::{inspect, is_ca};
 use super::layout::Layout;
+use super::revoked::Revoked;
 use super::signer::Signer;
 
 pub fn list(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
+    let revoked = Revoked::read(layout)?;
     let mut table = Table::new(["CERTIFICATE", "SUBJECT", "EXPIRES", "DAYS LEFT", "AUTHORITY"]);
     for path in [certificates_in(layout.dir())?, certificates_in(&layout.store_dir())?].concat() {
         let name = path.strip_prefix(layout.dir()).unwrap_or(&path).display().to_string();
         let text = read(&path)?;
-        table.row(row(&name, &text)?);
+        table.row(row(&name, &text, revoked.has_file(layout, &path, &text))?);
         // During a replacement, a CA's file has two certificates.
         for der in pem::certificates(text.as_bytes()).into_iter().skip(1).filter(|_| is_ca(&text)) {
-            table.row(row(&name, &pem::encode_certificates(&[der]))?);
+            table.row(row(&name, &pem::encode_certificates(&[der]), false)?);
         }
     }
 
     let cas = read_bundle(&layout.ca().cert)?;
     for path in kubeconfigs {
         for user in Kubeconfig::open(path, &cas)?.users_of(&cas) {
-            table.row(row(&path.display().to_string(), &user.credentials.cert_pem)?);
+            let pem = &user.credentials.cert_pem;
+            table.row(row(&path.display().to_string(), pem, revoked.has_api_certificate(pem))?);
         }
     }
 
@@ -42,14 +45,16 @@ pub fn list(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
-fn row(name: &str, pem: &str) -> Result<[String; 5]> {
+fn row(name: &str, pem: &str, is_revoked: bool) -> Result<[String; 5]> {
     let info = inspect(pem).with_context(|| format!("read {name}"))?;
     let subject = match &info.leaf.organization {
         Some(organization) => format!("O={organization}, CN={}", info.leaf.common_name),
         None => format!("CN={}", info.leaf.common_name),
     };
 
-    let days = if info.is_not_yet_valid() {
+    let days = if is_revoked {
+        "revoked".to_owned()
+    } else if info.is_not_yet_valid() {
         "not yet valid".to_owned()
     } else {
         info.time_left().whole_days().to_string()

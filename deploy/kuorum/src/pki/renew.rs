@@ -13,6 +13,7 @@ use super::embedded::{Kubeconfig, User};
 use super::inspect::{CertificateInfo, inspect, is_ca};
 use super::issued::record;
 use super::layout::{CertKeyPaths, Layout};
+use super::revoked::{self, Revoked};
 use super::signer::CA_DAYS;
 
 /// A certificate in the directory that is not a CA's.
@@ -61,7 +62,7 @@ pub fn leaves(layout: &Layout) -> Result<Vec<LeafFile>> {
 }
 
 /// Renews the leaf certificates under `layout` and in `kubeconfigs`, or only those that expire within `expiring_within`
-/// days or are not yet valid. Returns the paths written.
+/// days or are not yet valid. Revoked ones are skipped. Returns the paths written.
 pub fn rotate(
     layout: &Layout,
     kubeconfigs: &[PathBuf],
@@ -74,6 +75,8 @@ pub fn rotate(
             || expiring_within.is_none_or(|days| info.time_left() <= Duration::days(i64::from(days)))
     };
 
+    let revoked = Revoked::read(layout)?;
+
     // Nothing is written until every certificate is issued, so that an unusable CA changes nothing.
     let mut renewed = Vec::new();
     for leaf in leaves(layout)?.into_iter().filter(|leaf| is_due(&leaf.info)) {
@@ -82,6 +85,11 @@ pub fn rotate(
             let path = leaf.pair.cert.display();
             let issuer = &leaf.info.issuer;
             eprintln!("Warning: {path} is due, but is not renewed, because another CA ({issuer:?}) has issued it.");
+            continue;
+        }
+
+        if revoked.has_file(layout, &leaf.pair.cert, &leaf.pem) {
+            revoked::warn_of_file(&leaf.pair.cert);
             continue;
         }
 
@@ -100,7 +108,7 @@ pub fn rotate(
         let mut kubeconfig = Kubeconfig::open(path, &cas)?;
         for user in kubeconfig.users_of(&cas) {
             if is_due(&inspect(&user.credentials.cert_pem)?) {
-                renew_user(layout, &mut kubeconfig, &user, &load_ca(&layout.ca())?, days)?;
+                renew_user(layout, &revoked, &mut kubeconfig, &user, &load_ca(&layout.ca())?, days)?;
             }
         }
         kubeconfig.save(&mut written)?;
@@ -138,14 +146,20 @@ fn is_invalid_own_ca(pem: &str) -> bool {
     is_invalid && has_only_common_name && bundle.keys().count() == 1 && bundle.has_signed(pem)
 }
 
-/// Gives a user of a kubeconfig a new certificate from `ca`.
+/// Gives a user of a kubeconfig a new certificate from `ca`, unless the present one is revoked.
 pub fn renew_user(
     layout: &Layout,
+    revoked: &Revoked,
     kubeconfig: &mut Kubeconfig,
     user: &User,
     ca: &CertificateAuthority,
     days: u32,
 ) -> Result<()> {
+    if revoked.has_api_certificate(&user.credentials.cert_pem) {
+        revoked::warn_of_user(&user.name, &kubeconfig.path);
+        return Ok(());
+    }
+
     let issued = reissue(&user.credentials, ca, days)
         .with_context(|| format!("renew the user {:?} of {}", user.name, kubeconfig.path.display()))?;
     record(layout.dir(), &[&user.credentials.cert_pem, &issued.cert_pem])?;

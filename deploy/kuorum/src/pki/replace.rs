@@ -13,9 +13,10 @@ use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, parent_of};
 use super::bundle::{Bundle, PublicKey};
 use super::ca::client_leaf;
 use super::directory::{keep_pair, load_ca, lock, pair_exists, read, read_bundle, write, write_leaf, write_signer};
-use super::embedded::Kubeconfig;
+use super::embedded::{Kubeconfig, User};
 use super::layout::{CertKeyPaths, Layout, replaced_dir};
 use super::renew::{LeafFile, leaves, renew_user};
+use super::revoked::{self, Revoked};
 use super::signer::Signer;
 use crate::files::create_private_dir;
 
@@ -37,7 +38,7 @@ impl Phase {
             Signer::ClusterCa => "all front-ends, kubeconfigs and pods have",
             Signer::FrontProxyCa => "all front-ends and extension API servers have",
             Signer::StoreCa => "all members and their clients have",
-            Signer::ServiceAccountKey => "all front-ends have restarted with",
+            Signer::ServiceAccountKey => "all front-ends have been restarted, one at a time, with",
         };
 
         match self {
@@ -90,6 +91,7 @@ struct Replacement<'a> {
     trusted: Bundle,
     /// The key that signs now.
     key: PublicKey,
+    revoked: Revoked,
     kubeconfigs: Vec<Kubeconfig>,
     written: Vec<PathBuf>,
 }
@@ -106,6 +108,7 @@ impl<'a> Replacement<'a> {
             next,
             trusted,
             key,
+            revoked: Revoked::read(layout)?,
             kubeconfigs: Vec::new(),
             written: Vec::new(),
         })
@@ -143,14 +146,17 @@ impl<'a> Replacement<'a> {
         let ca = load_ca(&self.current)?;
         let old = self.old()?;
         for leaf in self.leaves_of(&old)? {
-            write_leaf(&leaf.pair, &ca.issue(&leaf.info.leaf, days)?, &ca, &mut self.written)?;
+            if self.is_revoked(&leaf) {
+                revoked::warn_of_file(&leaf.pair.cert);
+            } else {
+                write_leaf(&leaf.pair, &ca.issue(&leaf.info.leaf, days)?, &ca, &mut self.written)?;
+            }
         }
 
         for kubeconfig in &mut self.kubeconfigs {
-            kubeconfig
-                .users_of(&old)
-                .iter()
-                .try_for_each(|user| renew_user(self.layout, kubeconfig, user, &ca, days))?;
+            for user in kubeconfig.users_of(&old) {
+                renew_user(self.layout, &self.revoked, kubeconfig, &user, &ca, days)?;
+            }
         }
         Ok(())
     }
@@ -164,12 +170,7 @@ impl<'a> Replacement<'a> {
         ensure!(is_next_signing && !old.contains(&self.key), "the old {signer} still signs: run --phase sign");
         ensure!(old != Bundle::default(), "{} is missing, which names the old {signer}", self.old_path().display());
 
-        let files = self.leaves_of(&old)?.into_iter().map(|leaf| leaf.pair.cert);
-        let kubeconfigs = self
-            .kubeconfigs
-            .iter()
-            .filter(|kubeconfig| !kubeconfig.users_of(&old).is_empty());
-        if let Some(path) = files.chain(kubeconfigs.map(|kubeconfig| kubeconfig.path.clone())).next() {
+        if let Some(path) = self.file_that_needs(&old)? {
             bail!("{} still has a certificate from the old {signer}, which --phase sign replaces", path.display());
         }
 
@@ -182,6 +183,24 @@ impl<'a> Replacement<'a> {
             fs::remove_file(path).with_context(|| format!("remove {}", path.display()))?;
         }
         Ok(())
+    }
+
+    /// Returns a file or kubeconfig that would lose its access without the `old` CA. A revoked one has lost it already.
+    fn file_that_needs(&self, old: &Bundle) -> Result<Option<PathBuf>> {
+        if let Some(leaf) = self.leaves_of(old)?.into_iter().find(|leaf| !self.is_revoked(leaf)) {
+            return Ok(Some(leaf.pair.cert));
+        }
+
+        let is_valid = |user: &User| !self.revoked.has_api_certificate(&user.credentials.cert_pem);
+        let kubeconfig = self
+            .kubeconfigs
+            .iter()
+            .find(|kubeconfig| kubeconfig.users_of(old).iter().any(is_valid));
+        Ok(kubeconfig.map(|kubeconfig| kubeconfig.path.clone()))
+    }
+
+    fn is_revoked(&self, leaf: &LeafFile) -> bool {
+        self.revoked.has_file(self.layout, &leaf.pair.cert, &leaf.pem)
     }
 
     /// Returns the new certificate and its key, after checking them, since an operator may have supplied them.

@@ -1,5 +1,6 @@
 //! `kuorum pki revoke`: adds certificates to the revocation lists of a directory, and reports what remains valid.
 
+mod advice;
 mod inventory;
 mod lists;
 mod selector;
@@ -16,10 +17,10 @@ pub use lists::{Audience, create_lists};
 pub use selector::Selector;
 
 use super::ca::now;
-use super::directory::{load_ca, lock, write_leaf};
+use super::directory::{certificates_in, load_ca, lock, read, write_leaf};
 use super::issued::Record;
 use super::layout::Layout;
-use super::renew;
+use super::renew::{self, LeafFile};
 
 /// What a revocation has done, and what is left to the operator.
 #[derive(Debug, Default)]
@@ -73,21 +74,22 @@ pub fn revoke(layout: &Layout, selectors: &[Selector], default_audience: Audienc
         let mut file = ListFile::open(layout, audience)?;
         add_entries(&mut file, &certificates, serials, &mut report)?;
         report.warnings.extend(remaining_certificates(&inventory, &file, &certificates));
-        report.advice.push(distribution_advice(layout, audience, &file));
         files.push(file);
     }
+
+    // Servers may read this very directory, so the renewed files go first. The lists are saved whatever comes of that.
+    let renewed = renew_files(layout, &selection.certificates, days, &mut report);
+    report.advice = advice::steps(layout, renewed.as_deref().unwrap_or_default(), &files);
+    for file in files {
+        file.save(&mut report.written)?;
+    }
+    renewed.context("the certificates are revoked, but their files are not renewed")?;
 
     if !selection.certificates.is_empty() {
         report
             .advice
             .push(format!("A user may have further certificates. {UNRECORDED}."));
     }
-
-    for file in files {
-        file.save(&mut report.written)?;
-    }
-    renew_files(layout, &selection.certificates, days, &mut report.written)
-        .context("the certificates are revoked, but their files are not renewed")?;
     Ok(report)
 }
 
@@ -122,29 +124,31 @@ fn remaining_certificates(inventory: &Inventory<'_>, file: &ListFile, revoked: &
         .collect()
 }
 
-fn distribution_advice(layout: &Layout, audience: Audience, file: &ListFile) -> String {
-    let restart = if file.is_new() {
-        "The file is new, so restart them one at a time."
-    } else {
-        "Restart those that have started without the file."
+/// Renews the files of the directory that have one of the `revoked` certificates, and returns them.
+fn renew_files(layout: &Layout, revoked: &[Certificate], days: u32, report: &mut Report) -> Result<Vec<LeafFile>> {
+    let is_revoked = |pem: &str| {
+        Record::parse(pem).is_some_and(|record| revoked.iter().any(|certificate| certificate.record.der == record.der))
     };
-    let list = audience.list_path(layout);
-    let ca = audience.ca(layout).cert;
-    format!("Copy {} to all servers, beside their copy of {}. {restart}", list.display(), ca.display())
-}
 
-fn renew_files(layout: &Layout, revoked: &[Certificate], days: u32, written: &mut Vec<PathBuf>) -> Result<()> {
     // A directory without the store's certificates belongs to another program, such as kubeadm, which renews its own.
     if !layout.store_dir().exists() {
-        return Ok(());
+        for path in certificates_in(layout.dir())? {
+            if is_revoked(&read(&path)?) {
+                report.warnings.push(format!(
+                    "{} is not renewed. If it is in use, renew it now, as with `kubeadm certs renew`, and only then \
+                     copy the list.",
+                    path.display()
+                ));
+            }
+        }
+        return Ok(Vec::new());
     }
 
-    let is_revoked = |record: Record| revoked.iter().any(|certificate| certificate.record.der == record.der);
-    for leaf in renew::leaves(layout)? {
-        if Record::parse(&leaf.pem).is_some_and(is_revoked) {
-            let ca = load_ca(&leaf.ca)?;
-            write_leaf(&leaf.pair, &ca.issue(&leaf.info.leaf, days)?, &ca, written)?;
-        }
+    let mut leaves = renew::leaves(layout)?;
+    leaves.retain(|leaf| is_revoked(&leaf.pem));
+    for leaf in &leaves {
+        let ca = load_ca(&leaf.ca)?;
+        write_leaf(&leaf.pair, &ca.issue(&leaf.info.leaf, days)?, &ca, &mut report.written)?;
     }
-    Ok(())
+    Ok(leaves)
 }

@@ -47,6 +47,8 @@ fn run_faults(cluster: &Compose) -> Result<()> {
     }
     write(&k, "start", &mut acknowledged)?;
 
+    k.while_writing(|| revoke_the_front_ends(cluster))?;
+
     // Kill the leader's container.
     let leader = cluster.leader()?;
     docker(&["kill", &cluster.container(&leader)?])?;
@@ -96,6 +98,18 @@ fn follow_the_readme(terminal: &mut Terminal) -> Result<()> {
     wait::until("all members through the proxy", || Ok(terminal.run("kuorum ctl health --cluster").ok()))?;
     terminal.undo()?;
     terminal.run("kubectl delete namespace shop").map(drop)
+}
+
+/// Revokes the certificate with which the front-ends reach the store, and waits until the members have the list.
+fn revoke_the_front_ends(cluster: &Compose) -> Result<()> {
+    let in_front_end = |script: &str| cluster.run(&["exec", "-T", "apiserver-1", "sh", "-c", script]);
+    in_front_end("cat /certs/front-end.key /certs/front-end.crt >/tmp/leaked.pem")?;
+    let credentials = "--cacert /certs/store-ca.crt --cert /tmp/leaked.pem --key /tmp/leaked.pem";
+    let status = || in_front_end(&format!("kuorum ctl --endpoints https://store-1:2379 {credentials} status"));
+    status()?;
+
+    cluster.run(&["run", "--rm", "pki", "revoke", "--store", "--user", "front-end"])?;
+    wait::until("the rejection of the leaked certificate", || Ok(status().err())).map(drop)
 }
 
 fn wait_for_equal_hashes(cluster: &Compose) -> Result<()> {

@@ -1,7 +1,6 @@
 //! Follows the manual to replace every CA and the service account key of a cluster that keeps serving.
 
 use std::fs;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -66,27 +65,9 @@ fn run_twice(operator: &Operator<'_>, step: &Step) -> Result<()> {
     Ok(())
 }
 
-/// Writes over new connections until `is_done`. The credentials are those of the operator's kubeconfig.
-fn keep_writing(cluster: &Cluster, is_done: &AtomicBool) -> Result<usize> {
-    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
-    let mut count = 0;
-    while count == 0 || !is_done.load(Ordering::Relaxed) {
-        count += 1;
-        kubectl.run(&["annotate", "--overwrite", "namespace", "default", &format!("count={count}")])?;
-    }
-    Ok(count)
-}
-
-/// Runs `phase`, and fails if a write fails meanwhile.
+/// Runs `phase`, and fails if a write with the operator's kubeconfig fails meanwhile.
 fn while_serving(cluster: &Cluster, phase: impl FnOnce() -> Result<()>) -> Result<()> {
-    let is_done = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let writer = scope.spawn(|| keep_writing(cluster, &is_done));
-        let result = phase();
-        is_done.store(true, Ordering::Relaxed);
-        println!("{} writes", writer.join().expect("the writer does not panic")?);
-        result
-    })
+    Kubectl::newest(&cluster.kubeconfig_of(1))?.while_writing(phase)
 }
 
 fn start(stores: usize) -> Result<Cluster> {

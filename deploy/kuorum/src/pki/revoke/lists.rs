@@ -53,6 +53,7 @@ pub fn create_lists(layout: &Layout, written: &mut Vec<PathBuf>) -> Result<()> {
 
 /// A file that is being changed.
 pub struct ListFile {
+    audience: Audience,
     path: PathBuf,
     /// The CA that the file is named after.
     ca: CertificateAuthority,
@@ -71,7 +72,17 @@ impl ListFile {
         };
         let content = stored.as_deref().map(RevocationList::parse).transpose();
         let content = content.with_context(|| path.display().to_string())?.unwrap_or_default();
-        Ok(Self { path, ca: load_ca(&audience.ca(layout))?, content, stored })
+        Ok(Self {
+            audience,
+            path,
+            ca: load_ca(&audience.ca(layout))?,
+            content,
+            stored,
+        })
+    }
+
+    pub fn audience(&self) -> Audience {
+        self.audience
     }
 
     pub fn is_new(&self) -> bool {

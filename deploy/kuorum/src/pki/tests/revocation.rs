@@ -103,7 +103,7 @@ fn a_certificate_goes_into_the_list_of_its_ca_and_is_renewed() {
         let leaked = certificate(&pair);
         let report = pki.revoke(serial(&leaked.serial.to_string())).unwrap();
         assert_eq!(report.revoked, [leaked.to_string()]);
-        assert_eq!(report.written, [list.clone(), pair.key.clone(), pair.cert.clone()]);
+        assert_eq!(report.written, [pair.key.clone(), pair.cert.clone(), list.clone()]);
         assert!(pki.revoke(pki.file(&leaked.pem())).unwrap().written.is_empty(), "it is revoked already");
 
         init(layout, &spec(), ExistingFiles::Keep).unwrap();
@@ -227,6 +227,7 @@ fn in_the_directory_of_kubeadm_only_the_list_is_written() {
     let report = pki.revoke(Selector::File(pki.layout.kubelet_client().cert)).unwrap();
     assert_eq!(report.written, [pki.layout.revocation_list()]);
     assert!(report.advice.concat().contains("The file is new"), "{report:?}");
+    assert!(report.warnings.concat().contains("is not renewed"), "{report:?}");
     assert!(pki.revokes(&leaked));
 }
 
@@ -291,4 +292,84 @@ fn the_fingerprint_of_a_retired_cas_certificate_gets_only_a_warning() {
 
     assert!(report.revoked.is_empty() && report.written.is_empty(), "{report:?}");
     assert!(report.warnings.concat().contains("its CA is retired"), "{report:?}");
+}
+
+/// Writes a kubeconfig with a new certificate for `user`.
+fn kubeconfig_of(pki: &Directory, user: &str) -> PathBuf {
+    let path = pki.layout.dir().join(format!("{user}.kubeconfig"));
+    let line =
+        format!("kuorum kubeconfig --pki-dir={} --user={user} --output={}", pki.layout.dir().display(), path.display());
+    let parsed = crate::cli::parse(line.split(' ').map(Into::into).collect(), &Default::default());
+    let Ok(crate::cli::Invocation { command: crate::cli::Command::Kubeconfig(args), .. }) = parsed else {
+        panic!("rejected: {line}");
+    };
+    kubeconfig::run(args).unwrap();
+    path
+}
+
+fn embedded_certificate(kubeconfig: &Path) -> String {
+    let config = crate::documents::parse_kubeconfig(&fs::read(kubeconfig).unwrap()).unwrap();
+    embedded::users(&config).remove(0).credentials.cert_pem
+}
+
+#[test]
+fn no_renewal_gives_a_revoked_kubeconfig_its_access_back() {
+    let phases = [Phase::Trust, Phase::Sign, Phase::Retire];
+    for revoked_before in [Phase::Trust, Phase::Sign] {
+        let pki = Directory::new();
+        let files = ["jane", "john"].map(|user| kubeconfig_of(&pki, user));
+        let [jane, john] = [0, 1].map(|index| embedded_certificate(&files[index]));
+
+        for phase in phases {
+            if phase == revoked_before {
+                pki.revoke(Selector::User("jane".to_owned())).unwrap();
+            }
+            replace::replace(&pki.layout, Signer::ClusterCa, phase, &files, 30).unwrap();
+            if phase != Phase::Trust || revoked_before == Phase::Trust {
+                rotate(&pki.layout, &files, None, 30).unwrap();
+            }
+            assert_eq!(embedded_certificate(&files[0]), jane, "{phase:?}");
+        }
+        assert_ne!(embedded_certificate(&files[1]), john);
+    }
+}
+
+#[test]
+fn a_revoked_file_is_renewed_only_by_revoke() {
+    let pki = Directory::new();
+    let admin = pki.layout.admin();
+    let revoked = certificate(&admin);
+    // The list comes from another copy of the directory.
+    fs::write(pki.layout.revocation_list(), signed_list(&pki.layout.ca(), &[&revoked], ListScope::OwnCertificates))
+        .unwrap();
+
+    rotate(&pki.layout, &[], None, 30).unwrap();
+    assert_eq!(certificate(&admin).der, revoked.der);
+
+    pki.revoke(Selector::File(admin.cert.clone())).unwrap();
+    assert!(!pki.revokes(&certificate(&admin)));
+}
+
+#[test]
+fn nothing_is_renewed_while_a_list_is_unreadable() {
+    let pki = Directory::new();
+    let jane = kubeconfig_of(&pki, "jane");
+    fs::write(pki.layout.revocation_list(), "-----BEGIN X509 CRL-----\nAA==\n-----END X509 CRL-----\n").unwrap();
+
+    let error = rotate(&pki.layout, &[jane], None, 30).unwrap_err();
+    assert!(error.to_string().ends_with("ca.crl"), "{error:#}");
+}
+
+#[test]
+fn renewed_files_are_written_and_advised_before_the_list() {
+    let pki = Directory::new();
+    let front_end = pki.layout.front_end();
+    let list = pki.layout.store_revocation_list();
+
+    let report = pki.revoke(Selector::File(front_end.cert.clone())).unwrap();
+
+    assert_eq!(report.written, [front_end.key.clone(), front_end.cert.clone(), list.clone()]);
+    let copy = format!("1. Copy {} and {} to all front-ends.", front_end.key.display(), front_end.cert.display());
+    assert_eq!(report.advice[1], copy);
+    assert!(report.advice[3].starts_with(&format!("3. Copy {} to all members", list.display())), "{report:?}");
 }
