@@ -5,12 +5,13 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kuorum_apiserver_options::ranges::IpRange;
 use kuorum_apiserver_options::trusted_source::TrustedSource;
 use kuorum_platform::dns;
-use kuorum_platform::ttl_cache::TtlCache;
 use proxy_header::{ParseConfig, Protocol, ProxyHeader};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -23,17 +24,13 @@ const V1_BYTES_MAX: usize = 107;
 const V2_BYTES_MAX: usize = 2048;
 /// Counts from the header's first byte, and allows for TCP retransmissions.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a lookup is reused, even a failed one. A load balancer's former address is trusted for that long.
-const LOOKUP_TTL: Duration = Duration::from_secs(1);
 
 /// Reads the headers of one front-end's connections.
+#[derive(Default)]
 pub struct ProxyProtocol {
-    sources: Vec<TrustedSource>,
-    lookups: TtlCache<String, Lookup>,
+    trusted_ranges: Vec<IpRange>,
+    trusted_hosts: Vec<String>,
 }
-
-/// A host's addresses, or the resolver's message.
-type Lookup = Result<Vec<IpAddr>, String>;
 
 /// Why a header closes its connection.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +38,7 @@ enum Rejection {
     #[error("PROXY header from an address that is not in --proxy-protocol-trusted-sources")]
     Untrusted,
     #[error("PROXY header from an address that cannot be checked: {0}")]
-    Unresolved(String),
+    Unresolved(io::Error),
     #[error("malformed PROXY header")]
     Malformed,
     #[error("PROXY header of more than {0} bytes")]
@@ -58,10 +55,19 @@ impl From<Rejection> for io::Error {
 
 impl ProxyProtocol {
     pub fn new(sources: &[TrustedSource]) -> Self {
-        ProxyProtocol {
-            sources: sources.to_vec(),
-            lookups: TtlCache::new(sources.len()),
+        let mut protocol = Self::default();
+        for source in sources {
+            match source {
+                TrustedSource::Range(range) => protocol.trusted_ranges.push(*range),
+                TrustedSource::Host(host) => protocol.trusted_hosts.push(host.clone()),
+            }
         }
+        protocol
+    }
+
+    /// Keeps the addresses of the trusted hosts current, so that their connections never wait for DNS.
+    pub async fn refresh_hosts(self: Arc<Self>) {
+        join_all(self.trusted_hosts.iter().map(|host| dns::keep_refreshing(host))).await;
     }
 
     /// Consumes the header, if there is one, and returns the client that it names. A health check's may name none.
@@ -82,32 +88,27 @@ impl ProxyProtocol {
     }
 
     async fn check_source(&self, peer: IpAddr) -> Result<(), Rejection> {
+        if self.is_known_source(peer) {
+            return Ok(());
+        }
+
+        // A load balancer whose name has only just appeared must not be rejected until the next refresh.
+        let lookups = self.trusted_hosts.iter().map(|host| dns::last_or_first_addresses(host));
         let mut rejection = Rejection::Untrusted;
-        for source in &self.sources {
-            match self.includes(source, peer).await {
-                Ok(true) => return Ok(()),
-                Ok(false) => {}
-                Err(message) => rejection = Rejection::Unresolved(message),
+        for lookup in join_all(lookups).await {
+            match lookup {
+                Ok(addresses) if addresses.contains(&peer) => return Ok(()),
+                Ok(_) => {}
+                Err(error) => rejection = Rejection::Unresolved(error),
             }
         }
         Err(rejection)
     }
 
-    async fn includes(&self, source: &TrustedSource, peer: IpAddr) -> Result<bool, String> {
-        match source {
-            TrustedSource::Range(range) => Ok(range.contains(&IpRange::from(peer))),
-            TrustedSource::Host(host) => Ok(self.resolve(host).await?.contains(&peer)),
-        }
-    }
-
-    async fn resolve(&self, host: &str) -> Lookup {
-        if let Some(lookup) = self.lookups.get(host) {
-            return lookup;
-        }
-
-        let lookup = dns::resolve(host).await.map_err(|error| error.to_string());
-        self.lookups.put(host.to_owned(), lookup.clone(), LOOKUP_TTL);
-        lookup
+    fn is_known_source(&self, peer: IpAddr) -> bool {
+        let is_in_range = self.trusted_ranges.iter().any(|range| range.contains(&IpRange::from(peer)));
+        let mut addresses = self.trusted_hosts.iter().filter_map(|host| dns::last_addresses(host)).flatten();
+        is_in_range || addresses.any(|address| address == peer)
     }
 }
 
@@ -226,12 +227,25 @@ mod tests {
         assert_eq!(rejection(&protocol, &V1[..20]).await, "PROXY header is incomplete after 3s");
     }
 
+    /// The resolver rejects this name without asking a name server.
+    fn unresolvable() -> TrustedSource {
+        TrustedSource::Host("no\0name".to_owned())
+    }
+
     #[tokio::test]
     async fn a_name_that_does_not_resolve_is_not_trusted() {
-        let protocol = trusting("localhost");
-        protocol
-            .lookups
-            .put("localhost".to_owned(), Err("no answer".to_owned()), Duration::from_secs(3600));
-        assert!(rejection(&protocol, V1).await.ends_with("cannot be checked: no answer"));
+        let protocol = ProxyProtocol::new(&[unresolvable()]);
+        assert!(rejection(&protocol, V1).await.contains("cannot be checked: DNS lookup of"));
+    }
+
+    #[tokio::test]
+    async fn a_known_source_waits_for_no_lookup() {
+        let peer = IpAddr::from([127, 0, 0, 1]);
+        dns::last_or_first_addresses("localhost").await.unwrap();
+
+        for source in ["127.0.0.1", "localhost"] {
+            let protocol = ProxyProtocol::new(&[unresolvable(), source.parse().unwrap()]);
+            assert!(matches!(protocol.check_source(peer).now_or_never(), Some(Ok(()))), "{source}");
+        }
     }
 }

@@ -13,6 +13,7 @@ use kuorum_platform::listener::{Listener, Port};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::{self, Connections, Drain, Handshakes, ProxyProtocol};
 
@@ -58,6 +59,7 @@ pub async fn wait_for_takeover(app: &App, port: &Port) -> Result<(), Stalled> {
 /// Accepts connections until `shutdown` and the shutdown delay have passed, and then drains them.
 pub async fn serve(app: &Arc<App>, listener: Listener, handshakes: Arc<Handshakes>, shutdown: &CancellationToken) {
     let proxy = Arc::new(ProxyProtocol::new(&app.config.serving.proxy_protocol_trusted_sources));
+    let _refreshing = AbortOnDropHandle::new(tokio::spawn(proxy.clone().refresh_hosts()));
     let mut acceptor = Acceptor {
         app,
         proxy,

@@ -1,22 +1,28 @@
 //! Resolves host names. With one name server down, each lookup takes 5 s, which is longer than a connection may take.
+//! The addresses of members and load balancers are therefore kept, and stand in while DNS is slow or fails.
 
 use std::collections::VecDeque;
-use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use dns_lookup::LookupErrorKind;
 use parking_lot::Mutex;
 
+use crate::log_throttle::Throttle;
 use crate::single_flight::SingleFlight;
 
-/// How long a connection waits for a lookup if it can use an earlier one.
+/// How long a connection waits for a lookup if it has an alternative.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
-/// Far more than a cluster has members, so that only former ones are forgotten.
+/// The pause between the lookups of [`keep_refreshing`].
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Far more than a cluster has members and load balancers, so that only former ones are forgotten.
 const KNOWN_HOSTS_MAX: usize = 256;
 
 static LAST: Mutex<KnownHosts> = Mutex::new(KnownHosts(VecDeque::new()));
 
-/// The addresses of the members that have been resolved, the latest first.
+/// The addresses that are kept, the latest first.
 struct KnownHosts(VecDeque<(String, Vec<IpAddr>)>);
 
 impl KnownHosts {
@@ -28,9 +34,13 @@ impl KnownHosts {
     }
 
     fn insert(&mut self, host: &str, addresses: &[IpAddr]) {
-        self.0.retain(|(known, _)| known != host);
+        self.remove(host);
         self.0.push_front((host.to_owned(), addresses.to_vec()));
         self.0.truncate(KNOWN_HOSTS_MAX);
+    }
+
+    fn remove(&mut self, host: &str) {
+        self.0.retain(|(known, _)| known != host);
     }
 }
 
@@ -41,17 +51,58 @@ pub async fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
 }
 
 /// Looks up a member, and falls back on its last addresses if DNS is slow or fails. TLS verifies whoever has them now.
-/// A lookup outlasts its caller, so the next attempt gets its result.
 pub async fn resolve_member(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    static LOOKUPS: SingleFlight<String, Vec<IpAddr>> = SingleFlight::new();
     let addresses = match host.parse() {
         Ok(address) => vec![address],
-        Err(_) => {
-            let last = LAST.lock().get(host);
-            fresh_or(last, LOOKUPS.run(host.to_owned(), |host| look_up_member(host))).await?
-        }
+        Err(_) => fresh_or(last_addresses(host), refresh(host)).await?,
     };
     Ok(addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect())
+}
+
+/// Returns the addresses that are kept for a host.
+pub fn last_addresses(host: &str) -> Option<Vec<IpAddr>> {
+    LAST.lock().get(host)
+}
+
+/// Like [`last_addresses`], but if there are none, waits briefly for a lookup.
+pub async fn last_or_first_addresses(host: &str) -> io::Result<Vec<IpAddr>> {
+    if let Some(addresses) = last_addresses(host) {
+        return Ok(addresses);
+    }
+    match tokio::time::timeout(LOOKUP_TIMEOUT, refresh(host)).await {
+        Ok(result) => result,
+        Err(_) => Err(io::Error::new(ErrorKind::TimedOut, format!("DNS lookup of {host}: no answer yet"))),
+    }
+}
+
+/// Keeps the [`last_addresses`] of a host current. Never returns.
+pub async fn keep_refreshing(host: &str) {
+    let warnings = Throttle::new(WARNING_INTERVAL);
+    loop {
+        if let Err(error) = refresh(host).await {
+            record_failure(host, &error, &warnings);
+        }
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+    }
+}
+
+fn record_failure(host: &str, error: &io::Error, warnings: &Throttle) {
+    // Without addresses, each connection that needs them reports the failure itself.
+    let Some(addresses) = last_addresses(host) else { return };
+
+    // The addresses of a host that is gone may be given to another one.
+    if error.kind() == ErrorKind::NotFound {
+        LAST.lock().remove(host);
+        tracing::warn!(host, ?addresses, "DNS no longer has this name, so its last addresses are forgotten");
+    } else if let Some(suppressed) = warnings.admit() {
+        tracing::warn!(%error, ?addresses, suppressed, "DNS lookup failed, so the last addresses stay in use");
+    }
+}
+
+/// Looks up a host and keeps its addresses. A lookup outlasts its caller, so the next attempt gets its result.
+async fn refresh(host: &str) -> io::Result<Vec<IpAddr>> {
+    static LOOKUPS: SingleFlight<String, Vec<IpAddr>> = SingleFlight::new();
+    LOOKUPS.run(host.to_owned(), |host| look_up_and_keep(host)).await
 }
 
 async fn fresh_or<T>(last: Option<T>, lookup: impl Future<Output = io::Result<T>>) -> io::Result<T> {
@@ -63,24 +114,31 @@ async fn fresh_or<T>(last: Option<T>, lookup: impl Future<Output = io::Result<T>
         .unwrap_or(last))
 }
 
-fn look_up_member(host: &str) -> io::Result<Vec<IpAddr>> {
+fn look_up_and_keep(host: &str) -> io::Result<Vec<IpAddr>> {
+    static WARNINGS: Throttle = Throttle::new(WARNING_INTERVAL);
+
     let started = Instant::now();
     let result = look_up(host).inspect(|addresses| LAST.lock().insert(host, addresses));
-    if started.elapsed() > 2 * LOOKUP_TIMEOUT {
-        tracing::warn!(
-            host,
-            seconds = started.elapsed().as_secs(),
-            "DNS lookup of a member is slow; check the name servers"
-        );
+    let elapsed = started.elapsed();
+    if elapsed > 2 * LOOKUP_TIMEOUT
+        && let Some(suppressed) = WARNINGS.admit()
+    {
+        tracing::warn!(host, seconds = elapsed.as_secs(), suppressed, "DNS lookup is slow; check the name servers");
     }
     result
 }
 
 fn look_up(host: &str) -> io::Result<Vec<IpAddr>> {
-    let found = (host, 0)
-        .to_socket_addrs()
-        .map_err(|error| io::Error::other(format!("DNS lookup of {host}: {error}")))?;
-    Ok(found.map(|address| address.ip()).collect())
+    match dns_lookup::lookup_host(host) {
+        Ok(addresses) => Ok(addresses.collect()),
+        Err(error) => {
+            let kind = match error.kind() {
+                LookupErrorKind::NoName | LookupErrorKind::NoData => ErrorKind::NotFound,
+                _ => ErrorKind::Other,
+            };
+            Err(io::Error::new(kind, format!("DNS lookup of {host}: {error}")))
+        }
+    }
 }
 
 #[cfg(test)]
@@ -107,6 +165,20 @@ mod tests {
             hosts.insert(&format!("former-{number}"), &[]);
         }
         assert_eq!(["current", "former-0", "former-1"].map(|host| hosts.get(host).is_some()), [true, false, true]);
+    }
+
+    #[test]
+    fn addresses_outlast_the_name_servers_but_not_their_name() {
+        let host = "balancer.example";
+        let addresses = vec![IpAddr::from([192, 0, 2, 1])];
+        let warnings = Throttle::new(WARNING_INTERVAL);
+        LAST.lock().insert(host, &addresses);
+
+        record_failure(host, &ErrorKind::Other.into(), &warnings);
+        assert_eq!(last_addresses(host), Some(addresses));
+
+        record_failure(host, &ErrorKind::NotFound.into(), &warnings);
+        assert_eq!(last_addresses(host), None);
     }
 
     #[tokio::test]
