@@ -9,6 +9,12 @@ groups:
     annotations:
       summary: The store has raised NOSPACE or CORRUPT.
       description: Member {{ $labels.instance }} reports an alarm. Run `kuorum ctl alarm list`, and for NOSPACE `kuorum ctl usage`.
+  - alert: KuorumEventsRejected
+    expr: increase(kuorum_events_rejected_total[10m]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: The store is almost full, and rejects Events to leave room for other objects.
+      description: Member {{ $labels.instance }} rejects Events. `kuorum ctl usage` shows what fills the store.
   - alert: KuorumFollowerFails
     expr: kuorum_follower_fails == 1
     for: 5m

@@ -13,6 +13,14 @@ impl Txn {
         })
     }
 
+    /// Whether it writes a Kubernetes Event, whose key is `<prefix>/core/events/<namespace>/<name>`.
+    pub fn puts_event(&self) -> bool {
+        self.puts().any(|put| {
+            let group_and_resource = put.key.rsplit(|byte| *byte == b'/').skip(2).take(2);
+            group_and_resource.eq([b"events".as_slice(), b"core"])
+        })
+    }
+
     /// Returns the keys of the puts and deletes. An unknown operation has none, and makes the transaction invalid.
     pub fn written_keys(&self) -> impl Iterator<Item = &Bytes> {
         self.ops.iter().filter_map(|op| op.op.as_ref()).map(|op| match op {

@@ -2,6 +2,7 @@
 //! [`propose`] appends the other commands, and [`Fences`] makes reads linearizable.
 
 mod command;
+mod event_room;
 mod fair_queue;
 mod fence;
 mod group_commit;

@@ -16,10 +16,11 @@ use tokio::time::Instant;
 
 use super::Quota;
 use super::command::encode;
+use super::event_room::{self, EventRoom};
 use super::fair_queue::FairQueue;
 use super::reply::{Reply, TxnReply, send_replies};
 use crate::machine::Store;
-use crate::machine::prefix_quota::Reservation;
+use crate::machine::prefix_quota::{Exceeded, Reservation};
 use crate::mvcc::CommandResult;
 
 /// Maximum transactions per entry: enough to amortize an entry's fixed cost, and few enough to apply within a
@@ -106,6 +107,11 @@ impl Submission {
         Self { flow, cost, size: cost, ..self }
     }
 
+    /// An operator's restore may bring back Events up to the quota itself.
+    fn is_limited_event(&self) -> bool {
+        self.limits == Limits::All && self.txn.puts_event()
+    }
+
     /// Returns the bytes that it needs of the store's quota.
     fn put_bytes(&self) -> u64 {
         let needs_room = self.limits != Limits::None && self.txn.puts().next().is_some();
@@ -122,6 +128,12 @@ fn reject_no_space(group: &mut Vec<Submission>, message: &str, mut is_full: impl
     for Submission { txn, reply, .. } in group.extract_if(.., |submission| is_full(submission.put_bytes())) {
         reply.reject(txn.seq, Code::NoSpace, message);
     }
+}
+
+fn reject_event(Submission { txn, reply, .. }: Submission, reason: String) {
+    event_room::report_rejection(&reason);
+    // With this kind of rejection, front-ends of every release pass the reason on to the client.
+    reply.reject_over_prefix_quota(txn.seq, reason);
 }
 
 /// Handle for submitting transactions. Cheap to clone.
@@ -221,6 +233,7 @@ impl ProposeWorker {
 
     async fn admit_and_propose(&self, mut group: Vec<Submission>, slot: Slot) {
         self.reject_if_disk_low(&mut group);
+        self.reject_events_without_room(&mut group);
         let reservation = self.reject_over_prefix_quotas(&mut group);
         self.reject_over_quota(&mut group).await;
 
@@ -241,6 +254,28 @@ impl ProposeWorker {
         }
     }
 
+    fn reject_events_without_room(&self, group: &mut Vec<Submission>) {
+        if !group.iter().any(Submission::is_limited_event) || !self.is_leader() {
+            return;
+        }
+
+        // Read before the counters, so that an entry that is applied in between is not missed.
+        let unapplied = self.unapplied.load(Ordering::Acquire);
+        let quota_bytes = self.quota.free_bytes_for_events().saturating_sub(unapplied);
+        let (disk_free_bytes, disk_reserve_bytes) = self.node.disk().bytes();
+        let mut room = EventRoom::new(quota_bytes, disk_free_bytes, disk_reserve_bytes);
+
+        for submission in std::mem::take(group) {
+            if submission.is_limited_event()
+                && let Err(reason) = room.take(submission.put_bytes())
+            {
+                reject_event(submission, reason.to_string());
+            } else {
+                group.push(submission);
+            }
+        }
+    }
+
     /// Rejects the puts for which the quota of a prefix has no room, and reserves room for the others.
     fn reject_over_prefix_quotas(&self, group: &mut Vec<Submission>) -> Option<Reservation> {
         let quotas = self.store.prefix_quotas().filter(|_| self.is_leader())?;
@@ -253,6 +288,7 @@ impl ProposeWorker {
             };
             match reserved {
                 Ok(()) => group.push(submission),
+                Err(exceeded @ Exceeded::Events { .. }) => reject_event(submission, exceeded.to_string()),
                 Err(exceeded) => submission
                     .reply
                     .reject_over_prefix_quota(submission.txn.seq, exceeded.to_string()),

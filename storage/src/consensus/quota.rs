@@ -53,15 +53,28 @@ impl Quota {
         self.store.counters().alarms.iter().any(|alarm| alarm.kind == Alarm::NO_SPACE)
     }
 
-    /// Returns whether enough of the quota is free, or can be freed by compaction, to do without the alarm.
-    fn has_headroom(&self) -> bool {
+    /// Returns the bytes in use that no automatic compaction can free.
+    fn occupied_bytes(&self) -> u64 {
         let counters = self.store.counters();
-        let needed = if self.may_compact {
+        if self.may_compact {
             counters.live_bytes
         } else {
             counters.used_bytes
-        };
-        needed <= self.limit - self.limit / HEADROOM_PART
+        }
+    }
+
+    fn limit_without_headroom(&self) -> u64 {
+        self.limit - self.limit / HEADROOM_PART
+    }
+
+    /// Returns whether enough of the quota is free, or can be freed by compaction, to do without the alarm.
+    fn has_headroom(&self) -> bool {
+        self.occupied_bytes() <= self.limit_without_headroom()
+    }
+
+    /// Returns how many bytes of Events fit now. They must leave the headroom to other objects.
+    pub fn free_bytes_for_events(&self) -> u64 {
+        self.limit_without_headroom().saturating_sub(self.occupied_bytes())
     }
 
     /// Tries to make room for `bytes` of puts, and returns how many bytes fit afterwards. If the store is full, raises
@@ -118,6 +131,7 @@ impl Quota {
     pub async fn keep_clearing_alarm(self: Arc<Self>) {
         // A rate needs a first sample.
         metrics::counter!("kuorum_quota_compactions_total").increment(0);
+        metrics::counter!("kuorum_events_rejected_total").increment(0);
         let mut ticks = ticks(CLEAR_INTERVAL);
         let mut retries = RetryLog::default();
         loop {

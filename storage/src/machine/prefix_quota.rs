@@ -12,8 +12,8 @@ use kuorum_proto::Prefix;
 use kuorum_proto::v1::{PrefixQuota, Txn};
 use parking_lot::Mutex;
 
-use self::account::Account;
 pub use self::account::Exceeded;
+use self::account::{Account, WriteKind};
 use crate::config::QuotaRule;
 use crate::engine::{self, Read};
 use crate::mvcc::{self, Bounds, Charge};
@@ -157,12 +157,10 @@ impl Reservation {
                 .for_each(|quota| *needs.entry(quota).or_default() += bytes);
         }
 
-        let absent = txn.compares.iter().filter(|compare| compare.mod_revision == 0);
-        let absent: BTreeSet<_> = absent.map(|compare| &compare.key).collect();
-        let creates = txn.puts().any(|put| absent.contains(&put.key));
+        let kind = write_kind(txn);
         let mut ledger = self.quotas.ledger.lock();
         for (&(prefix, limit), &bytes) in &needs {
-            ledger.account(prefix).check(prefix, limit, bytes, creates)?;
+            ledger.account(prefix).check(prefix, limit, bytes, kind)?;
         }
 
         for ((prefix, _), bytes) in needs {
@@ -170,6 +168,20 @@ impl Reservation {
             *self.reserved.entry(prefix.to_vec()).or_default() += bytes;
         }
         Ok(())
+    }
+}
+
+fn write_kind(txn: &Txn) -> WriteKind {
+    if txn.puts_event() {
+        return WriteKind::Event;
+    }
+
+    let absent = txn.compares.iter().filter(|compare| compare.mod_revision == 0);
+    let absent: BTreeSet<_> = absent.map(|compare| &compare.key).collect();
+    if txn.puts().any(|put| absent.contains(&put.key)) {
+        WriteKind::Create
+    } else {
+        WriteKind::Update
     }
 }
 

@@ -108,3 +108,16 @@ async fn history_of_one_key_is_limited_until_it_is_compacted() {
     }
     cluster.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn events_leave_room_for_the_other_objects_of_their_prefix() {
+    let cluster = start(1).await;
+    let client = client(&cluster);
+
+    let (events, reason) = fill(&client, |number| format!("/a/core/events/default/{number}")).await;
+    assert_eq!(events, 8);
+    assert!(reason.contains("Events are rejected to leave room for other objects, because /a has"), "{reason}");
+
+    let (others, _) = fill(&client, |number| format!("/a/core/secrets/default/{number}")).await;
+    assert_eq!(others, 2);
+}

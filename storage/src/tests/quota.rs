@@ -156,3 +156,32 @@ async fn without_automatic_compaction_only_the_operator_discards_history() {
     assert!(fixture.put("/one", VALUE_BYTES).await);
     fixture.store.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn events_leave_room_for_other_objects() {
+    for retention in [Duration::ZERO, Duration::from_secs(300)] {
+        let fixture = Fixture::start(retention).await;
+        let event = |number: usize| format!("/registry/core/events/default/{number}");
+
+        assert_eq!(fixture.fill(event).await, 18, "nine tenths of the quota");
+        let outcome = fixture.client.write(vec![], vec![put(&event(0), vec![0; VALUE_BYTES])]).await;
+        let Ok(Outcome::Rejected(rejected)) = outcome else {
+            panic!("{outcome:?}")
+        };
+        assert!(rejected.message.starts_with("Events are rejected to leave room"), "{rejected:?}");
+
+        assert!(fixture.put("/registry/coordination.k8s.io/leases/default/a", VALUE_BYTES).await);
+        assert!(fixture.put("/registry/example.com/core/events/a", VALUE_BYTES / 2).await);
+        assert!(fixture.status().await.alarms.is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_are_accepted_again_once_others_are_gone() {
+    let fixture = Fixture::start(Duration::from_secs(300)).await;
+    let event = |number: usize| format!("/registry/core/events/default/{number}");
+    let written = fixture.fill(event).await;
+
+    fixture.client.commit(vec![], vec![delete(&event(0))]).await.unwrap();
+    assert!(fixture.put(&event(written), VALUE_BYTES).await);
+}

@@ -11,6 +11,8 @@ use crate::mvcc::Charge;
 /// Creates leave one part in this many of the quota to updates, with which leases are renewed and objects are deleted
 /// gracefully.
 const UPDATES_PART: u64 = 10;
+/// Events leave one part in this many of the quota to other objects.
+const OTHER_OBJECTS_PART: u64 = 5;
 /// Changes are added up to this size. A compaction in the middle of them frees none.
 const STEP_BYTES: u64 = 16 << 10;
 
@@ -25,6 +27,18 @@ pub enum Exceeded {
         "{QUOTA_EXCEEDED}: the objects under {prefix} and their history take {used} of {allowed} bytes: write less, and wait for compaction"
     )]
     History { prefix: String, used: u64, allowed: u64 },
+    #[error(
+        "{QUOTA_EXCEEDED}: Events are rejected to leave room for other objects, because {prefix} has reached 80% of its quota"
+    )]
+    Events { prefix: String },
+}
+
+/// What a transaction writes, which decides how much of a quota it may use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum WriteKind {
+    Event,
+    Create,
+    Update,
 }
 
 /// Consecutive changes in the change log, which are freed together.
@@ -79,18 +93,30 @@ impl Account {
     }
 
     /// Checks that `needed` more bytes fit. The change log has room of its own, so that a delete frees room at once.
-    pub fn check(&self, prefix: &[u8], limit: u64, needed: u64, creates: bool) -> Result<(), Exceeded> {
+    pub fn check(&self, prefix: &[u8], limit: u64, needed: u64, kind: WriteKind) -> Result<(), Exceeded> {
         let prefix = || String::from_utf8_lossy(prefix).trim_end_matches('/').to_owned();
-        let used = self.object_bytes + self.reserved;
-        let allowed = if creates { limit - limit / UPDATES_PART } else { limit };
-        if used + needed > allowed {
-            return Err(Exceeded::Objects { prefix: prefix(), used, allowed, needed });
+        let objects = self.object_bytes + self.reserved;
+        let with_history = objects + self.change_log_bytes;
+
+        if kind == WriteKind::Event {
+            let allowed = limit - limit / OTHER_OBJECTS_PART;
+            if objects + needed > allowed || with_history + needed > allowed.saturating_mul(2) {
+                return Err(Exceeded::Events { prefix: prefix() });
+            }
         }
 
-        let used = used + self.change_log_bytes;
+        let allowed = if kind == WriteKind::Create {
+            limit - limit / UPDATES_PART
+        } else {
+            limit
+        };
+        if objects + needed > allowed {
+            return Err(Exceeded::Objects { prefix: prefix(), used: objects, allowed, needed });
+        }
+
         let allowed = limit.saturating_mul(2);
-        if used + needed > allowed {
-            return Err(Exceeded::History { prefix: prefix(), used, allowed });
+        if with_history + needed > allowed {
+            return Err(Exceeded::History { prefix: prefix(), used: with_history, allowed });
         }
         Ok(())
     }

@@ -160,7 +160,8 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
     FlagGroup {
         names: &["etcd-servers-overrides"],
         accepts: Checked("if it is well-formed", check_overrides),
-        reason: "all resources are kept in a single store",
+        reason: "all resources are kept in a single store, which rejects Events while it still has room for other \
+                 objects, and whose --prefix-quota-bytes=/registry/GROUP/RESOURCE=BYTES limits any resource",
     },
     FlagGroup {
         names: &["tls-curve-preferences"],
