@@ -45,21 +45,63 @@ pub fn bases_min(retention: Duration, base_interval: Duration) -> usize {
     usize::try_from(retention.as_millis() / base_interval.as_millis().max(1) + 1).unwrap_or(usize::MAX)
 }
 
-/// Returns the files without which every moment since `cutoff_ms`, and since the last `bases_min` bases, stays
+/// The time in which every moment must stay restorable.
+#[derive(Clone, Copy, Debug)]
+pub struct Window {
+    pub cutoff_ms: u64,
+    /// A later time is from a clock that was ahead, and says nothing of a file's age.
+    pub now_ms: u64,
+}
+
+impl Window {
+    /// The window in which nothing expires.
+    pub const UNLIMITED: Self = Self { cutoff_ms: 0, now_ms: u64::MAX };
+
+    pub fn new(cutoff_ms: u64, retention: Duration) -> Self {
+        Self {
+            cutoff_ms,
+            now_ms: cutoff_ms.saturating_add(retention.as_millis() as u64),
+        }
+    }
+}
+
+/// Returns a base whose time is so far in the future that the operator should hear of it.
+pub fn future_base(chains: &[Chain], now_ms: u64) -> Option<Moment> {
+    let plausible_ms = now_ms.saturating_add(LEAP_MIN.as_millis() as u64);
+    chains
+        .iter()
+        .flat_map(|chain| &chain.bases)
+        .copied()
+        .find(|base| base.time_ms > plausible_ms)
+}
+
+/// Returns the files without which every moment of the `window`, and since the last `bases_min` bases, stays
 /// restorable. The chains are those of one cluster, with the writer's last. No base may be in progress.
-pub fn expired(chains: &[Chain], cutoff_ms: u64, mut bases_min: usize) -> Vec<Name> {
+pub fn expired(chains: &[Chain], window: Window, mut bases_min: usize) -> Vec<Name> {
+    let Window { cutoff_ms, now_ms } = window;
     let mut names = Vec::new();
+    // The walk goes back in time. A moment from the future is at least as old as the next one with a plausible time.
+    let mut time_ms = now_ms;
+
     for (age, chain) in chains.iter().rev().enumerate() {
         let counted = &chain.bases[chain.bases.len().saturating_sub(bases_min)..];
         bases_min -= counted.len();
-        let moments = chain.segments.iter().map(|segment| &segment.end).chain(&chain.bases);
-        let is_recent = moments.map(|moment| moment.time_ms).any(|time_ms| time_ms >= cutoff_ms);
+
+        let mut is_recent = false;
+        for moment in moments(chain).iter().rev() {
+            if moment.time_ms <= now_ms {
+                time_ms = moment.time_ms;
+            }
+            is_recent |= time_ms >= cutoff_ms;
+        }
         let is_kept = is_recent || !counted.is_empty() || age == 0;
 
-        // A base from a time when the clock was behind must not pass for the oldest one that is needed.
+        // The search ends at the first base within the window, because a later one from a time when the clock was
+        // behind must not pass for the oldest one that is needed.
         let by_time = chain
             .bases
             .iter()
+            .filter(|base| base.time_ms <= now_ms)
             .take_while(|base| base.time_ms <= cutoff_ms)
             .last()
             .or(chain.bases.first());
@@ -71,6 +113,14 @@ pub fn expired(chains: &[Chain], cutoff_ms: u64, mut bases_min: usize) -> Vec<Na
         names.extend(files.map(|content| chain.name(*content)));
     }
     names
+}
+
+/// Returns the moments that the names of a chain's files give, in order.
+fn moments(chain: &Chain) -> Vec<Moment> {
+    let ends = chain.segments.iter().map(|segment| segment.end);
+    let mut moments: Vec<Moment> = ends.chain(chain.bases.iter().copied()).collect();
+    moments.sort();
+    moments
 }
 
 fn is_needed(chain: &Chain, content: &Content, oldest: Option<&Moment>, cutoff_ms: u64) -> bool {
@@ -92,8 +142,10 @@ mod tests {
     use crate::catalog::fixtures::*;
     use crate::name::Content::{Base, Part};
 
+    const RETENTION: Duration = Duration::from_secs(1);
+
     fn expired_at(cutoff_ms: u64, contents: &[&[Content]]) -> Vec<Content> {
-        expired(&catalog(contents), cutoff_ms, 1)
+        expired(&catalog(contents), Window::new(cutoff_ms, RETENTION), 1)
             .iter()
             .map(|name| name.content)
             .collect()
@@ -110,6 +162,36 @@ mod tests {
         assert_eq!(expired_at(1, &[&[Base(at(2)), from_a_slow_clock, segment(1, 4), segment(4, 8)]]), []);
     }
 
+    fn base_from_the_future(revision: u64) -> Content {
+        Base(Moment { revision, time_ms: 1_000_000 })
+    }
+
+    #[test]
+    fn a_base_from_the_future_expires_like_those_around_it() {
+        let bases = |future: usize| {
+            let mut bases = [10, 20, 30, 40, 50].map(|revision| Base(at(revision)));
+            bases[future] = base_from_the_future(10 * (future as u64 + 1));
+            bases
+        };
+
+        // The base before the cutoff stays. If its time is unknown, so does the one before it.
+        for (future, expired_count) in [(0, 3), (1, 3), (2, 3), (3, 2), (4, 3)] {
+            let chain = bases(future);
+            assert_eq!(expired_at(45, &[&chain]), chain[..expired_count], "{future}");
+        }
+
+        assert_eq!(future_base(&catalog(&[&bases(1)]), 45).map(|base| base.revision), Some(20));
+        assert_eq!(future_base(&catalog(&[&[Base(at(2000))]]), 45), None);
+    }
+
+    #[test]
+    fn an_old_chain_from_the_future_is_as_old_as_the_start_of_the_next() {
+        let old = [Base(at(2)), base_from_the_future(4)];
+        let new = [Base(at(60)), segment(60, 70)];
+        assert_eq!(expired_at(60, &[&old, &new]), []);
+        assert_eq!(expired_at(61, &[&old, &new]), old);
+    }
+
     #[test]
     fn an_old_chain_stays_until_a_later_one_is_restorable() {
         let old = [Base(at(2)), segment(1, 4), Content::Chain];
@@ -124,7 +206,7 @@ mod tests {
         let new = [Base(at(60)), segment(60, 70)];
         let expired = |bases_min| {
             Vec::from_iter(
-                expired(&catalog(&[&old, &new]), u64::MAX, bases_min)
+                expired(&catalog(&[&old, &new]), Window::new(u64::MAX, RETENTION), bases_min)
                     .iter()
                     .map(|name| name.content),
             )

@@ -63,6 +63,7 @@ pub enum Event {
     Expired { bases: usize },
     NotDeleted { error: String },
     ClockLeap { seconds: u64 },
+    BaseFromTheFuture { base: Moment },
     SegmentMissing { after_revision: u64 },
     Unrestorable,
     Retrying { error: String },
@@ -84,6 +85,9 @@ impl fmt::Display for Event {
             ),
             Self::ClockLeap { seconds } => {
                 write!(f, "The clocks have leapt ahead by {seconds} s. The retention ignores that.")
+            }
+            Self::BaseFromTheFuture { base } => {
+                write!(f, "The base of {base} is from the future, so a clock was wrong. It expires with later bases.")
             }
             Self::SegmentMissing { after_revision } => {
                 write!(f, "The segment after revision {after_revision} is missing, so the backup has a gap there.")

@@ -19,6 +19,8 @@ use kuorum_platform::files::{AtomicFile, MODE_SECRET};
 
 use crate::event::timestamp;
 
+/// How far a backup's time may be ahead of the start of a clean-up, as after a rotation during it.
+const CLOCK_LEAD_MAX: Duration = Duration::from_secs(60);
 const GZIP: &str = ".gz";
 /// Bounds the attempts to find the active file, for a file system whose inode numbers are not stable.
 const REOPENS_MAX: usize = 8;
@@ -129,8 +131,12 @@ fn affixes(path: &Path) -> (String, String) {
 
 fn backup_name(path: &Path, time: SystemTime) -> PathBuf {
     let (before, after) = affixes(path);
-    let stamp = timestamp(time, 3).trim_end_matches('Z').replace(':', "-");
-    path.with_file_name(format!("{before}{stamp}{after}"))
+    path.with_file_name(format!("{before}{}{after}", stamp_of(time)))
+}
+
+/// These timestamps sort chronologically as strings.
+fn stamp_of(time: SystemTime) -> String {
+    timestamp(time, 3).trim_end_matches('Z').replace(':', "-")
 }
 
 /// Deletes backups beyond the age and count limits, and compresses the rest.
@@ -144,8 +150,7 @@ fn clean_up_backups(path: &Path, limits: RotationLimits, now: SystemTime) -> io:
     warn_of_lock_failure(directory.lock(), dir);
     let oldest = (!limits.age_max.is_zero()).then(|| now.checked_sub(limits.age_max)).flatten();
 
-    // These timestamps sort chronologically as strings.
-    let oldest = oldest.map(|time| timestamp(time, 3).trim_end_matches('Z').replace(':', "-"));
+    let oldest = oldest.map(stamp_of);
     let mut backups: Vec<(String, PathBuf)> = Vec::new();
 
     for entry in fs::read_dir(dir)? {
@@ -161,7 +166,9 @@ fn clean_up_backups(path: &Path, limits: RotationLimits, now: SystemTime) -> io:
         }
     }
 
-    backups.sort();
+    // Backups from a clock that was ahead count as the oldest. Otherwise they would take the places of all new ones.
+    let plausible = stamp_of(now + CLOCK_LEAD_MAX);
+    backups.sort_by_cached_key(|(stamp, _)| (*stamp <= plausible, stamp.clone()));
     backups.reverse();
     for (index, (stamp, path)) in backups.iter().enumerate() {
         let too_many = limits.backups_max > 0 && index >= limits.backups_max;
@@ -266,6 +273,19 @@ mod tests {
 
         let read = |name| fs::read_to_string(dir.path().join(name)).unwrap();
         assert_eq!(Vec::from_iter(names(dir.path()).into_iter().map(read)), ["0\n1\n", "2\n3\n"]);
+    }
+
+    #[test]
+    fn backups_from_the_future_do_not_displace_new_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("audit.log");
+        let day = Duration::from_secs(86_400);
+        let now = SystemTime::UNIX_EPOCH + day * 20_000;
+        let backups = [now + day, now + day * 2, now].map(|time| backup_name(&path, time));
+        backups.iter().for_each(|backup| fs::write(backup, "").unwrap());
+
+        clean_up_backups(&path, RotationLimits { backups_max: 2, ..RotationLimits::default() }, now).unwrap();
+        assert_eq!(backups.map(|backup| backup.exists()), [false, true, true]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::manifest::{self, BaseManifest};
 use crate::moment::Moment;
 use crate::name::{Claim, Content};
-use crate::retention;
+use crate::retention::{self, Window};
 
 /// Bounds of the pause between two listings of the files.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -141,7 +141,12 @@ impl Session<'_> {
         let writer = self.writer;
         let claims = &listing.claims;
         let bases_min = retention::bases_min(writer.options.retention, writer.options.base_interval);
-        let expired = retention::expired(&chains, time_ms.map_or(0, |time_ms| self.cutoff_ms(time_ms)), bases_min);
+        let window = time_ms.map_or(Window::UNLIMITED, |time_ms| self.window(time_ms));
+        if let Some(base) = retention::future_base(&chains, crate::now_ms()) {
+            writer.report_rarely(Event::BaseFromTheFuture { base });
+        }
+
+        let expired = retention::expired(&chains, window, bases_min);
         let (bases, rest): (Vec<_>, Vec<_>) =
             expired.into_iter().partition(|name| matches!(name.content, Content::Base(_)));
         let is_outdated = |claim: &Claim| claims.last().is_some_and(|last| claim.number < last.number);
@@ -159,7 +164,7 @@ impl Session<'_> {
         }
     }
 
-    fn cutoff_ms(&self, leader_ms: u64) -> u64 {
+    fn window(&self, leader_ms: u64) -> Window {
         let writer = self.writer;
         let wall_ms = leader_ms.min(crate::now_ms());
         let (cutoff_ms, leap) = writer
@@ -169,6 +174,6 @@ impl Session<'_> {
         if let Some(leap) = leap {
             (writer.report)(Event::ClockLeap { seconds: leap.as_secs() });
         }
-        cutoff_ms
+        Window::new(cutoff_ms, writer.options.retention)
     }
 }
