@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::time::SystemTime;
 
 use kuorum_schema::Value;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::time::Timestamp;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -195,8 +196,7 @@ impl Event {
         let objects = [&self.request_object, &self.response_object].into_iter().flatten();
         let mut json = Vec::with_capacity(METADATA_BYTES + objects.map(|object| object.get().len()).sum::<usize>());
         json.extend_from_slice(head);
-        // Serializing strings, string-keyed maps and validated JSON cannot fail.
-        let _ = serde_json::to_writer(&mut json, self);
+        serde_json::to_writer(&mut json, self).or_report_bug();
         json
     }
 

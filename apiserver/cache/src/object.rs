@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use kuorum_schema::codec::DecodeError;
 use kuorum_schema::codec::stored::{self, Document};
-use kuorum_schema::{Schema, Value};
+use kuorum_schema::{Schema, Value, bug};
 
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
@@ -239,7 +239,10 @@ impl Object {
     /// Returns the object as clients see it. Only the parts that are read get parsed, and each of them keeps the JSON
     /// in memory.
     pub fn value(&self) -> Value {
-        stored::parse(&self.document()).unwrap_or_default()
+        stored::parse(&self.document()).unwrap_or_else(|_| {
+            bug::report(self.key());
+            Value::Null
+        })
     }
 
     /// Like [`Object::value`], but decodes the object as a request body of type `schema`, without zero values.
@@ -453,7 +456,8 @@ mod tests {
     #[test]
     fn fields_may_hold_any_text() {
         let values = ["", "3:a", "\0é", "10.0.0.1:80, fd00::1"];
-        let object = object("a", r#"{"metadata":{}}"#, &values.map(|value| Field::new("x", move |_| value.into())));
+        let object =
+            object("a", r#"{"metadata":{"name":"a"}}"#, &values.map(|value| Field::new("x", move |_| value.into())));
         let later = Arc::new(object.at_revision(1234));
         assert_eq!([0, 1, 2, 3].map(|index| later.field(index)), values);
         assert_eq!(later.json_line(), [&later.shared_json(), &b"\n"[..]].concat());

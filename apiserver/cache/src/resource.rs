@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
+use kuorum_schema::bug::OrReportBug;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -223,7 +224,7 @@ impl Resource {
         key.extend_from_slice(namespace.as_bytes());
         key.push(b'/');
         key.extend_from_slice(name.as_bytes());
-        self.peek_key(std::str::from_utf8(&key).unwrap_or_default())
+        self.peek_key(std::str::from_utf8(&key).or_report_bug())
     }
 
     pub fn peek_key(&self, key: &str) -> Option<Arc<Object>> {

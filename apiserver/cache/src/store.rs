@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kuorum_proto::v1;
 use kuorum_proto::v1::op::Op;
+use kuorum_schema::bug;
 use kuorum_schema::features::Release;
 use tokio::time::Instant;
 
@@ -208,6 +209,7 @@ impl Store {
 
     /// Applies a transaction, at most once, retrying across changes of the leader until the deadline.
     pub async fn commit(&self, mut txn: Txn, deadline: Instant) -> Result<CommitOutcome, StoreError> {
+        bug::check().map_err(|bug| StoreError::Internal(bug.to_string()))?;
         self.inner.check_growth(&txn)?;
         self.inner.context.encrypt_puts(&mut txn)?;
 

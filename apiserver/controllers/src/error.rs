@@ -30,7 +30,7 @@ pub enum ControllerError {
     #[error("failed to sign the token")]
     TokenSigning,
     #[error("internal error: {0}")]
-    Panic(String),
+    Internal(String),
 }
 
 impl ControllerError {

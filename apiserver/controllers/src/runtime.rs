@@ -21,6 +21,7 @@ use futures_util::{FutureExt, StreamExt};
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_core::tasks::panic_message;
+use kuorum_schema::bug;
 
 use crate::error::ControllerError;
 pub use queue::Queue;
@@ -104,8 +105,14 @@ impl Runner {
     }
 
     async fn attempt(&self, key: Arc<str>) {
-        let outcome = AssertUnwindSafe(self.controller.reconcile(&key)).catch_unwind().await;
-        let outcome = outcome.unwrap_or_else(|panic| Err(ControllerError::Panic(panic_message(&*panic).to_owned())));
+        let outcome = {
+            let reconciling = std::pin::pin!(self.controller.reconcile(&key));
+            match AssertUnwindSafe(bug::detect_in(reconciling)).catch_unwind().await {
+                Ok(Ok(outcome)) => outcome,
+                Ok(Err(bug)) => Err(ControllerError::Internal(bug.to_string())),
+                Err(panic) => Err(ControllerError::Internal(panic_message(&*panic).to_owned())),
+            }
+        };
         self.queue.finish(key, outcome);
     }
 }

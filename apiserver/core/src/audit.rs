@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use kuorum_audit::{Record, UserInfo};
 use kuorum_schema::Value;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::request::User;
 use kuorum_schema::yaml;
 
@@ -66,7 +67,7 @@ pub fn record_request_body(body: &[u8]) {
                 Ok(_) => record.set_request_body(body),
                 Err(_) => {
                     let value = yaml::to_json(body).map(|document| document.value).unwrap_or_default();
-                    record.set_request_object(&serde_json::to_vec(&value).unwrap_or_default());
+                    record.set_request_object(&serde_json::to_vec(&value).or_report_bug());
                 }
             }
         }

@@ -14,12 +14,14 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, StreamExt};
 use http_body::{Body as _, Frame, SizeHint};
+use kuorum_schema::bug;
 
 use crate::body::part::BodyPart;
 
 pub use payload::{Payload, REQUEST_BYTES_MAX};
 
-/// A response body. Failures before the first byte become a `Status`; only a relayed body can fail later.
+/// A response body. Failures before the first byte become a `Status`; later, only a relayed body or a
+/// [`bug`] can fail it.
 pub struct Body(Inner);
 
 enum Inner {
@@ -131,6 +133,14 @@ impl Body {
         matches!(self.0, Inner::Stream(_))
     }
 
+    fn poll_part(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<BodyPart>>> {
+        match &mut self.0 {
+            Inner::Stream(stream) => stream.as_mut().poll_next(cx).map_ok(BodyPart::from),
+            Inner::Parts(parts) => Poll::Ready(parts.next().map(Ok)),
+            _ => Poll::Ready(self.next_ready().map(|bytes| Ok(bytes.into()))),
+        }
+    }
+
     /// Returns the next part without waiting, or `None` at the end. Always returns `None` for a stream.
     pub fn next_ready(&mut self) -> Option<Bytes> {
         match &mut self.0 {
@@ -176,13 +186,11 @@ impl http_body::Body for Body {
     type Error = io::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<BodyPart>>>> {
-        if let Inner::Stream(stream) = &mut self.0 {
-            return stream.as_mut().poll_next(cx).map_ok(|bytes| Frame::data(bytes.into()));
+        match bug::detect(|| self.poll_part(cx)) {
+            Ok(part) => part.map_ok(Frame::data),
+            // The client sees an aborted response instead of an empty object.
+            Err(bug) => Poll::Ready(Some(Err(io::Error::other(bug)))),
         }
-        if let Inner::Parts(parts) = &mut self.0 {
-            return Poll::Ready(parts.next().map(|part| Ok(Frame::data(part))));
-        }
-        Poll::Ready(self.next_ready().map(|b| Ok(Frame::data(b.into()))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -200,5 +208,27 @@ impl http_body::Body for Body {
             Inner::Chunks { remaining, .. } => SizeHint::with_exact(*remaining),
             Inner::Pull(_) | Inner::Parts(_) | Inner::Stream(_) => SizeHint::default(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_part_that_follows_a_bug_aborts_the_body() {
+        let parts = ["first", "empty"].into_iter().map(|part| {
+            if part == "empty" {
+                bug::simulate();
+            }
+            Bytes::from(part)
+        });
+        let mut body = Body::pull(parts);
+
+        assert_eq!(body.frame().await.unwrap().unwrap().data_ref().unwrap().chunk(), b"first");
+        let error = body.frame().await.unwrap().map(drop).unwrap_err();
+        assert!(error.to_string().contains("cannot fail has failed"), "{error}");
     }
 }

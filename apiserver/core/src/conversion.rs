@@ -13,6 +13,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::request::GuardError;
 use kuorum_schema::{Verb, codec};
@@ -190,7 +191,7 @@ pub async fn convert_between(
     }
     if to.conversion_webhook().is_some() {
         let mut converted = Box::pin(review::convert(request.base, to, vec![object], request.deadline)).await?;
-        return Ok(converted.pop().unwrap_or_default());
+        return Ok(converted.pop().or_report_bug());
     }
 
     if to.is_unstructured() {
@@ -218,7 +219,7 @@ pub async fn with_conversions<T>(
 
         let call = review::convert(request.base, &needed.to, vec![needed.object.clone()], request.deadline);
         match Box::pin(call).await {
-            Ok(mut converted) => conversions.lock().done.push((needed, converted.pop().unwrap_or_default())),
+            Ok(mut converted) => conversions.lock().done.push((needed, converted.pop().or_report_bug())),
             Err(GuardError::Failed(review::ConversionError { from, message })) if !required => {
                 tracing::warn!(from, cause = message, "conversion webhook failed; updating managed fields without it");
                 conversions.lock().has_failed = true;

@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use aws_lc_rs::digest::{Digest, SHA512, digest};
 use bytes::Bytes;
 use kuorum_kinds::registry::{Group, Registry};
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::features::Release;
 
 /// The lazily built documents of one registry, as compact JSON.
@@ -121,8 +122,7 @@ impl GroupDocuments {
 }
 
 pub fn encode(value: &impl serde::Serialize) -> Bytes {
-    // Serializing structs of strings, numbers and lists cannot fail.
-    Bytes::from(serde_json::to_vec(value).unwrap_or_default())
+    Bytes::from(serde_json::to_vec(value).or_report_bug())
 }
 
 /// Returns the compatible Kubernetes version, with kuorum's version as build metadata.

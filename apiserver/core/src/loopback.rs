@@ -183,13 +183,18 @@ impl Client {
         let collected = response.into_body().collect().await;
         let collected = collected.map_err(|cause| error(500, format!("the response is incomplete: {cause}")))?;
 
-        // Some responses, such as a 429, are plain text.
-        let value = kuorum_schema::codec::parse(&collected.to_bytes()).unwrap_or_default();
+        let parsed = kuorum_schema::codec::parse(&collected.to_bytes());
         if status.is_success() {
-            return Ok(value);
+            return match parsed {
+                Ok(value) => Ok(value),
+                // An extension API server may confirm a deletion without a body.
+                Err(_) if method == Method::DELETE => Ok(Value::Null),
+                Err(_) => Err(error(500, "the response is not JSON".to_owned())),
+            };
         }
 
-        let message = Status::of(&value).message().to_owned();
+        // Some errors, such as a 429, are plain text.
+        let message = parsed.map_or_else(|_| status.to_string(), |value| Status::of(&value).message().to_owned());
         Err(LoopbackError { advice, ..error(status.as_u16(), message) })
     }
 }

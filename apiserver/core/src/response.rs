@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec::stored;
 use parking_lot::Mutex;
 
@@ -66,12 +67,12 @@ fn with_extension(extension: impl Clone + Send + Sync + 'static) -> axum::respon
 #[derive(Clone, Copy)]
 pub struct RejectedUpgrade;
 
-/// Parses, as far as it is read, an object that this server has encoded. Returns null if it is not JSON.
+/// Parses, as far as it is read, an object that this server has encoded.
 pub fn parse_own(json: &[u8]) -> kuorum_schema::Value {
-    stored::parse(&stored::Document::new(own_text(json))).unwrap_or_default()
+    stored::parse(&stored::Document::new(own_text(json))).or_report_bug()
 }
 
 /// Returns JSON that this server has encoded, and that is therefore UTF-8.
 fn own_text(json: &[u8]) -> &str {
-    str::from_utf8(json).unwrap_or_default()
+    str::from_utf8(json).or_report_bug()
 }

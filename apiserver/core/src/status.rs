@@ -7,6 +7,7 @@ use std::fmt;
 
 use http::StatusCode;
 use kuorum_kinds::field::FieldError;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::request::{GuardError, Undecided};
 use serde::{Deserialize, Serialize};
 
@@ -126,8 +127,7 @@ impl Status {
 
     /// As JSON, without a final newline.
     pub fn to_json(&self) -> Vec<u8> {
-        // Serializing a struct of strings and numbers cannot fail.
-        serde_json::to_vec(self).unwrap_or_default()
+        serde_json::to_vec(self).or_report_bug()
     }
 }
 
@@ -332,7 +332,7 @@ impl ApiError {
         error
     }
 
-    /// The same for a write that the cluster's own quota has no room for, with the store's explanation.
+    /// The same for a write that exceeds the cluster's own quota or the room for Events, with the store's explanation.
     pub fn over_prefix_quota(reason: &str) -> Self {
         Self::plain_500(format!("{NO_SPACE}: {reason}"))
     }

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use kuorum_schema::api::apiextensions_v1::{
     CustomResourceDefinition, CustomResourceDefinitionVersion as Version, JSONSchemaProps as Props,
 };
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Map, Schema, Value, codec, custom};
 
@@ -180,7 +181,7 @@ impl Crd {
     fn version(&self, index: usize) -> Value {
         let text = self.text.lock().unwrap_or_else(PoisonError::into_inner).clone();
         // The text parsed successfully when the kinds were built.
-        let crd = codec::parse(&text).unwrap_or_default();
+        let crd = codec::parse(&text).or_report_bug();
         CustomResourceDefinition::of(&crd).spec().versions().get(index).to_value()
     }
 }

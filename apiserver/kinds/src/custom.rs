@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{CustomResourceDefinition, CustomResourceDefinitionVersion};
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::value::{from_value, name};
 
 use crate::crd::interner::{intern, intern_list};
@@ -118,7 +119,7 @@ fn build_kind(
         scale: ScalePaths::parse(scale),
         // A copy, because a part of the CRD would keep all its JSON in memory.
         conversion_webhook: (crd.spec().conversion().strategy() == "Webhook")
-            .then(|| from_value(crd.spec().conversion().webhook()).unwrap_or_default()),
+            .then(|| from_value(crd.spec().conversion().webhook()).or_report_bug()),
         fields: fields
             .filter_map(|path| SelectableField::parse(path, schema, revised))
             .collect(),

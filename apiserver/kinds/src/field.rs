@@ -7,6 +7,7 @@ mod errors;
 use std::borrow::Cow;
 
 use kuorum_schema::api::Struct;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::messages::abbreviate_value;
 use kuorum_schema::patch::gofmt::{self, quote};
 use kuorum_schema::{Value, codec};
@@ -193,21 +194,21 @@ fn format_value(value: &Value) -> String {
 pub fn as_json(value: &Value) -> String {
     let mut json = Vec::new();
     codec::print(value, &mut json);
-    String::from_utf8(json).unwrap_or_default()
+    String::from_utf8(json).or_report_bug()
 }
 
 /// Like [`as_json`], for a struct that upstream validates in its versioned type, which decides the fields' order.
 pub fn struct_as_json<T: Struct>(value: &T) -> String {
     let mut json = Vec::new();
     codec::encode(value, T::catalog_type(), &mut json);
-    String::from_utf8(json).unwrap_or_default()
+    String::from_utf8(json).or_report_bug()
 }
 
 /// Formats a `RawExtension`, which keeps the text that it was sent with.
 pub fn as_raw_json(value: &Value) -> String {
     let mut json = Vec::new();
     codec::print_verbatim(value, &mut json);
-    String::from_utf8(json).unwrap_or_default()
+    String::from_utf8(json).or_report_bug()
 }
 
 /// The default name rule: an RFC 1123 subdomain of at most 253 characters. Upstream: `NameIsDNSSubdomain`.

@@ -6,6 +6,7 @@
 //! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
 // Text, names and scalars, which know nothing of objects.
+pub mod bug;
 mod common_prefix;
 pub mod der;
 pub mod features;

@@ -17,6 +17,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use crate::Value;
+use crate::bug::OrReportBug;
 
 use crate::Verb;
 use crate::catalog::catalog;
@@ -91,7 +92,7 @@ pub fn field_descriptions(fields: &[(&str, &str)]) -> Vec<Option<String>> {
 /// Returns the description of a field in the tables of `release`, if it is not that of [`field_descriptions`].
 pub fn column_description(release: Release, definition: &str, field: &str) -> Option<&'static str> {
     static TEXTS: LazyLock<serde_json::Value> =
-        LazyLock::new(|| serde_json::from_str(include_str!("../catalog/columns.json")).unwrap_or_default());
+        LazyLock::new(|| serde_json::from_str(include_str!("../catalog/columns.json")).or_report_bug());
     let (_, name) = definition.rsplit_once('.')?;
     TEXTS.get(release.to_string())?.get(format!("{name}.{field}"))?.as_str()
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::bug::OrReportBug;
 use kuorum_go_syntax::{percent_decode, quote};
 
 /// The parts of a URL. Two URLs are equal if they print alike.
@@ -231,7 +232,7 @@ fn escaped(text: &str, punctuation: &[u8]) -> Result<String, String> {
     if text.bytes().all(|byte| is_plain(byte) || TOLERATED_PUNCTUATION.contains(&byte)) {
         return Ok(text.to_owned());
     }
-    Ok(kuorum_go_syntax::percent_encode(percent_decode(text).unwrap_or_default(), punctuation))
+    Ok(kuorum_go_syntax::percent_encode(percent_decode(text).or_report_bug(), punctuation))
 }
 
 fn parse_error(text: &str, reason: &str) -> String {

@@ -7,6 +7,7 @@ use kuorum_apiserver_core::request::negotiate::Accept;
 use kuorum_apiserver_core::response::{HandlerResponse, respond};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_auth::jwt::PublicKey;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::json;
 use serde::Serialize;
 
@@ -74,6 +75,5 @@ fn configuration(issuer: &str, keys_url: &str, keys: &[PublicKey]) -> String {
         subject_types_supported: ["public"],
         id_token_signing_alg_values_supported: algorithms,
     };
-    // Serializing a struct of strings cannot fail.
-    serde_json::to_string(&document).unwrap_or_default()
+    serde_json::to_string(&document).or_report_bug()
 }

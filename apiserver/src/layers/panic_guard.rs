@@ -1,4 +1,4 @@
-//! Turns a panic in a request handler into a 500 response.
+//! Turns a panic or a reported [`bug`] in a request handler into a 500 response.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use kuorum_apiserver_core::request::negotiate::Accept;
 use kuorum_apiserver_core::response::respond;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_core::tasks::panic_message;
+use kuorum_schema::bug;
 
 use super::Stage;
 
@@ -25,8 +26,9 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
 async fn guard(work: impl Future<Output = Response>) -> Response {
     // Unwind safety: partial state does not outlive the request. Shared state has its own locks, and parking_lot's
     // locks are not poisoned.
-    match AssertUnwindSafe(work).catch_unwind().await {
-        Ok(response) => response,
+    match AssertUnwindSafe(bug::detect_in(work)).catch_unwind().await {
+        Ok(Ok(response)) => response,
+        Ok(Err(bug)) => respond::from_error(&ApiError::internal(bug), &Accept::default()),
         Err(panic) => {
             tracing::error!(panic = panic_message(&*panic), "request handler panicked; responding with 500");
             metrics::counter!("apiserver_request_panics_total").increment(1);
@@ -44,5 +46,14 @@ mod tests {
     async fn a_panic_is_a_500() {
         let response = guard(async { panic!("deliberate test panic") }).await;
         assert_eq!(response.status(), 500);
+    }
+
+    #[tokio::test]
+    async fn a_response_that_follows_a_bug_is_a_500() {
+        let work = async {
+            bug::simulate();
+            Response::new(kuorum_apiserver_core::body::Body::full("{}"))
+        };
+        assert_eq!(guard(work).await.status(), 500);
     }
 }

@@ -93,7 +93,7 @@ pub async fn handle(
     };
 
     let changed = update_replicas(request, admission, &kind, &body, &options).await?;
-    let object = kuorum_schema::codec::parse(&changed.json).unwrap_or_default();
+    let object = kuorum_schema::codec::parse(&changed.json).map_err(ApiError::internal)?;
     scale_response(request, &kind, StatusCode::OK, &object)
 }
 

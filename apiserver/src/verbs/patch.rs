@@ -17,6 +17,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::wording::reword_decoding_error;
 use kuorum_schema::Value;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::changes::Change;
 use kuorum_schema::patch::{JsonPatch, MergePatch, PatchError, StrategicPatch, strategic};
 use kuorum_schema::{codec, gated};
@@ -166,7 +167,8 @@ impl Patch {
             Patch::Merge(patch) => patch.format_patched(object, &kind.schema),
             Patch::Strategic(patch) => return patch.to_go_string(object, &kind.schema),
         };
-        String::from_utf8(json.unwrap_or_default()).unwrap_or_default()
+        // The patch itself may be what has failed.
+        String::from_utf8(json.unwrap_or_default()).or_report_bug()
     }
 }
 

@@ -31,6 +31,7 @@ use kuorum_cache::watch::{Chunk, ChunkLimits, EventType, Format, JsonLines, Watc
 use kuorum_cache::{Object, Store};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::cbor;
 use kuorum_schema::{json, object};
 use rand::RngExt;
@@ -416,7 +417,7 @@ fn write_event(kind: &str, format: negotiate::Format, out: &mut Vec<u8>, write: 
         negotiate::Format::Cbor => {
             let mut json = Vec::new();
             write_event(kind, negotiate::Format::Json, &mut json, write);
-            return cbor::encode(&kuorum_schema::codec::parse(&json).unwrap_or_default(), out);
+            return cbor::encode(&kuorum_schema::codec::parse(&json).or_report_bug(), out);
         }
     }
 

@@ -74,7 +74,7 @@ pub async fn respond(request: &ResourceRequest<'_>, verb: Verb) -> Result<Respon
         _ => {
             let items: Vec<Value> = objects.into_iter().map(without_kind).collect();
             let body = json!({"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items});
-            out = serde_json::to_vec(&body).unwrap_or_default();
+            out = serde_json::to_vec(&body).map_err(ApiError::internal)?;
         }
     }
     Ok(respond::json(StatusCode::OK, out, &request.accept))

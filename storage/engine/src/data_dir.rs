@@ -282,9 +282,13 @@ impl DataDir {
     /// # Errors
     /// If the file cannot be written.
     pub fn set_identity(&self, identity: &Identity) -> Result<()> {
-        let mut text = serde_json::to_vec_pretty(identity).unwrap_or_default();
+        let path = self.root.join("MEMBER");
+        let mut text = match serde_json::to_vec_pretty(identity) {
+            Ok(text) => text,
+            Err(error) => return Err(Error::Io { operation: "encode", path, source: error.into() }),
+        };
         text.push(b'\n');
-        write_durably(&self.root.join("MEMBER"), &text)
+        write_durably(&path, &text)
     }
 
     pub fn raft_log(&self) -> PathBuf {

@@ -148,8 +148,7 @@ impl VersionedRequest {
         codec::encode(object, schema, &mut text);
 
         // A policy reads few parts, and a webhook gets the text.
-        let parsed = parse_own(&text);
-        if parsed.is_null() { object.clone() } else { parsed }
+        parse_own(&text)
     }
 
     /// Decodes a patched object like a request body. Returns the object and its strict decoding errors.

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuorum_cache::{Object, Resource, Store};
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::request::Undecided;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -107,7 +108,7 @@ pub fn object_info(object: &Object) -> ObjectInfo {
         deletion_timestamp: Option<String>,
     }
 
-    let envelope: Envelope = serde_json::from_slice(&object.json()).unwrap_or_default();
+    let envelope: Envelope = serde_json::from_slice(&object.json()).or_report_bug();
     let deleted_at = envelope.metadata.deletion_timestamp.map(|text| {
         // An unparsable timestamp counts as deleted long ago.
         kuorum_schema::time::Timestamp::parse(&text).map_or(0, |t| t.seconds)

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicU32;
 
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, codec, json};
 
@@ -96,7 +97,7 @@ impl Object {
 
     fn kept_metadata(&self) -> Value {
         if let JsonLine::Evicted(remainder) = &self.json_line {
-            return codec::parse(remainder.0.as_bytes()).unwrap_or_default();
+            return codec::parse(remainder.0.as_bytes()).or_report_bug();
         }
 
         let object = self.value();

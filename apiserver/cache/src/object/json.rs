@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec::stored::{Document, Index};
 
 use super::delta::Delta;
@@ -88,8 +89,7 @@ impl JsonLine {
         let JsonLine::Replica(replica) = self else {
             return Cow::Borrowed(self.base());
         };
-        // The bytes are those of a string.
-        let text = String::from_utf8(self.bytes(replica.len).into_owned()).unwrap_or_default();
+        let text = String::from_utf8(self.bytes(replica.len).into_owned()).or_report_bug();
         Cow::Owned(Document::with_index(text.into(), replica.index.clone()))
     }
 

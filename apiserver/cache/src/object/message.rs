@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use kuorum_schema::value::name;
-use kuorum_schema::{Schema, Value, catalog, protobuf};
+use kuorum_schema::{Schema, Value, bug, catalog, protobuf};
 
 use super::budget::{Budget, Reservation};
 use super::delta::Delta;
@@ -72,12 +72,10 @@ impl Object {
             return cached;
         }
 
-        let value = self.decoded(schema).unwrap_or_default();
-        let mut message = Vec::with_capacity(self.json_len());
-        match previous.and_then(|old| Some((old.cached_fields()?, old.decoded(schema).ok()?))) {
-            Some((old_fields, old)) => protobuf::encode_update(&value, schema, &old, &old_fields, &mut message),
-            None => protobuf::encode(&value, schema, &mut message),
-        }
+        // After a bug nothing is cached, so that each reader of this object gets the error.
+        let Ok(message) = bug::detect(|| self.encode_message(previous, schema)) else {
+            return Vec::new().into();
+        };
 
         remember(&self.message_lengths.whole, message.len());
         if let Some(cached) = CachedMessage::new(&message, self) {
@@ -86,6 +84,20 @@ impl Object {
             self.message.get_or_init(|| cached);
         }
         message.into()
+    }
+
+    fn encode_message(&self, previous: Option<&Object>, schema: &Arc<Schema>) -> Vec<u8> {
+        let Ok(value) = self.decoded(schema) else {
+            bug::report(self.key());
+            return Vec::new();
+        };
+
+        let mut message = Vec::with_capacity(self.json_len());
+        match previous.and_then(|old| Some((old.cached_fields()?, old.decoded(schema).ok()?))) {
+            Some((old_fields, old)) => protobuf::encode_update(&value, schema, &old, &old_fields, &mut message),
+            None => protobuf::encode(&value, schema, &mut message),
+        }
+        message
     }
 
     #[inline]

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use kuorum_schema::bug;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::cursor::{EventCursor, Next, WatchSource};
@@ -189,7 +190,9 @@ impl Watcher {
                 Next::Live(batch) if batch.events.len() <= limits.events => {
                     *examined += batch.events.len();
                     let bytes = encode_events(&batch.events, &self.selection, self.after, format);
-                    if let Some(format) = shared_format {
+                    if let Some(format) = shared_format
+                        && bug::check().is_ok()
+                    {
                         self.cursor.share(&batch, format, bytes.clone());
                     }
                     return Poll::Ready(Ok((bytes, batch.reached)));

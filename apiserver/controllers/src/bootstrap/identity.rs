@@ -15,6 +15,7 @@ use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
 use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::features::Gate;
 use kuorum_schema::request::identity_lease::{
     ADDRESS_ANNOTATION, IDENTITY_LABEL, READINESS_ANNOTATION, WRITE_KEYS_ANNOTATION,
@@ -153,7 +154,7 @@ pub fn state(app: &App) -> Vec<(&'static str, String)> {
         .get()
         .map(|encryption| encryption.write_keys())
         .unwrap_or_default();
-    let write_keys = serde_json::to_string(&write_keys).unwrap_or_default();
+    let write_keys = serde_json::to_string(&write_keys).or_report_bug();
     vec![(READINESS_ANNOTATION, readiness(app).to_owned()), (WRITE_KEYS_ANNOTATION, write_keys)]
 }
 

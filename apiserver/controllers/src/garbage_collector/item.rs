@@ -10,9 +10,10 @@ use kuorum_cache::Object;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::meta_v1::{self, DeleteOptions, ObjectMeta};
+use kuorum_schema::bug::OrReportBug;
+use kuorum_schema::codec;
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, json};
-use serde::Deserialize;
 
 use super::GarbageCollector;
 use crate::extension_objects::ExtensionResource;
@@ -61,16 +62,14 @@ impl GcItem {
 }
 
 /// The `metadata` fields that garbage collection needs.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Debug, Default)]
 pub struct GcMetadata {
     pub uid: String,
     pub owner_references: Vec<OwnerReference>,
     pub finalizers: Vec<String>,
 }
 
-#[derive(Clone, Debug, Default, Deserialize, Hash)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub struct OwnerReference {
     pub api_version: String,
     pub kind: String,
@@ -128,12 +127,7 @@ impl GcMetadata {
     }
 
     pub fn from_json(json: &[u8]) -> Self {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Envelope {
-            metadata: GcMetadata,
-        }
-        serde_json::from_slice::<Envelope>(json).unwrap_or_default().metadata
+        Self::from_value(&codec::parse(json).or_report_bug())
     }
 }
 

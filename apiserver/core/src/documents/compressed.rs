@@ -11,6 +11,7 @@ use bytes::Bytes;
 use flate2::read::GzDecoder;
 use flate2::write::DeflateEncoder;
 use flate2::{Compression, Crc};
+use kuorum_schema::bug::OrReportBug;
 
 use crate::documents::{hash, hex};
 
@@ -43,8 +44,7 @@ impl Document {
 
     pub fn decompress(&self) -> Vec<u8> {
         let mut body = Vec::new();
-        // This process compressed the data, so decompression cannot fail.
-        let _ = GzDecoder::new(&*self.gzip).read_to_end(&mut body);
+        GzDecoder::new(&*self.gzip).read_to_end(&mut body).or_report_bug();
         body
     }
 }

@@ -11,6 +11,7 @@ use kuorum_schema::api::Entries;
 use kuorum_schema::api::apidiscovery_v2::{APIGroupDiscovery, APIVersionDiscovery};
 use kuorum_schema::api::apiregistration_v1::APIServiceSpec;
 use kuorum_schema::api::meta_v1::{APIGroup, APIGroupList, GroupVersionForDiscovery, ObjectMeta};
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::{Value, json, object};
 
 use super::compressed::Document;
@@ -121,7 +122,7 @@ impl MergedDocuments {
             .served()
             .filter(|local_group| !local_group.group.name.is_empty())
             .map(|local_group| {
-                let document: Value = serde_json::from_slice(local_group.aggregated()).unwrap_or_default();
+                let document: Value = serde_json::from_slice(local_group.aggregated()).or_report_bug();
                 let priorities = local_group.group.versions.iter().map(|version| version.priority.into());
                 MergedGroup {
                     name: local_group.group.name.to_string(),
@@ -188,7 +189,7 @@ impl MergedDocuments {
     pub fn v3_index(&self, local: &openapi::Documents) -> Document {
         self.v3_index
             .get_or_init(|| {
-                let mut index: Value = serde_json::from_slice(&local.index().decompress()).unwrap_or_default();
+                let mut index: Value = serde_json::from_slice(&local.index().decompress()).or_report_bug();
                 for part in &self.parts {
                     for (path, entry) in part.v3.iter().filter(|(path, _)| part.has_v3(path, local)) {
                         // Clients fetch this URL with their credentials, so the extension API server may only choose

@@ -10,6 +10,7 @@ use aws_lc_rs::digest::{Context, SHA512};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Group, Registry};
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::features::Features;
 use kuorum_schema::json;
 use kuorum_schema::openapi::{self, Builder, CustomSchema, Encoding, v2_frame};
@@ -155,7 +156,7 @@ impl Documents {
         struct Names {
             definitions: HashMap<String, IgnoredAny>,
         }
-        let names: Names = serde_json::from_slice(&self.v2(Encoding::Json).decompress()).unwrap_or_default();
+        let names: Names = serde_json::from_slice(&self.v2(Encoding::Json).decompress()).or_report_bug();
         names.definitions.into_keys().collect()
     }
 

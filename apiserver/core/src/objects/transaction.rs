@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use http::StatusCode;
 use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
+use kuorum_schema::bug;
 use smallvec::SmallVec;
 
 use super::charge::StatusCharge;
@@ -129,6 +130,9 @@ impl Transaction {
         let Transaction { txn, reasons, charge, locks, waits_for_caches } = self;
         let span = parent.child("Raft commit");
         async move {
+            // Another task may commit a charged transaction, so the store's own check does not suffice.
+            bug::check().map_err(|bug| AttemptError::Final(ApiError::internal(bug)))?;
+
             let outcome = match charge {
                 Some(charge) => Box::pin(charge.commit(txn)).await?,
                 None => {

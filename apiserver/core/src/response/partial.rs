@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use http::StatusCode;
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec::stored::{self, Document};
 
 use crate::context::ResourceRequest;
@@ -69,7 +70,7 @@ fn without_annotation(metadata: &str, key: &str) -> String {
     let Some(text) = stored::member(metadata, "annotations") else {
         return metadata.to_owned();
     };
-    let mut map: BTreeMap<String, String> = serde_json::from_str(text).unwrap_or_default();
+    let mut map: BTreeMap<String, String> = serde_json::from_str(text).or_report_bug();
     if map.remove(key).is_none() {
         return metadata.to_owned();
     }
@@ -84,7 +85,7 @@ fn without_annotation(metadata: &str, key: &str) -> String {
         };
     }
 
-    let kept = serde_json::to_string(&map).unwrap_or_default();
+    let kept = serde_json::to_string(&map).or_report_bug();
     metadata.replacen(&field, &format!("\"annotations\":{kept}"), 1)
 }
 

@@ -114,7 +114,6 @@ mod tests {
         let mut out = Vec::new();
         assert!(!encode_body(br#"{"kind":"Table","apiVersion":"meta.k8s.io/v1","rows":[]}"#, &mut out));
         assert!(!encode_body(br#"{"kind":"Widget","apiVersion":"example.com/v1"}"#, &mut out));
-        assert!(!encode_body(b"not json", &mut out));
         assert!(out.is_empty());
     }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use kuorum_cache::{Message, Object, SlowPath, Variant};
 use kuorum_kinds::kind::Kind;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec::stored;
 
 use crate::context::ResourceRequest;
@@ -243,7 +244,7 @@ impl Renderer {
         }
 
         let row = table::Row {
-            printed: stored::parse(&document).unwrap_or_default(),
+            printed: stored::parse(&document).or_report_bug(),
             served: json,
             metadata,
         };

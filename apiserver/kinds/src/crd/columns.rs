@@ -3,6 +3,7 @@
 use std::cell::LazyCell;
 
 use kuorum_schema::api::apiextensions_v1::{CustomResourceColumnDefinition, CustomResourceDefinitionVersion};
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::patch::gofmt;
 use kuorum_schema::time::{Timestamp, human_duration};
 use kuorum_schema::{Value, codec, object};
@@ -122,7 +123,7 @@ fn format_value(value: &Value) -> String {
         Value::Array(_) | Value::Object(_) => {
             let mut json = Vec::new();
             codec::print(value, &mut json);
-            String::from_utf8(json).unwrap_or_default()
+            String::from_utf8(json).or_report_bug()
         }
         other => gofmt::format_value(other),
     }

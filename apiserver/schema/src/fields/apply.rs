@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::Value;
+use crate::bug::OrReportBug;
 use crate::custom::{MalformedField, coerce, restore_nulls};
 use thiserror::Error;
 
@@ -468,7 +469,7 @@ fn update_last_applied(object: &mut Value, config: &Value) {
     let mut text = Vec::new();
     codec::print(&config, &mut text);
     text.push(b'\n');
-    annotations.insert(LAST_APPLIED.to_owned(), String::from_utf8(text).unwrap_or_default().into());
+    annotations.insert(LAST_APPLIED.to_owned(), String::from_utf8(text).or_report_bug().into());
     let bytes: usize = annotations.iter().map(|(k, v)| k.len() + v.as_str().map_or(0, str::len)).sum();
     if bytes > ANNOTATIONS_BYTES_MAX {
         annotations.remove(LAST_APPLIED);

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
+use crate::bug::OrReportBug;
 use crate::features::{Gate, Release, Releases};
 use crate::model::{
     AnyKind, Field, GroupVersionKind, History, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy,
@@ -294,7 +295,7 @@ fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
 
 fn parse_ref(catalog: &Catalog, token: &'static str, extras: &Extras) -> TypeRef {
     if let Some(number) = token.strip_prefix('#') {
-        let number: u16 = number.parse().unwrap_or_default();
+        let number: u16 = number.parse().or_report_bug();
         return match extras.list_type {
             // The field, not the named list, declares how the items merge.
             Some(_) => TypeRef::Inline(Arc::new(parse_type(catalog, catalog.sources[usize::from(number)], extras))),

@@ -9,6 +9,7 @@ use super::depth::DOCUMENT_DEPTH_MAX;
 use super::unset::set_field;
 use super::value::{Array, Key, Map, Members, Number, Str, Value};
 use super::{Node, Object, Schema};
+use crate::bug::OrReportBug;
 use crate::json_text::document::{Document, LAZY_DEPTH_MAX};
 use crate::json_text::reader::{NotJson, Reader};
 
@@ -72,11 +73,11 @@ impl Source {
     }
 
     pub fn members(&self) -> Members {
-        self.parser().members(self.schema.as_ref(), self.depth()).unwrap_or_default()
+        self.parser().members(self.schema.as_ref(), self.depth()).or_report_bug()
     }
 
     pub fn items(&self) -> Vec<Value> {
-        self.parser().items(self.schema.as_ref(), self.depth()).unwrap_or_default()
+        self.parser().items(self.schema.as_ref(), self.depth()).or_report_bug()
     }
 
     /// Returns the number of lists and maps around the text.

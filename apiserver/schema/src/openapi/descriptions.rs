@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::io::Read;
 
+use crate::bug::OrReportBug;
 use crate::features::Gate;
 
 /// gzip of `{definition: {"": text, field: text}}`.
@@ -19,10 +20,12 @@ pub(super) struct Descriptions(HashMap<String, HashMap<String, String>>);
 
 impl Descriptions {
     pub(super) fn decompress() -> Self {
-        // The build script wrote this data. If it is unreadable, the documents simply have no descriptions.
+        // The build script wrote this data.
         let mut json = Vec::new();
-        let _ = flate2::bufread::GzDecoder::new(COMPRESSED).read_to_end(&mut json);
-        Descriptions(serde_json::from_slice(&json).unwrap_or_default())
+        flate2::bufread::GzDecoder::new(COMPRESSED)
+            .read_to_end(&mut json)
+            .or_report_bug();
+        Descriptions(serde_json::from_slice(&json).or_report_bug())
     }
 
     /// Returns the description of a type.

@@ -17,6 +17,7 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_outbound::redirect_target;
 use kuorum_schema::api::core_v1::PodExecOptions;
 use kuorum_schema::api::meta_v1::{Status, StatusDetails};
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::{Value, object};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
@@ -114,7 +115,7 @@ impl TranslatedSession {
         let status = match result.and_then(|raw_status| exit_status(&raw_status)) {
             Ok(status) => status,
             Err(error) => {
-                let mut status = kuorum_schema::value::to_value(ApiError::internal(error).status()).unwrap_or_default();
+                let mut status = kuorum_schema::value::to_value(ApiError::internal(error).status()).or_report_bug();
                 Status::of_mut(&mut status).kind_mut().remove();
                 Status::of_mut(&mut status).api_version_mut().remove();
                 status

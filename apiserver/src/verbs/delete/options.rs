@@ -90,7 +90,7 @@ impl DeleteOptions {
                 ApiDeleteOptions::of_mut(&mut value)
                     .api_version_mut()
                     .set(envelope.type_meta.api_version);
-                Bytes::from(serde_json::to_vec(&value).unwrap_or_default())
+                Bytes::from(serde_json::to_vec(&value).map_err(ApiError::internal)?)
             }
             Format::Yaml => {
                 let value = yaml::to_json(body).map_err(|e| ApiError::bad_request(e.to_string()))?;

@@ -8,6 +8,7 @@ use kuorum_apiserver_core::clock;
 use kuorum_apiserver_core::request::negotiate::View;
 use kuorum_apiserver_core::response::render::{Renderer, VerbatimItems};
 use kuorum_apiserver_core::response::{reencode, table};
+use kuorum_schema::bug::OrReportBug;
 
 use super::items::{Items, ListMeta};
 use super::parts::{self, CHUNK_BYTES};
@@ -197,8 +198,7 @@ impl ListEncoder {
     }
 
     fn write_header(&self, out: &mut Vec<u8>) {
-        // Serializing strings and numbers cannot fail.
-        let meta = serde_json::to_vec(&self.meta).unwrap_or_default();
+        let meta = serde_json::to_vec(&self.meta).or_report_bug();
         let (kind, api_version) = match self.renderer.view() {
             View::Table => {
                 let kind = Some(&**self.renderer.kind());

@@ -6,6 +6,7 @@ use kuorum_apiserver_core::body::part::{BodyPart, PartBuilder};
 use kuorum_apiserver_core::request::negotiate::View;
 use kuorum_apiserver_core::response::protobuf;
 use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::protobuf as wire;
 
 use super::items::{Items, ListMeta};
@@ -31,7 +32,7 @@ pub struct ProtobufList {
 impl ProtobufList {
     pub fn new(renderer: Renderer, items: Items, meta: &ListMeta) -> Self {
         let mut metadata = Vec::with_capacity(64);
-        protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).unwrap_or_default(), &mut metadata);
+        protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).or_report_bug(), &mut metadata);
         let mut is_cached = true;
 
         // A message that is not cached is encoded again when it is sent, so that a list holds no memory of its own.

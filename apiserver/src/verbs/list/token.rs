@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::alphabet::URL_SAFE;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec;
 use serde::{Deserialize, Serialize};
 
@@ -42,8 +43,7 @@ impl ContinueToken {
             revision,
             start: self.start.clone(),
         };
-        // Serializing strings and numbers cannot fail.
-        BASE64.encode(serde_json::to_vec(&wire).unwrap_or_default())
+        BASE64.encode(serde_json::to_vec(&wire).or_report_bug())
     }
 
     /// Decodes a token. The error is the text that follows `invalid continue token: `. Upstream: `DecodeContinue`.

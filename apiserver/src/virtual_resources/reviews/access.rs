@@ -15,6 +15,7 @@ use kuorum_schema::api::authorization_v1::{
     SubjectAccessReviewStatus,
 };
 use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec;
 use kuorum_schema::request::selector::{parse_field_selector, parse_label_selector};
 use kuorum_schema::selector::{self, label};
@@ -57,7 +58,7 @@ fn format_metadata(request: &ResourceRequest<'_>, review: &Value) -> String {
     codec::encode(&object!(SubjectAccessReview { METADATA: object_meta(review) }), &request.kind.schema, &mut out);
     serde_json::from_slice::<MetadataOnly<'_>>(&out)
         .map(|part| part.metadata.get().to_owned())
-        .unwrap_or_default()
+        .or_report_bug()
 }
 
 fn strings(list: Items<'_, &str>) -> Vec<String> {

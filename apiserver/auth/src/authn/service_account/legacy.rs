@@ -4,6 +4,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_cache::Object;
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::request::user::User;
 use serde::Deserialize;
 
@@ -86,8 +87,8 @@ async fn look_up(
     let namespace = claims.legacy_namespace.as_str();
     let name = claims.legacy_name.as_str();
     let holds_token = |secret: &Object| {
-        let data = serde_json::from_slice::<Secret>(&secret.json()).unwrap_or_default().data;
-        let text = STANDARD.decode(data.token).unwrap_or_default();
+        let data = serde_json::from_slice::<Secret>(&secret.json()).or_report_bug().data;
+        let text = STANDARD.decode(data.token).or_report_bug();
         crate::authn::constant_time_eq(&text, token.as_bytes())
     };
 
@@ -160,7 +161,7 @@ fn references_secret(account: &Object, secret: &str) -> bool {
         name: String,
     }
 
-    let account: Account = serde_json::from_slice(&account.json()).unwrap_or_default();
+    let account: Account = serde_json::from_slice(&account.json()).or_report_bug();
     account.secrets.iter().any(|s| s.name == secret)
 }
 

@@ -1,6 +1,7 @@
 //! Decodes and encodes the JSON in annotations like Go's `encoding/json`: field names are case-insensitive, unknown
 //! fields are ignored, and one value of the wrong type fails the whole document.
 
+use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec;
 use kuorum_schema::quantity::Quantity;
 use kuorum_schema::time::Timestamp;
@@ -191,7 +192,7 @@ fn zero(go_type: &GoType) -> Value {
         GoType::Text => "".into(),
         GoType::Int32 | GoType::Int64 => 0.into(),
         GoType::Quantity => "0".into(),
-        GoType::Struct(fields) => Value::Object(decode_fields(fields, &Map::new()).unwrap_or_default()),
+        GoType::Struct(fields) => Value::Object(decode_fields(fields, &Map::new()).or_report_bug()),
         GoType::Time | GoType::List(_) | GoType::Labels => Value::Null,
     }
 }
@@ -200,7 +201,7 @@ fn zero(go_type: &GoType) -> Value {
 pub fn encode(value: &Value, go_type: &GoType) -> String {
     let mut out = Vec::new();
     write(value, go_type, &mut out);
-    String::from_utf8(out).unwrap_or_default()
+    String::from_utf8(out).or_report_bug()
 }
 
 fn write(value: &Value, go_type: &GoType, out: &mut Vec<u8>) {

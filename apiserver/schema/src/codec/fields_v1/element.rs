@@ -5,6 +5,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
+use crate::bug::OrReportBug;
 use crate::{Map, Number, Value};
 
 use crate::codec;
@@ -113,7 +114,7 @@ pub(crate) fn field_key(name: &str) -> Str {
 pub(crate) fn value_key(value: &Value) -> String {
     let mut text = b"v:".to_vec();
     print_in_key(value, &mut text);
-    String::from_utf8(text).unwrap_or_default()
+    String::from_utf8(text).or_report_bug()
 }
 
 /// The key of an item of a keyed list, from its key fields in the order of their names.
@@ -130,7 +131,7 @@ pub(crate) fn item_key_from_fields<'a>(fields: impl Iterator<Item = (&'a str, &'
     }
 
     text.push(b'}');
-    String::from_utf8(text).unwrap_or_default()
+    String::from_utf8(text).or_report_bug()
 }
 
 /// Prints JSON as upstream's encoder of keys does, which pads an exponent to two digits.

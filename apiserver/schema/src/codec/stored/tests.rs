@@ -1,6 +1,7 @@
 //! Lazy reading must be indistinguishable from the decoder, for every kind.
 
 use super::*;
+use crate::bug;
 use crate::codec::{self, decode_json, decode_modified, decode_update, encode_stored};
 use crate::protobuf::tests::ValueGenerator;
 use crate::{Map, catalog, json, protobuf};
@@ -163,13 +164,14 @@ fn damaged_or_deep_text_does_not_panic() {
         assert!(matches!(decode(&json[..len], &schema), Err(DecodeError::Syntax(_))));
         for replacement in ["\"", "\\", "]", "{", "é"] {
             let damaged = [&json[..len], replacement, &json[len + 1..]].concat();
-            let _ = parse(&damaged).map(|value| value.to_string());
-            let _ = decode(&damaged, &schema).map(|value| message(&value, &schema));
+            let _ = bug::expect(|| parse(&damaged).map(|value| value.to_string()));
+            let _ = bug::expect(|| decode(&damaged, &schema).map(|value| message(&value, &schema)));
         }
     }
 
     let deep = format!(r#"{{"a":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
-    assert!(parse(&deep).unwrap().to_string().len() < 100);
+    let written = bug::expect(|| bug::detect(|| parse(&deep).unwrap().to_string()));
+    assert!(written.is_err(), "the truncated text must not pass for the value");
 }
 
 #[test]
