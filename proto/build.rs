@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "proto/prefixes.proto",
         "proto/kubernetes_version.proto",
         "proto/inspect.proto",
+        "proto/diagnostics.proto",
         "proto/backup.proto",
     ];
 

@@ -248,7 +248,7 @@ async fn serve_http2(
         }
     });
 
-    let (stream, flusher) = coalesce(stream);
+    let (stream, flusher) = coalesce(stream, peer.clone());
     let stream = SilenceTimeout::new(stream, PING_INTERVAL, PING_TIMEOUT);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
@@ -323,7 +323,7 @@ async fn serve_http1(
     peer: Arc<Peer>,
     drain: Arc<Drain>,
 ) -> Result<(), hyper::Error> {
-    let (stream, flusher) = coalesce(stream);
+    let (stream, flusher) = coalesce(stream, peer.clone());
     let (stream, timer) = TIMEOUTS.wrap(stream);
     let mut builder = http1::Builder::new();
     builder

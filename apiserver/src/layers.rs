@@ -1,5 +1,6 @@
 //! The handler chain, with one stage per file. [`stack`] lists the stages in order.
 
+mod accounting;
 mod aggregation;
 mod audit;
 mod authentication;
@@ -12,10 +13,12 @@ mod edge;
 mod errors;
 mod impersonation;
 pub mod log_context;
+mod observation;
 mod overload;
 mod panic_guard;
 mod path;
 mod read_only;
+pub mod request_log;
 mod request_metrics;
 mod router;
 pub mod stack;

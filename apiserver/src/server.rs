@@ -12,8 +12,9 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_controllers::Selection;
+use kuorum_apiserver_controllers::{Selection, bootstrap};
 use kuorum_apiserver_core::app::background::Background;
+use kuorum_apiserver_core::app::diagnostics::FrontEndIdentity;
 use kuorum_apiserver_core::app::release::{self, ReleaseError};
 use kuorum_apiserver_core::app::{App, AppError, epoch_key, health};
 use kuorum_apiserver_core::audit::setup::AuditError;
@@ -27,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::connection::Handshakes;
 use crate::layers::stack;
-use crate::{routes, services};
+use crate::{diagnosis, routes, services};
 
 /// An error that prevents a front-end from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
@@ -133,6 +134,10 @@ async fn start_and_serve(
     let encryption = encryption::load(&config, &store).await?;
     let app = assemble(config, store, authentication.authenticator, external)?;
     app.shares_port.store(port.has_other_listener(), Ordering::Release);
+    app.diagnostics.identity.get_or_init(|| FrontEndIdentity {
+        lease: bootstrap::lease_name(&app, address.port()),
+        address: bootstrap::serving_address(&app, address.port()),
+    });
     if let Some(auditor) = &auditor {
         app.auditor.get_or_init(|| auditor.clone());
     }
@@ -152,6 +157,7 @@ async fn start_and_serve(
     background.spawn_blocking("memory-limit", &app, memory::follow_limit);
     background.spawn_blocking("memory-pressure", &app, memory::relieve_pressure);
     background.spawn_supervised("cache-return", &app, memory::restore_evicted);
+    background.spawn_supervised("diagnosis", &app, diagnosis::run);
     reload::watch_files(&background, certificates);
     kuorum_apiserver_controllers::start(&background, address.port(), selection, authentication.legacy_uses);
 
@@ -184,6 +190,10 @@ async fn start_and_serve(
     app.drain.cancel();
 
     background.wait().await;
+    // A successor on the same port reports under the same name.
+    if result.is_ok() && !app.shares_port.load(Ordering::Acquire) {
+        diagnosis::report_stop(&app).await;
+    }
     if let Some(auditor) = auditor
         && tokio::time::timeout(app.config.request_timeout, auditor.close()).await.is_err()
     {

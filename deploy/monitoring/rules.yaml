@@ -101,14 +101,19 @@ groups:
       summary: A feature gate is turned on, but has no effect.
       description: Front-end {{ $labels.instance }} does not implement {{ $labels.name }}. Turn it off in all components.
   - alert: KuorumCertificateExpiresSoon
-    expr: kuorum_certificate_expiration_timestamp_seconds - time() < 30 * 86400
+    # A short-lived certificate is due only in the last tenth of its life.
+    expr: >-
+      kuorum_certificate_expiration_timestamp_seconds - time() < 30 * 86400
+      unless kuorum_certificate_expiration_timestamp_seconds - time() > abs(kuorum_certificate_lifetime_seconds) / 10
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: A certificate or CA of a server expires within 30 days.
       description: The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Run `kuorum pki rotate`.
   - alert: KuorumCertificateExpiresNow
-    expr: kuorum_certificate_expiration_timestamp_seconds - time() < 2 * 86400
+    expr: >-
+      kuorum_certificate_expiration_timestamp_seconds - time() < 2 * 86400
+      unless kuorum_certificate_expiration_timestamp_seconds - time() > abs(kuorum_certificate_lifetime_seconds) / 50
     labels: {severity: critical}
     annotations:
       summary: A certificate or CA of a server expires within 2 days, or has expired.

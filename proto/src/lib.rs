@@ -38,5 +38,11 @@ pub const BULK_FRAME_BYTES: usize = 16 << 10;
 /// one.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
+/// A front-end's largest report. A usual one has a few kilobytes.
+pub const REPORT_BYTES_MAX: usize = 512 << 10;
+
+/// How long a member keeps a report, and so how long a front-end that has vanished is reported as missing.
+pub const REPORT_LIFETIME: std::time::Duration = std::time::Duration::from_secs(300);
+
 /// The default of a member's `--max-request-bytes`, as in etcd. It is also the lowest value.
 pub const DEFAULT_REQUEST_BYTES_MAX: u64 = 1536 << 10;

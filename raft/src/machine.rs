@@ -119,12 +119,14 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
             check_batch(&batch, *self.applied_below.borrow(), self.peers.commit_guard.committed())?;
 
+            let started = tokio::time::Instant::now();
             let apply = || self.machine.get_mut().apply(&batch);
             let applied = if bytes <= INLINE_BYTES_MAX {
                 catch_panic(apply)
             } else {
                 blocking(apply)
             };
+            self.peers.applies.record(started.elapsed());
             let responses = applied.inspect_err(|error| self.peers.damage.observe(error))?;
             if batch.iter().any(|entry| matches!(entry.payload, Payload::Membership(_))) {
                 self.peers.record_removals(&self.machine.get_mut().applied()?.removed);

@@ -85,6 +85,10 @@ impl Monitor {
                 return;
             }
 
+            self.peers
+                .elections
+                .observe(&status, |leader| self.peers.last_leader_contact(leader));
+
             let appended_bytes = self.log.appended_bytes();
             let due = snapshots.due(&self.policy, &status, appended_bytes, self.peers.disk.get(), Instant::now());
             let purge = purges.due(&self.policy, &status, self.needed_from(&status), appended_bytes);
@@ -101,6 +105,9 @@ impl Monitor {
                 changed
             });
 
+            if due || purge.is_some() {
+                tracing::debug!(takes_snapshot = due, purges_up_to = purge, "compacting the raft log");
+            }
             if due && self.raft.trigger().snapshot().await.is_err() {
                 continue;
             }

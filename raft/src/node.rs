@@ -33,6 +33,8 @@ use crate::{
     network::client::Transport,
     peers::{
         Peers,
+        elections::Election,
+        latency::Latency,
         transfer::{Direction, Transfer, TransferCount},
     },
     ports::{DiskStatus, NodeId},
@@ -148,6 +150,21 @@ impl Node {
         self.inner.lag.borrow().clone()
     }
 
+    /// Returns the latest elections that this member has seen, the oldest first.
+    pub fn elections(&self) -> Vec<Election> {
+        self.inner.peers.elections.list()
+    }
+
+    /// Returns how long the synced writes of the log have taken since the last call.
+    pub fn take_sync_latency(&self) -> Latency {
+        self.inner.peers.log_writes.latency.take()
+    }
+
+    /// Returns how long the state machine has taken for its batches of entries since the last call.
+    pub fn take_apply_latency(&self) -> Latency {
+        self.inner.peers.applies.take()
+    }
+
     /// Returns the snapshot transfers in progress, in both directions.
     pub fn transfers(&self) -> Vec<Transfer> {
         self.inner.peers.transfers.list()
@@ -228,7 +245,7 @@ impl Node {
     /// [`halt`](Self::halt).
     pub async fn shutdown(&self) {
         if self.is_leader()
-            && let Err(error) = self.transfer_leader(None).await
+            && let Err(error) = self.transfer_leader(None, "it is shutting down").await
         {
             tracing::info!(
                 "leadership transfer failed; shutting down anyway, the others will hold an election: {error}"

@@ -5,6 +5,8 @@ pub(crate) mod announcements;
 mod apply_backlog;
 pub(crate) mod byte_counters;
 mod commit_guard;
+pub(crate) mod elections;
+pub(crate) mod latency;
 pub(crate) mod leader_link;
 mod log_writes;
 mod removals;
@@ -23,8 +25,9 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
 use self::{
-    announcements::Announcements, apply_backlog::ApplyBacklog, commit_guard::CommitGuard, leader_link::LeaderLink,
-    log_writes::LogWrites, removals::Removals, saved_vote::SavedVote, transfer::Transfers,
+    announcements::Announcements, apply_backlog::ApplyBacklog, commit_guard::CommitGuard, elections::Elections,
+    latency::LatencyRecorder, leader_link::LeaderLink, log_writes::LogWrites, removals::Removals,
+    saved_vote::SavedVote, transfer::Transfers,
 };
 use crate::{
     damage::Damage,
@@ -44,7 +47,9 @@ pub(crate) struct Peers {
     pub(crate) disk: Arc<DiskStatus>,
     pub(crate) log_writes: Arc<LogWrites>,
     pub(crate) apply_backlog: ApplyBacklog,
+    pub(crate) applies: LatencyRecorder,
     pub(crate) leader: LeaderLink,
+    pub(crate) elections: Elections,
     pub(crate) saved_vote: SavedVote,
     pub(crate) commit_guard: CommitGuard,
     pub(crate) removals: Removals,
@@ -136,6 +141,12 @@ impl Peers {
         states
             .get(&id)
             .is_some_and(|peer| peer.conflict_repeats >= REVERTED_AFTER_REPEATS)
+    }
+
+    /// Like [`Peers::has_reverted`], with proof: the peer lacks an entry below the index that it has acknowledged.
+    pub(crate) fn lacks_entry_below(&self, id: NodeId, acknowledged_below: u64) -> bool {
+        let conflict = self.states.lock().get(&id).and_then(|peer| peer.conflict);
+        self.has_reverted(id) && conflict.is_some_and(|conflict| conflict.index < acknowledged_below)
     }
 
     /// Records an append received from the peer as leader.

@@ -391,6 +391,7 @@ impl v1::raft_server::Raft for RaftService {
         let from = self.authenticate(&request)?;
         let message = request.into_inner();
         let leader = sender_vote(message.from, from)?;
+        self.peers.elections.expect_transfer(&message.reason);
         let rpc = TransferLeaderRequest::new(leader, message.to, message.last.map(id_from_wire));
         let outcome = self.raft.handle_transfer_leader(rpc).await.map_err(stopped)?;
         Ok(Response::new(v1::TransferLeaderResponse {

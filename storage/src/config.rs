@@ -145,8 +145,22 @@ pub struct Config {
     /// Minimum log level, or filter directives such as `info,kuorum_raft=debug`
     #[arg(long, default_value = "info", help_heading = "Logging and metrics")]
     pub log_level: String,
+    /// Serve CPU and heap profiles to operators, at /debug/pprof/ of the client URLs
+    #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true")]
+    #[arg(require_equals = true, action = clap::ArgAction::Set, help_heading = "Logging and metrics")]
+    pub enable_pprof: bool,
     #[command(flatten)]
     pub tls: TlsOptions,
+    #[arg(skip)]
+    pub process: Process,
+}
+
+/// What only the program that runs a member can do.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Process {
+    /// Sets the log level from a verbosity of klog.
+    pub set_verbosity: Option<fn(u32)>,
+    pub profiler: Option<kuorum_platform::profile::Profiler>,
 }
 
 /// How much history automatic compaction keeps.

@@ -1,6 +1,7 @@
 //! Assembles and runs one member: data directory, raft log, state machine, Raft node, services and background tasks.
 
 pub mod embedded;
+mod profiles;
 mod readiness;
 mod routes;
 mod serve;
@@ -9,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_platform::profile::Profiler;
 use kuorum_raft::ports::{LogDisk, Member as RaftMember, NO_DIRECTORY};
 use kuorum_raft::{Node, NodeConfig};
 use tokio_util::sync::CancellationToken;
@@ -27,7 +29,7 @@ use crate::history::{History, LeftoverCheck};
 use crate::machine::prefix_quota::PrefixQuotas;
 use crate::machine::{Machine, Store};
 use crate::metrics;
-use crate::service::{ClusterService, Peering, StoreService};
+use crate::service::{ClusterService, Peering, Reports, Slowness, StoreService};
 use crate::tasks::disk::{DiskMonitor, Preallocation};
 use crate::tasks::{Housekeeping, spawn_until};
 use crate::tenant::Tenants;
@@ -54,6 +56,8 @@ pub struct Member {
     tenants: Tenants,
     /// The limit of concurrent streams per client connection.
     streams_max: Option<u32>,
+    /// Set with `--enable-pprof`.
+    profiler: Option<Profiler>,
     stop: CancellationToken,
     /// Ends client streams after Raft has stopped.
     streams: CancellationToken,
@@ -176,6 +180,10 @@ impl Member {
         .with_request_limit(config.max_request_bytes);
         spawn_until(&stop, store_service.clock_skew.clone().monitor(node.clone(), connector.clone()));
 
+        let slowness = Slowness::default();
+        let heartbeat_interval = Duration::from_millis(config.heartbeat_interval);
+        spawn_until(&stop, slowness.clone().monitor(node.clone(), connector.clone(), heartbeat_interval));
+
         let cluster_service = ClusterService {
             node: node.clone(),
             store: store.clone(),
@@ -191,6 +199,9 @@ impl Member {
             front_ends: store_service.front_ends.clone(),
             backups: store_service.backups.clone(),
             clock_skew: store_service.clock_skew.clone(),
+            slowness,
+            reports: Reports::default(),
+            set_verbosity: config.process.set_verbosity,
             certificates: Certificates::default(),
             defragmenting: Arc::default(),
         };
@@ -209,6 +220,7 @@ impl Member {
             split_brain,
             tenants,
             streams_max,
+            profiler: if config.enable_pprof { config.process.profiler } else { None },
             stop,
             streams,
             directory,

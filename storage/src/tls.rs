@@ -181,13 +181,13 @@ impl Tls {
 
     /// Returns when the first of the member's own certificates expires.
     fn own_expiry(&self) -> Option<Expiry> {
-        let server = Expiry::of(self.settings.server.path(), &self.server.current().cert);
-        let client = Expiry::of(self.settings.client.path(), &self.client.identity.current().cert);
+        let server = Expiry::of_chain(self.settings.server.path(), &self.server.current().cert);
+        let client = Expiry::of_chain(self.settings.client.path(), &self.client.identity.current().cert);
         server.into_iter().chain(client).min_by_key(Expiry::not_after)
     }
 
     fn ca_expiry(&self) -> Option<Expiry> {
-        Expiry::of(&self.settings.ca, self.roots.current().certificates())
+        Expiry::of_bundle(&self.settings.ca, self.roots.current().certificates())
     }
 }
 

@@ -111,16 +111,18 @@ class Alerts(Case):
         until("every rule to evaluate", lambda: all(rule["health"] == "ok" for rule in rules()))
         self.assertEqual(alerts(), set())
 
-        expiring = 'count(count by (instance) (ALERTS{alertname="KuorumCertificateExpiresNow"})) == 5'
         run(KUORUM, "pki", "rotate", "--dir", cluster.dir / "pki", "--days=1")
-        until("an alert for the certificates of every server", lambda: query(expiring))
-        self.expect({"KuorumCertificateExpiresSoon"}, set())
+        for name, ahead in [("KuorumCertificateExpiresSoon", 80000), ("KuorumCertificateExpiresNow", 86000)]:
+            [rule] = [rule["query"] for rule in rules() if rule["name"] == name]
+            later = rule.replace("time()", f"(time() + {ahead})")
+            until("the alert's condition on every server, near the expiry", lambda: query(f"count(count by (instance) ({later})) == 5"))
+            self.assertFalse(query(rule), "a new certificate for one day is not due")
         pki = cluster.dir / "pki"
         client = "curl", "-sk", "--cert", pki / "admin.crt", "--key", pki / "admin.key", f"https://127.0.0.1:{BALANCER + 1}/api"
         until("an alert for a client's certificate", lambda: run(*client) and "KuorumClientCertificateExpiresSoon" in alerts())
         self.assertNotIn("KuorumClientCertificateExpired", alerts())
         run(KUORUM, "pki", "rotate", "--dir", cluster.dir / "pki")
-        until("the end of these alerts", lambda: not any(name.startswith("KuorumCertificate") for name in alerts()))
+        until("the end of the alert's condition", lambda: not query(later))
 
         store, backup = cluster.dir / "pki/store", self.dir / "backup"
         process = self.start(KUORUM, "ctl", "backup", "run", backup, f"--endpoints=https://127.0.0.1:{BALANCER + 101}",

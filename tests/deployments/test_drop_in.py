@@ -100,7 +100,7 @@ class DropIn(Case):
             # An address that would be published.
             " --advertise-address=10.99.0.1")
         self.assertEqual(get("http://10.99.0.1:2379/health")[0], 0, "plain text stays on loopback")
-        self.assertIn("flag --v has no effect", self.log())
+        self.assertIn('HTTP verb="GET"', self.log(), "--v=4 logs requests")
         self.assertEqual(self.ask("run web --image=web -o jsonpath={.spec.tolerations}"), "", "no admission plugin ran")
         self.assertEqual(self.ask("get endpointslices -o name"), "")
 

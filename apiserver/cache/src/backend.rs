@@ -29,7 +29,12 @@ pub trait Backend: PastReader + Any {
 
     fn is_stale(&self) -> bool;
 
-    fn members(&self) -> BoxFuture<'_, Vec<MemberState>>;
+    fn members(&self, detail: Detail) -> BoxFuture<'_, Vec<MemberState>>;
+
+    /// The default is for a backend without members, which has nobody to report to.
+    fn report(&self, _: v1::FrontEndReport) -> BoxFuture<'_, Result<v1::ReportResponse, String>> {
+        Box::pin(std::future::ready(Err("the store has no members".to_owned())))
+    }
 
     /// The default is for a backend without members, which has no database.
     fn size_bytes(&self) -> BoxFuture<'_, Option<u64>> {
@@ -45,6 +50,14 @@ pub trait Backend: PastReader + Any {
 
     /// Applies a transaction whose values are already encrypted.
     fn commit(&self, txn: Txn, deadline: Instant) -> BoxFuture<'_, Result<CommitOutcome, StoreError>>;
+}
+
+/// What the members are asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    Status,
+    /// Also the reports of this cluster's front-ends.
+    WithReports,
 }
 
 /// A member's status, or the error from querying it.

@@ -37,6 +37,7 @@ impl Resource {
 
     /// Drops what the resource's policy allows.
     pub async fn evict(&self) {
+        tracing::debug!(prefix = self.spec().prefix, bytes = self.cached_bytes(), "evicting a resource");
         match self.policy().evictable() {
             // In a task of its own, it does not stop halfway if the caller is cancelled.
             Some(Evictable::Bodies) => drop(tokio::spawn(self.clone().evict_bodies()).await),

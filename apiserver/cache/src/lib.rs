@@ -62,7 +62,7 @@ pub mod value;
 pub mod watch;
 mod watch_start;
 
-pub use backend::MemberState;
+pub use backend::{Detail, MemberState};
 pub use error::StoreError;
 pub use invariants::Violation;
 pub use kuorum_proto::Prefix;

@@ -18,6 +18,7 @@ mod nearest;
 mod position;
 mod read;
 mod read_client;
+mod report;
 mod rotation;
 mod session;
 mod survey;
@@ -42,7 +43,7 @@ use self::keyspace::Keyspace;
 use self::members::Members;
 use self::position::Position;
 use self::write::TxnWriter;
-use crate::backend::{Backend, Caches, MemberState, PastEvents, PastKeys, PastRead, PastReader};
+use crate::backend::{Backend, Caches, Detail, MemberState, PastEvents, PastKeys, PastRead, PastReader};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
 use crate::resource::Resource;
@@ -124,8 +125,17 @@ impl Backend for Remote {
         self.contact.is_stale()
     }
 
-    fn members(&self) -> BoxFuture<'_, Vec<MemberState>> {
-        Box::pin(member_status::query_all(&self.members))
+    fn members(&self, detail: Detail) -> BoxFuture<'_, Vec<MemberState>> {
+        let reports_of = match detail {
+            Detail::Status => String::new(),
+            Detail::WithReports => self.keyspace.prefix.to_string(),
+        };
+        Box::pin(member_status::query_all(&self.members, v1::StatusRequest { reports_of }))
+    }
+
+    fn report(&self, report: v1::FrontEndReport) -> BoxFuture<'_, Result<v1::ReportResponse, String>> {
+        let report = v1::FrontEndReport { prefix: self.keyspace.prefix.to_string(), ..report };
+        Box::pin(report::send(&self.members, report))
     }
 
     fn size_bytes(&self) -> BoxFuture<'_, Option<u64>> {

@@ -10,7 +10,7 @@ use kuorum_schema::bug;
 use kuorum_schema::features::Release;
 use tokio::time::Instant;
 
-use crate::backend::{Backend, Caches, MemberState};
+use crate::backend::{Backend, Caches, Detail, MemberState};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
 use crate::invariants::Violation;
@@ -159,7 +159,17 @@ impl Store {
 
     /// Queries every member's status. Needs no quorum.
     pub async fn members(&self) -> Vec<MemberState> {
-        self.backend.members().await
+        self.backend.members(Detail::Status).await
+    }
+
+    /// Like [`Store::members`], with the reports that the front-ends of this cluster have left with them.
+    pub async fn members_with_reports(&self) -> Vec<MemberState> {
+        self.backend.members(Detail::WithReports).await
+    }
+
+    /// Leaves this front-end's report with any member that responds. Needs no quorum, and writes nothing.
+    pub async fn report(&self, report: v1::FrontEndReport) -> Result<v1::ReportResponse, String> {
+        self.backend.report(report).await
     }
 
     /// Returns the size of a member's database, or `None` if it does not respond within a second.

@@ -57,6 +57,11 @@ impl Txn {
         self.compares.len()
     }
 
+    /// Returns the size of the keys and values that it writes.
+    pub fn written_bytes(&self) -> u64 {
+        self.ops.iter().map(|op| prost::Message::encoded_len(op) as u64).sum()
+    }
+
     /// Writes a packed value ([`value::pack`](crate::value::pack)).
     pub fn put(self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         self.put_with_ttl(key, value, 0)

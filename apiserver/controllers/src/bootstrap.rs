@@ -26,7 +26,7 @@ use crate::events::Warning;
 use crate::runtime::backoff;
 use crate::{ControllerError, api_services};
 
-pub use identity::{is_another_ready, lease_name};
+pub use identity::{is_another_ready, lease_name, serving_address};
 pub use upkeep::reconcile_until_shutdown;
 
 /// How long a restarted front-end waits for its writes (a webhook may hang) before it becomes ready without them.

@@ -4,6 +4,7 @@ pub mod background;
 pub mod caching;
 pub mod charges;
 pub mod crds;
+pub mod diagnostics;
 pub(crate) mod eager_encoder;
 pub mod epoch_key;
 pub mod extensions;
@@ -48,6 +49,7 @@ use crate::status::ApiError;
 use crate::tls::expiry::Expiries;
 use crate::traces::Tracer;
 use crds::CrdTracker;
+use diagnostics::Diagnostics;
 use extensions::Extensions;
 use identity_leases::IdentityLeases;
 use node_clients::NodeClients;
@@ -88,6 +90,7 @@ pub struct App {
     /// When this front-end's own certificates expire.
     pub expiries: Expiries,
     pub work_queues: WorkQueues,
+    pub diagnostics: Diagnostics,
 
     pub authorization: Authorization,
     pub overload: Overload,
@@ -213,6 +216,7 @@ impl App {
             authenticator,
             expiries: Expiries::default(),
             work_queues: WorkQueues::default(),
+            diagnostics: Diagnostics::default(),
 
             external_address,
             started: Instant::now(),

@@ -23,6 +23,7 @@ use kuorum_auth::authn::service_account::Issuer;
 use kuorum_auth::authn::service_account::keys::Keys;
 use kuorum_auth::authn::tokens::TokenChain;
 use kuorum_auth::authn::{Authenticated, AuthnError};
+use kuorum_diagnostics::LastReceiver;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::Notify;
 
@@ -50,6 +51,7 @@ pub struct Peer {
     pub unauthenticated: Notify,
     /// `None` for a client without a connection, whose watches last until the end of the drain.
     pub watches: Option<WatchDrain>,
+    pub last_receiver: LastReceiver,
 }
 
 enum PeerCredentials {
@@ -111,6 +113,7 @@ impl Peer {
             authenticated: Notify::new(),
             unauthenticated: Notify::new(),
             watches: None,
+            last_receiver: LastReceiver::default(),
         }
     }
 }

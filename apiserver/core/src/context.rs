@@ -25,7 +25,7 @@ use crate::auth::{Peer, User};
 use crate::body::{Body, Payload};
 use crate::monitoring::excluded_time::ExcludedTime;
 use crate::overload::bodies::decoded_bytes;
-use crate::overload::cpu_isolation::LARGE_INPUT_BYTES;
+use crate::overload::cpu_isolation::{LARGE_INPUT_BYTES, Meter};
 use crate::overload::fair_queue::{FairQueue, Permit, Urgency};
 use crate::overload::fairness::queue_deadline;
 use crate::overload::owner::Owner;
@@ -38,6 +38,7 @@ use crate::request::head::RequestHead;
 use crate::request::info::RequestInfo;
 use crate::request::negotiate::{Accept, Offer};
 use crate::request::query::Query;
+use crate::request_record::RequestRecord;
 use crate::status::ApiError;
 use crate::traces::RequestSpan;
 
@@ -55,6 +56,7 @@ pub struct ReceivedRequest {
     pub id: HeaderValue,
     pub span: RequestSpan,
     pub excluded_time: ExcludedTime,
+    pub record: RequestRecord,
     pub warnings: Warnings,
     pub annotations: Annotations,
     response_headers: Mutex<SmallVec<[(HeaderName, HeaderValue); 2]>>,
@@ -76,6 +78,7 @@ impl ReceivedRequest {
             head: RequestHead::parse(parts),
             span: RequestSpan::on_arrival(app.tracer.as_ref()),
             excluded_time: ExcludedTime::default(),
+            record: RequestRecord::default(),
             warnings: Warnings::default(),
             annotations: Annotations::default(),
             response_headers: Mutex::default(),
@@ -147,6 +150,12 @@ impl ReceivedRequest {
 
     pub fn is_terminated(&self) -> bool {
         self.terminated.load(Ordering::Relaxed)
+    }
+}
+
+impl Meter for Arc<ReceivedRequest> {
+    fn record_poll(&self, time: std::time::Duration) {
+        self.record.cpu_nanos.add(time.as_nanos() as u64);
     }
 }
 

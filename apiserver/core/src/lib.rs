@@ -23,6 +23,7 @@ pub mod auth;
 pub mod documents;
 pub mod encryption;
 pub mod overload;
+pub mod request_record;
 
 // Server state and per-request context
 pub mod app;

@@ -18,6 +18,7 @@ use kuorum_cache::{Object, Resource, StoreError, Txn, value};
 use kuorum_kinds::hooks::Written;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
+use kuorum_platform::steps::Step;
 use kuorum_schema::Value;
 use kuorum_schema::codec;
 
@@ -307,6 +308,7 @@ fn etcd_key(prefix: &kuorum_cache::Prefix, kind: &Kind, namespace: &str, name: &
 
 /// Waits until the caches contain every write acknowledged so far.
 pub async fn fence(app: &App, deadline: tokio::time::Instant) -> Result<u64, ApiError> {
+    let _step = Step::Fence.begin();
     app.store.fence(deadline).await.map_err(store_error)
 }
 

@@ -29,6 +29,7 @@ use futures_util::poll;
 use kuorum_apiserver_options::Config;
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
+use kuorum_platform::steps::Step;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::Instant;
 
@@ -132,6 +133,7 @@ impl Overload {
         let (result, is_long) = match poll!(wait.as_mut()) {
             std::task::Poll::Ready(result) => (result, false),
             std::task::Poll::Pending => {
+                let _step = Step::Queue(cause.name()).begin();
                 let since = Instant::now();
                 (wait.await, since.elapsed() > cpu::DELAY_MAX)
             }

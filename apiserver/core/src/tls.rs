@@ -91,9 +91,9 @@ impl Certificates {
         let sni = self
             .sni
             .iter()
-            .filter_map(|(spec, identity)| Expiry::of(&spec.cert, &identity.current().cert));
+            .filter_map(|(spec, identity)| Expiry::of_chain(&spec.cert, &identity.current().cert));
         [
-            ("serving", Expiry::of(&self.cert, &self.default.current().cert)),
+            ("serving", Expiry::of_chain(&self.cert, &self.default.current().cert)),
             ("serving-sni", sni.min_by_key(Expiry::not_after)),
         ]
     }

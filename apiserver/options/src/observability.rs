@@ -6,14 +6,15 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::Args;
+use kuorum_platform::profile::Profiler;
 
 #[derive(Args, Clone, Debug)]
 pub struct ObservabilityOptions {
     /// TracingConfiguration file (YAML): the OpenTelemetry collector, and the share of requests that are traced.
     #[arg(long, value_name = "FILE", help_heading = "Tracing and debugging")]
     pub tracing_config_file: Option<PathBuf>,
-    /// Serve /debug/flags/v, which raises the log level of a running front-end, and /debug/cache/evict.
-    /// Go's pprof is never available.
+    /// Serve CPU and heap profiles at /debug/pprof/, /debug/flags/v, which raises the log level of a running front-end,
+    /// and /debug/cache/evict.
     #[arg(long, value_name = "BOOL", default_value_t = true, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     #[arg(help_heading = "Tracing and debugging")]
     pub profiling: bool,
@@ -31,6 +32,7 @@ pub struct Process {
     pub given_flags: BTreeSet<String>,
     /// Sets the log level from a verbosity of klog.
     pub set_verbosity: Option<fn(u32)>,
+    pub profiler: Option<Profiler>,
     /// Returns the bytes that the allocator has handed out.
     pub heap_bytes: Option<fn() -> usize>,
     /// Whether a member runs in the same process, and so within the same memory limit.
@@ -49,6 +51,7 @@ impl Default for Process {
             flags: BTreeMap::new(),
             given_flags: BTreeSet::new(),
             set_verbosity: None,
+            profiler: None,
             heap_bytes: None,
             has_member: false,
             is_replacement: false,

@@ -10,7 +10,9 @@ use std::io::{IoSlice, Result, Write};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
+use kuorum_apiserver_core::auth::Peer;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -31,7 +33,11 @@ const COPIES_MAX: usize = 64;
 pub struct Coalesced<S>(Arc<Mutex<CoalesceState<S>>>);
 
 /// The half that flushes. Only the connection's task uses either half, so the lock is never contended.
-pub struct Flusher<S>(Arc<Mutex<CoalesceState<S>>>);
+pub struct Flusher<S> {
+    state: Arc<Mutex<CoalesceState<S>>>,
+    /// The time for encrypting and sending is charged to its last receiver.
+    peer: Arc<Peer>,
+}
 
 struct CoalesceState<S> {
     stream: TlsStream<S>,
@@ -39,13 +45,21 @@ struct CoalesceState<S> {
     flushed_by_task: bool,
     /// Written during the current poll of the connection.
     written_bytes: usize,
+    /// How long that has taken.
+    write_time: Duration,
 }
 
 /// Splits a stream into its two halves.
-pub fn coalesce<S>(mut stream: TlsStream<S>) -> (Coalesced<S>, Flusher<S>) {
+pub fn coalesce<S>(mut stream: TlsStream<S>, peer: Arc<Peer>) -> (Coalesced<S>, Flusher<S>) {
     stream.get_mut().1.set_buffer_limit(Some(BUFFERED_BYTES_MAX));
-    let shared = Arc::new(Mutex::new(CoalesceState { stream, flushed_by_task: true, written_bytes: 0 }));
-    (Coalesced(shared.clone()), Flusher(shared))
+    let state = CoalesceState {
+        stream,
+        flushed_by_task: true,
+        written_bytes: 0,
+        write_time: Duration::ZERO,
+    };
+    let state = Arc::new(Mutex::new(state));
+    (Coalesced(state.clone()), Flusher { state, peer })
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Flusher<S> {
@@ -53,11 +67,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Flusher<S> {
     pub async fn drive<F: Future>(&self, mut connection: Pin<&mut F>) -> F::Output {
         poll_fn(|cx| {
             let result = connection.as_mut().poll(cx);
-            let mut shared = self.0.lock();
+            let mut shared = self.state.lock();
             shared.flushed_by_task = result.is_pending();
-            shared.written_bytes = 0;
+            let has_written = std::mem::take(&mut shared.written_bytes) > 0;
+            let started = has_written.then(Instant::now);
             // If the socket is full, it wakes this task later. The connection detects errors by itself.
             let _ = Pin::new(&mut shared.stream).poll_flush(cx);
+            if let Some(started) = started {
+                self.peer
+                    .last_receiver
+                    .add_cpu(std::mem::take(&mut shared.write_time) + started.elapsed());
+            }
             result
         })
         .await
@@ -76,7 +96,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
     }
 
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> Poll<Result<usize>> {
-        let CoalesceState { stream, flushed_by_task, written_bytes } = &mut *self.0.lock();
+        let CoalesceState { stream, flushed_by_task, written_bytes, write_time } = &mut *self.0.lock();
         if *flushed_by_task && *written_bytes >= BYTES_PER_POLL_MAX {
             cx.waker().wake_by_ref();
             return Poll::Pending;
@@ -89,11 +109,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
             .map(IoSlice::new);
         let pieces: SmallVec<[_; COPIES_MAX]> = pieces.collect();
 
+        let started = Instant::now();
         loop {
             // Encrypts into the TLS buffer, which accepts nothing when it is full.
             let accepted = stream.get_mut().1.writer().write_vectored(&pieces)?;
             if accepted > 0 || pieces.is_empty() {
                 *written_bytes = written_bytes.saturating_add(accepted);
+                *write_time += started.elapsed();
                 return Poll::Ready(Ok(accepted));
             }
             ready!(Pin::new(&mut *stream).poll_flush(cx))?;

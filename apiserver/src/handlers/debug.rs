@@ -6,6 +6,25 @@ use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::response::{HandlerResponse, respond};
 use kuorum_apiserver_core::status::ApiError;
+use kuorum_diagnostics::{Dimension, Window};
+use kuorum_platform::profile::{self, Profile, ProfileError};
+
+use crate::diagnosis;
+
+pub const CLIENTS_PATH: &str = "/debug/clients";
+
+/// Responds with what `kuorum ctl top -w json` prints, for those who have a kubeconfig and no certificate of the store.
+pub async fn clients(request: Request) -> Result<HandlerResponse, ApiError> {
+    if !matches!(request.parts().method, Method::GET | Method::HEAD) {
+        return Ok(HandlerResponse(respond::text(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed\n")));
+    }
+
+    let app = request.app.clone();
+    let members = app.store.members_with_reports().await;
+    let render = move || diagnosis::overview(&app, &members).to_json(Window::Minute, Dimension::Cpu, usize::MAX);
+    let overview = tokio::task::spawn_blocking(render).await.map_err(ApiError::internal)?;
+    Ok(HandlerResponse(respond::with_bytes(StatusCode::OK, overview.to_string(), "application/json")))
+}
 
 /// Dumps a priority and fairness table. Responds with 404 if the feature is disabled.
 pub async fn dump_fairness(Path(table): Path<String>, request: Request) -> HandlerResponse {
@@ -57,7 +76,29 @@ pub async fn evict_caches(request: Request) -> HandlerResponse {
     HandlerResponse(respond::text(StatusCode::OK, "evicted\n"))
 }
 
-/// Responds with 404, because Go's pprof profiles do not exist here.
-pub async fn profile() -> HandlerResponse {
-    HandlerResponse(respond::text(StatusCode::NOT_FOUND, "Unknown profile\n"))
+/// `/debug/pprof/`: lists or takes profiles.
+pub async fn profile(request: Request) -> HandlerResponse {
+    let options = &request.app.config.observability;
+    let (true, Some(profiler)) = (options.profiling, options.process.profiler) else {
+        return HandlerResponse(respond::page_not_found());
+    };
+
+    let name = request.info().path.trim_start_matches("/debug/pprof/");
+    if name.is_empty() {
+        return HandlerResponse(respond::text(StatusCode::OK, profile::INDEX));
+    }
+
+    let taken = match Profile::parse(name, request.query().get("seconds")) {
+        Ok(wanted) => request.app.shutdown.run_until_cancelled(profiler(wanted)).await,
+        Err(error) => Some(Err(error)),
+    };
+    HandlerResponse(match taken {
+        Some(Ok(bytes)) => respond::with_bytes(StatusCode::OK, bytes, profile::CONTENT_TYPE),
+        Some(Err(error)) => respond::text(profile_status(&error), format!("{error}\n")),
+        None => respond::text(StatusCode::SERVICE_UNAVAILABLE, "the front-end is shutting down\n"),
+    })
+}
+
+fn profile_status(error: &ProfileError) -> StatusCode {
+    StatusCode::from_u16(error.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }

@@ -20,11 +20,9 @@ pub async fn serve(request: Request) -> Result<HandlerResponse, ApiError> {
         "/ui/" => file(include_str!("ui/index.html"), "text/html; charset=utf-8"),
         "/ui/page.css" => file(include_str!("ui/page.css"), "text/css; charset=utf-8"),
         "/ui/page.js" => file(include_str!("ui/page.js"), "text/javascript; charset=utf-8"),
-        "/ui/state" => respond::with_bytes(
-            StatusCode::OK,
-            state::gather(request.app.clone()).await?.to_string(),
-            "application/json",
-        ),
+        "/ui/state" => {
+            respond::with_bytes(StatusCode::OK, state::gather(&request).await?.to_string(), "application/json")
+        }
         "/ui/usage" => {
             respond::with_bytes(StatusCode::OK, usage::gather(&request.app.store).await.to_string(), "application/json")
         }

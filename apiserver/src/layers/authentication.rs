@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{ReceivedRequest, Request};
 use kuorum_apiserver_core::status::ApiError;
+use kuorum_platform::steps::Step;
 use tokio::time::timeout_at;
 
 use super::{Stage, StageResult, audit, deadline, overload, traces};
@@ -44,8 +45,12 @@ async fn authenticate(request: &Arc<ReceivedRequest>) -> Result<Request, ApiErro
     let app = &request.app;
     let info = request.info();
     let deadline = deadline::deadline(info, request.query(), app.config.request_timeout)?;
+    let step = Step::Authentication.begin();
     let caller = timeout_at(deadline, app.authenticator.authenticate(&request.peer, &request.credentials, info.path));
     let caller = caller.await.map_err(|_| ApiError::deadline_exceeded())??;
+    drop(step);
+
+    request.record.user.get_or_init(|| caller.user.clone());
     traces::start(request, Some(&caller.user));
     if let Some(warning) = caller.warning {
         request.warnings.add(warning);

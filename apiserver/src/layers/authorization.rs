@@ -6,6 +6,7 @@ use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::permission;
+use kuorum_platform::steps::Step;
 use kuorum_schema::Verb;
 
 use super::{Stage, StageResult};
@@ -15,6 +16,7 @@ pub struct Authorization<N>(pub N);
 impl<N: Stage<Request>> Stage<Request> for Authorization<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         if !is_early_probe(request) {
+            let _step = Step::Authorization.begin();
             let span = request.span.child("Authorization");
             let permitted = permission::authorize_request(request).await;
             permitted.inspect_err(|_| {

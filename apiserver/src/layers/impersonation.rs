@@ -26,7 +26,8 @@ impl<N> Impersonation<N> {
             return Ok(None);
         };
         audit::record_impersonation(&impersonated.user, impersonated.constraint);
-        Ok(Some(Request { user: Arc::new(impersonated.user), ..request.clone() }))
+        let user = request.record.impersonated_user.get_or_init(|| Arc::new(impersonated.user));
+        Ok(Some(Request { user: user.clone(), ..request.clone() }))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Makes the log lines of a request carry its audit ID.
+//! Makes the log lines of a request carry its audit ID, and records its steps.
 //!
 //! A tracing span for every request would take a twentieth of the time of a GET, although few requests log anything.
 //! The ID is therefore a task-local value, and the span exists only while a line is formatted.
@@ -23,7 +23,8 @@ pub(super) struct LogContext<N>(pub N);
 
 impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Response> for LogContext<N> {
     fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> impl Future<Output = Response> + Send {
-        AUDIT_ID.scope(request.id.clone(), self.0.run(request, payload))
+        let stages = request.record.steps.clone().record(self.0.run(request, payload));
+        AUDIT_ID.scope(request.id.clone(), stages)
     }
 }
 

@@ -27,13 +27,14 @@ impl<N: Stage<Request>> Stage<Request> for Overload<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         let fairness = request.app.overload.fairness();
         let flow = fairness.and_then(|fairness| fairness.classify(&request.user, request.info()));
-        if let Some(flow) = &flow {
+        let flow = flow.map(|flow| request.record.flow.get_or_init(|| flow));
+        if let Some(flow) = flow {
             flow.emit_headers(|name, value| request.add_response_header(name, value));
         }
 
-        let result = self.admit_and_execute(request, payload, flow.as_ref()).await;
+        let result = self.admit_and_execute(request, payload, flow).await;
         request.release_body_memory();
-        result.unwrap_or_else(|overloaded| Ok(too_many_requests(request, overloaded, flow.as_ref())))
+        result.unwrap_or_else(|overloaded| Ok(too_many_requests(request, overloaded, flow)))
     }
 }
 

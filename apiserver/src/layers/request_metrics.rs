@@ -266,7 +266,7 @@ impl<'a> Labels<'a> {
 }
 
 /// Returns the `verb` label: the HTTP method, except for lists, watches, connects and server-side apply.
-fn verb(parts: &http::request::Parts, info: &RequestInfo<'_>) -> &'static str {
+pub(super) fn verb(parts: &http::request::Parts, info: &RequestInfo<'_>) -> &'static str {
     let applies = || {
         parts
             .headers

@@ -28,6 +28,7 @@ use super::edge::Edge;
 use super::errors::EncodeErrors;
 use super::impersonation::Impersonation;
 use super::log_context::LogContext;
+use super::observation::Observation;
 use super::overload::Overload;
 use super::panic_guard::PanicGuard;
 use super::path::CheckPath;
@@ -70,13 +71,18 @@ impl<S: Stage<Arc<ReceivedRequest>, Response> + 'static> HandlerChain for Stack<
         let executor = app.executor.clone();
         let request = Arc::new(ReceivedRequest::new(app, peer, parts));
         Box::pin(async move {
-            let (response, account) = executor.run(async move { stages.run(&request, payload).await }).await;
-            let Some(account) = account.filter(|_| needs_scheduling(&response)) else {
+            let observation = Observation::begin(request.clone());
+            let handled = request.clone();
+            let stages = async move { stages.run(&handled, payload).await };
+            let (mut response, executor_account) = executor.run(stages, &request).await;
+            let client_account = observation.respond(&mut response);
+            let Some(executor_account) = executor_account.filter(|_| needs_scheduling(&response)) else {
                 return response;
             };
 
             response.map(|body| {
-                let parts = executor.stream(account, body.into_data_stream().map_ok(BodyPart::into_bytes));
+                let parts = body.into_data_stream().map_ok(BodyPart::into_bytes);
+                let parts = executor.stream(executor_account, parts, client_account);
                 // A producer returns an empty part when its time slice is used up.
                 Body::relayed(parts.try_filter(|part| ready(!part.is_empty())))
             })

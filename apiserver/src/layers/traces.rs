@@ -64,7 +64,7 @@ fn describe(request: &ReceivedRequest) {
 }
 
 /// Returns the path up to the subresource.
-fn without_rest<'a>(info: &RequestInfo<'a>) -> &'a str {
+pub(super) fn without_rest<'a>(info: &RequestInfo<'a>) -> &'a str {
     let path = info.path.trim_end_matches('/');
     if info.rest().is_empty() {
         info.path

@@ -9,10 +9,10 @@ use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use kuorum_backup::{Backup, Location, Point, Progress, Range, When, format_time};
+use kuorum_diagnostics::format_bytes;
 use serde_json::{Value, json};
 
 use super::cluster::print_json;
-use super::status::format_bytes;
 use super::{ConnectionArgs, Output};
 use crate::cli::table::Table;
 

@@ -9,10 +9,11 @@ use anyhow::{Context, Result, bail};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use kuorum_proto::channel;
+use kuorum_cache::MemberState;
 use kuorum_proto::error::root_cause;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{Member, MemberListRequest, StatusRequest, StatusResponse};
+use kuorum_proto::{MESSAGE_BYTES_MAX, channel};
 use kuorum_tls::GrpcClient;
 use tonic::transport::{Channel, Endpoint};
 
@@ -200,7 +201,7 @@ impl Client {
     pub async fn status(&self, endpoint: &str) -> Result<(Connection, StatusResponse)> {
         let mut connection = self.connect(endpoint).await?;
         let status = connection
-            .status(StatusRequest {})
+            .status(StatusRequest::default())
             .await
             .map_err(|status| rpc_error(endpoint, status))?;
         Ok((connection, status.into_inner()))
@@ -213,6 +214,26 @@ impl Client {
             list_members(&endpoint, &mut connection).await
         })
         .await
+    }
+
+    /// Asks every member for its status, in the order of their names.
+    pub async fn member_states(&self, request: StatusRequest) -> Result<Vec<MemberState>> {
+        let ask = async |member: &Member| {
+            let url = member.client_urls.first().context("it has not started")?;
+            let mut connection = self.connect(url).await?.max_decoding_message_size(MESSAGE_BYTES_MAX);
+            let response = connection.status(request.clone()).await;
+            Ok(response.map_err(|status| rpc_error(url, status))?.into_inner())
+        };
+
+        let mut members = self.members().await?;
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        let statuses: Vec<Result<StatusResponse>> = join_all(members.iter().map(ask)).await;
+        let states = members.into_iter().zip(statuses).map(|(member, status)| MemberState {
+            name: member.name,
+            is_voter: !member.learner,
+            status: status.map_err(|error| format!("{error:#}")),
+        });
+        Ok(states.collect())
     }
 
     /// Returns the endpoints to query: `--endpoints`, or a client URL of every member that has one.

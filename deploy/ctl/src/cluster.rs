@@ -1,11 +1,12 @@
-//! The `ctl` commands for health, hashes, leadership, compaction and alarms.
+//! The `ctl` commands for health, hashes, log levels, leadership, compaction and alarms.
 
 use crate::cli::table::Table;
 use crate::cli::terminal;
 use anyhow::{Result, bail, ensure};
 use futures_util::future::join_all;
 use kuorum_proto::v1::{
-    AlarmRequest, CompactRequest, HashKvRequest, Member, MemberIdRequest, StatusRequest, StatusResponse,
+    AlarmRequest, CompactRequest, HashKvRequest, Member, MemberIdRequest, SetVerbosityRequest, StatusRequest,
+    StatusResponse,
 };
 use serde_json::{Value, json};
 
@@ -130,12 +131,40 @@ pub async fn hashkv(client: &Client, targets: Targets, revision: u64, out: Outpu
     Ok(())
 }
 
+/// Runs `ctl verbosity`.
+pub async fn set_verbosity(client: &Client, targets: Targets, verbosity: u32, out: Output) -> Result<()> {
+    let set = async |endpoint: &str| match client
+        .connect(endpoint)
+        .await?
+        .set_verbosity(SetVerbosityRequest { verbosity })
+        .await
+    {
+        Ok(_) => Ok(()),
+        Err(status) if status.code() == tonic::Code::Unimplemented => bail!("{endpoint}: upgrade this member"),
+        Err(status) => Err(rpc_error(endpoint, status)),
+    };
+    let (responses, failures) = ask_all(client, targets, set).await?;
+
+    let endpoints = responses.iter().map(|(endpoint, ())| endpoint);
+    match out {
+        Output::Table => endpoints.for_each(|endpoint| println!("{endpoint} logs at verbosity {verbosity}")),
+        Output::Json => {
+            print_json(
+                &endpoints
+                    .map(|endpoint| json!({"endpoint": endpoint, "verbosity": verbosity}))
+                    .collect(),
+            );
+        }
+    }
+    check_failures(failures)
+}
+
 /// Runs `ctl move-leader`.
 pub async fn move_leader(client: &Client, member: &str, out: Output) -> Result<()> {
     let id = client.find_member(member).await?.id;
     let (endpoint, mut leader) = client.leader().await?;
     let before = leader
-        .status(StatusRequest {})
+        .status(StatusRequest::default())
         .await
         .map_err(|status| rpc_error(&endpoint, status))?;
     let before = before.into_inner().leader_id;

@@ -2,14 +2,12 @@
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, Subcommand};
-use futures_util::future::join_all;
-use kuorum_cache::MemberState;
 use kuorum_cache::kubernetes_version::{self, ClusterVersion};
 use kuorum_proto::Prefix;
 use kuorum_proto::kubernetes_version::{VERSION_GUARD_KEY, VERSION_KEY};
 use kuorum_proto::v1::kubernetes_version_client::KubernetesVersionClient;
 use kuorum_proto::v1::store_client::StoreClient;
-use kuorum_proto::v1::{KeyValue, Member, RaiseKubernetesVersionRequest, RangeRequest};
+use kuorum_proto::v1::{KeyValue, RaiseKubernetesVersionRequest, RangeRequest, StatusRequest};
 use kuorum_schema::features::Release;
 use serde_json::json;
 use tonic::Code;
@@ -189,18 +187,7 @@ impl Cluster {
     }
 
     async fn obstacles(&self, client: &Client, current: Release, version: Release) -> Result<Vec<String>> {
-        let state = async |member: Member| {
-            let status = match member.client_urls.first() {
-                Some(url) => client
-                    .status(url)
-                    .await
-                    .map(|(_, status)| status)
-                    .map_err(|error| format!("{error:#}")),
-                None => Err("it has not started".to_owned()),
-            };
-            MemberState { name: member.name, is_voter: !member.learner, status }
-        };
-        let members = join_all(client.members().await?.into_iter().map(state)).await;
+        let members = client.member_states(StatusRequest::default()).await?;
         Ok(kubernetes_version::obstacles(&members, self.prefix.as_str(), current, version))
     }
 

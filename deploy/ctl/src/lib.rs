@@ -20,6 +20,7 @@ mod reencrypt;
 mod snapshot;
 mod status;
 mod target;
+mod top;
 mod undo;
 mod usage;
 
@@ -34,7 +35,6 @@ use self::connection::ConnectionArgs;
 pub use self::local::{COPY_DIRECTORY, STORE_SOCKET};
 pub use self::snapshot::MomentArgs;
 pub use self::snapshot::inspection::{ClusterData, Survey};
-pub use self::status::format_bytes;
 
 /// Arguments of `kuorum ctl`.
 #[derive(Debug, Args)]
@@ -63,6 +63,17 @@ enum CtlCommand {
     Status(AllMembers),
     /// Check that each member responds and knows a leader
     Health(AllMembers),
+    /// Show what is wrong with the cluster, its latest elections, and the clients that cost most
+    ///
+    /// The command asks all members, to which the front-ends report every 5 seconds. It needs no quorum.
+    Top(top::TopArgs),
+    /// Raise the log level of running members, until they restart
+    Verbosity {
+        #[command(flatten)]
+        members: AllMembers,
+        /// 4 logs at the level debug, and 6 at trace. 0 goes back to --log-level
+        verbosity: u32,
+    },
     /// Print a hash of all keys and versions at a revision. Consistent members have equal hashes
     Hashkv {
         #[command(flatten)]
@@ -210,6 +221,10 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
     match command {
         CtlCommand::Status(members) => status::status(&client, members.targets(), out).await,
         CtlCommand::Health(members) => cluster::health(&client, members.targets(), out).await,
+        CtlCommand::Top(args) => top::run(&args, &client, out).await,
+        CtlCommand::Verbosity { members, verbosity } => {
+            cluster::set_verbosity(&client, members.targets(), verbosity, out).await
+        }
         CtlCommand::Hashkv { members, rev } => cluster::hashkv(&client, members.targets(), rev, out).await,
         CtlCommand::Member(MemberCommand::List) => member::list(&client, out).await,
         CtlCommand::Member(MemberCommand::Add { name, peer_urls, client_urls, learner }) => {

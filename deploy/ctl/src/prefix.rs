@@ -10,6 +10,7 @@ use crate::cli::table::Table;
 use crate::cli::terminal::printable;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Subcommand;
+use kuorum_diagnostics::format_bytes;
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::{ListPrefixesRequest, PrefixQuota, PrefixUsage, StatusResponse};
 use serde_json::json;
@@ -20,7 +21,6 @@ use super::cluster::{fetch_statuses, print_json};
 use super::confirmation::Confirmation;
 use super::prefix_service::PrefixService;
 use super::snapshot::progress_bar;
-use super::status::format_bytes;
 use super::{Output, history};
 
 /// Maximum prefixes in a message.

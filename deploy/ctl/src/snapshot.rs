@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
+use kuorum_diagnostics::format_bytes;
 use kuorum_etcd::Source;
 use kuorum_etcd::snapshot::Reader;
 use kuorum_storage::snapshot;
@@ -26,7 +27,6 @@ pub(super) use self::conversion::progress_bar;
 pub(super) use self::etcd::is_etcd_file;
 pub use self::moment::MomentArgs;
 use super::cluster::print_json;
-use super::status::format_bytes;
 use super::{ConnectionArgs, Output};
 use crate::cli::table::Table;
 

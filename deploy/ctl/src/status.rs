@@ -1,6 +1,7 @@
 //! `ctl status`: prints each member's version, size, role, Raft progress and snapshot transfers.
 
 use anyhow::Result;
+use kuorum_diagnostics::format_bytes;
 use kuorum_proto::v1::{SnapshotTransfer, StatusResponse};
 use serde_json::{Value, json};
 
@@ -89,6 +90,17 @@ fn print_table(responses: &[(String, StatusResponse)]) {
     for warning in responses.iter().flat_map(|(_, status)| status.clock_warnings()) {
         println!("{warning}");
     }
+
+    for (_, status) in responses {
+        let name = status.member.as_ref().map_or("", |member| &member.name);
+        for warning in warnings(status) {
+            println!("{name}: {warning}");
+        }
+    }
+}
+
+fn warnings(status: &StatusResponse) -> &[String] {
+    status.diagnosis.as_ref().map_or(&[], |diagnosis| &diagnosis.warnings)
 }
 
 /// Formats a member's replication lag and its snapshot transfers in progress.
@@ -164,24 +176,8 @@ fn status_json(endpoint: &str, status: &StatusResponse) -> Value {
         "clockWarnings": status.clock_warnings(),
         "alarms": status.alarms,
         "errors": status.errors,
+        "warnings": warnings(status),
     }})
-}
-
-/// Formats a size as etcdctl does, with decimal units and at least two significant digits.
-pub fn format_bytes(size: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
-    let mut value = size as f64;
-    let mut unit = 0;
-    while value >= 1000.0 && unit + 1 < UNITS.len() {
-        value /= 1000.0;
-        unit += 1;
-    }
-
-    if unit > 0 && value < 10.0 {
-        format!("{value:.1} {}", UNITS[unit])
-    } else {
-        format!("{value:.0} {}", UNITS[unit])
-    }
 }
 
 #[cfg(test)]
@@ -203,14 +199,5 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(format_lag(&status), "25409 entries, receiving 120 MB of 1.0 GB from a");
-    }
-
-    #[test]
-    fn sizes_are_formatted_like_etcdctl() {
-        for (size, text) in
-            [(0, "0 B"), (999, "999 B"), (20_480, "20 kB"), (1_500_000, "1.5 MB"), (2_147_483_648, "2.1 GB")]
-        {
-            assert_eq!(format_bytes(size), text);
-        }
     }
 }

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
+use kuorum_diagnostics::format_bytes;
 use kuorum_proto::v1::inspect_client::InspectClient;
 use kuorum_proto::v1::{UsageReport, UsageRequest, UsageRow};
 use kuorum_proto::{MESSAGE_BYTES_MAX, Prefix};
@@ -13,7 +14,6 @@ use super::client::{Client, Reached, rpc_error};
 use super::cluster::print_json;
 use super::prefix::name_some;
 use super::snapshot::progress_bar;
-use super::status::format_bytes;
 use crate::cli::table::Table;
 
 #[derive(Debug, Args)]

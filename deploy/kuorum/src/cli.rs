@@ -14,7 +14,7 @@ use crate::command_line::usage_message;
 use crate::drop_in::{self, Program, assets, tables, unsupported};
 use crate::runtime::{self, serve};
 use crate::settings::Environment;
-use crate::{check, completion, dev, kubeconfig, logging, manual, pki, probe, servers, settings, standalone};
+use crate::{check, completion, dev, kubeconfig, manual, pki, probe, servers, settings, standalone};
 
 /// A Kubernetes API server: stateless front-ends and a Raft store in one binary
 ///
@@ -123,7 +123,6 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
     let process = Process {
         flags,
         given_flags,
-        set_verbosity: Some(logging::set_verbosity),
         heap_bytes: Some(crate::heap::heap_bytes),
         ..Process::default()
     };

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::copy::StoreCopy;
 use self::socket::StoreSocket;
-use crate::logging::{self, LogArgs};
+use crate::logging::LogArgs;
 use crate::pki::layout::Layout;
 use crate::probe::{self, Trust};
 use crate::{files, kubeconfig, pki};
@@ -82,7 +82,7 @@ pub fn adapt_flags(command: clap::Command) -> clap::Command {
 /// Runs until a signal arrives or the store fails.
 pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
     let start = Instant::now();
-    logging::init(&args.log.log_level, args.log.log_format, warnings)?;
+    args.log.init(warnings)?;
     let shutdown = signals::shutdown()?;
     if args.from.is_some() {
         args.config.restrict_to_reading()?;
@@ -99,12 +99,13 @@ pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
     let data_dir = dir.join("store");
     let copy = restore_copy(&args, &dir, &data_dir).await?;
     let defaults = MemberConfig::defaults();
-    let member = MemberConfig {
+    let mut member = MemberConfig {
         data_dir,
         keeps_expired_keys: copy.is_some(),
         auto_compaction_retention: args.retention.map_or(defaults.auto_compaction_retention, Retention::Period),
         ..defaults
     };
+    crate::debugging::prepare(Some(&mut args.config), Some(&mut member))?;
 
     // Start the store first: it locks the directory, so two processes cannot both generate certificates.
     let store = Embedded::with_config(member).await?;

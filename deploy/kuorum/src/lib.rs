@@ -6,6 +6,7 @@ mod check;
 mod cli;
 mod command_line;
 mod completion;
+mod debugging;
 mod dev;
 mod documents;
 mod drop_in;
@@ -16,6 +17,7 @@ mod logging;
 mod manual;
 mod pki;
 mod probe;
+mod profiles;
 #[cfg(test)]
 mod reference;
 mod runtime;

@@ -5,6 +5,7 @@ mod stderr;
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use kuorum_apiserver::layers::log_context::WithAuditId;
+use kuorum_apiserver::layers::request_log;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU32, Ordering};
 use tracing::level_filters::LevelFilter;
@@ -24,6 +25,16 @@ pub struct LogArgs {
     /// Log format
     #[arg(long, alias = "logging-format", value_enum, default_value_t = Format::Text, value_name = "FORMAT")]
     pub log_format: Format,
+    #[command(flatten)]
+    pub verbosity: VerbosityArg,
+}
+
+/// klog's flag.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct VerbosityArg {
+    /// Log more than --log-level does: from 3 each request, from 4 the level debug, and from 6 trace
+    #[arg(long = "v", default_value_t = 0, value_name = "NUMBER", help_heading = "Logging")]
+    pub v: u32,
 }
 
 /// The log format.
@@ -45,7 +56,10 @@ impl<S: Subscriber> Layer<S> for QuietShutdown {
     }
 }
 
-/// The klog verbosity that was last set through `/debug/flags/v`.
+/// The verbosity from which each request is logged, as in kube-apiserver.
+const REQUESTS_VERBOSITY: u32 = 3;
+
+/// The klog verbosity that `--v`, `/debug/flags/v` or `ctl verbosity` has last set.
 static VERBOSITY: AtomicU32 = AtomicU32::new(0);
 
 /// Logs more than `--log-level` asks for, according to a klog verbosity. 0 goes back to `--log-level`.
@@ -54,9 +68,10 @@ pub fn set_verbosity(verbosity: u32) {
     tracing::callsite::rebuild_interest_cache();
 }
 
-fn raised_level() -> LevelFilter {
+fn raised_level(target: &str) -> LevelFilter {
     match VERBOSITY.load(Ordering::Relaxed) {
         0 => LevelFilter::OFF,
+        REQUESTS_VERBOSITY if target == request_log::TARGET => LevelFilter::DEBUG,
         1..=3 => LevelFilter::INFO,
         4..=5 => LevelFilter::DEBUG,
         _ => LevelFilter::TRACE,
@@ -65,7 +80,7 @@ fn raised_level() -> LevelFilter {
 
 /// The verbosity applies to kuorum only, because HTTP and TLS libraries log what they transmit.
 fn is_raised(metadata: &Metadata<'_>) -> bool {
-    *metadata.level() <= raised_level() && metadata.target().starts_with("kuorum")
+    *metadata.level() <= raised_level(metadata.target()) && metadata.target().starts_with("kuorum")
 }
 
 /// Enables what either `--log-level` or the verbosity does. A reloadable filter would take a lock for every span
@@ -83,7 +98,9 @@ impl<S: Subscriber> Layer<S> for Filter {
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        self.0.max_level_hint().map(|level| level.max(raised_level()))
+        self.0
+            .max_level_hint()
+            .map(|level| level.max(raised_level(request_log::TARGET)))
     }
 
     fn on_new_span(&self, attributes: &span::Attributes<'_>, id: &span::Id, context: layer::Context<'_, S>) {
@@ -104,6 +121,14 @@ impl<S: Subscriber> Layer<S> for Filter {
 
     fn on_close(&self, id: span::Id, context: layer::Context<'_, S>) {
         self.0.on_close(id, context);
+    }
+}
+
+impl LogArgs {
+    /// See [`init`].
+    pub fn init(&self, warnings: &[String]) -> Result<()> {
+        set_verbosity(self.verbosity.v);
+        init(&self.log_level, self.log_format, warnings)
     }
 }
 

@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 
 use crate::logging::{self, Format};
 use crate::pki::{defaults, self_signed};
-use crate::{drop_in, systemd};
+use crate::{debugging, drop_in, systemd};
 
 /// Arguments of `kuorum apiserver`.
 #[derive(Debug, Args)]
@@ -47,7 +47,8 @@ pub struct StorageArgs {
 
 /// Runs a front-end.
 pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<()> {
-    logging::init(&args.log.log_level, args.log.log_format, warnings)?;
+    args.log.init(warnings)?;
+    debugging::prepare(Some(&mut args.config), None)?;
     if let (Some(dir), None, None) = (&args.cert_dir, &args.config.tls_cert_file, &args.config.tls_private_key_file) {
         self_signed::serve_from(dir, &mut args.config)?;
     }
@@ -71,6 +72,7 @@ pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<(
 /// Runs a store member.
 pub async fn storage(mut args: StorageArgs, warnings: &[String]) -> Result<()> {
     logging::init(&args.config.log_level, args.log_format, warnings)?;
+    debugging::prepare(None, Some(&mut args.config))?;
     for warning in defaults::member_lists(&mut args.config) {
         tracing::warn!("{warning}");
     }

@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 use crate::logging::{self, Format};
 use crate::pki::defaults;
 use crate::pki::layout::Layout;
-use crate::runtime;
 use crate::systemd::{self, StartupNotifier};
+use crate::{debugging, runtime};
 
 /// Arguments of `kuorum standalone`: those of both servers, and a directory of certificates.
 #[derive(Debug, Args)]
@@ -37,6 +37,8 @@ pub struct StandaloneArgs {
     #[arg(long, alias = "logging-format", value_enum, default_value_t = Format::Text, value_name = "FORMAT")]
     #[arg(help_heading = "Logging")]
     log_format: Format,
+    #[command(flatten)]
+    verbosity: logging::VerbosityArg,
 }
 
 /// Sets the member's flags apart from the front-end's, and changes the defaults that assume other processes.
@@ -58,8 +60,10 @@ pub fn adapt_flags(command: Command) -> Command {
 /// Runs until a signal arrives or either server fails. The member starts first and stops last, so that the front-end's
 /// last requests are committed.
 pub async fn run(args: StandaloneArgs, warnings: &[String]) -> Result<()> {
+    logging::set_verbosity(args.verbosity.v);
     logging::init(&args.member.log_level, args.log_format, warnings)?;
-    let (member, front_end) = configure(args)?;
+    let (mut member, mut front_end) = configure(args)?;
+    debugging::prepare(Some(&mut front_end), Some(&mut member))?;
     recorder::install()?;
 
     let stop_front_end = signals::shutdown()?;

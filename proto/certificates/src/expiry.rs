@@ -5,28 +5,53 @@ use std::path::{Path, PathBuf};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// How long before an expiry a server warns. `deploy/monitoring/rules.yaml` uses the same period.
-pub const WARNING_SECONDS: i64 = 30 * DAY_SECONDS;
 const DAY_SECONDS: i64 = 24 * 60 * 60;
+/// A server warns this long before an expiry, or in the last tenth of a shorter life, by which time automatic issuers
+/// have renewed. `deploy/monitoring/rules.yaml` has the same rule.
+const WARNING_SECONDS_MAX: i64 = 30 * DAY_SECONDS;
+const WARNING_LIFETIME_DIVISOR: i64 = 10;
 
-/// The first expiry among the certificates of one file. All times are in seconds since the Unix epoch.
+/// Whether it is time to warn of a certificate. A lifetime of 0 is unknown.
+pub fn is_due(seconds_left: i64, lifetime_seconds: i64) -> bool {
+    let period = match lifetime_seconds {
+        0 => WARNING_SECONDS_MAX,
+        lifetime => WARNING_SECONDS_MAX.min(lifetime / WARNING_LIFETIME_DIVISOR),
+    };
+    seconds_left < period.max(0)
+}
+
+/// When the certificates of one file expire. All times are in seconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Expiry {
     path: PathBuf,
+    not_before: OffsetDateTime,
     not_after: OffsetDateTime,
 }
 
 impl Expiry {
-    /// Returns `None` if none of the DER `certificates` parses.
-    pub fn of<T: AsRef<[u8]>>(path: &Path, certificates: impl IntoIterator<Item = T>) -> Option<Self> {
-        let not_after = |der: T| {
+    /// Returns the first expiry in a chain, or `None` if none of the DER `certificates` parses.
+    pub fn of_chain<T: AsRef<[u8]>>(path: &Path, certificates: impl IntoIterator<Item = T>) -> Option<Self> {
+        Self::of_each(path, certificates).min_by_key(Self::not_after)
+    }
+
+    /// Returns the last expiry in a CA bundle, which keeps the old CA for a while after a rotation.
+    pub fn of_bundle<T: AsRef<[u8]>>(path: &Path, certificates: impl IntoIterator<Item = T>) -> Option<Self> {
+        Self::of_each(path, certificates).max_by_key(Self::not_after)
+    }
+
+    fn of_each<T: AsRef<[u8]>>(path: &Path, certificates: impl IntoIterator<Item = T>) -> impl Iterator<Item = Self> {
+        certificates.into_iter().filter_map(|der| {
             let (_, certificate) = x509_parser::parse_x509_certificate(der.as_ref()).ok()?;
-            Some(certificate.validity().not_after.to_datetime())
-        };
-        Some(Self {
-            path: path.to_owned(),
-            not_after: certificates.into_iter().filter_map(not_after).min()?,
+            Some(Self {
+                path: path.to_owned(),
+                not_before: certificate.validity().not_before.to_datetime(),
+                not_after: certificate.validity().not_after.to_datetime(),
+            })
         })
+    }
+
+    pub fn lifetime_seconds(&self) -> i64 {
+        (self.not_after - self.not_before).whole_seconds()
     }
 
     pub fn not_after(&self) -> i64 {
@@ -40,12 +65,29 @@ impl Expiry {
     /// Returns the whole days that are left if it is time to warn, so that a caller can warn once a day.
     pub fn days_left_if_due(&self, now: i64) -> Option<i64> {
         let left = self.not_after() - now;
-        (left < WARNING_SECONDS).then(|| left.div_euclid(DAY_SECONDS))
+        is_due(left, self.lifetime_seconds()).then(|| left.div_euclid(DAY_SECONDS))
     }
 
     pub fn describe(&self, now: i64) -> String {
         let verb = if self.has_passed(now) { "expired" } else { "expires" };
         let date = self.not_after.format(&Rfc3339).unwrap_or_default();
         format!("certificate {} {verb} at {date}", self.path.display())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 60 * 60;
+
+    #[test]
+    fn a_short_lived_certificate_is_due_in_the_last_tenth_of_its_life() {
+        assert!(!is_due(3 * HOUR, DAY_SECONDS));
+        assert!(is_due(2 * HOUR, DAY_SECONDS));
+        assert!(!is_due(31 * DAY_SECONDS, 365 * DAY_SECONDS));
+        assert!(is_due(29 * DAY_SECONDS, 365 * DAY_SECONDS));
+        assert!(is_due(29 * DAY_SECONDS, 0), "the member is of an earlier release");
+        assert!(is_due(-1, -DAY_SECONDS));
     }
 }

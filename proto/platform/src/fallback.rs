@@ -1,9 +1,18 @@
 //! The functions of `linux.rs` on other systems. What an operator has to ask for is an error, and tuning is left out.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::net::SocketAddr;
+use std::time::Duration;
+
+pub(crate) const MEMORY_DIRECTORY: Option<&str> = None;
+
+/// Returns no thread, because the scheduler's statistics cannot be read.
+pub fn run_queue_waits() -> HashMap<u32, Duration> {
+    HashMap::new()
+}
 
 /// Fails, because there is no `/proc`.
 pub fn read_process_file(_pid: u32, _name: &str) -> io::Result<Vec<u8>> {

@@ -6,6 +6,7 @@
 
 pub mod clock;
 pub mod cores;
+pub mod cpu_shortage;
 pub mod dns;
 #[cfg(not(target_os = "linux"))]
 mod fallback;
@@ -14,9 +15,12 @@ pub mod files;
 mod linux;
 pub mod listener;
 pub mod log_throttle;
+pub mod problems;
+pub mod profile;
 pub mod reloading;
 pub mod silence;
 mod single_flight;
+pub mod steps;
 pub mod ttl_cache;
 
 use std::env::consts::{ARCH, OS};

@@ -13,8 +13,11 @@ use std::os::unix::net::SocketAddr;
 pub use cgroup::cgroup_memory_limit;
 use nix::fcntl::{FallocateFlags, fallocate};
 pub use port_sharing::{has_other_listener, prefer_second_listener, share_port};
-pub use process::process_metrics;
+pub use process::{process_metrics, run_queue_waits};
 use socket2::{Protocol, SockRef};
+
+/// A directory that is writable even in a container with a read-only root file system.
+pub(crate) const MEMORY_DIRECTORY: Option<&str> = Some("/dev/shm");
 
 /// Returns the size of the machine's memory in bytes.
 pub fn physical_memory() -> Option<u64> {

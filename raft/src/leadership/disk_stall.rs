@@ -85,6 +85,7 @@ impl DiskWatchdog {
                 write_alone.checks = 0;
                 apply_alone.checks = 0;
                 tracing::warn!("this member is transferring leadership: {reason}");
+                self.peers.elections.expect_transfer(reason);
                 // A core that is blocked on the disk sends no heartbeats, which ends its leadership too.
                 let trigger = self.raft.trigger();
                 let _ = tokio::time::timeout(self.election_timeout, trigger.transfer_leader(to)).await;

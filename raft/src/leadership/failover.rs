@@ -66,6 +66,8 @@ impl Failover {
 
             if link.streams == Streams::Closed {
                 if self.refuses_connections(leader, member).await {
+                    tracing::debug!("leader {} refuses connections: asking the other voters", member.name);
+                    self.transport.peers.elections.expect_failover();
                     return self.transport.peers.leader.mark_lost(leader, last);
                 }
             } else if wins(self.transport.id, &self.pre_vote(leader, last, &membership).await, &membership) {

@@ -23,8 +23,8 @@ const FAILURES_TOLERATED: u32 = 2;
 const REVERTED: &str = "it lacks entries that it has acknowledged, so its data directory was rolled back; replace it";
 const NOT_APPLIED: &str =
     "its state machine does not apply the entries that it has; check its disk, and then restart it";
-const NO_MATCH: &str =
-    "no entries from the leader match the local log; if this member's data directory was rolled back, replace it";
+/// A follower cannot tell a rollback from a lack of CPU time or a bad link, so it gives no advice of its own.
+const NOT_RECEIVED: &str = "the leader's entries do not reach its log; the leader's status has the cause";
 
 /// Replication lag relative to the commit index.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -171,7 +171,7 @@ impl MemberProgress {
         if now.saturating_duration_since(last_contact) > STALL_TIMEOUT {
             return with_cause("peer is not responding", peers.error(id));
         }
-        if entries > 0 && sending.is_none() && peers.has_reverted(id) {
+        if entries > 0 && sending.is_none() && peers.lacks_entry_below(id, matched) {
             return with_cause("peer is not accepting entries", Some(REVERTED.to_owned()));
         }
 
@@ -212,7 +212,7 @@ fn local_stall_reason(status: &Status, receiving: Option<&Transfer>, peers: &Pee
     } else if status.committed > status.applied || status.leader == Some(status.id) {
         NOT_APPLIED.to_owned()
     } else {
-        NO_MATCH.to_owned()
+        NOT_RECEIVED.to_owned()
     }
 }
 
@@ -259,7 +259,7 @@ mod tests {
         );
 
         let stuck = tracker.update(&status(2, 95, 95, 0), &peers, later(30));
-        assert!(stuck.error.unwrap().contains("no entries from the leader"));
+        assert_eq!(stuck.error.unwrap(), NOT_RECEIVED);
         assert_eq!(tracker.update(&status(2, 100, 100, 0), &peers, later(60)), Lag::default());
         assert_eq!(tracker.update(&status(2, 100, 100, 0), &peers, later(89)), Lag::default());
         peers.record_commit(101);
@@ -276,6 +276,16 @@ mod tests {
             let status = Status { committed: Some(id(100)), ..status(local, 100, 90, 100) };
             tracker.update(&status, &peers, start);
             assert_eq!(tracker.update(&status, &peers, start + 2 * STALL_TIMEOUT).error.unwrap(), NOT_APPLIED);
+        }
+    }
+
+    #[test]
+    fn replacement_is_advised_only_for_the_loss_of_an_acknowledged_entry() {
+        for (conflict, is_advised) in [(50, true), (51, false)] {
+            let peers = Peers::default();
+            (0..3).for_each(|_| peers.record_append(2, Some(id(conflict))));
+            let lag = LagTracker::default().update(&status(1, 100, 50, 50), &peers, Instant::now());
+            assert_eq!(lag.followers[0].error.is_some(), is_advised, "{lag:?}");
         }
     }
 

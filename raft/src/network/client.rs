@@ -434,6 +434,7 @@ impl NetTransferLeader<TypeConfig> for Peer {
             from: Some(vote_to_wire(*req.from_leader())),
             to: *req.to_node_id(),
             last: req.last_log_id().copied().map(id_to_wire),
+            reason: self.transport.peers.elections.transfer_reason(),
         };
 
         let mut client = self.control()?;

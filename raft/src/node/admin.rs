@@ -126,15 +126,15 @@ impl Node {
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date other voter if `None`. Returns once another member
-    /// leads, which may not be the target if the transfer ends in an election.
+    /// leads, which may not be the target if the transfer ends in an election. All members log the `reason`.
     ///
     /// # Errors
     /// [`AdminError::Rejected`] if the target is not a voter, does not respond or lags, or if no member takes over.
-    pub fn transfer_leader(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), AdminError>> {
-        Box::pin(self.hand_over(to))
+    pub fn transfer_leader(&self, to: Option<NodeId>, reason: &'static str) -> BoxFuture<'_, Result<(), AdminError>> {
+        Box::pin(self.hand_over(to, reason))
     }
 
-    async fn hand_over(&self, to: Option<NodeId>) -> Result<(), AdminError> {
+    async fn hand_over(&self, to: Option<NodeId>, reason: &str) -> Result<(), AdminError> {
         if !self.is_leader() {
             return Err(AdminError::NotLeader(self.leader()));
         }
@@ -160,6 +160,8 @@ impl Node {
             None => self.peers().best_successor(followers),
         };
         let to = to.ok_or_else(|| AdminError::Rejected("no eligible voter to transfer leadership to".into()))?;
+        tracing::debug!(term, "transferring leadership to {to:016x}, because {reason}");
+        self.peers().elections.expect_transfer(reason);
         self.raft()
             .trigger()
             .transfer_leader(to)

@@ -1,9 +1,13 @@
-//! Counts the log's synced writes, so that a disk that has stopped completing them can be noticed.
+//! Counts and times the log's synced writes, so that a disk that is slow or has stopped can be noticed.
 
 use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
+
+use tokio::time::Instant;
+
+use super::latency::LatencyRecorder;
 
 /// The progress of the log's synced writes.
 #[derive(Debug, Default)]
@@ -11,15 +15,19 @@ pub(crate) struct LogWrites {
     begun: AtomicU64,
     finished: AtomicU64,
     stalled: AtomicBool,
+    pub(crate) latency: LatencyRecorder,
 }
 
 /// A write that is in progress until this is dropped.
-pub(crate) struct PendingWrite(Arc<LogWrites>);
+pub(crate) struct PendingWrite {
+    writes: Arc<LogWrites>,
+    started: Instant,
+}
 
 impl LogWrites {
     pub(crate) fn begin(self: &Arc<Self>) -> PendingWrite {
         self.begun.fetch_add(1, Ordering::Relaxed);
-        PendingWrite(self.clone())
+        PendingWrite { writes: self.clone(), started: Instant::now() }
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
@@ -40,6 +48,7 @@ impl LogWrites {
 
 impl Drop for PendingWrite {
     fn drop(&mut self) {
-        self.0.finished.fetch_add(1, Ordering::Relaxed);
+        self.writes.finished.fetch_add(1, Ordering::Relaxed);
+        self.writes.latency.record(self.started.elapsed());
     }
 }

@@ -111,10 +111,20 @@ async fn leadership_transfers_to_requested_member() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
-    assert!(matches!(follower.node().transfer_leader(None).await, Err(AdminError::NotLeader(Some(_)))));
-    assert!(matches!(leader.node().transfer_leader(Some(77)).await, Err(AdminError::Rejected(_))));
+    assert!(matches!(
+        follower.node().transfer_leader(None, "a test has asked for it").await,
+        Err(AdminError::NotLeader(Some(_)))
+    ));
+    assert!(matches!(
+        leader.node().transfer_leader(Some(77), "a test has asked for it").await,
+        Err(AdminError::Rejected(_))
+    ));
 
-    leader.node().transfer_leader(Some(follower.id)).await.unwrap();
+    leader
+        .node()
+        .transfer_leader(Some(follower.id), "a test has asked for it")
+        .await
+        .unwrap();
     until_true("the follower to lead", async || follower.node().is_leader()).await;
     cluster.propose_many("after", 5).await;
     cluster.stop().await;

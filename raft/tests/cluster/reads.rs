@@ -114,7 +114,10 @@ async fn voters_deny_a_deposed_leader() {
     };
     assert!(matches!(ask().await, Some(Result::Matched(_))));
 
-    old.node().transfer_leader(Some(new.id)).await.unwrap();
+    old.node()
+        .transfer_leader(Some(new.id), "a test has asked for it")
+        .await
+        .unwrap();
     cluster.propose_many("a", 1).await;
     cluster.converge().await;
     assert!(matches!(ask().await, Some(Result::HigherVote(vote)) if vote.node_id == new.id));

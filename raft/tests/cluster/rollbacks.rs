@@ -108,7 +108,11 @@ async fn move_leader(cluster: &Cluster, to: usize) {
     let leader = cluster.leader().await;
     let to = cluster.member(to).id;
     if leader.id != to {
-        leader.node().transfer_leader(Some(to)).await.unwrap();
+        leader
+            .node()
+            .transfer_leader(Some(to), "a test has asked for it")
+            .await
+            .unwrap();
     }
     cluster.converge().await;
 }

@@ -22,7 +22,11 @@ async fn roll_back(cluster: &mut Cluster, follower: usize) {
 async fn a_transfer_to_a_dead_member_is_rejected_without_an_election() {
     let mut cluster = Cluster::start_without_timeouts(3).await;
     cluster.kill(1).await;
-    let result = cluster.member(0).node().transfer_leader(Some(cluster.member(1).id)).await;
+    let result = cluster
+        .member(0)
+        .node()
+        .transfer_leader(Some(cluster.member(1).id), "a test has asked for it")
+        .await;
     assert!(
         matches!(&result, Err(AdminError::Rejected(why)) if why.contains("member-1 does not respond")),
         "{result:?}"
@@ -47,7 +51,12 @@ async fn a_failed_transfer_ends_in_an_election_that_the_old_leader_can_win() {
     cluster.kill(followers[1]).await;
 
     // An election may have repaired the follower already, so the outcome is open.
-    let _ = cluster.leader().await.node().transfer_leader(None).await;
+    let _ = cluster
+        .leader()
+        .await
+        .node()
+        .transfer_leader(None, "a test has asked for it")
+        .await;
     cluster.propose_many("afterwards", 1).await;
     cluster.converge().await;
     assert_eq!(cluster.member(followers[0]).machine.commands().len(), 11);

@@ -92,7 +92,7 @@ impl Fixture {
 
     async fn status(&self) -> StatusResponse {
         ClusterClient::new(self.store.channel())
-            .status(StatusRequest {})
+            .status(StatusRequest::default())
             .await
             .unwrap()
             .into_inner()

@@ -217,6 +217,7 @@ impl ProposeWorker {
                 }
                 Some(None) => return,
                 None => {
+                    tracing::debug!("earlier entries are stalled; refusing the waiting transactions");
                     slot_timeout = Duration::ZERO;
                     waiting
                         .pop_batch(usize::MAX, usize::MAX, |_| 0)
@@ -337,6 +338,7 @@ impl ProposeWorker {
         metrics::histogram!("kuorum_group_commit_transactions").record(group.len() as f64);
         let bytes: u64 = group.iter().map(Submission::put_bytes).sum();
         let size: usize = group.iter().map(|submission| submission.size).sum();
+        tracing::debug!(transactions = group.len(), bytes = size, "proposing an entry");
         let split = |Submission { client_id, acked_below, txn, reply, .. }| {
             let seq = txn.seq;
             (command::ClientTxn { client_id, acked_below, txn: Some(txn) }, (seq, reply))
@@ -365,6 +367,7 @@ impl ProposeWorker {
                     send_replies(replies, outcome.map(|(_, response)| response));
                 }
                 None => {
+                    tracing::debug!("an entry is not applied after {STALLED_AFTER:?}; its outcome is unknown");
                     send_replies(replies, Err(ProposeError::OutcomeUnknown));
                     // Keep the slot, because more entries would only lengthen the wait.
                     let _ = applied.await;

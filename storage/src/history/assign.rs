@@ -110,7 +110,7 @@ impl History {
 
 async fn fetch_id(connector: &PeerConnector, id: NodeId, member: &Member) -> Option<u64> {
     let mut client = ClusterClient::new(connector.channel(id, member).ok()?);
-    let status = tokio::time::timeout(STATUS_TIMEOUT, client.status(StatusRequest {}))
+    let status = tokio::time::timeout(STATUS_TIMEOUT, client.status(StatusRequest::default()))
         .await
         .ok()?
         .ok()?;

@@ -204,7 +204,7 @@ async fn confirmed_members(
     own: Origin,
 ) -> Option<Vec<v1::Member>> {
     let mut client = ClusterClient::new(connector.channel(id, peer).ok()?);
-    let history = client.status(StatusRequest {}).await.ok()?.into_inner().history?;
+    let history = client.status(StatusRequest::default()).await.ok()?.into_inner().history?;
     if history.id == 0 || !own.supersedes(Origin { restored_at: 0, history_began: history.first_revision }) {
         return None;
     }

@@ -19,7 +19,7 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Router;
 
-use super::Member;
+use super::{Member, profiles};
 use crate::metrics::{self, MetricsSource};
 use crate::service::{ClusterService, etcd_routes, observe_arrivals};
 use crate::tenant::limit_calls;
@@ -46,7 +46,11 @@ impl Member {
         let calls = calls.add_service(BackupServer::new(self.store_service.clone()));
         let calls = calls.add_service(KubernetesVersionServer::new(self.store_service.clone()));
         let calls = calls.into_axum_router().merge(etcd_routes(self.cluster_service.clone()));
-        let routes = metrics::grpc::with_metrics(calls).merge(self.http_routes()).fallback(not_found);
+        let profiles = self.profiler.map(profiles::routes).unwrap_or_default();
+        let routes = metrics::grpc::with_metrics(calls)
+            .merge(self.http_routes())
+            .merge(profiles)
+            .fallback(not_found);
         server()
             .accept_http1(true)
             .max_concurrent_streams(self.streams_max)

@@ -65,7 +65,7 @@ impl ClockSkew {
 async fn probe(connector: &PeerConnector, id: NodeId, member: &Member) -> Option<Skew> {
     let mut client = ClusterClient::new(connector.channel(id, member).ok()?);
     let sent_ms = wall_clock_ms();
-    let response = tokio::time::timeout(PROBE_TIMEOUT, client.status(StatusRequest {}))
+    let response = tokio::time::timeout(PROBE_TIMEOUT, client.status(StatusRequest::default()))
         .await
         .ok()?
         .ok()?;

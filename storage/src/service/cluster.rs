@@ -19,6 +19,9 @@ use super::bootstrap::is_forwarded;
 use super::clock_skew::ClockSkew;
 use super::feature_level::UNCONFINED_ONLY;
 use super::front_ends::FrontEnds;
+use super::progress::election_to_wire;
+use super::reports::Reports;
+use super::slowness::Slowness;
 use super::status::{NO_LEADER, from_admin, from_join, from_mvcc, from_propose, from_read, leadership_changing};
 use super::store::corrupt_status;
 use crate::config::{Address, Retention};
@@ -62,6 +65,10 @@ pub struct ClusterService {
     pub front_ends: FrontEnds,
     pub backups: Backups,
     pub clock_skew: ClockSkew,
+    pub slowness: Slowness,
+    pub reports: Reports,
+    /// `None` if the program that runs this member cannot change its log level.
+    pub set_verbosity: Option<fn(u32)>,
     pub certificates: Certificates,
     /// Held while the database is rewritten.
     pub defragmenting: Arc<tokio::sync::Mutex<()>>,
@@ -180,6 +187,11 @@ impl ClusterService {
             backups: self.backups.list(),
             wall_time_ms: wall_clock_ms(),
             clock_skew_ms: self.clock_skew.get().ms,
+            diagnosis: Some(v1::Diagnosis {
+                warnings: self.slowness.warnings(),
+                elections: self.node.elections().into_iter().map(election_to_wire).collect(),
+                reports: Vec::new(),
+            }),
             ..Default::default()
         };
 
@@ -268,7 +280,7 @@ impl ClusterService {
     async fn step_down_before_move(&self, id: NodeId) -> Result<(), AdminError> {
         let has_other_voters = self.membership().voters.iter().flatten().any(|voter| *voter != id);
         if id == self.identity.member_id && self.node.is_leader() && has_other_voters {
-            self.node.transfer_leader(None).await?;
+            self.node.transfer_leader(None, "its peer URLs are being changed").await?;
             return Err(AdminError::NotLeader(self.node.leader()));
         }
         Ok(())
@@ -411,7 +423,38 @@ impl Cluster for ClusterService {
         status
             .front_ends
             .retain(|front_end| restriction.check_key(front_end.prefix.as_bytes()).is_ok());
+
+        let prefix = &request.get_ref().reports_of;
+        if !prefix.is_empty() {
+            status.diagnosis.get_or_insert_default().reports = self.reports.list(prefix, &restriction)?;
+        }
         Ok(Response::new(status))
+    }
+
+    async fn report(&self, request: Request<v1::FrontEndReport>) -> Result<Response<v1::ReportResponse>, Status> {
+        require_role(&request, &[Role::FrontEnd, Role::Confined])?;
+        let caller = PrefixRestriction::of(&request);
+        self.reports.put(request.into_inner(), &caller)?;
+        Ok(Response::new(v1::ReportResponse {
+            used_bytes: self.store.counters().used_bytes,
+            quota_bytes: self.quota_bytes,
+        }))
+    }
+
+    async fn set_verbosity(
+        &self,
+        request: Request<v1::SetVerbosityRequest>,
+    ) -> Result<Response<v1::SetVerbosityResponse>, Status> {
+        require_role(&request, &[Role::Operator])?;
+        let set = self
+            .set_verbosity
+            .ok_or_else(|| Status::failed_precondition("this member's log level is fixed"))?;
+        let verbosity = request.get_ref().verbosity;
+        set(verbosity);
+
+        let user = request.extensions().get::<TlsIdentity>().map(|identity| &identity.name);
+        tracing::warn!(verbosity, user, "log verbosity changed");
+        Ok(Response::new(v1::SetVerbosityResponse {}))
     }
 
     async fn member_list(
@@ -471,7 +514,7 @@ impl Cluster for ClusterService {
     async fn move_leader(&self, request: Request<v1::MemberIdRequest>) -> Result<Response<v1::StatusResponse>, Status> {
         handle_or_forward!(self, request, move_leader, async |message: &v1::MemberIdRequest| {
             let to = (message.id != 0).then_some(message.id);
-            self.node.transfer_leader(to).await?;
+            self.node.transfer_leader(to, "an operator has asked for it").await?;
             Ok(self.local_status().await)
         })
     }

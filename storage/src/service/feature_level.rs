@@ -118,7 +118,7 @@ impl ClusterService {
         }
 
         let mut client = ClusterClient::new(self.connector.channel(id, member).map_err(|error| error.to_string())?);
-        let mut request = Request::new(v1::StatusRequest {});
+        let mut request = Request::new(v1::StatusRequest::default());
         request
             .metadata_mut()
             .insert(UNCONFINED_ONLY, MetadataValue::from_static("true"));

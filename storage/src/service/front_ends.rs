@@ -77,6 +77,7 @@ impl Registration {
             *is_opened = true;
             front_end.prefix = String::from_utf8_lossy(&open.prefix).into_owned();
             front_end.kubernetes_minor = open.kubernetes_minor;
+            front_end.sends_reports = open.sends_reports;
         }
     }
 

@@ -1,8 +1,8 @@
-//! Adds replication lag, snapshot transfers and disk space to a member's status.
+//! Adds replication lag, snapshot transfers, elections and disk space to a member's status.
 
-use kuorum_proto::v1::{Follower, SnapshotTransfer, StatusResponse};
+use kuorum_proto::v1::{self, Follower, SnapshotTransfer, StatusResponse};
 use kuorum_raft::ports::DiskSpace;
-use kuorum_raft::{Direction, Node, Transfer};
+use kuorum_raft::{Direction, Election, Node, Transfer};
 
 use crate::mvcc::Alarm;
 
@@ -75,6 +75,17 @@ pub(super) fn fill_status(node: &Node, status: &mut StatusResponse) {
     let full = format!("{}:{}", node.id(), Alarm::NO_SPACE);
     if node.disk().get() != DiskSpace::Sufficient && !status.alarms.contains(&full) {
         status.alarms.push(full);
+    }
+}
+
+pub(super) fn election_to_wire(election: Election) -> v1::Election {
+    let Election { term, leader, previous_leader, cause, at } = election;
+    v1::Election {
+        term,
+        leader,
+        previous_leader,
+        cause,
+        age_ms: at.elapsed().as_millis() as u64,
     }
 }
 

@@ -95,7 +95,7 @@ impl Housekeeping {
             let to = self.node.voter_with_disk_space();
             if corrupt || to.is_some() {
                 let reason = if corrupt { "its data is corrupt" } else { "its disk is full" };
-                match self.node.transfer_leader(to).await {
+                match self.node.transfer_leader(to, reason).await {
                     Ok(()) => tracing::warn!("this member transferred leadership: {reason}"),
                     Err(error) => tracing::warn!(%error, "this member failed to transfer leadership although {reason}"),
                 }

@@ -13,6 +13,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use http_body::{Frame, SizeHint};
+use kuorum_proto::REPORT_BYTES_MAX;
 use kuorum_proto::forwarding::PREFIX_KEY;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -25,10 +26,11 @@ use crate::tls::{Identity, Role};
 const SESSION: &str = "/kuorum.v1.Store/Session";
 const WRITE: &str = "/kuorum.v1.Store/Write";
 const FORWARD: &str = "/kuorum.v1.Forwarding/Forward";
+const REPORT: &str = "/kuorum.v1.Cluster/Report";
 /// Maximum size of a write request. It is above the largest valid transaction, so that a front-end gets a result for
 /// an object that is too large, and keeps its stream.
 const WRITE_REQUEST_BYTES_MAX: usize = 16 << 20;
-/// Maximum size of any other request, which has at most two keys and a position.
+/// Maximum size of any other request but a report, which has at most two keys and a position.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// Responses that a call holds while the client does not read: one each in its handler, its channel, hyper and h2.
 const RESPONSES_HELD: usize = 4;
@@ -123,10 +125,10 @@ pub async fn limit_calls(State(tenants): State<Tenants>, mut request: Request, n
         Err(status) => return status.into_http(),
     };
 
-    let bytes_max = if is_write_stream(request.uri().path()) {
-        WRITE_REQUEST_BYTES_MAX
-    } else {
-        REQUEST_BYTES_MAX
+    let bytes_max = match request.uri().path() {
+        WRITE | FORWARD => WRITE_REQUEST_BYTES_MAX,
+        REPORT => REPORT_BYTES_MAX,
+        _ => REQUEST_BYTES_MAX,
     };
     request.extensions_mut().insert(call.clone());
     let request = request.map(|body| limit_requests(body, call.clone(), bytes_max));

@@ -29,7 +29,7 @@ async fn unstarted(members: usize) -> Cluster {
 async fn status(cluster: &Cluster, name: &str) -> Result<v1::StatusResponse, tonic::Status> {
     cluster
         .operator(name)
-        .status(v1::StatusRequest {})
+        .status(v1::StatusRequest::default())
         .await
         .map(tonic::Response::into_inner)
 }

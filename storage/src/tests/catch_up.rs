@@ -34,7 +34,7 @@ pub(super) async fn write(client: &Client, prefix: &str, keys: usize) -> u64 {
 async fn status(cluster: &Cluster, name: &str) -> Option<v1::StatusResponse> {
     cluster
         .operator(name)
-        .status(v1::StatusRequest {})
+        .status(v1::StatusRequest::default())
         .await
         .ok()
         .map(tonic::Response::into_inner)
@@ -280,7 +280,7 @@ async fn full_disk_rejects_only_puts_until_space_is_freed() {
         .await
         .expect("compaction makes space");
 
-    let status = operator.status(v1::StatusRequest {}).await.unwrap().into_inner();
+    let status = operator.status(v1::StatusRequest::default()).await.unwrap().into_inner();
     let id = status.member.unwrap().id;
     assert_eq!(status.alarms, [format!("{id}:NOSPACE")]);
     assert!(status.errors[0].contains("the disk is full"), "{:?}", status.errors);
@@ -290,7 +290,7 @@ async fn full_disk_rejects_only_puts_until_space_is_freed() {
         .commit(vec![], vec![put("/taken", "")])
         .await
         .expect("no restart, no disarming");
-    let status = operator.status(v1::StatusRequest {}).await.unwrap().into_inner();
+    let status = operator.status(v1::StatusRequest::default()).await.unwrap().into_inner();
     assert_eq!((status.alarms.len(), status.errors.len()), (0, 0));
     store.shutdown().await;
 }

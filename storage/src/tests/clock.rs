@@ -107,7 +107,12 @@ async fn a_member_tells_its_time_and_lists_a_front_end_with_skew() {
         }
     };
 
-    let status = cluster.operator("m1").status(v1::StatusRequest {}).await.unwrap().into_inner();
+    let status = cluster
+        .operator("m1")
+        .status(v1::StatusRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
     assert!([before_ms, median_ms, status.wall_time_ms, wall_clock_ms()].is_sorted());
     assert_eq!(status.clock_warnings(), [r#"the clock of the front-end on "cp-2" is 30.0 s behind"#]);
     assert!(status.errors.is_empty(), "{:?}", status.errors);

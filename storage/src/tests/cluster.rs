@@ -150,7 +150,12 @@ impl Cluster {
     async fn agreed_leader(&self) -> Option<String> {
         let mut leaders = Vec::new();
         for name in self.running.keys() {
-            let status = self.operator(name).status(v1::StatusRequest {}).await.ok()?.into_inner();
+            let status = self
+                .operator(name)
+                .status(v1::StatusRequest::default())
+                .await
+                .ok()?
+                .into_inner();
             leaders.push(status.leader_id);
         }
 
@@ -184,7 +189,7 @@ impl Cluster {
         let leader = self.leader().await;
         let newest = self
             .operator(&leader)
-            .status(v1::StatusRequest {})
+            .status(v1::StatusRequest::default())
             .await
             .unwrap()
             .into_inner()

@@ -92,7 +92,12 @@ async fn corrupt_member_is_detected_and_stops_serving() {
 
     let snapshot = cluster.operator(bad).snapshot(v1::SnapshotRequest::default()).await;
     assert_eq!(snapshot.unwrap_err().code(), Code::DataLoss);
-    let status = cluster.operator(bad).status(v1::StatusRequest {}).await.unwrap().into_inner();
+    let status = cluster
+        .operator(bad)
+        .status(v1::StatusRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(status.alarms, [format!("{id}:CORRUPT")]);
 
     // The others go on, also with writes.

@@ -36,7 +36,7 @@ async fn start(adjust: impl Fn(&mut Config)) -> Cluster {
     let has_level = async || {
         cluster
             .operator("m1")
-            .status(v1::StatusRequest {})
+            .status(v1::StatusRequest::default())
             .await
             .unwrap()
             .into_inner()

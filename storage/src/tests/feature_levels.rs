@@ -97,7 +97,7 @@ fn open_machine(directory: &DataDir) -> crate::engine::Result<Machine> {
 async fn wait_for_status(mut member: ClusterClient<Channel>, condition: impl Fn(&v1::StatusResponse) -> bool) {
     let is_reached = async || {
         member
-            .status(v1::StatusRequest {})
+            .status(v1::StatusRequest::default())
             .await
             .is_ok_and(|status| condition(status.get_ref()))
     };
@@ -359,10 +359,15 @@ async fn confined_front_end_does_not_block_a_raise() {
     session.fence().await.unwrap();
 
     let mut operator = cluster.operator("m1");
-    let listed = operator.status(v1::StatusRequest {}).await.unwrap().into_inner().front_ends;
+    let listed = operator
+        .status(v1::StatusRequest::default())
+        .await
+        .unwrap()
+        .into_inner()
+        .front_ends;
     assert_eq!(Vec::from_iter(listed.iter().map(|front_end| front_end.supported_feature_level)), [1]);
 
-    let mut as_leader = tonic::Request::new(v1::StatusRequest {});
+    let mut as_leader = tonic::Request::new(v1::StatusRequest::default());
     as_leader
         .metadata_mut()
         .insert("kuorum-unconfined-only", "true".parse().unwrap());

@@ -349,7 +349,7 @@ async fn malformed_messages_are_rejected_safely() {
     let to = Target { cluster, from: 77, member: id };
     fixture.fuzz(&fixture.peers, &peer_methods(to.from), &to, seed).await;
     let mut operator = v1::cluster_client::ClusterClient::new(fixture.channel.clone());
-    operator.status(v1::StatusRequest {}).await.unwrap();
+    operator.status(v1::StatusRequest::default()).await.unwrap();
     assert_eq!(*fixture.member.node.fatal().borrow(), None);
     fixture.member.shutdown().await;
 }

@@ -26,7 +26,7 @@ async fn wait_for_status(
     let status = async || {
         cluster
             .operator(name)
-            .status(v1::StatusRequest {})
+            .status(v1::StatusRequest::default())
             .await
             .map(tonic::Response::into_inner)
     };
@@ -312,7 +312,7 @@ async fn upgraded_store_gets_an_id_and_keeps_its_revision_until_the_level_is_rai
         let named = progress.wait_for(|_| store.member.store.counters().history.id != 0);
         tokio::time::timeout(TIMEOUT, named).await.unwrap().map(drop).unwrap();
         let mut operator = ClusterClient::new(store.channel());
-        let status = operator.status(v1::StatusRequest {}).await.unwrap().into_inner();
+        let status = operator.status(v1::StatusRequest::default()).await.unwrap().into_inner();
         assert_eq!((status.feature_level, status.history.unwrap().first_revision), (1, 0));
         ids.push(status.history);
 

@@ -55,7 +55,7 @@ impl Fixture {
 
     pub async fn status(&self, organization: &str) -> v1::StatusResponse {
         ClusterClient::new(self.channel(organization))
-            .status(v1::StatusRequest {})
+            .status(v1::StatusRequest::default())
             .await
             .unwrap()
             .into_inner()

@@ -42,7 +42,7 @@ impl Fixture {
 
     async fn status(&self) -> v1::StatusResponse {
         ClusterClient::new(self.store.channel())
-            .status(v1::StatusRequest {})
+            .status(v1::StatusRequest::default())
             .await
             .unwrap()
             .into_inner()

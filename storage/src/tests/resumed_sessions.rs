@@ -36,7 +36,7 @@ async fn after_puts_deletes_and_expiry_from_memory_and_from_disk() {
     let client = Client::new(vec![store.channel()]);
     let mut operator = ClusterClient::new(store.channel());
     until_true("the feature level", async || {
-        operator.status(StatusRequest {}).await.unwrap().get_ref().feature_level >= REVISION_PER_CHANGE_LEVEL
+        operator.status(StatusRequest::default()).await.unwrap().get_ref().feature_level >= REVISION_PER_CHANGE_LEVEL
     })
     .await;
 

@@ -61,7 +61,7 @@ async fn calls_are_authorized_by_role() {
     );
 
     admin
-        .status(v1::StatusRequest {})
+        .status(v1::StatusRequest::default())
         .await
         .expect("front-ends may read the status");
     for organization in ["kuorum:operator", "kuorum:peer", "kuorum:backup", ""] {
@@ -94,7 +94,7 @@ async fn calls_are_authorized_by_role() {
     let other = Pki::new(&cluster.root.path().join("other"));
     std::fs::copy(cluster.pki.ca_file(), other.ca_file()).unwrap();
     let mut store = ClusterClient::new(other.channel(client_url, "f", "kuorum:front-end"));
-    let status = store.status(v1::StatusRequest {}).await.unwrap_err();
+    let status = store.status(v1::StatusRequest::default()).await.unwrap_err();
     assert!(std::error::Error::source(&status).is_some(), "not a transport error: {status:?}");
     cluster.shutdown().await;
 }
@@ -135,7 +135,7 @@ async fn idle_connections_do_not_block_handshakes() {
     let url = &cluster.configs["m1"].listen_client_urls[0];
     let status = async || {
         ClusterClient::new(cluster.pki.channel(url, "o", "kuorum:operator"))
-            .status(v1::StatusRequest {})
+            .status(v1::StatusRequest::default())
             .await
     };
     cluster.leader().await;

@@ -35,6 +35,7 @@ async fn the_guard_key_ends_and_refuses_only_the_sessions_of_older_front_ends_of
     let client = Client::new(vec![store.channel()]);
     let before = client.commit(vec![], vec![put("/a/pod", "")]).await.unwrap();
     let request = |prefix: &'static str, kubernetes_minor, after_revision| Open {
+        sends_reports: true,
         prefix: prefix.into(),
         after_revision,
         position: None,
@@ -44,7 +45,7 @@ async fn the_guard_key_ends_and_refuses_only_the_sessions_of_older_front_ends_of
     let mut older = open(&client, request("/a/", 0, before)).await.unwrap();
     let mut newer = open(&client, request("/a/", 37, before)).await.unwrap();
     let status = ClusterClient::new(store.channel())
-        .status(v1::StatusRequest {})
+        .status(v1::StatusRequest::default())
         .await
         .unwrap()
         .into_inner();

@@ -52,6 +52,7 @@ impl Certificates {
         let wire = |(name, expiry): (&str, Expiry)| v1::CertificateExpiry {
             name: name.to_owned(),
             not_after: expiry.not_after(),
+            lifetime_seconds: expiry.lifetime_seconds(),
         };
         self.expiries().into_iter().map(wire).collect()
     }
@@ -66,6 +67,8 @@ impl Certificates {
             for (name, expiry) in self.expiries() {
                 metrics::gauge!("kuorum_certificate_expiration_timestamp_seconds", "certificate" => name)
                     .set(expiry.not_after() as f64);
+                metrics::gauge!("kuorum_certificate_lifetime_seconds", "certificate" => name)
+                    .set(expiry.lifetime_seconds() as f64);
                 let now = unix_now();
                 let Some(days) = expiry.days_left_if_due(now) else { continue };
                 // Both sides may use the same file, and reload it at different times.

@@ -6,6 +6,7 @@ mod alpha_apis;
 mod audit;
 mod authorization;
 mod clients;
+mod debugging;
 mod dev;
 mod encryption;
 mod etcd_data;

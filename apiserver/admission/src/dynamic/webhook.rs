@@ -13,6 +13,7 @@ use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_outbound::HostCredentials;
+use kuorum_platform::steps::Step;
 use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
 use kuorum_schema::api::meta_v1::Status;
@@ -280,11 +281,13 @@ impl Hook {
         });
         span.set_text("webhook", &self.name);
 
+        let step = Step::webhook("admission", &self.name).begin();
         let wait = request.base.excluded_time.begin_wait();
         let body = server
             .post(request.base, admission_review(version, &uid, versioned), self.timeout, request.deadline, &span)
             .await;
         drop(wait);
+        drop(step);
 
         let body = body.map_err(|error| {
             error.map(|failure| WebhookCallError {

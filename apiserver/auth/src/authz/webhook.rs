@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use kuorum_cel::identity::{CelError, Program, Variable};
 use kuorum_outbound::{Backoff, Client};
+use kuorum_platform::steps::Step;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::authorization_v1::{SubjectAccessReviewSpec, SubjectAccessReviewStatus};
 use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
@@ -106,6 +107,7 @@ impl Webhook {
             "status": {"allowed": false},
         });
 
+        let _step = Step::webhook("authorization", &self.name).begin();
         let evaluation = Evaluation::start(&self.name);
         let Settings { timeout, backoff, failure_policy, .. } = self.settings;
         let status = match self.client.review(&attributes.user.name, &review, timeout, backoff).await {

@@ -128,6 +128,8 @@ pub(crate) async fn run(
         match &end {
             SessionEnd::Dropped => return,
             SessionEnd::Move(target) => {
+                let reason = move_reason(&members, target.as_deref());
+                tracing::info!(from = %url, to = target, reason, "moving the store session");
                 chosen.clone_from(target);
                 continue;
             }
@@ -159,6 +161,14 @@ pub(crate) async fn run(
             }
         }
         tracing::warn!(%url, reason = %end, "store session lost; reconnecting");
+    }
+}
+
+fn move_reason(members: &Members, target: Option<&str>) -> &'static str {
+    match target {
+        None => "another member has become the leader",
+        Some(url) if members.leader().borrow().url == url => "that member is the leader",
+        Some(_) => "that member is nearer",
     }
 }
 
@@ -228,6 +238,7 @@ impl Session {
             after_revision,
             position: self.position.with_fingerprints(),
             kubernetes_minor: Release::LATEST.minor().into(),
+            sends_reports: true,
         };
         let opening = client.session(Negotiation::request(self.fences.open(open)));
         let response = self

@@ -107,7 +107,7 @@ async fn ask(members: &Members, contact: &LeaderContact, position: &Position, ur
 async fn query(members: &Members, url: &str) -> Option<Answer> {
     let mut client = ClusterClient::new(members.channel(url).await.ok()?);
     let asked_at = Instant::now();
-    let status = client.status(v1::StatusRequest {}).await.ok()?.into_inner();
+    let status = client.status(v1::StatusRequest::default()).await.ok()?.into_inner();
     Some(Answer { status, asked_at, round_trip: asked_at.elapsed() })
 }
 

@@ -118,6 +118,7 @@ impl WriterState {
         for seq in abandoned {
             self.pending.remove(&seq);
         }
+        tracing::debug!(transactions = txns.len(), bytes, pending = self.pending.len(), "sending a batch to the store");
         txns
     }
 }
@@ -309,6 +310,11 @@ impl TxnWriter {
     fn close(&self, last_error: &str, unanswered: Unanswered) {
         metrics::counter!("kuorum_store_write_streams_lost_total").increment(1);
         let mut state = self.state.lock();
+        tracing::debug!(
+            reason = last_error,
+            pending = state.pending.len(),
+            "the write stream has ended; the next one retries"
+        );
         state.stream += 1;
         state.last_error = last_error.to_owned();
         state.progress = None;

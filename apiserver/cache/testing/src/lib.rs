@@ -330,7 +330,7 @@ impl Backend for MemoryBackend {
         self.data.lock().is_stale
     }
 
-    fn members(&self) -> BoxFuture<'_, Vec<MemberState>> {
+    fn members(&self, _: kuorum_cache::Detail) -> BoxFuture<'_, Vec<MemberState>> {
         Box::pin(ready(Vec::new()))
     }
 

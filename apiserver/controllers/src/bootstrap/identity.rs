@@ -123,7 +123,7 @@ fn annotate(lease: &mut Value, annotations: &[(&str, String)]) {
 }
 
 /// Returns an address on which this front-end responds. One that is bound to loopback advertises another address.
-fn serving_address(app: &App, port: u16) -> String {
+pub fn serving_address(app: &App, port: u16) -> String {
     let bound = app.config.bind_address;
     SocketAddr::new(
         if bound.is_loopback() {

@@ -7,6 +7,7 @@ use http::header::{ACCEPT, CONTENT_TYPE, HOST, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use hyper::body::Incoming;
 use kuorum_outbound::{Body, Client, Endpoint, Kubeconfig, Route};
+use kuorum_platform::steps::Step;
 use kuorum_schema::Value;
 use kuorum_schema::api::apiregistration_v1::APIServiceSpec;
 use kuorum_schema::features::Gate;
@@ -225,6 +226,7 @@ pub async fn forward(request: &Request, extension: &Extension, payload: Payload)
         proxy::set_header(headers, name, text);
     }
 
+    let _step = Step::ExtensionServer.begin();
     let rejects_redirects = request.app.config.backends.aggregator_reject_forwarding_redirect;
     Ok(match proxy::send(request, client, outgoing).await {
         Ok(response)

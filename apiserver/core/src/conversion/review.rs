@@ -7,6 +7,7 @@ use kuorum_kinds::field::Errors;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::{validate_annotations, validate_labels};
 use kuorum_kinds::path::Path;
+use kuorum_platform::steps::Step;
 use kuorum_schema::api::apiextensions_v1::WebhookConversion;
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata, Status};
 use kuorum_schema::request::GuardError;
@@ -120,6 +121,7 @@ impl ConversionWebhook {
         span.set_number("objects", objects.len() as u64);
 
         let server = self.server.as_ref().map_err(String::clone)?;
+        let _step = Step::webhook("conversion", to.qualified_resource()).begin();
         let call = server.post(request, review.to_string().into(), TIMEOUT, deadline, &span);
         let response_review = call.await.map_err(|error| error.map(|failure| failure.message))?;
         Ok(self.converted_objects(&review, &response_review)?)

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_cache::{Lookup, Object};
+use kuorum_platform::steps::Step;
 
 use super::epoch::AdmissionEpoch;
 use super::transaction::{AttemptError, PreconditionReason, Transaction};
@@ -147,6 +148,7 @@ impl<'a> Observed<'a> {
     async fn yield_to_queue(&mut self) {
         let locks = &self.objects.request.app.key_locks;
         if locks.is_contended(|| self.key().unwrap_or_default()) {
+            let _step = Step::Conflicts.begin();
             let _ = tokio::time::timeout(HOLD_TIME_MAX, self.acquire_lock()).await;
             self.catch_up();
         }
@@ -235,6 +237,8 @@ where
             attempts += 1;
         }
 
+        tracing::debug!(key = observed.key(), precondition = ?reason, attempts, "a write has conflicted; retrying");
+        let _step = Step::Conflicts.begin();
         contended = reason;
         observed = observed.recover(reason, current).await?;
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use http::StatusCode;
 use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
+use kuorum_platform::steps::Step;
 use kuorum_schema::bug;
 use smallvec::SmallVec;
 
@@ -60,12 +61,13 @@ pub struct Transaction {
     charge: Option<Arc<StatusCharge>>,
     locks: Vec<KeyLockGuard>,
     waits_for_caches: bool,
+    is_create: bool,
 }
 
 impl Transaction {
     /// Starts a transaction for the object at `key`, which must be at `revision`, or absent if that is `None`.
     pub fn for_object(key: String, revision: Option<u64>) -> Self {
-        let mut transaction = Transaction::default();
+        let mut transaction = Transaction { is_create: revision.is_none(), ..Transaction::default() };
         transaction.add(
             PreconditionReason::Object,
             Txn::new().expect(key, revision.map_or(Expect::Absent, Expect::ModRevision)),
@@ -111,9 +113,15 @@ impl Transaction {
         }
 
         let base = request.base;
+        let bytes = self.txn.written_bytes();
+        let is_create = self.is_create;
         let commit = self.commit_to(&request.app.store, &request.app.charges, request.deadline, &base.span);
         commit.inspect(move |outcome| {
+            if outcome.is_ok() {
+                base.record.written_bytes.add(bytes);
+            }
             if matches!(outcome, Ok(_) | Err(AttemptError::Final(_))) {
+                base.record.created_bytes.add(if is_create { bytes } else { 0 });
                 base.mark_possible_commit();
             }
         })
@@ -127,12 +135,13 @@ impl Transaction {
         deadline: tokio::time::Instant,
         parent: &Span,
     ) -> impl Future<Output = Result<u64, AttemptError>> + use<'a> {
-        let Transaction { txn, reasons, charge, locks, waits_for_caches } = self;
+        let Transaction { txn, reasons, charge, locks, waits_for_caches, .. } = self;
         let span = parent.child("Raft commit");
         async move {
             // Another task may commit a charged transaction, so the store's own check does not suffice.
             bug::check().map_err(|bug| AttemptError::Final(ApiError::internal(bug)))?;
 
+            let _step = Step::Commit.begin();
             let outcome = match charge {
                 Some(charge) => Box::pin(charge.commit(txn)).await?,
                 None => {

@@ -55,6 +55,25 @@ pub struct Executor {
     blocking_polls: BlockingPolls,
 }
 
+/// Is told how long each poll of a task has taken.
+pub trait Meter: Clone + Send + Sync + 'static {
+    fn record_poll(&self, time: Duration);
+}
+
+/// For work that no client has asked for.
+#[derive(Clone)]
+struct Unmetered;
+
+impl Meter for Unmetered {
+    fn record_poll(&self, _: Duration) {}
+}
+
+impl Meter for Arc<kuorum_diagnostics::Account> {
+    fn record_poll(&self, time: Duration) {
+        self.add_cpu(time);
+    }
+}
+
 /// The account that the work of a task is charged to. A task without one never leaves its worker.
 #[derive(Clone, Copy)]
 pub struct AccountId(usize);
@@ -101,11 +120,11 @@ impl Executor {
     }
 
     /// Runs a request. Also returns the account that the request has named with [`Executor::charge_to`].
-    pub async fn run<F>(self: &Arc<Self>, request: F) -> (F::Output, Option<AccountId>)
+    pub async fn run<F>(self: &Arc<Self>, request: F, meter: &impl Meter) -> (F::Output, Option<AccountId>)
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let (output, task) = self.drive(Box::pin(request), Task::default()).await;
+        let (output, task) = self.drive(Box::pin(request), Task::default(), meter).await;
         (output, task.account)
     }
 
@@ -121,7 +140,7 @@ impl Executor {
             expensive: true,
             tolerated: false,
         };
-        async move { this.drive(Box::pin(work), task).await.0 }
+        async move { this.drive(Box::pin(work), task, &Unmetered).await.0 }
     }
 
     /// Runs a task that reads files. Each poll has a blocking thread of its own, so a disk that hangs stops only this
@@ -150,16 +169,17 @@ impl Executor {
     }
 
     /// Runs the producer of a response body.
-    pub fn stream<S>(self: Arc<Self>, account: AccountId, items: S) -> impl Stream<Item = S::Item> + Send
+    pub fn stream<S, M>(self: Arc<Self>, account: AccountId, items: S, meter: M) -> impl Stream<Item = S::Item> + Send
     where
+        M: Meter,
         S: Stream<Item: Send> + Unpin + Send + 'static,
     {
-        let next = move |(this, items): (Arc<Self>, S)| async move {
+        let next = move |(this, items, meter): (Arc<Self>, S, M)| async move {
             let task = Task { account: Some(account), ..Task::default() };
-            let ((item, items), _) = this.drive(items.into_future(), task).await;
-            Some((item?, (this, items)))
+            let ((item, items), _) = this.drive(items.into_future(), task, &meter).await;
+            Some((item?, (this, items, meter)))
         };
-        futures_util::stream::unfold((self, items), next).fuse()
+        futures_util::stream::unfold((self, items, meter), next).fuse()
     }
 
     /// Charges the current task to `user`. If the user's recent polls were long, the task either gets a permit to stay
@@ -190,16 +210,19 @@ impl Executor {
     }
 
     /// Polls `work` to its end. If this future is dropped, `work` is dropped after the poll that is in progress.
-    async fn drive<F>(self: &Arc<Self>, mut work: F, mut task: Task) -> (F::Output, Task)
+    async fn drive<F>(self: &Arc<Self>, mut work: F, mut task: Task, meter: &impl Meter) -> (F::Output, Task)
     where
         F: Future<Output: Send> + Unpin + Send + 'static,
     {
         loop {
             let progress;
             match self.account_in_pool(task) {
-                Some(account) => (work, task, progress) = Box::pin(self.poll_in_pool(account, work, task)).await,
+                Some(account) => {
+                    (work, task, progress) = Box::pin(self.poll_in_pool(account, work, task, meter.clone())).await
+                }
                 None => {
-                    (task, progress) = poll_fn(|cx| Poll::Ready(self.poll(&mut work, task, Thread::Worker, cx))).await;
+                    (task, progress) =
+                        poll_fn(|cx| Poll::Ready(self.poll(&mut work, task, meter, Thread::Worker, cx))).await;
                     if progress.is_pending() {
                         futures_util::pending!();
                     }
@@ -218,6 +241,7 @@ impl Executor {
         account: AccountId,
         mut work: F,
         task: Task,
+        meter: impl Meter,
     ) -> (F, Task, Poll<F::Output>)
     where
         F: Future<Output: Send> + Unpin + Send + 'static,
@@ -226,7 +250,7 @@ impl Executor {
         let this = self.clone();
         let waker = Waker::from(wakeup.clone());
         let poll = move || {
-            let (task, progress) = this.poll(&mut work, task, Thread::Pool, &mut Context::from_waker(&waker));
+            let (task, progress) = this.poll(&mut work, task, &meter, Thread::Pool, &mut Context::from_waker(&waker));
             (work, task, progress)
         };
         let (work, task, progress) = self.pool.run(&self.accounts[account.0], poll).await;
@@ -237,7 +261,14 @@ impl Executor {
     }
 
     /// Polls `work` once on this thread, and records how long that took.
-    fn poll<F>(&self, work: &mut F, task: Task, thread: Thread, cx: &mut Context<'_>) -> (Task, Poll<F::Output>)
+    fn poll<F>(
+        &self,
+        work: &mut F,
+        task: Task,
+        meter: &impl Meter,
+        thread: Thread,
+        cx: &mut Context<'_>,
+    ) -> (Task, Poll<F::Output>)
     where
         F: Future + Unpin,
     {
@@ -254,8 +285,10 @@ impl Executor {
         };
         // The work changes its task's state through `SLICE`, so that state is read back after the poll.
         let (progress, task) = SLICE.sync_scope(Cell::new(slice), || (poll(), SLICE.with(Cell::get).task));
+        let time = started.elapsed();
+        meter.record_poll(time);
         if let Some(account) = task.account {
-            self.accounts[account.0].record_poll(started.elapsed());
+            self.accounts[account.0].record_poll(time);
         }
         (task, progress)
     }

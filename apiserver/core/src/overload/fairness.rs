@@ -79,6 +79,11 @@ impl Classification {
         &self.0.level.name
     }
 
+    /// Returns the name of the FlowSchema.
+    pub fn schema(&self) -> &str {
+        &self.0.schema
+    }
+
     /// Emits the UID headers. The names are not sent, since not every user may see them.
     pub fn emit_headers(&self, mut header: impl FnMut(HeaderName, HeaderValue)) {
         for (name, uid) in [(&SCHEMA_UID, &self.0.schema_uid), (&LEVEL_UID, &self.0.level_uid)] {

@@ -184,10 +184,12 @@ impl<'a> RequestInfo<'a> {
         }
     }
 
-    /// Whether this is a watch or a streaming subresource. Such requests have no deadline and are limited separately.
+    /// Whether this is a watch, a streaming subresource or a profile. Such requests have no deadline and are limited
+    /// separately.
     pub fn is_long_running(&self) -> bool {
         matches!(self.verb, Verb::Watch | Verb::Proxy)
             || matches!(self.subresource(), "attach" | "exec" | "proxy" | "log" | "portforward")
+            || self.path.starts_with("/debug/pprof/")
     }
 
     /// Whether the request counts against the read-only rather than the mutating in-flight limit.

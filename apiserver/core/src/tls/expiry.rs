@@ -14,12 +14,12 @@ use crate::clock::unix_now;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The expiry of each certificate and CA bundle, by label, in seconds since the Unix epoch.
+/// The expiry of each certificate and CA bundle, by label.
 #[derive(Default)]
-pub struct Expiries(Mutex<BTreeMap<&'static str, i64>>);
+pub struct Expiries(Mutex<BTreeMap<&'static str, Expiry>>);
 
 impl Expiries {
-    pub fn list(&self) -> BTreeMap<&'static str, i64> {
+    pub fn list(&self) -> BTreeMap<&'static str, Expiry> {
         self.0.lock().clone()
     }
 
@@ -28,10 +28,10 @@ impl Expiries {
     pub async fn monitor(&self, config: &Config, serving: &Certificates) {
         let mut logged = BTreeMap::new();
         loop {
-            let files = files(config).into_iter().map(|(name, path)| (name, path.and_then(read_expiry)));
+            let files = files(config).into_iter().map(|(name, path)| (name, read_expiry(name, path)));
             for (name, expiry) in serving.expiries().into_iter().chain(files) {
                 let Some(expiry) = expiry else { continue };
-                self.0.lock().insert(name, expiry.not_after());
+                self.0.lock().insert(name, expiry.clone());
                 let now = unix_now();
                 let day = expiry.days_left_if_due(now).map(|days| (expiry.not_after(), days));
                 if day.is_some_and(|day| logged.insert(name, day) != Some(day)) {
@@ -44,15 +44,24 @@ impl Expiries {
 
     /// Sets the gauges in the current recorder.
     pub fn record_metrics(&self) {
-        for (name, not_after) in self.list() {
+        for (name, expiry) in self.list() {
             metrics::gauge!("kuorum_certificate_expiration_timestamp_seconds", "certificate" => name)
-                .set(not_after as f64);
+                .set(expiry.not_after() as f64);
+            metrics::gauge!("kuorum_certificate_lifetime_seconds", "certificate" => name)
+                .set(expiry.lifetime_seconds() as f64);
         }
     }
 }
 
-fn read_expiry(path: &Path) -> Option<Expiry> {
-    Expiry::of(path, pem::certificates(&kuorum_tls::pem_text(&std::fs::read(path).ok()?)))
+fn read_expiry(name: &str, path: Option<&Path>) -> Option<Expiry> {
+    let path = path?;
+    let content = std::fs::read(path).ok()?;
+    let text = kuorum_tls::pem_text(&content);
+    if name.ends_with("-ca") {
+        Expiry::of_bundle(path, pem::certificates(&text))
+    } else {
+        Expiry::of_chain(path, pem::certificates(&text))
+    }
 }
 
 fn log(expiry: &Expiry, now: i64) {

@@ -11,10 +11,15 @@
  * @typedef {{name: string, objects: number, bytes: number}} Kind
  * @typedef {{client: string, cause: string, delayed: number, rejected: number, secondsAgo: number}} Throttled
  * @typedef {{controller: string, key: string, cause: string, failures: number, seconds: number}} StuckObject
+ * @typedef {{term: number, leader: string, cause: string, secondsAgo: number}} Election
+ * @typedef {{requests: number, failures: number, cpuSeconds: number, sentBytes: number, writtenBytes: number,
+ *   openWatches: number}} Cost
+ * @typedef {{user: string, userAgent: string, cost: Cost, byRequest: {verb: string, resource: string}[]}} Client
+ * @typedef {{frontEnds: string[], windowSeconds: number, clients: Client[]}} Top
  * @typedef {{version: string, address: string, storeAvailable: boolean, members: Member[], frontEnds: FrontEnd[],
  *   faultTolerance: number, certificates: Certificate[], requests: Record<string, Requests>, kinds: Kind[],
- *   uncached: string[], throttled: Throttled[], backups: Backup[], unbuiltGates: string[], clockWarnings: string[],
- *   failedReloads: string[], controllersLeader: string | null, stuckObjects: StuckObject[], at: number}} State
+ *   uncached: string[], throttled: Throttled[], backups: Backup[], problems?: string[], elections?: Election[],
+ *   top?: Top | null, controllersLeader: string | null, stuckObjects: StuckObject[], at: number}} State
  * @typedef {Kind & {historyBytes: number, writesPerMinute: number | null}} Share
  * @typedef {{resources: Share[], namespaces: Share[], problem?: string}} Usage
  * @typedef {{cells: string[], tone?: string}} Row
@@ -24,6 +29,7 @@ const REFRESH_MS = 3000;
 const USAGE_REFRESH_MS = 20000;
 const TIMEOUT_MS = 10000;
 const WINDOW_MS = 60000;
+const ELECTIONS_SHOWN = 5;
 const DAY_SECONDS = 86400;
 /** @type {Requests} */
 const NONE = { count: 0, failed: 0, seconds: 0, buckets: {} };
@@ -50,7 +56,7 @@ function size(bytes) {
 function fill(selector, rows) {
   find(selector).replaceChildren(...rows.map(({ cells, tone }) => {
     const row = Object.assign(document.createElement("tr"), { className: tone ?? "" });
-    row.append(...cells.map((cell) => element("td", cell)));
+    row.append(...cells.map((cell) => Object.assign(element("td", cell), { title: cell })));
     return row;
   }));
 }
@@ -110,23 +116,40 @@ function drawRequests(state) {
 }
 
 /** @type {(verdict: string, problems: string[]) => void} */
-function judge(verdict, problems) {
+function showVerdict(verdict, problems) {
   document.title = `kuorum: ${verdict}`;
   Object.assign(find("#verdict"), { textContent: verdict, className: problems.length ? "bad" : "good" });
   find("#problems").replaceChildren(...problems.map((problem) => element("li", problem)));
 }
 
+/** @type {(client: Client, seconds: number) => Row} */
+function clientRow({ user, userAgent, cost, byRequest: [{ verb, resource }] }, seconds) {
+  const millicores = `${number(1000 * cost.cpuSeconds / Math.max(seconds, 1))}m`;
+  const figures = [number(cost.requests), number(cost.failures), size(cost.sentBytes), size(cost.writtenBytes)];
+  return { cells: [user, userAgent, `${verb} ${resource}`, millicores, ...figures, number(cost.openWatches)] };
+}
+
+/** @type {(top: Top | null | undefined) => void} */
+function drawClients(top) {
+  const count = top?.frontEnds.length;
+  find("#top").textContent = top
+    ? `last ${Math.round(top.windowSeconds)} s, on ${count} ${count === 1 ? "front-end" : "front-ends"}`
+    : "only for those who may get /debug/clients";
+  fill("#clients", top?.clients.map((client) => clientRow(client, top.windowSeconds)) ?? []);
+}
+
+/** @type {(election: Election) => Row} */
+const electionRow = ({ term, leader, cause, secondsAgo }) =>
+  ({ cells: [number(term), leader, cause, secondsAgo < 120 ? `${secondsAgo} s ago` : `${number(Math.floor(secondsAgo / 60))} min ago`] });
+
 /** @type {(state: State) => void} */
 function draw(state) {
-  const problems = state.members.flatMap(({ name, problems }) => problems.map((problem) => `${name}: ${problem}`));
-  problems.push(...state.certificates.filter(({ isDue }) => isDue).map(expiry));
-  problems.push(...state.backups.filter(({ isBehind }) => isBehind).map(backupLag));
   // Behind a load balancer, the state may come from an earlier release.
-  problems.push(...state.clockWarnings ?? []);
-  problems.push(...(state.failedReloads ?? []).map((file) => `${file} failed to reload. The log has the reason.`));
-  problems.push(...state.unbuiltGates.map((gate) => `The feature gate ${gate} is turned on, but not implemented.`));
-  if (state.storeAvailable) judge(problems.length ? "Needs attention" : "Healthy", problems);
-  else judge("No quorum", ["No leader answers this front-end: it refuses writes and consistent reads.", ...problems]);
+  const problems = state.problems ?? [`front-end ${state.address}: it runs an earlier release, which reports no problems`];
+  const verdict = problems.length ? "Needs attention" : "Healthy";
+  showVerdict(state.storeAvailable ? verdict : "No quorum", problems);
+  drawClients(state.top);
+  fill("#elections", (state.elections ?? []).slice(0, ELECTIONS_SHOWN).map(electionRow));
   find("#server").textContent = `${state.address} · ${state.version}`;
   fill("#members", state.members.map(memberRow));
   find("#tolerance").textContent = state.members.length ? tolerance(state.faultTolerance) : "";
@@ -152,7 +175,7 @@ async function refresh() {
     draw({ ...await response.json(), at: performance.now() });
     find("main").className = "";
   } catch (error) {
-    judge("No response", [`The front-end does not respond (${error}). The values shown are stale.`]);
+    showVerdict("No response", [`The front-end does not respond (${error}). The values shown are stale.`]);
     find("main").className = "stale";
   }
   setTimeout(refresh, REFRESH_MS);

@@ -2,42 +2,64 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::identity_leases::{SILENCE_MAX, is_identity};
+use kuorum_apiserver_core::auth::authorizer::Attributes;
 use kuorum_apiserver_core::clock::unix_now;
+use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_core::monitoring;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::MemberState;
-use kuorum_certificates::expiry::WARNING_SECONDS;
+use kuorum_certificates::expiry::is_due;
+use kuorum_diagnostics::{Dimension, Overview, Window, alarms_and_errors, backup_problem};
 use kuorum_kinds::metadata::object_meta;
+use kuorum_proto::v1::{BackupStatus, CertificateExpiry};
 use kuorum_schema::api::coordination_v1::Lease;
 use kuorum_schema::request::identity_lease::{ADDRESS_ANNOTATION, READINESS_ANNOTATION};
 use kuorum_schema::{Value, json};
 use serde::Serialize;
 
-const LARGEST_KINDS: usize = 6;
-/// The lag of a backup that needs attention, as in `deploy/monitoring/rules.yaml`.
-const BACKUP_LAG_MAX_MS: u64 = 60_000;
+use crate::diagnosis;
+use crate::handlers::debug::CLIENTS_PATH;
 
-pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
-    let mut members = app.store.members().await;
+const LARGEST_KINDS: usize = 6;
+const HEAVIEST_CLIENTS: usize = 8;
+const NOT_RESPONDING: &str = "not responding";
+
+pub async fn gather(request: &Request) -> Result<Value, ApiError> {
+    let app = request.app.clone();
+    let decision = request
+        .authorize(&Attributes::for_path(&request.user, "get", CLIENTS_PATH))
+        .await;
+    let may_see_clients = decision.is_ok_and(|decision| decision.is_allowed());
+
+    let mut members = app.store.members_with_reports().await;
     members.sort_by(|a, b| a.name.cmp(&b.name));
 
     // Summing a million objects takes too long for a worker thread.
     let gathering = tokio::task::spawn_blocking(move || {
         let unbuilt_gates = app.config.unbuilt_gates(app.features().release());
+        let front_ends = front_ends(&app, &members)?;
+        let mut overview = diagnosis::overview(&app, &members);
+        for silent in front_ends.iter().filter(|front_end| front_end.readiness == NOT_RESPONDING) {
+            overview.add_silent(&silent.name, &silent.address, Duration::from_secs(silent.silent_seconds));
+        }
+
         let metrics = monitoring::render();
         let requests = kuorum_schema::value::to_value(request_stats(&metrics)).map_err(ApiError::internal)?;
         Ok(json!({
             "version": git_version(app.features().release()),
             "address": app.external_address,
             "storeAvailable": app.store.available(),
+            "problems": problems(&overview, may_see_clients),
+            "elections": overview.elections_json(),
+            "top": may_see_clients.then(|| overview.to_json(Window::Minute, Dimension::Cpu, HEAVIEST_CLIENTS)),
             "members": members.iter().map(member_json).collect::<Value>(),
             "faultTolerance": fault_tolerance(&members),
-            "frontEnds": front_ends(&app, &members)?,
+            "frontEnds": kuorum_schema::value::to_value(front_ends).map_err(ApiError::internal)?,
             "certificates": certificates(&app, &members),
             "requests": requests,
             "backups": backups(&members),
@@ -54,6 +76,17 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
     gathering.await.map_err(|error| ApiError::internal(error.to_string()))?
 }
 
+/// The verdict is the same for every viewer.
+fn problems(overview: &Overview, may_see_clients: bool) -> Value {
+    let mut problems = overview.server_problems.clone();
+    if may_see_clients {
+        problems.extend_from_slice(&overview.client_problems);
+    } else if !overview.client_problems.is_empty() {
+        problems.push(format!("a client is at fault; only those who may get {CLIENTS_PATH} are shown which"));
+    }
+    problems.into_iter().collect()
+}
+
 fn member_json(state: &MemberState) -> Value {
     let status = match &state.status {
         Ok(status) => status,
@@ -68,16 +101,10 @@ fn member_json(state: &MemberState) -> Value {
         "follower"
     };
 
-    let member_prefix = format!("{id}:");
-    let alarms = status
-        .alarms
-        .iter()
-        .filter_map(|alarm| Some(format!("alarm {}", alarm.strip_prefix(&member_prefix)?)));
-
     json!({
         "name": state.name,
         "role": role,
-        "problems": alarms.chain(status.errors.iter().cloned()).collect::<Value>(),
+        "problems": alarms_and_errors(status).into_iter().collect::<Value>(),
         "data": {
             "revision": status.revision,
             "behind": status.behind_entries,
@@ -96,22 +123,19 @@ fn fault_tolerance(members: &[MemberState]) -> usize {
 
 /// Lists the certificates and CAs of this front-end and of the members, those that expire first at the top.
 fn certificates(app: &App, members: &[MemberState]) -> Value {
-    let own = app
-        .expiries
-        .list()
-        .into_iter()
-        .map(|(name, not_after)| (not_after, "this front-end", name));
-    let mut all: Vec<_> = own.collect();
+    let own = diagnosis::certificates(app);
+    let mut all: Vec<_> = own.iter().map(|expiry| ("this front-end", expiry)).collect();
     for member in members {
         let reported = member.status.iter().flat_map(|status| &status.certificates);
-        all.extend(reported.map(|expiry| (expiry.not_after, member.name.as_str(), expiry.name.as_str())));
+        all.extend(reported.map(|expiry| (member.name.as_str(), expiry)));
     }
 
-    all.sort_unstable();
+    all.sort_by_key(|(owner, expiry)| (expiry.not_after, *owner, &expiry.name));
     let now = unix_now();
-    let entry = |(not_after, owner, name): (i64, &str, &str)| {
-        let left = not_after.saturating_sub(now);
-        json!({"owner": owner, "name": name, "secondsLeft": left, "isDue": left < WARNING_SECONDS})
+    let entry = |(owner, expiry): (&str, &CertificateExpiry)| {
+        let left = expiry.not_after.saturating_sub(now);
+        let is_due = is_due(left, expiry.lifetime_seconds);
+        json!({"owner": owner, "name": expiry.name, "secondsLeft": left, "isDue": is_due})
     };
     all.into_iter().map(entry).collect()
 }
@@ -133,32 +157,26 @@ fn clock_warnings(members: &[MemberState]) -> Value {
     statuses.flat_map(|status| status.clock_warnings()).collect()
 }
 
-/// What the members report about one backup.
-struct BackupState {
-    lag_ms: u64,
-    connected: bool,
+fn backups(members: &[MemberState]) -> Value {
+    let entry = |backup: &BackupStatus| {
+        let is_behind = backup_problem(backup).is_some();
+        json!({"name": backup.name, "lagMs": backup.lag_ms, "isConnected": backup.connected, "isBehind": is_behind})
+    };
+    kuorum_diagnostics::backups(members).iter().map(entry).collect()
 }
 
-/// Lists the continuous backups. Former leaders have outdated reports, so the lowest lag counts.
-fn backups(members: &[MemberState]) -> Value {
-    let statuses = members.iter().flat_map(|member| &member.status);
-    let mut by_name = BTreeMap::new();
-    for backup in statuses.flat_map(|status| &status.backups) {
-        let first = BackupState { lag_ms: backup.lag_ms, connected: backup.connected };
-        let state = by_name.entry(backup.name.as_str()).or_insert(first);
-        state.lag_ms = state.lag_ms.min(backup.lag_ms);
-        state.connected |= backup.connected;
-    }
-
-    let entry = |(name, BackupState { lag_ms, connected }): (&str, BackupState)| {
-        let is_behind = lag_ms > BACKUP_LAG_MAX_MS;
-        json!({"name": name, "lagMs": lag_ms, "isConnected": connected, "isBehind": is_behind})
-    };
-    by_name.into_iter().map(entry).collect()
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct FrontEnd {
+    name: String,
+    address: String,
+    host: String,
+    readiness: String,
+    silent_seconds: u64,
 }
 
 /// Lists the front-ends from their identity Leases.
-fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
+fn front_ends(app: &App, members: &[MemberState]) -> Result<Vec<FrontEnd>, ApiError> {
     let mut alarms = members
         .iter()
         .flat_map(|member| &member.status)
@@ -171,18 +189,18 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
         let object = lease.value();
         let annotation = |key: &str| object_meta(&object).annotations().get(key);
         let silent_seconds = app.identity_leases.silence(lease.name()).as_secs();
-        json!({
-            "name": lease.name(),
-            "address": annotation(ADDRESS_ANNOTATION).unwrap_or(lease.name()),
-            "host": lease.labels().get("kubernetes.io/hostname").unwrap_or_default(),
-            "readiness": readiness(annotation(READINESS_ANNOTATION), silent_seconds, can_renew),
-            "silentSeconds": silent_seconds,
-        })
+        FrontEnd {
+            name: lease.name().to_owned(),
+            address: annotation(ADDRESS_ANNOTATION).unwrap_or(lease.name()).to_owned(),
+            host: lease.labels().get("kubernetes.io/hostname").unwrap_or_default().to_owned(),
+            readiness: readiness(annotation(READINESS_ANNOTATION), silent_seconds, can_renew).to_owned(),
+            silent_seconds,
+        }
     });
 
-    let mut entries: Vec<Value> = entries.collect();
-    entries.sort_by(|a, b| a["address"].as_str().cmp(&b["address"].as_str()));
-    Ok(entries.into())
+    let mut entries: Vec<FrontEnd> = entries.collect();
+    entries.sort_by(|a, b| a.address.cmp(&b.address));
+    Ok(entries)
 }
 
 /// Derives a front-end's state from its Lease. Silence means nothing while the store takes no writes.
@@ -190,7 +208,7 @@ fn readiness(published: Option<&str>, silent_seconds: u64, can_renew: bool) -> &
     match published {
         Some("stopped") => "stopped",
         _ if !can_renew => "unknown",
-        _ if silent_seconds > SILENCE_MAX.as_secs() => "not responding",
+        _ if silent_seconds > SILENCE_MAX.as_secs() => NOT_RESPONDING,
         published => published.unwrap_or("unknown"),
     }
 }

@@ -1,4 +1,4 @@
-//! Text tables with borders in etcdctl's style.
+//! Text tables with borders in etcdctl's style, or without in kubectl's.
 
 use std::fmt;
 
@@ -22,12 +22,28 @@ impl Table {
         debug_assert_eq!(self.rows[0].len(), N);
         self.rows.push(cells.iter().map(|cell| printable(cell)).collect());
     }
+
+    /// Formats the table without borders.
+    pub fn plain(&self) -> String {
+        let widths = self.widths();
+        let mut text = String::new();
+        for row in &self.rows {
+            let cells: Vec<_> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+            text += cells.join("   ").trim_end();
+            text.push('\n');
+        }
+        text
+    }
+
+    fn widths(&self) -> Vec<usize> {
+        let width = |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+        (0..self.rows[0].len()).map(width).collect()
+    }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..self.rows[0].len()).map(width).collect();
+        let widths = self.widths();
         let rule = |f: &mut fmt::Formatter<'_>| {
             for width in &widths {
                 write!(f, "+{:-<1$}", "", width + 2)?;

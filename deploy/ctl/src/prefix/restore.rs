@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
+use kuorum_diagnostics::format_bytes;
 use kuorum_proto::prefix::{INCOMPLETE_KEY, OWNS_NESTED_KEY, RESTORED_KEY};
 use kuorum_proto::v1::restore_prefix_request::{Begin, End, Request as Step};
 use kuorum_proto::v1::{PrefixProgress, RecordChunk, RestorePrefixRequest, StatusResponse};
@@ -24,7 +25,6 @@ use crate::client::Client;
 use crate::cluster::print_json;
 use crate::failure::StreamTimeout;
 use crate::snapshot::{MomentArgs, is_etcd_file};
-use crate::status::format_bytes;
 
 /// Maximum bytes of a chunk, which becomes one transaction. A larger value is sent alone.
 const CHUNK_BYTES_MAX: u64 = 1 << 20;

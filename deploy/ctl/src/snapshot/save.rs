@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use aws_lc_rs::digest::{self, SHA256};
 use clap::Args;
+use kuorum_diagnostics::format_bytes;
 use kuorum_platform::files::{AtomicFile, MODE_SECRET, parent_of};
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::cluster_client::ClusterClient;
@@ -21,7 +22,6 @@ use crate::client::{Client, Targets, rpc_error};
 use crate::cluster::{fetch_statuses, print_json};
 use crate::failure::StreamTimeout;
 use crate::prefix_service::PrefixService;
-use crate::status::format_bytes;
 use crate::{ConnectionArgs, Output, history};
 
 #[derive(Debug, Args)]

@@ -154,7 +154,7 @@ impl StoreSource {
 
 impl Source for StoreSource {
     fn ranges(&self) -> Result<Vec<RangeInclusive<u64>>> {
-        let call = async |channel| ClusterClient::new(channel).status(StatusRequest {}).await;
+        let call = async |channel| ClusterClient::new(channel).status(StatusRequest::default()).await;
         let status = self.runtime.block_on(self.call(&call))?;
         // An empty store is at revision 1, and a request for 0 means the newest.
         Ok(vec![status.compact_revision.max(1)..=status.revision])

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use kuorum_ctl::cli::terminal::{printable, printable_json};
-use kuorum_ctl::format_bytes;
+use kuorum_diagnostics::format_bytes;
 use serde::Serialize;
 
 /// The source of a finding that concerns no known server.

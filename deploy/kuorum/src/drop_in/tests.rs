@@ -122,7 +122,11 @@ fn the_kube_apiserver_flags_of_installers_are_accepted() {
              --livez-grace-period=1m --shutdown-delay-duration=15s --watch-cache-sizes=secrets#0 --goaway-chance=0.001",
             "also holds /events, coordination.k8s.io/leases",
         ),
-        ("k0s, k3s and Talos", "--anonymous-auth=false --profiling=false --feature-gates= -v1", "--v has no effect"),
+        (
+            "k0s, k3s and Talos",
+            "--anonymous-auth=false --profiling=false --feature-gates= -v1 --vmodule=a=2",
+            "--vmodule has no",
+        ),
         ("Kamaji", "--etcd-compaction-interval=0 --enable-bootstrap-token-auth=true", "compaction-interval"),
         ("the hard way", "--runtime-config=api/all=true --event-ttl=1h --apiserver-count=3", "--apiserver-count"),
     ] {

@@ -116,7 +116,12 @@ mod tests {
                 "flag --watch-cache has no effect: resources are cached if they fit; see --watch-cache-sizes and --memory-limit"
             ]
         );
-        assert_eq!(parse("--contention-profiling --v 2 --v=3 --kubelet-port=10250").unwrap().len(), 3);
+        assert_eq!(
+            parse("--contention-profiling --vmodule a=2 --vmodule=a=3 --kubelet-port=10250")
+                .unwrap()
+                .len(),
+            3
+        );
     }
 
     #[test]

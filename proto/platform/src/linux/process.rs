@@ -1,7 +1,10 @@
-//! What `/proc` tells about this process, for the `process_*` metrics of Prometheus' client libraries.
+//! What `/proc` tells about this process: the `process_*` metrics of Prometheus' client libraries, and its waits for
+//! a CPU.
 
+use std::collections::HashMap;
 use std::fs;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 use nix::unistd::{SysconfVar, sysconf};
@@ -42,6 +45,21 @@ pub fn process_metrics() -> Vec<(&'static str, f64)> {
         ("process_virtual_memory_max_bytes", soft_limit(Resource::RLIMIT_AS)),
     ];
     metrics.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+/// Returns for how long each thread has been runnable without a CPU since it started, by thread ID.
+pub fn run_queue_waits() -> HashMap<u32, Duration> {
+    let Ok(threads) = fs::read_dir("/proc/self/task") else {
+        return HashMap::new();
+    };
+    threads.flatten().filter_map(|thread| run_queue_wait(&thread)).collect()
+}
+
+fn run_queue_wait(thread: &fs::DirEntry) -> Option<(u32, Duration)> {
+    let id = thread.file_name().to_str()?.parse().ok()?;
+    let statistics = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+    let nanoseconds = statistics.split_whitespace().nth(1)?.parse().ok()?;
+    Some((id, Duration::from_nanos(nanoseconds)))
 }
 
 fn stat_field(stat: &str, number: usize) -> Option<f64> {

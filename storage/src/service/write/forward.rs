@@ -75,8 +75,12 @@ impl Forwarder {
         };
         let from_leader = match opened {
             Ok(from_leader) => from_leader,
-            Err(status) => return Response::new(stream::iter([Ok(self.refusal(&status))]).boxed()),
+            Err(status) => {
+                tracing::debug!("{}", self.explain(&status));
+                return Response::new(stream::iter([Ok(self.refusal(&status))]).boxed());
+            }
         };
+        tracing::debug!(leader = self.leader.member.name, "forwarding a front-end's writes");
 
         let (responses, receiver) = self.restriction.channel(super::MESSAGES_AHEAD);
         let mut response = Response::new(Arrivals::of(&request).report_in(receiver, || false));
@@ -90,6 +94,7 @@ impl Forwarder {
                 () = responses.closed() => Ok(()),
             };
             if let Err(status) = ended {
+                tracing::debug!(reason = status.message(), "forwarding has ended");
                 let _ = responses.send(Err(status)).await;
             }
         });

@@ -29,7 +29,7 @@ where
         let _permit = inner.charge_to(&user).await;
         work.await
     };
-    executor.run(charged).await.0
+    executor.run(charged, &Unmetered).await.0
 }
 
 async fn runs_on_worker(executor: &Arc<Executor>, user: &str) -> bool {
@@ -73,7 +73,7 @@ async fn response_body_of_a_heavy_user_is_produced_in_the_pool() {
     let account = executor.account_for("heavy");
     executor.accounts[account.0].record_poll(Duration::from_secs(1));
     let threads = futures_util::stream::repeat_with(|| thread::current().id()).take(3);
-    let threads: Vec<_> = executor.stream(account, threads).collect().await;
+    let threads: Vec<_> = executor.stream(account, threads, Unmetered).collect().await;
     assert_eq!(threads.len(), 3);
     assert!(!threads.contains(&thread::current().id()));
 }

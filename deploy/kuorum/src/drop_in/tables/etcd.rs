@@ -118,12 +118,12 @@ pub const ETCD: &[FlagGroup] = &[
             "experimental-warning-unary-request-duration",
         ],
         accepts: Anything,
-        reason: "latencies are reported as metrics",
+        reason: "slow applies and syncs are logged at fixed thresholds",
     },
     FlagGroup {
-        names: &["metrics", "enable-pprof"],
+        names: &["metrics"],
         accepts: Anything,
-        reason: "the set of metrics is fixed, and Go's pprof is not available",
+        reason: "the set of metrics is fixed",
     },
     FlagGroup {
         names: &[

@@ -61,9 +61,9 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         reason: "SO_REUSEADDR is always set",
     },
     FlagGroup {
-        names: &["v", "vmodule"],
+        names: &["vmodule"],
         accepts: Anything,
-        reason: "verbosity is set with --log-level",
+        reason: "the level of a module is set with --log-level",
     },
     FlagGroup {
         names: &[
@@ -86,7 +86,7 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
     FlagGroup {
         names: &["contention-profiling", "debug-socket-path"],
         accepts: Anything,
-        reason: "Go's pprof is not available; use perf",
+        reason: "only CPU and heap profiles are served, on the secure port",
     },
     FlagGroup {
         names: &["peer-advertise-ip", "peer-advertise-port", "peer-ca-file"],

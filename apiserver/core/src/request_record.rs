@@ -1,0 +1,36 @@
+//! What the stages find out about a request, for its log line and its client's account.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use kuorum_platform::steps::Steps;
+
+use crate::auth::User;
+use crate::overload::fairness::Classification;
+
+#[derive(Default)]
+pub struct RequestRecord {
+    /// Unset if authentication has failed.
+    pub user: OnceLock<Arc<User>>,
+    pub impersonated_user: OnceLock<Arc<User>>,
+    pub flow: OnceLock<Classification>,
+    pub steps: Arc<Steps>,
+    /// The duration of its polls.
+    pub cpu_nanos: Sum,
+    pub written_bytes: Sum,
+    /// The size of the objects that it has tried to create, also in a store that is full.
+    pub created_bytes: Sum,
+}
+
+#[derive(Default)]
+pub struct Sum(AtomicU64);
+
+impl Sum {
+    pub fn add(&self, amount: u64) {
+        self.0.fetch_add(amount, Ordering::Relaxed);
+    }
+
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}

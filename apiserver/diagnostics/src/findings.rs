@@ -1,0 +1,195 @@
+//! Recognizes clients that are at fault, as opposed to busy.
+//!
+//! A rule counts identical requests from one process, so that neither a controller with much work nor a DaemonSet with
+//! many replicas meets it.
+
+use std::cmp::Reverse;
+
+use kuorum_platform::problems::Problem;
+use kuorum_proto::v1::{Cost, Tally};
+
+use crate::table::{Key, OTHERS, Table};
+use crate::tally;
+use crate::units::format_bytes;
+
+// Per minute. client-go's default rate limit lets a loop reach 300.
+const IDENTICAL_LISTS_MAX: u64 = 100;
+const WRITES_OF_ONE_OBJECT_MAX: u64 = 240;
+const DENIALS_MAX: u64 = 100;
+/// An informer needs one.
+const IDENTICAL_WATCHES_MAX: u64 = 50;
+
+/// Shares of the store's quota. A client fills the store if it creates the first within five minutes. Once the store
+/// has reached the second, the third is enough.
+const FAST_GROWTH: f64 = 0.25;
+const NEARLY_FULL: f64 = 0.8;
+const STEADY_GROWTH: f64 = 0.001;
+
+/// Only the worst are reported, because clients choose how many there are.
+const PROBLEMS_MAX: usize = 10;
+
+/// How full the store is. The default is for a store that has not responded.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoreSpace {
+    pub used_bytes: u64,
+    pub quota_bytes: u64,
+}
+
+/// Returns the problems that the costs of the last minute and of the last five minutes show.
+pub fn client_problems(minute: &Table, five_minutes: &Table, space: StoreSpace) -> Vec<Problem> {
+    let mut rows: Vec<_> = minute.rows().filter(|(key, _)| key.user != OTHERS).collect();
+    rows.sort_by_key(|(key, cost)| (Reverse(cost.requests.saturating_add(cost.open_watches)), *key));
+
+    let loops = rows
+        .into_iter()
+        .filter_map(|(key, cost)| denials(key, cost).or_else(|| repetition(key, cost)));
+    growth(five_minutes, space)
+        .into_iter()
+        .chain(loops)
+        .take(PROBLEMS_MAX)
+        .collect()
+}
+
+/// Clients' text is quoted and escaped, so that it cannot pass for a log line of its own.
+fn name(key: &Key) -> String {
+    format!("user {:?} with agent {:?}", key.user, key.user_agent)
+}
+
+fn action(key: &Key) -> String {
+    format!("{} {}", key.verb, key.resource).escape_debug().to_string()
+}
+
+fn denials(key: &Key, cost: &Cost) -> Option<Problem> {
+    if cost.denials < DENIALS_MAX {
+        return None;
+    }
+    Some(Problem::new(
+        format!("{} keeps being denied to {}", name(key), action(key)),
+        format!("{} responses with 401 or 403 in the last minute", cost.denials),
+    ))
+}
+
+fn repetition(key: &Key, cost: &Cost) -> Option<Problem> {
+    let Tally { text: path, weight: count, .. } = tally::heaviest(&cost.repeats)?;
+    let (fault, detail) = match key.verb.as_str() {
+        "watch" if *count >= IDENTICAL_WATCHES_MAX => {
+            ("leaks watches", format!("{count} watches of {path:?} are open"))
+        }
+        "list" if *count >= IDENTICAL_LISTS_MAX => {
+            ("is in a loop of lists", format!("{count} lists of {path:?} in the last minute"))
+        }
+        "update" | "patch" if *count >= WRITES_OF_ONE_OBJECT_MAX => {
+            ("is in a loop of writes", format!("{count} writes of {path:?} in the last minute"))
+        }
+        _ => return None,
+    };
+    Some(Problem::new(format!("{} {fault} ({})", name(key), action(key)), detail))
+}
+
+/// Names the namespace that grows fastest, and its writer.
+fn growth(five_minutes: &Table, space: StoreSpace) -> Option<Problem> {
+    if space.quota_bytes == 0 {
+        return None;
+    }
+
+    let creators = five_minutes
+        .rows()
+        .filter_map(|(key, cost)| Some((key, tally::heaviest(&cost.namespaces)?)));
+    let (key, namespace) = creators.max_by_key(|(_, namespace)| namespace.weight)?;
+
+    let used = space.used_bytes as f64 / space.quota_bytes as f64;
+    let growth_max = if used >= NEARLY_FULL { STEADY_GROWTH } else { FAST_GROWTH };
+    if (namespace.weight as f64) < growth_max * space.quota_bytes as f64 {
+        return None;
+    }
+
+    let place = match namespace.text.as_str() {
+        "" => "outside of namespaces".to_owned(),
+        name => format!("in namespace {name:?}"),
+    };
+    Some(Problem::new(
+        format!("{} fills the store {place} ({})", name(key), action(key)),
+        format!(
+            "{} of new objects in the last five minutes, and {:.0}% of the quota is used; see `kuorum ctl usage`",
+            format_bytes(namespace.weight),
+            100.0 * used
+        ),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::accounts::tests::{SUCCESS, pods, table_of};
+    use crate::{Accounts, Charge, Outcome, Target};
+
+    const HALF_FULL: StoreSpace = StoreSpace { used_bytes: 500_000, quota_bytes: 1_000_000 };
+
+    fn problems(accounts: &Accounts, space: StoreSpace) -> Vec<String> {
+        let (minute, five_minutes) = accounts.windows();
+        let problems = client_problems(&table_of(&minute), &table_of(&five_minutes), space);
+        problems.iter().map(Problem::to_string).collect()
+    }
+
+    #[test]
+    fn much_work_and_many_replicas_are_no_fault() {
+        let accounts = Accounts::default();
+        let mut watches = Vec::new();
+        for number in 0..5000 {
+            let object = format!("/api/v1/namespaces/a/pods/{number}");
+            let update = Charge { target: Some(Target::new(&object, 0)), ..SUCCESS };
+            accounts.account(pods("controller", "a", "update")).add_request(&update);
+
+            let of_replica = Target::new("/api/v1/pods", number);
+            let list = Charge { target: Some(of_replica), ..SUCCESS };
+            accounts.account(pods("daemon", "a", "list")).add_request(&list);
+            watches.push(accounts.account(pods("daemon", "a", "watch")).open_watch(of_replica));
+        }
+        assert_eq!(problems(&accounts, HALF_FULL), [""; 0]);
+    }
+
+    #[test]
+    fn loops_are_named_among_heavier_clients_and_their_text_stays_text() {
+        let accounts = Accounts::default();
+        for user in (0..500).map(|number| format!("busy-{number}")) {
+            let account = accounts.account(pods(&user, "a", "get"));
+            (0..400).for_each(|_| account.add_request(&SUCCESS));
+        }
+
+        let target = Target::new("/p", ());
+        let repeat = |verb, count, charge: Charge<'_>| {
+            (0..count).for_each(|_| accounts.account(pods("alice", "a\n\x1b", verb)).add_request(&charge));
+        };
+        repeat("update", 300, Charge { target: Some(target), ..SUCCESS });
+        repeat("list", 200, Charge { target: Some(target), ..SUCCESS });
+        repeat("get", 150, Charge { outcome: Outcome::Denial, ..SUCCESS });
+        let watcher = accounts.account(pods("alice", "a\n\x1b", "watch"));
+        let _watches: Vec<_> = (0..60).map(|_| watcher.open_watch(target)).collect();
+
+        let expected = [
+            r#"is in a loop of writes (update pods): 300 writes of "/p" in the last minute"#,
+            r#"is in a loop of lists (list pods): 200 lists of "/p" in the last minute"#,
+            "keeps being denied to get pods: 150 responses with 401 or 403 in the last minute",
+            r#"leaks watches (watch pods): 60 watches of "/p" are open"#,
+        ];
+        let expected = expected.map(|rest| format!(r#"user "alice" with agent "a\n\u{{1b}}" {rest}"#));
+        assert_eq!(problems(&accounts, HALF_FULL), expected);
+    }
+
+    #[test]
+    fn slow_growth_matters_only_in_a_store_that_is_nearly_full() {
+        let accounts = Accounts::default();
+        let create = |namespace, created_bytes| {
+            let charge = Charge { created_bytes, namespace, ..SUCCESS };
+            accounts.account(pods("alice", "a", "create")).add_request(&charge);
+        };
+        create("small", 100);
+        create("large", 2000);
+        assert_eq!(problems(&accounts, HALF_FULL), [""; 0]);
+        assert_eq!(problems(&accounts, StoreSpace::default()), [""; 0]);
+        assert!(problems(&accounts, StoreSpace { used_bytes: 900_000, ..HALF_FULL })[0].contains(r#""large""#));
+
+        create("large", 250_000);
+        assert!(problems(&accounts, HALF_FULL)[0].contains(r#"fills the store in namespace "large" (create pods)"#));
+    }
+}

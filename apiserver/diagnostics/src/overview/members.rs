@@ -1,0 +1,108 @@
+//! The problems that the statuses of the members show.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kuorum_cache::MemberState;
+use kuorum_certificates::expiry::is_due;
+use kuorum_proto::Prefix;
+use kuorum_proto::clock::wall_clock_ms;
+use kuorum_proto::v1::{BackupStatus, CertificateExpiry, StatusResponse};
+
+const DAY_SECONDS: i64 = 24 * 60 * 60;
+/// The lag of a backup that needs attention, as in `deploy/monitoring/rules.yaml`.
+const BACKUP_LAG_MAX_MS: u64 = 60_000;
+
+pub fn problems(members: &[MemberState], prefix: &Prefix) -> Vec<String> {
+    let mut problems = Vec::new();
+    for MemberState { name, status, .. } in members {
+        let own = match status {
+            Ok(status) => own_problems(status),
+            Err(error) => vec![error.clone()],
+        };
+        problems.extend(own.into_iter().map(|problem| format!("{name}: {problem}")));
+    }
+
+    let statuses = || members.iter().flat_map(|member| &member.status);
+    problems.extend(statuses().flat_map(StatusResponse::clock_warnings));
+    problems.extend(backups(members).iter().filter_map(backup_problem));
+    problems.extend(earlier_front_ends(statuses(), prefix));
+    problems
+}
+
+fn own_problems(status: &StatusResponse) -> Vec<String> {
+    let mut problems = alarms_and_errors(status);
+    match &status.diagnosis {
+        Some(diagnosis) => problems.extend_from_slice(&diagnosis.warnings),
+        None => problems.push(format!(
+            "it runs release {}, which reports neither its slowness nor the front-ends that use it",
+            status.version
+        )),
+    }
+
+    for follower in status.followers.iter().filter(|follower| !follower.error.is_empty()) {
+        problems.push(format!("replication to {} is stalled: {}", follower.name, follower.error));
+    }
+    problems.extend(status.certificates.iter().filter_map(certificate_problem));
+    problems.extend(status.failed_reloads.iter().map(|file| reload_problem(file)));
+    problems
+}
+
+/// Returns what makes a member unhealthy.
+pub fn alarms_and_errors(status: &StatusResponse) -> Vec<String> {
+    let own_prefix = format!("{}:", status.member.as_ref().map_or(0, |member| member.id));
+    let alarms = status.alarms.iter().filter_map(|alarm| alarm.strip_prefix(&own_prefix));
+    alarms
+        .map(|alarm| format!("alarm {alarm}"))
+        .chain(status.errors.iter().cloned())
+        .collect()
+}
+
+pub fn certificate_problem(expiry: &CertificateExpiry) -> Option<String> {
+    let seconds_left = expiry.not_after.saturating_sub((wall_clock_ms() / 1000) as i64);
+    if !is_due(seconds_left, expiry.lifetime_seconds) {
+        return None;
+    }
+
+    let when = match seconds_left.div_euclid(DAY_SECONDS) {
+        ..0 => "has expired".to_owned(),
+        0 | 1 => "expires within 2 days".to_owned(),
+        days => format!("expires in {days} days"),
+    };
+    Some(format!("the {} certificate {when}", expiry.name))
+}
+
+pub fn reload_problem(file: &str) -> String {
+    format!("{file} failed to reload; the log has the reason")
+}
+
+/// Lists the continuous backups. Former leaders have outdated reports, so the lowest lag counts.
+pub fn backups(members: &[MemberState]) -> Vec<BackupStatus> {
+    let statuses = members.iter().flat_map(|member| &member.status);
+    let mut by_name = BTreeMap::new();
+    for backup in statuses.flat_map(|status| &status.backups) {
+        let merged = by_name.entry(&backup.name).or_insert_with(|| backup.clone());
+        merged.lag_ms = merged.lag_ms.min(backup.lag_ms);
+        merged.connected |= backup.connected;
+    }
+    by_name.into_values().collect()
+}
+
+pub fn backup_problem(backup: &BackupStatus) -> Option<String> {
+    if backup.lag_ms <= BACKUP_LAG_MAX_MS {
+        return None;
+    }
+    let connection = if backup.connected { "" } else { ", and not connected" };
+    Some(format!("backup {} is {} s behind{connection}", backup.name, backup.lag_ms / 1000))
+}
+
+/// Only a member that keeps reports knows which front-ends send none.
+fn earlier_front_ends<'a>(statuses: impl Iterator<Item = &'a StatusResponse>, prefix: &Prefix) -> BTreeSet<String> {
+    let informed = statuses.filter(|status| status.diagnosis.is_some());
+    let sessions = informed.flat_map(|status| &status.front_ends);
+    sessions
+        .filter(|session| !session.sends_reports && session.prefix == prefix.as_str())
+        .map(|session| {
+            format!("a front-end runs release {}, which reports neither its problems nor its clients", session.version)
+        })
+        .collect()
+}

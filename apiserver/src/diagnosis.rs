@@ -1,0 +1,178 @@
+//! Finds this front-end's problems, and reports them to the store together with its accounts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::app::diagnostics::FrontEndIdentity;
+use kuorum_apiserver_core::overload::throttled::Cause;
+use kuorum_cache::{CachePolicy, MemberState, Resource};
+use kuorum_diagnostics::{
+    Overview, StoreSpace, TICK, Table, certificate_problem, client_problems, format_bytes, reload_problem,
+};
+use kuorum_platform::problems::{Problem, ProblemLog};
+use kuorum_platform::{cpu_shortage, reloading};
+use kuorum_proto::v1::{AccountWindow, CertificateExpiry, FrontEndReport};
+
+/// How long a front-end that stops tries to say so.
+const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many evicted resources are named.
+const EVICTED_NAMES_MAX: usize = 5;
+
+/// Checks, logs and reports in every tick.
+pub async fn run(app: Arc<App>) {
+    // The overview finds these problems again, in the costs of all front-ends. This front-end only logs them.
+    let mut of_clients = ProblemLog::default();
+    let _ = tokio::time::timeout(TICK, app.store.wait_ready()).await;
+
+    let mut ticks = tokio::time::interval(TICK);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        app.diagnostics.accounts.tick();
+        let found = check(&app);
+        app.diagnostics.problems.lock().update(found);
+
+        let report = report(&app);
+        let minute = table(report.last_minute.as_ref());
+        let five_minutes = table(report.last_five_minutes.as_ref());
+        let space = deliver(&app, report).await;
+        of_clients.update(client_problems(&minute, &five_minutes, space));
+    }
+}
+
+fn table(window: Option<&AccountWindow>) -> Table {
+    let mut table = Table::default();
+    if let Some(window) = window {
+        table.merge_wire(&window.accounts);
+    }
+    table
+}
+
+/// A failure shows on the other front-ends, as a missing report.
+async fn deliver(app: &App, report: FrontEndReport) -> StoreSpace {
+    let error = match tokio::time::timeout(TICK, app.store.report(report)).await {
+        Ok(Ok(response)) => {
+            return StoreSpace {
+                used_bytes: response.used_bytes,
+                quota_bytes: response.quota_bytes,
+            };
+        }
+        Ok(Err(error)) => error,
+        Err(elapsed) => elapsed.to_string(),
+    };
+    tracing::debug!(error, "no member has taken this front-end's report");
+    StoreSpace::default()
+}
+
+/// Tells the store that this front-end stops on purpose, so that it is not reported as missing.
+pub async fn report_stop(app: &App) {
+    let FrontEndIdentity { lease, address } = identity(app);
+    let report = FrontEndReport {
+        id: lease,
+        address,
+        stopped: true,
+        ..FrontEndReport::default()
+    };
+    if app.store.available() {
+        let _ = tokio::time::timeout(FAREWELL_TIMEOUT, deliver(app, report)).await;
+    }
+}
+
+/// Adds this front-end's present state to what the `members` have reported. This is too long for a worker thread.
+pub fn overview(app: &App, members: &[MemberState]) -> Overview {
+    Overview::new(members, &app.config.etcd_prefix, Some(&report(app)))
+}
+
+fn identity(app: &App) -> FrontEndIdentity {
+    let unbound = || FrontEndIdentity { lease: String::new(), address: app.external_address.clone() };
+    app.diagnostics.identity.get().cloned().unwrap_or_else(unbound)
+}
+
+fn report(app: &App) -> FrontEndReport {
+    let FrontEndIdentity { lease, address } = identity(app);
+    let (last_minute, last_five_minutes) = app.diagnostics.accounts.windows();
+    FrontEndReport {
+        id: lease,
+        address,
+        problems: problems(app),
+        last_minute: Some(last_minute),
+        last_five_minutes: Some(last_five_minutes),
+        ..FrontEndReport::default()
+    }
+}
+
+/// Returns the results of [`check`], and the problems that their own mechanisms log.
+fn problems(app: &App) -> Vec<String> {
+    let mut problems = Vec::new();
+    if !app.store.available() {
+        problems.push("no leader answers it, so it refuses writes and consistent reads".to_owned());
+    }
+    problems.extend(cpu_shortage::current());
+    problems.extend(app.diagnostics.problems.lock().texts());
+    problems.extend(certificates(app).iter().filter_map(certificate_problem));
+    problems.extend(reloading::failures().iter().map(|file| reload_problem(file)));
+
+    for gate in app.config.unbuilt_gates(app.features().release()) {
+        problems.push(format!("the feature gate {} is turned on, but not implemented", gate.name()));
+    }
+    problems
+}
+
+pub fn certificates(app: &App) -> Vec<CertificateExpiry> {
+    let expiries = app.expiries.list().into_iter().map(|(name, expiry)| CertificateExpiry {
+        name: name.to_owned(),
+        not_after: expiry.not_after(),
+        lifetime_seconds: expiry.lifetime_seconds(),
+    });
+    expiries.collect()
+}
+
+fn check(app: &App) -> Vec<Problem> {
+    let cpu = cpu_queues(app);
+    if cpu.is_some() || cpu_shortage::distorts_latencies() {
+        app.diagnostics.webhooks.discard();
+    }
+    cpu.into_iter()
+        .chain(memory(app))
+        .chain(app.diagnostics.webhooks.tick())
+        .collect()
+}
+
+fn cpu_queues(app: &App) -> Option<Problem> {
+    let throttled = app.overload.throttled.latest();
+    let is_short = throttled
+        .iter()
+        .any(|(_, cause, counts)| *cause == Cause::Cpu && counts.age() < TICK);
+    is_short.then(|| {
+        Problem::new("it is short of CPU for its requests", "stop the heaviest client, or add cores or front-ends")
+    })
+}
+
+fn memory(app: &App) -> Option<Problem> {
+    let served = app.kinds.load();
+    let resources: Vec<(String, Resource)> = served
+        .registry
+        .stored()
+        .filter_map(|kind| Some((kind.qualified_resource(), app.resource(kind).ok()?)))
+        .collect();
+
+    let evicted: Vec<&str> = resources
+        .iter()
+        .filter(|(_, resource)| resource.is_evicted() && !matches!(resource.policy(), CachePolicy::Never(_)))
+        .map(|(name, _)| name.as_str())
+        .take(EVICTED_NAMES_MAX)
+        .collect();
+    let is_full = app.store.memory_usage().heap > app.store.memory_shares().heap_for_eviction();
+    if evicted.is_empty() && !is_full {
+        return None;
+    }
+
+    let detail = if evicted.is_empty() {
+        let (name, resource) = resources.iter().max_by_key(|(_, resource)| resource.cached_bytes())?;
+        format!("its largest resource is {name}, with {}", format_bytes(resource.cached_bytes() as u64))
+    } else {
+        format!("it has no room for {}, which it serves from the store", evicted.join(", "))
+    };
+    Some(Problem::new("it is short of memory", format!("{detail}; delete objects, or raise its memory limit")))
+}

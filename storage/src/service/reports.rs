@@ -1,0 +1,167 @@
+//! Keeps the last report of each front-end in memory, for the status page and `kuorum ctl top`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kuorum_proto::v1::FrontEndReport;
+use kuorum_proto::{Prefix, REPORT_BYTES_MAX, REPORT_LIFETIME};
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::prefixes::parse_prefix;
+use crate::tenant::PrefixRestriction;
+
+/// The reports of all callers that are not confined, and those of each tenant. The oldest makes room for a new one.
+const UNCONFINED_REPORTS_MAX: usize = 256;
+const TENANT_REPORTS_MAX: usize = 16;
+
+/// The reports, the oldest first. Clones share state.
+#[derive(Clone, Default)]
+pub struct Reports(Arc<Mutex<Vec<Entry>>>);
+
+struct Entry {
+    tenant: Option<Prefix>,
+    prefix: Prefix,
+    id: String,
+    /// Encoded, because a decoded message can be many times larger.
+    report: Bytes,
+    received_at: Instant,
+}
+
+impl Reports {
+    /// # Errors
+    /// If the caller may not use the report's prefix, or the report is too large.
+    pub(super) fn put(&self, report: FrontEndReport, caller: &PrefixRestriction) -> Result<(), Status> {
+        let prefix = permitted_prefix(&report.prefix, caller)?;
+        if report.encoded_len() > REPORT_BYTES_MAX {
+            return Err(Status::out_of_range(format!("a report may have at most {REPORT_BYTES_MAX} bytes")));
+        }
+
+        let new = Entry {
+            tenant: caller.prefix().cloned(),
+            prefix,
+            report: report.encode_to_vec().into(),
+            id: report.id,
+            received_at: Instant::now(),
+        };
+
+        let mut entries = self.0.lock();
+        entries.retain(|old| {
+            old.received_at.elapsed() < REPORT_LIFETIME && (&old.prefix, &old.id) != (&new.prefix, &new.id)
+        });
+        let reports_max = if new.tenant.is_some() {
+            TENANT_REPORTS_MAX
+        } else {
+            UNCONFINED_REPORTS_MAX
+        };
+        let of_tenant: Vec<usize> = (0..entries.len())
+            .filter(|index| entries[*index].tenant == new.tenant)
+            .collect();
+        if of_tenant.len() >= reports_max {
+            entries.remove(of_tenant[0]);
+        }
+        entries.push(new);
+        Ok(())
+    }
+
+    /// # Errors
+    /// If the caller may not use the prefix.
+    pub(super) fn list(&self, prefix: &str, caller: &PrefixRestriction) -> Result<Vec<FrontEndReport>, Status> {
+        let prefix = permitted_prefix(prefix, caller)?;
+        let entries = self.0.lock();
+        let current = entries
+            .iter()
+            .filter(|entry| entry.prefix == prefix && entry.received_at.elapsed() < REPORT_LIFETIME);
+        current.map(Entry::to_wire).collect()
+    }
+}
+
+impl Entry {
+    fn to_wire(&self) -> Result<FrontEndReport, Status> {
+        let report =
+            FrontEndReport::decode(self.report.clone()).map_err(|error| Status::internal(error.to_string()))?;
+        Ok(FrontEndReport {
+            age_ms: self.received_at.elapsed().as_millis() as u64,
+            ..report
+        })
+    }
+}
+
+fn permitted_prefix(text: &str, caller: &PrefixRestriction) -> Result<Prefix, Status> {
+    let prefix = parse_prefix(text)?;
+    caller.check_key(prefix.as_bytes())?;
+    Ok(prefix)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tonic::{Code, Request};
+
+    use super::*;
+    use crate::tls::{Identity, Role};
+
+    fn report(prefix: &str, id: impl ToString) -> FrontEndReport {
+        FrontEndReport {
+            prefix: prefix.to_owned(),
+            id: id.to_string(),
+            ..FrontEndReport::default()
+        }
+    }
+
+    fn confined(prefix: &str) -> PrefixRestriction {
+        let mut request = Request::new(());
+        request.extensions_mut().insert(Identity {
+            name: "tenant".to_owned(),
+            role: Some(Role::Confined),
+            prefix: prefix.parse().ok(),
+        });
+        PrefixRestriction::of(&request)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_report_of_a_front_end_ages_and_expires() {
+        let reports = Reports::default();
+        let anyone = PrefixRestriction::default();
+        let ages = || -> Vec<_> {
+            reports
+                .list("/a", &anyone)
+                .unwrap()
+                .iter()
+                .map(|report| report.age_ms)
+                .collect()
+        };
+        for (prefix, id) in [("/a", 1), ("/a", 2), ("/a/nested", 1)] {
+            reports.put(report(prefix, id), &anyone).unwrap();
+        }
+
+        tokio::time::advance(Duration::from_secs(7)).await;
+        reports.put(report("/a", 1), &anyone).unwrap();
+        assert_eq!(ages(), [7000, 0]);
+
+        tokio::time::advance(REPORT_LIFETIME).await;
+        assert_eq!(ages(), [0; 0]);
+    }
+
+    #[tokio::test]
+    async fn a_tenant_can_neither_read_forge_nor_displace_the_reports_of_another() {
+        let reports = Reports::default();
+        let victim = confined("/a");
+        let other = confined("/b");
+        reports.put(report("/a", 1), &victim).unwrap();
+
+        assert_eq!(reports.list("/a", &other).unwrap_err().code(), Code::PermissionDenied);
+        assert_eq!(reports.put(report("/a", 1), &other).unwrap_err().code(), Code::PermissionDenied);
+        let large = report("/b", "x".repeat(REPORT_BYTES_MAX));
+        assert_eq!(reports.put(large, &other).unwrap_err().code(), Code::OutOfRange);
+
+        for id in 0..1000 {
+            reports.put(report(&format!("/b/{id}"), id), &other).unwrap();
+        }
+        assert_eq!(reports.0.lock().len(), 1 + TENANT_REPORTS_MAX);
+        assert_eq!(reports.list("/a", &victim).unwrap().len(), 1);
+    }
+}

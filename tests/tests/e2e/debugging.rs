@@ -1,0 +1,142 @@
+//! The log levels, the profiles and the clients' accounts of running servers, and who may see them.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use kuorum_tests::cluster::Cluster;
+use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::runbook::Operator;
+use kuorum_tests::{lock_machine, script, wait};
+use serde_json::{Value, json};
+
+const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+const SECRET: &str = "open-sesame";
+
+/// Gets `url` with the certificate `name` of the directory `pki`. Returns the status, and the body after gunzip.
+fn get(cluster: &Cluster, pki: &str, name: &str, url: &str) -> Result<(u16, String)> {
+    let file = cluster.dir().join("response");
+    let mut curl = Command::new("curl");
+    curl.current_dir(cluster.dir().join(pki));
+    curl.args(["--silent", "--noproxy", "*", "--cacert", "ca.crt", "--write-out", "%{http_code}", url]);
+    curl.args(["--cert", &format!("{name}.crt"), "--key", &format!("{name}.key"), "--output"])
+        .arg(&file);
+    let code = script::run("curl", &mut curl)?.trim().parse()?;
+
+    let body = Command::new("gzip").arg("-cdf").arg(&file).output()?.stdout;
+    Ok((code, String::from_utf8_lossy(&body).into_owned()))
+}
+
+#[test]
+fn a_running_server_logs_more_on_request_and_never_a_secret() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start(1, 1)?;
+    let admin = cluster.admin(1);
+    let log = || fs::read_to_string(cluster.log("apiserver-1"));
+
+    admin.send("PUT", "/debug/flags/v", &json!(2))?;
+    admin.get(&format!("{SECRETS}/quiet"))?;
+    admin.send("PUT", "/debug/flags/v", &json!(3))?;
+    admin.get(&format!("{SECRETS}/a%0Ab?token={SECRET}&limit=1"))?;
+    let line = cluster.wait_for_log("apiserver-1", r#"/secrets/a\nb?limit=1""#)?;
+    let fields = [r#"HTTP verb="GET""#, "latency=", r#"userAgent="curl/"#, "audit-ID=", "srcIP=127.0.0.1:"];
+    for field in fields
+        .into_iter()
+        .chain([r#"apf_pl="exempt""#, "resp=404", r#"user="kubernetes-admin""#])
+    {
+        ensure!(line.contains(field), "{field} is not in {line}");
+    }
+    ensure!(
+        !log()?
+            .lines()
+            .any(|line| line.contains("quiet") && !line.contains("slow request"))
+    );
+    ensure!(!log()?.contains("sending a batch"), "verbosity 3 logs only requests");
+
+    admin.send("PUT", "/debug/flags/v", &json!(10))?;
+    ensure!(cluster.ctl(&["verbosity", "10"])?[0]["verbosity"] == 10);
+    admin.send("POST", SECRETS, &json!({"metadata": {"name": "a"}, "stringData": {"a": SECRET}}))?;
+    cluster.wait_for_log("apiserver-1", "sending a batch to the store")?;
+    cluster.wait_for_log("storage-1", "proposing an entry")?;
+
+    let everything = [log()?, fs::read_to_string(cluster.log("storage-1"))?, admin.get("/ui/state")?.body].concat();
+    ensure!(!everything.contains(SECRET) && !everything.contains("b3Blbi1zZXNhbWU"));
+    Ok(())
+}
+
+#[test]
+fn only_administrators_see_clients_whose_text_stays_text() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start(1, 1)?;
+    let operator = Operator::new(&cluster)?;
+    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+    kubectl.run(&["create", "clusterrole", "viewer", "--verb=get", "--non-resource-url=/ui/*"])?;
+    kubectl.run(&["create", "clusterrolebinding", "viewer", "--clusterrole=viewer", "--user=bob"])?;
+
+    let mut curl = Command::new("curl");
+    curl.args(["--silent", "--insecure", "--noproxy", "*", "--user-agent", "evil\u{9b}2J\u{202e}"]);
+    script::run("curl", curl.arg(format!("{}/api/v1/%1b?n=[1-120]", cluster.admin(1).url)))?;
+
+    let top = wait::until("the loop of denials", || {
+        let top = operator.shell("kuorum ctl top --sort-by failed", "")?;
+        Ok(top.contains("keeps being denied").then_some(top))
+    })?;
+    let json = operator.shell("kuorum ctl top -w json", "")?;
+    let line = cluster.wait_for_log("apiserver-1", "keeps being denied")?;
+    for text in [top, json, line] {
+        ensure!(text.contains("evil") && !text.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{text:?}");
+    }
+
+    ensure!(kubectl.run(&["get", "--raw", "/debug/clients"])?.contains("evil"));
+    ensure!(
+        kubectl
+            .fails(&["get", "--raw", "/debug/clients", "--as=bob"])?
+            .contains("Forbidden")
+    );
+    let page = wait::until("bob's page", || Ok(kubectl.run(&["get", "--raw", "/ui/state", "--as=bob"]).ok()))?;
+    ensure!(page.contains("a client is at fault") && !page.contains("evil"), "{page}");
+    ensure!(serde_json::from_str::<Value>(&page)?["top"].is_null());
+    Ok(())
+}
+
+#[test]
+fn profiles_name_functions_and_are_for_operators_only() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start(1, 1)?;
+    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+    let of_front_end =
+        |name: &str| get(&cluster, "pki", "admin", &format!("{}/debug/pprof/{name}", cluster.admin(1).url));
+    let of_member =
+        |role: &str| get(&cluster, "pki/store", role, &format!("{}/debug/pprof/heap", cluster.endpoints()[0]));
+
+    // Both profiles are samples.
+    kubectl.while_writing(|| {
+        for (name, measure) in [("profile?seconds=1", "nanoseconds"), ("heap", "inuse_space")] {
+            wait::until(format!("a function of the server in {name}"), || {
+                let (code, profile) = of_front_end(name)?;
+                ensure!(code == 200 && profile.contains(measure), "{code}: {profile}");
+                Ok(profile.contains("kuorum_").then_some(()))
+            })?;
+        }
+        Ok(())
+    })?;
+    ensure!(of_front_end("goroutine")?.0 == 404);
+    ensure!(
+        kubectl
+            .fails(&["get", "--raw", "/debug/pprof/heap", "--as=bob"])?
+            .contains("Forbidden")
+    );
+
+    ensure!(of_member("operator")?.0 == 404);
+    let mut member = cluster.crash("storage-1")?;
+    member.set_flag("--enable-pprof", "true");
+    member.start()?;
+    ensure!(of_member("operator")?.1.contains("inuse_space"));
+    ensure!(of_member("front-end")?.0 == 403);
+
+    let mut front_end = cluster.crash("apiserver-1")?;
+    front_end.set_flag("--profiling", "false");
+    front_end.start()?;
+    ensure!(of_front_end("heap")?.0 == 404);
+    Ok(())
+}
