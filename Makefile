@@ -154,6 +154,10 @@ torture: setup-build setup-test ## Inject faults into a cluster under load for D
 	cargo build --release --workspace --bin kuorum --bin torture
 	KUORUM_BIN=$(BIN) $(dir $(BIN))torture $(ARGS)
 
+.PHONY: drills
+drills: setup-build setup-test ## Cause incidents, and check that the logs, the page and `ctl top` name them; ONLY=slow-disk for one
+	KUORUM_DRILLS=$(ONLY) deploy/scripts/test $(if $(DEBUG),--debug) --test e2e drills:: -- --ignored --nocapture
+
 .PHONY: checker-test
 checker-test: setup-build setup-test ## Show that the simulation and the torture suite find planted defects; docs/releasing.md
 	deploy/scripts/test --test simulation -- --ignored

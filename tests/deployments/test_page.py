@@ -79,7 +79,14 @@ class Page(Case):
                    f"--cacert={store}/ca.crt", f"--cert={store}/backup.crt", f"--key={store}/backup.key")
         until("a backup", lambda: re.fullmatch(r"Backup default is [\d.]+ m?s behind", tab.text("#backups")))
         until("a stuck object", lambda: re.search(r'default/kept\t.*Widget "<b>w</b>" cannot be resolved', tab.text("#stuck")))
+        self.assertRegex(tab.text("#clients"), r"kubernetes-admin\t")
         self.assertGreater(tab.show("desk", 1280, 720, "light"), 200)
+
+        markup = "<img src=x onerror=alert(1)>"
+        for _ in range(110):
+            cluster.call("GET", "/api/v1/namespaces/default/pods", headers={"User-Agent": markup})
+        until("a loop of lists", lambda: f'"{markup}" is in a loop of lists' in tab.text("#problems"))
+        self.assertEqual(tab.value("document.images.length"), 0, "a client's text stays text")
 
         first, second = (name for name, role in roles.items() if role == "follower")
         os.kill(cluster.pid(first), signal.SIGKILL)

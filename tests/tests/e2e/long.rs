@@ -13,6 +13,7 @@ mod ctl_faults;
 mod dependencies;
 mod deployments;
 mod differential;
+mod drills;
 mod etcdctl;
 mod failover;
 mod fairness;

@@ -1,0 +1,138 @@
+//! The incidents that a client causes.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use kuorum_tests::wait;
+use serde_json::Value;
+
+use super::scene::{AGENT, CONFIG_MAPS, Scene, USER, finish};
+use super::{Finding, problems};
+
+const MERGE_PATCH: [&str; 4] = ["--request", "PATCH", "--header", "Content-Type: application/merge-patch+json"];
+
+/// The incident has happened already.
+fn expect_client(scene: &Scene, user: &str, fault: &str) -> Result<()> {
+    let logged = format!("user {user:?} with agent {AGENT:?} {fault}");
+    let finding = Finding {
+        words: &[&logged],
+        log: "apiserver-2",
+        logged: &logged,
+        consequences: &[],
+    };
+    scene.expect(&finding, || Ok(()))
+}
+
+fn workload(top: &Value) -> Option<&Value> {
+    top["clients"].as_array()?.iter().find(|client| client["user"] == USER)
+}
+
+pub fn list_loop(scene: &Scene) -> Result<()> {
+    scene.create_config_maps(5, 10_000)?;
+    finish(&mut scene.client(&format!("{CONFIG_MAPS}?n=[1-150]")))?;
+    expect_client(scene, USER, "is in a loop of lists (list configmaps)")?;
+
+    wait::until("the workload's whole cost", || {
+        let top = scene.cluster.ctl(&["top", "--sort-by=sent"])?;
+        let heaviest = &top["clients"][0];
+        let cost = |name: &str| heaviest["cost"][name].as_f64().unwrap_or_default();
+        let is_complete = heaviest["user"] == USER && cost("requests") == 155.0;
+        let has_costs =
+            cost("sentBytes") > 150.0 * 50_000.0 && cost("writtenBytes") > 50_000.0 && cost("cpuSeconds") > 0.0;
+        Ok((is_complete && has_costs && heaviest["byRequest"][0]["verb"] == "list").then_some(()))
+    })
+}
+
+pub fn write_loop(scene: &Scene) -> Result<()> {
+    for value in ["a", "b"] {
+        let mut curl = scene.client(&format!("{CONFIG_MAPS}/state?n=[1-150]"));
+        finish(
+            curl.args(MERGE_PATCH)
+                .args(["--data", &format!(r#"{{"data":{{"a":"{value}"}}}}"#)]),
+        )?;
+    }
+    expect_client(scene, USER, "is in a loop of writes (patch configmaps)")
+}
+
+pub fn leaked_watches(scene: &Scene) -> Result<()> {
+    let mut curl = scene.client(&format!("{CONFIG_MAPS}?watch=true&n=[1-60]"));
+    let mut curl = curl.args(["--parallel", "--parallel-max", "60"]).spawn()?;
+    let result = expect_client(scene, USER, "leaks watches (watch configmaps)");
+    curl.kill()?;
+    curl.wait()?;
+    result?;
+
+    wait::until("the end of the watches", || {
+        let top = scene.cluster.ctl(&["top"])?;
+        let has_none = workload(&top).is_some_and(|client| client["cost"]["openWatches"] == 0);
+        Ok((has_none && problems(&top).is_empty()).then_some(()))
+    })
+}
+
+pub fn unauthorized(scene: &Scene) -> Result<()> {
+    finish(&mut scene.client_with("expired", &format!("{CONFIG_MAPS}?n=[1-150]")))?;
+    expect_client(scene, "unauthenticated at 127.0.0.1", "keeps being denied to list configmaps")
+}
+
+pub fn forbidden(scene: &Scene) -> Result<()> {
+    finish(&mut scene.client("/api/v1/nodes/node-[1-150]"))?;
+    expect_client(scene, USER, "keeps being denied to get nodes")
+}
+
+pub fn filling_namespace(scene: &Scene) -> Result<()> {
+    scene.create_config_maps(80, 500_000)?;
+    let logged = format!("user {USER:?} with agent {AGENT:?} fills the store in namespace \"shop\"");
+    let finding = Finding {
+        words: &[&logged],
+        log: "apiserver-2",
+        logged: &logged,
+        consequences: &["NOSPACE"],
+    };
+    scene.expect(&finding, || Ok(()))
+}
+
+/// A controller with much work, for several ticks.
+pub fn ordinary_load(scene: &Scene) -> Result<()> {
+    const REQUESTS: u64 = 4000;
+    let apply = ["--request", "PATCH", "--header", "Content-Type: application/apply-patch+yaml"];
+    let object = r#"{"apiVersion":"v1","kind":"ConfigMap","data":{"a":"b"}}"#;
+
+    let mut round = 0;
+    wait::until("the report of the load", || {
+        round += 1;
+        let objects = format!("{CONFIG_MAPS}/order-{round}-[1-100]");
+        finish(
+            scene
+                .client(&format!("{objects}?fieldManager=shop"))
+                .args(apply)
+                .args(["--data", object]),
+        )?;
+        finish(
+            scene
+                .client(&objects)
+                .args(MERGE_PATCH)
+                .args(["--data", r#"{"data":{"a":"c"}}"#]),
+        )?;
+        finish(&mut scene.client(&objects))?;
+        finish(scene.client(&objects).args(["--request", "DELETE"]))?;
+        finish(&mut scene.client(CONFIG_MAPS))?;
+
+        let [page, top] = scene.views()?;
+        let found = [problems(&page), problems(&top)].concat();
+        ensure!(found.is_empty(), "{found:#?}");
+        let is_reported = workload(&top).is_some_and(|client| client["cost"]["requests"].as_u64() >= Some(REQUESTS));
+        Ok((is_reported && top["windowSeconds"].as_f64() >= Some(15.0)).then_some(()))
+    })?;
+
+    for name in scene
+        .cluster
+        .store_names()
+        .into_iter()
+        .chain(["apiserver-1".into(), "apiserver-2".into()])
+    {
+        let log = fs::read_to_string(scene.cluster.log(&name))?;
+        let alarming = log.lines().find(|line| line.contains("slow") || line.contains("short of"));
+        ensure!(alarming.is_none(), "{name}: {alarming:?}");
+    }
+    Ok(())
+}
