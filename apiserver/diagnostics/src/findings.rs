@@ -3,11 +3,10 @@
 //! A rule counts identical requests from one process, so that neither a controller with much work nor a DaemonSet with
 //! many replicas meets it.
 
-use std::cmp::Reverse;
-
 use kuorum_platform::problems::Problem;
 use kuorum_proto::v1::{Cost, Tally};
 
+use crate::cost::Dimension;
 use crate::table::{Key, OTHERS, Table};
 use crate::tally;
 use crate::units::format_bytes;
@@ -16,6 +15,8 @@ use crate::units::format_bytes;
 const IDENTICAL_LISTS_MAX: u64 = 100;
 const WRITES_OF_ONE_OBJECT_MAX: u64 = 240;
 const DENIALS_MAX: u64 = 100;
+/// A loop is at least one in this many of its client's requests. Otherwise it is part of the client's work.
+const LOOP_ONE_IN: u64 = 4;
 /// An informer needs one.
 const IDENTICAL_WATCHES_MAX: u64 = 50;
 
@@ -37,17 +38,18 @@ pub struct StoreSpace {
 
 /// Returns the problems that the costs of the last minute and of the last five minutes show.
 pub fn client_problems(minute: &Table, five_minutes: &Table, space: StoreSpace) -> Vec<Problem> {
-    let mut rows: Vec<_> = minute.rows().filter(|(key, _)| key.user != OTHERS).collect();
-    rows.sort_by_key(|(key, cost)| (Reverse(cost.requests.saturating_add(cost.open_watches)), *key));
+    let mut problems = Vec::from_iter(growth(five_minutes, space));
+    for client in minute.clients(Dimension::Requests) {
+        if client.user == OTHERS {
+            continue;
+        }
+        for (key, cost) in client.rows {
+            problems.extend(denials(key, cost).or_else(|| repetition(key, cost, client.total.requests)));
+        }
+    }
 
-    let loops = rows
-        .into_iter()
-        .filter_map(|(key, cost)| denials(key, cost).or_else(|| repetition(key, cost)));
-    growth(five_minutes, space)
-        .into_iter()
-        .chain(loops)
-        .take(PROBLEMS_MAX)
-        .collect()
+    problems.truncate(PROBLEMS_MAX);
+    problems
 }
 
 /// Clients' text is quoted and escaped, so that it cannot pass for a log line of its own.
@@ -56,7 +58,7 @@ fn name(key: &Key) -> String {
 }
 
 fn action(key: &Key) -> String {
-    format!("{} {}", key.verb, key.resource).escape_debug().to_string()
+    key.action().escape_debug().to_string()
 }
 
 fn denials(key: &Key, cost: &Cost) -> Option<Problem> {
@@ -69,16 +71,17 @@ fn denials(key: &Key, cost: &Cost) -> Option<Problem> {
     ))
 }
 
-fn repetition(key: &Key, cost: &Cost) -> Option<Problem> {
+fn repetition(key: &Key, cost: &Cost, client_requests: u64) -> Option<Problem> {
     let Tally { text: path, weight: count, .. } = tally::heaviest(&cost.repeats)?;
+    let dominates = *count >= client_requests / LOOP_ONE_IN;
     let (fault, detail) = match key.verb.as_str() {
         "watch" if *count >= IDENTICAL_WATCHES_MAX => {
             ("leaks watches", format!("{count} watches of {path:?} are open"))
         }
-        "list" if *count >= IDENTICAL_LISTS_MAX => {
+        "list" if dominates && *count >= IDENTICAL_LISTS_MAX => {
             ("is in a loop of lists", format!("{count} lists of {path:?} in the last minute"))
         }
-        "update" | "patch" if *count >= WRITES_OF_ONE_OBJECT_MAX => {
+        "update" | "patch" if dominates && *count >= WRITES_OF_ONE_OBJECT_MAX => {
             ("is in a loop of writes", format!("{count} writes of {path:?} in the last minute"))
         }
         _ => return None,
@@ -139,6 +142,10 @@ mod tests {
             let object = format!("/api/v1/namespaces/a/pods/{number}");
             let update = Charge { target: Some(Target::new(&object, 0)), ..SUCCESS };
             accounts.account(pods("controller", "a", "update")).add_request(&update);
+            if number % 10 == 0 {
+                let list = Charge { target: Some(Target::new("/api/v1/pods", 0)), ..SUCCESS };
+                accounts.account(pods("controller", "a", "list")).add_request(&list);
+            }
 
             let of_replica = Target::new("/api/v1/pods", number);
             let list = Charge { target: Some(of_replica), ..SUCCESS };

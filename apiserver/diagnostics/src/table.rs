@@ -24,6 +24,16 @@ pub struct Key {
     pub resource: String,
 }
 
+impl Key {
+    /// Returns the verb and the resource, such as `list pods`.
+    pub fn action(&self) -> String {
+        if self.verb == OTHERS {
+            return OTHERS.to_owned();
+        }
+        format!("{} {}", self.verb, self.resource)
+    }
+}
+
 /// A [`Key`] as a request has it, so that a known one is found without an allocation.
 #[derive(Clone, Copy, Hash)]
 pub struct KeyParts<'a> {

@@ -143,7 +143,7 @@ fn print_clients(overview: &Overview, args: &TopArgs) {
     for client in costs.clients(args.dimension()).iter().take(args.top) {
         table.row(row(client.user.to_owned(), &client.total, *duration, client.user_agent));
         for (key, cost) in client.rows.iter().take(ROWS_PER_CLIENT) {
-            table.row(row(format!("  {} {}", key.verb, key.resource), cost, *duration, ""));
+            table.row(row(format!("  {}", key.action()), cost, *duration, ""));
         }
     }
 

@@ -128,7 +128,7 @@ fn record(waiting_share: Option<f64>) {
     drop(state);
 
     match shortage {
-        Some(shortage) if !was_short => tracing::warn!("this process is slow: {}", describe(shortage.waiting_share)),
+        Some(shortage) if !was_short => tracing::warn!("{}", describe(shortage.waiting_share)),
         None if was_short => tracing::info!("this process is no longer short of CPU"),
         _ => {}
     }

@@ -126,7 +126,8 @@ function showVerdict(verdict, problems) {
 function clientRow({ user, userAgent, cost, byRequest: [{ verb, resource }] }, seconds) {
   const millicores = `${number(1000 * cost.cpuSeconds / Math.max(seconds, 1))}m`;
   const figures = [number(cost.requests), number(cost.failures), size(cost.sentBytes), size(cost.writtenBytes)];
-  return { cells: [user, userAgent, `${verb} ${resource}`, millicores, ...figures, number(cost.openWatches)] };
+  const action = verb === "(others)" ? "" : `${verb} ${resource}`;
+  return { cells: [user, userAgent, action, millicores, ...figures, number(cost.openWatches)] };
 }
 
 /** @type {(top: Top | null | undefined) => void} */
