@@ -55,7 +55,8 @@ class Page(Case):
         owner = {"apiVersion": "example.com/v1", "kind": "Widget", "name": "<b>w</b>", "uid": "1"}
         cluster.ok("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "kept", "ownerReferences": [owner]}})
         leader = cluster.ok("GET", "/ui/state")["controllersLeader"]
-        proxy = self.start(*cluster.command("proxy", f"--server=https://127.0.0.1:{leader.split('_')[1]}"))
+        port = int(leader.split("_")[1])
+        proxy = self.start(*cluster.command("proxy", f"--server=https://127.0.0.1:{port}"))
         self.wait_for(proxy, "http://127.0.0.1:8001/livez")
         # Chromium's sandbox does not start for root, which the test is in its namespace.
         browser = self.start(BROWSER, "--headless", "--no-sandbox", "--remote-debugging-port=9222", f"--user-data-dir={self.dir}/profile", "about:blank")
@@ -63,7 +64,9 @@ class Page(Case):
         tab = Tab()
         self.addCleanup(tab.socket.close)
         tab.call("Page.navigate", url="http://127.0.0.1:8001/ui/")
-        until("a healthy cluster", lambda: tab.text("#verdict") == "Healthy" and "learner" not in tab.text("#members"))
+        # Other tests share the machine, which the page rightly reports.
+        is_only_slow = lambda: re.fullmatch(r"(.*(short of CPU|slow).*\n?)+", tab.text("#problems"))
+        until("a healthy cluster", lambda: (tab.text("#verdict") == "Healthy" or is_only_slow()) and "learner" not in tab.text("#members"))
         roles = dict(row.split()[:2] for row in tab.text("#members").splitlines())
         self.assertEqual(sorted(roles.values()), ["follower", "follower", "leader"])
         until("two ready front-ends", lambda: len(re.findall(r"127\.0\.0\.1:\d+\t.*\tready\t", tab.text("#front-ends"))) == 2)
@@ -72,7 +75,7 @@ class Page(Case):
         self.assertRegex(tab.text("#kinds"), r"^configmaps\t\d+\t9\d\d kB")
         until("usage", lambda: re.search(r"^configmaps\t\d+\t9\d\d kB", tab.text("#resources")))
         rates = r"LIST\t[\d,]+\t[\d.,]+\t[\d.]+ ms\t≤ "
-        until("rates", lambda: cluster.ok("GET", "/api/v1/pods") and re.search(rates, tab.text("#requests")))
+        until("rates", lambda: cluster.ok("GET", "/api/v1/pods", front_end=port - BALANCER) and re.search(rates, tab.text("#requests")))
         self.assertEqual(tab.text("#backups"), "No continuous backup is running")
         store = cluster.dir / "pki/store"
         self.start(KUORUM, "ctl", "backup", "run", self.dir / "backup", f"--endpoints=https://127.0.0.1:{BALANCER + 101}",

@@ -16,10 +16,12 @@ pub struct Scene {
     pub cluster: Cluster,
     pub disks: HungDisks,
     pub token: String,
+    /// Problems that contain one of these do not fail a drill.
+    pub tolerated: &'static [&'static str],
 }
 
 impl Scene {
-    pub fn start(env: &[(&str, &str)]) -> Result<Self> {
+    pub fn start(env: &[(&str, &str)], tolerated: &'static [&'static str]) -> Result<Self> {
         let disks = HungDisks::build()?;
         let preload = disks.env();
         let preload = preload.iter().map(|(name, value)| (*name, value.as_str()));
@@ -28,6 +30,7 @@ impl Scene {
             cluster: Cluster::start_with_env(3, 2, &env)?,
             disks,
             token: String::new(),
+            tolerated,
         };
 
         let named = |name: &str| json!({"metadata": {"name": name}});
