@@ -1,6 +1,13 @@
-//! Turns the changes of a backup into records, the unit in which keys move between stores.
+//! Records, the unit in which keys move between stores, and how the changes of a backup become them.
 
 use crate::v1::{Change, Record};
+
+impl Record {
+    /// Returns the size of its key and value.
+    pub fn size_bytes(&self) -> u64 {
+        (self.key.len() + self.value.len()) as u64
+    }
+}
 
 impl Change {
     pub fn is_delete(&self) -> bool {

@@ -164,7 +164,7 @@ impl Output<'_> {
         let is_encrypted = converted.record.value.starts_with(ENCRYPTED_PREFIX);
         let counts = self.report.resources.entry(converted.resource.name.clone()).or_default();
         counts.objects += 1;
-        counts.bytes += (converted.record.key.len() + converted.record.value.len()) as u64;
+        counts.bytes += converted.record.size_bytes();
         counts.crd_missing = converted.crd_missing;
         counts.encrypted += u64::from(is_encrypted);
         counts.decrypted += u64::from(converted.was_encrypted && !is_encrypted);

@@ -139,7 +139,7 @@ impl Source {
             if let Some(other) = Prefix::owner(&clusters, &record.key).filter(|owner| **owner != self.to) {
                 bail!("the key {key} would belong to the cluster {other}");
             }
-            Ok((keys + 1, bytes + size(&record)))
+            Ok((keys + 1, bytes + record.size_bytes()))
         })
     }
 
@@ -163,7 +163,7 @@ impl Source {
 
         for record in self.records() {
             let record = record?;
-            if chunk.records.len() == TXN_OPS_MAX || bytes + size(&record) > CHUNK_BYTES_MAX {
+            if chunk.records.len() == TXN_OPS_MAX || bytes + record.size_bytes() > CHUNK_BYTES_MAX {
                 bar.inc(chunk.records.len() as u64);
                 bytes = 0;
                 if !send(Step::Chunk(std::mem::take(&mut chunk))).await? {
@@ -171,7 +171,7 @@ impl Source {
                 }
             }
 
-            bytes += size(&record);
+            bytes += record.size_bytes();
             chunk.records.push(record);
         }
 
@@ -179,10 +179,6 @@ impl Source {
         send(Step::End(End {})).await?;
         Ok(())
     }
-}
-
-fn size(record: &Record) -> u64 {
-    (record.key.len() + record.value.len()) as u64
 }
 
 pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> {

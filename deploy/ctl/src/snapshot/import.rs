@@ -154,7 +154,7 @@ impl Sink for BuilderSink {
     }
 
     fn put(&mut self, record: &Record) -> io::Result<()> {
-        self.bytes += (record.key.len() + record.value.len()) as u64;
+        self.bytes += record.size_bytes();
         self.builder
             .as_mut()
             .map_or(Ok(()), |builder| builder.put(record).map_err(io::Error::other))
