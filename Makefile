@@ -174,6 +174,10 @@ cluster-test: $(if $(KUORUM_BIN),,build) ## Move a kubeadm cluster in containers
 	@deploy/scripts/setup cluster-test
 	KUORUM_BIN=$(or $(KUORUM_BIN),$(BIN)) python3 -B -m tests.cluster $(ARGS)
 
+.PHONY: memory-test
+memory-test: $(if $(KUORUM_BIN),,build) ## Play generated histories on front-ends under memory limits, for SEEDS (1-50); needs memory cgroups; docs/test-suites.md
+	KUORUM_BIN=$(or $(KUORUM_BIN),$(BIN)) tests/memory/run $(if $(SEEDS),--seeds $(SEEDS)) $(ARGS)
+
 .PHONY: s3-test
 s3-test: setup-build setup-test ## Back up to and restore from a real S3 server; needs micromamba, or KUORUM_WEED
 	$(if $(KUORUM_WEED),,deploy/scripts/setup s3)

@@ -1,0 +1,1 @@
+"""Generates data and histories, and plays them on front-ends under a memory limit."""

@@ -1,0 +1,124 @@
+"""The steps of a history. A step names a front-end by its index, and the first one takes all writes."""
+
+import signal
+from dataclasses import dataclass
+from enum import Enum
+
+from .formats import Format
+from .population import Population
+
+
+class Choice(Enum):
+    """Which objects a step deletes."""
+
+    RANDOM = "at random"
+    ALTERNATE = "evenly spread"
+    OLDEST = "the oldest"
+    NEWEST = "the newest"
+
+
+@dataclass(frozen=True)
+class Create:
+    population: Population
+    count: int
+    # The step ends after so many refusals, because some clients do not stop at the first.
+    refusals_max: int
+
+    def __str__(self) -> str:
+        return f"create up to {self.count} {self.population}"
+
+
+@dataclass(frozen=True)
+class Grow:
+    """Adds an annotation to every object, in several rounds."""
+
+    population: Population
+    added_bytes: int
+    rounds: int
+    count_max: int
+    refusals_max: int
+
+    def __str__(self) -> str:
+        return (
+            f"add {self.added_bytes} bytes to {self.population}, up to {self.count_max} times in {self.rounds} rounds"
+        )
+
+
+@dataclass(frozen=True)
+class Relabel:
+    population: Population
+    count_max: int
+
+    def __str__(self) -> str:
+        return f"update up to {self.count_max} {self.population} without growing them"
+
+
+@dataclass(frozen=True)
+class StatusWaves:
+    """Divides Pods at random among the writers, which take their turns."""
+
+    population: Population
+    writers: int
+    count_max: int
+
+    def __str__(self) -> str:
+        return f"write the status of up to {self.count_max} {self.population} in {self.writers} waves"
+
+
+@dataclass(frozen=True)
+class List:
+    population: Population
+    front_end: int
+    format: Format
+    page_size: int | None
+
+    def __str__(self) -> str:
+        paging = f"in pages of {self.page_size}" if self.page_size else "without a limit"
+        return f"list {self.population} as {self.format.name} {paging} on front-end-{self.front_end + 1}"
+
+
+@dataclass(frozen=True)
+class Delete:
+    population: Population
+    percent: int
+    choice: Choice
+
+    def __str__(self) -> str:
+        return f"delete {self.percent} % of {self.population}, {self.choice.value}"
+
+
+@dataclass(frozen=True)
+class DeleteCollection:
+    population: Population
+    slice_number: int
+
+    def __str__(self) -> str:
+        return f"delete the collection of {self.population} with the label slice={self.slice_number}"
+
+
+@dataclass(frozen=True)
+class Restart:
+    front_end: int
+    signal: signal.Signals
+
+    def __str__(self) -> str:
+        return f"restart front-end-{self.front_end + 1} with {self.signal.name}"
+
+
+@dataclass(frozen=True)
+class Recover:
+    """Deletes half of the objects of each kind, after which creates must succeed."""
+
+    choice: Choice
+
+    def __str__(self) -> str:
+        return f"delete half of all objects, {self.choice.value}, and create again"
+
+
+@dataclass(frozen=True)
+class Verify:
+    def __str__(self) -> str:
+        return "compare all front-ends and watches with the model"
+
+
+Step = Create | Grow | Relabel | StatusWaves | List | Delete | DeleteCollection | Restart | Recover | Verify
