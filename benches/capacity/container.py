@@ -1,6 +1,7 @@
 """Moves the front-end of a cluster into a Docker container with a memory limit and no swap."""
 
 import os
+import re
 import subprocess
 import sys
 import time
@@ -10,6 +11,9 @@ from pathlib import Path
 from servers import KUORUM, Cluster, Command, Server, launcher, run
 
 READY_SECONDS = 600
+# A front-end keeps running if a resource does not fit, and tries to load it again.
+UNLOADED_SECONDS = 30
+UNLOADED_METRIC = re.compile(rb"^kuorum_unloaded_resource\S* 1", re.MULTILINE)
 # In cgroup v2 and v1.
 LIMIT_FILES = ["memory.max", "memory/memory.limit_in_bytes"]
 PEAK_FILES = ["memory.peak", "memory/memory.max_usage_in_bytes"]
@@ -20,6 +24,7 @@ class FrontEnd:
         self.cluster = cluster
         self.pid = 0
         self.peak_bytes = 0
+        self.unloaded_since: float | None = None
 
         _, *arguments = Command.of(cluster.pids[0]).words
         launcher.terminate(cluster.pids[0])
@@ -42,6 +47,7 @@ class FrontEnd:
         run("docker", "restart", "-t", 0, self.container)
         began = time.monotonic()
         self.pid = int(self.state("Pid"))
+        self.unloaded_since = None
 
         with suppress(launcher.SetupError):
             launcher.until("the front-end is ready", self.is_ready, READY_SECONDS, interval=0.1)
@@ -53,7 +59,19 @@ class FrontEnd:
             raise launcher.SetupError("the front-end has exited")
 
         self.record_peak()
-        return self.cluster.is_ready()
+        if self.cluster.is_ready():
+            return True
+
+        if self.unloaded_since is None and self.has_unloaded_resource():
+            self.unloaded_since = time.monotonic()
+        if self.unloaded_since and time.monotonic() > self.unloaded_since + UNLOADED_SECONDS:
+            raise launcher.SetupError("a resource does not fit")
+        return False
+
+    def has_unloaded_resource(self) -> bool:
+        with suppress(OSError):
+            return bool(UNLOADED_METRIC.search(self.cluster.request("/metrics")))
+        return False
 
     def state(self, field: str) -> str:
         return run("docker", "inspect", "--format={{.State." + field + "}}", self.container).strip()

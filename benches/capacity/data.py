@@ -16,9 +16,9 @@ NUMBER = "@NUMBER@"
 
 class Data(NamedTuple):
     path: str
-    # Data that can be evicted is never refused, so each kind has an end.
-    count_max: int
     body: Callable[[int], bytes]
+    # Only for data that need not end in a refusal.
+    count_max: int | None = None
     content_type: str = "application/json"
 
     def request(self, number: int) -> Request:
@@ -70,14 +70,15 @@ def event() -> Any:
 
 
 def real_crds(files: list[Path]) -> Data:
-    return Data(CRDS, len(files), lambda number: files[number].read_bytes(), "application/yaml")
+    return Data(CRDS, lambda number: files[number].read_bytes(), len(files), "application/yaml")
 
 
 GENERATED = {
-    "large-crds": Data(CRDS, 3_000, numbered(large_crd())),
-    "crds-with-rules": Data(CRDS, 3_000, numbered(crd_with_rules())),
-    "rolebindings": Data(f"{RBAC}/namespaces/default/rolebindings", 300_000, numbered(role_binding())),
-    "replicas": Data(f"{CORE}/pods", 300_000, numbered(replica())),
-    "configmaps": Data(f"{CORE}/configmaps", 500_000, numbered(config_map())),
-    "events": Data(f"{CORE}/events", 1_000_000, numbered(event())),
+    "large-crds": Data(CRDS, numbered(large_crd())),
+    "crds-with-rules": Data(CRDS, numbered(crd_with_rules())),
+    "rolebindings": Data(f"{RBAC}/namespaces/default/rolebindings", numbered(role_binding())),
+    "replicas": Data(f"{CORE}/pods", numbered(replica())),
+    "configmaps": Data(f"{CORE}/configmaps", numbered(config_map())),
+    # Nothing of an evicted Event stays in memory. These are more than the default limit as JSON.
+    "events": Data(f"{CORE}/events", numbered(event()), count_max=500_000),
 }

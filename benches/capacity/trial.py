@@ -1,13 +1,15 @@
-"""Fills a front-end, deletes a few objects, restarts it, and deletes a few more."""
+"""Fills a front-end, lets the objects grow, deletes a few, restarts it, and deletes a few more."""
 
 import json
 import random
+import re
 import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from itertools import islice
 
 from connection import Connection, Request, Response
 from custom_kinds import CRDS, create_example
@@ -21,6 +23,10 @@ DELETES_MAX = 20
 WAIT_SECONDS = 60
 # Work in the background can still exceed the limit after the last response.
 SETTLE_SECONDS = 3
+# As much as a controller adds with a status or an annotation.
+PATCH_BYTES = 800
+PATCHES_PER_OBJECT = 4
+NAME = re.compile(rb'"name":"([^"]+)"')
 
 
 class UnexpectedResponse(Exception):
@@ -32,6 +38,8 @@ class Outcome:
     accepted: int = 0
     json_bytes: int = 0
     memory_at_refusal_bytes: float | None = None
+    patches_accepted: int = 0
+    is_patch_refused: bool = False
     peak_bytes: int = 0
     death: str | None = None
     restart_seconds: float | None = None
@@ -45,12 +53,14 @@ class Trial:
         self.front_end = front_end
         self.data = data
         self.outcome = Outcome()
-        # One name from each batch.
-        self.deletable: list[str] = []
+        self.names: list[str] = []
 
-    def run(self, count: int) -> Outcome:
+    def run(self, count: int, growth_bytes: int) -> Outcome:
         with self.phase("filling"):
             self.fill(count)
+        if self.front_end.is_running():
+            with self.phase("updating"):
+                self.update(growth_bytes // PATCH_BYTES)
         self.delete_sample()
 
         with self.phase("restarting"):
@@ -74,33 +84,30 @@ class Trial:
     def connect(self) -> closing[Connection]:
         return closing(Connection(self.front_end.cluster.url, self.front_end.cluster.tls))
 
-    def fill(self, count: int) -> None:
+    @contextmanager
+    def writers(self) -> Iterator[list[Connection]]:
         width = 1 if self.data.path == CRDS else WRITES_IN_FLIGHT
         with ExitStack() as stack:
-            connections = [stack.enter_context(self.connect()) for _ in range(width)]
-            for first in range(0, count, width):
+            yield [stack.enter_context(self.connect()) for _ in range(width)]
+
+    def fill(self, count: int) -> None:
+        with self.writers() as connections:
+            for first in range(0, count, len(connections)):
                 self.create_batch(connections[: count - first], first)
                 self.front_end.record_peak()
                 if self.outcome.memory_at_refusal_bytes is not None:
                     return
 
     def create_batch(self, connections: list[Connection], first: int) -> None:
-        """Sends on all connections before it reads, which needs no threads."""
-        requests = {connection: self.data.request(number) for number, connection in enumerate(connections, first)}
-        for connection, request in requests.items():
-            connection.send(request)
-        responses = [final_response(connection, request) for connection, request in requests.items()]
+        requests = [self.data.request(first + offset) for offset in range(len(connections))]
+        responses = exchange_all(connections, requests)
 
         created = [response.body for response in responses if self.check_create(response)]
         self.outcome.accepted += len(created)
         self.outcome.json_bytes += sum(map(len, created))
-        if not created:
-            return
-
-        content = json.loads(created[0])
-        self.deletable.append(content["metadata"]["name"])
-        if self.data.path == CRDS:
-            self.check_example(create_example(connections[0], content))
+        self.names += map(name_in, created)
+        if created and self.data.path == CRDS:
+            self.check_example(create_example(connections[0], json.loads(created[0])))
 
     def check_create(self, response: Response) -> bool:
         """Returns whether the object was created, and records the first refusal."""
@@ -119,18 +126,62 @@ class Trial:
         if response.status != HTTPStatus.UNPROCESSABLE_ENTITY:
             self.check_create(response)
 
+    def update(self, count_max: int) -> None:
+        """Ends when a whole batch is refused. Evicted objects can grow without that."""
+        patches = islice(self.patches(), count_max)
+        with self.writers() as connections:
+            while batch := list(islice(patches, len(connections))):
+                accepted = sum(map(self.check_patch, exchange_all(connections, batch)))
+                self.outcome.patches_accepted += accepted
+                self.front_end.record_peak()
+                if not accepted:
+                    return
+
+    def patches(self) -> Iterator[Request]:
+        """Each value is different, so that objects cannot share it."""
+        rng = random.Random(0)
+        for turn in range(PATCHES_PER_OBJECT):
+            for name in self.names:
+                patch = {"metadata": {"annotations": {f"note-{turn}": rng.randbytes(PATCH_BYTES // 2).hex()}}}
+                body = json.dumps(patch).encode()
+                yield Request("PATCH", f"{self.data.path}/{name}", body, "application/merge-patch+json")
+
+    def check_patch(self, response: Response) -> bool:
+        """Returns whether the object was changed."""
+        if response.status == HTTPStatus.INSUFFICIENT_STORAGE:
+            self.outcome.is_patch_refused = True
+        elif response.status != HTTPStatus.OK:
+            raise UnexpectedResponse(response)
+        return response.status == HTTPStatus.OK
+
     def delete_sample(self) -> None:
-        if not self.deletable or not self.front_end.is_running():
+        if not self.names or not self.front_end.is_running():
             return
 
         # So few that the restart still meets nearly all of the data.
         size = min(DELETES_MAX, 1 + self.outcome.accepted // 100)
         with self.phase("deleting"), self.connect() as connection:
-            for name in random.Random(0).sample(self.deletable, size):
-                self.deletable.remove(name)
+            for name in random.Random(0).sample(self.names, size):
+                self.names.remove(name)
                 self.outcome.deletes_tried += 1
                 delete(connection, f"{self.data.path}/{name}")
                 self.outcome.deletes_done += 1
+
+
+def name_in(content: bytes) -> str:
+    """An object's own name comes first. Decoding all of it would slow the client down."""
+    match = NAME.search(content)
+    if not match:
+        raise UnexpectedResponse(content)
+    return match[1].decode()
+
+
+def exchange_all(connections: list[Connection], requests: list[Request]) -> list[Response]:
+    """Sends on all connections before it reads, which needs no threads."""
+    pairs = list(zip(connections, requests, strict=False))
+    for connection, request in pairs:
+        connection.send(request)
+    return [final_response(connection, request) for connection, request in pairs]
 
 
 def final_response(connection: Connection, sent: Request) -> Response:
