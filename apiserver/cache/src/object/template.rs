@@ -2,15 +2,17 @@
 //!
 //! The first field set of `managedFields` lists the fields that an object was created with, and the UID of its owner.
 //! It is therefore equal among the Pods of one ReplicaSet. The number of field sets tells whether they have a status
-//! yet.
+//! yet. Objects of one such *shape* can still be of several sorts, such as running and unschedulable Pods. Writes bring
+//! these in waves, but a load in any order, so a shape has several templates.
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock, Weak};
 
 use kuorum_schema::codec::stored::Document;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::budget::Reservation;
@@ -21,9 +23,15 @@ use super::delta::Delta;
 pub const TEMPLATE_SIZES: Range<usize> = 2 << 10..64 << 10;
 /// An object that differs by more than one part in this many becomes a template itself.
 const DELTA_PART_MAX: usize = 3;
+/// Each template that does not fit a new object costs a comparison.
+const TEMPLATES_PER_SHAPE: usize = 8;
+/// A replica that is longer than its template by one part in this many repeats what others of its sort also have.
+const EXCESS_PART_MAX: usize = 16;
+/// After so many such replicas, the next one becomes a template for the others.
+const LONGER_REPLICAS_MAX: usize = 16;
 
-/// The latest template of each shape, while it is in use.
-static TEMPLATES: LazyLock<Mutex<HashMap<u64, Weak<Template>>>> = LazyLock::new(Mutex::default);
+/// The templates of each shape that are in use, the most recently used first.
+static TEMPLATES: LazyLock<Mutex<HashMap<u64, Vec<Weak<Template>>>>> = LazyLock::new(Mutex::default);
 
 /// One object's encodings, from which those of its *replicas* differ little.
 pub(super) struct Template {
@@ -34,6 +42,7 @@ pub(super) struct Template {
     /// Identifies the object that `document` is a version of.
     create_revision: u64,
     has_replicas: AtomicBool,
+    longer_replicas: AtomicUsize,
 }
 
 pub(super) struct SharedMessage {
@@ -45,11 +54,16 @@ impl Template {
     /// Returns a template for a document, and the document's delta unless it has become the template itself.
     pub fn find(document: &Arc<Document>, create_revision: u64) -> Option<(Arc<Template>, Option<Delta>)> {
         let shape = shape(document)?;
-        let known = TEMPLATES.lock().get(&shape).and_then(Weak::upgrade);
-        if let Some(template) = known
-            && let Some(delta) = template.delta(document, create_revision)
-        {
+        for template in candidates(shape, document) {
+            let Some(delta) = template.delta(document, create_revision) else {
+                continue;
+            };
+            if template.is_outgrown_by(document) {
+                break;
+            }
+
             template.has_replicas.store(true, Ordering::Relaxed);
+            template.mark_used();
             return Some((template, Some(delta)));
         }
 
@@ -59,9 +73,29 @@ impl Template {
             shape,
             create_revision,
             has_replicas: AtomicBool::new(false),
+            longer_replicas: AtomicUsize::new(0),
         });
-        TEMPLATES.lock().insert(shape, Arc::downgrade(&template));
+        template.mark_used();
         Some((template, None))
+    }
+
+    fn mark_used(self: &Arc<Self>) {
+        let mut templates = TEMPLATES.lock();
+        let of_shape = templates.entry(self.shape).or_default();
+        of_shape.retain(|other| other.as_ptr() != Arc::as_ptr(self));
+        of_shape.truncate(TEMPLATES_PER_SHAPE - 1);
+        of_shape.insert(0, Arc::downgrade(self));
+    }
+
+    /// Counts a replica that is much longer than this template, and returns whether it is one too many.
+    fn is_outgrown_by(&self, document: &Document) -> bool {
+        let len = document.text().len();
+        if len <= self.document.text().len() + len / EXCESS_PART_MAX {
+            return false;
+        }
+
+        let earlier = self.longer_replicas.fetch_add(1, Ordering::Relaxed);
+        (earlier + 1).is_multiple_of(LONGER_REPLICAS_MAX)
     }
 
     fn delta(&self, document: &Document, create_revision: u64) -> Option<Delta> {
@@ -71,8 +105,25 @@ impl Template {
         // An object without siblings would only keep its old version in memory.
         let is_shared = create_revision != self.create_revision || self.has_replicas.load(Ordering::Relaxed);
         // A replica can outlive all others, and should then not keep a much larger template in memory.
-        (is_shared && base.len() <= text.len() + bytes_max).then(|| Delta::new(base, text, bytes_max))?
+        let has_similar_size = base.len().abs_diff(text.len()) <= bytes_max;
+        if is_shared && has_similar_size {
+            Delta::new(base, text, bytes_max)
+        } else {
+            None
+        }
     }
+}
+
+/// Returns the templates of a shape, those first whose length is nearest to that of `document`.
+fn candidates(shape: u64, document: &Document) -> SmallVec<[Arc<Template>; TEMPLATES_PER_SHAPE]> {
+    let mut candidates = SmallVec::new();
+    if let Some(of_shape) = TEMPLATES.lock().get(&shape) {
+        candidates.extend(of_shape.iter().filter_map(Weak::upgrade));
+    }
+
+    let distance = |template: &Arc<Template>| template.document.text().len().abs_diff(document.text().len());
+    candidates.sort_by_key(distance);
+    candidates
 }
 
 /// Returns a hash that is equal among similar objects, or `None` for an object that is not worth sharing.
@@ -85,8 +136,12 @@ fn shape(document: &Document) -> Option<u64> {
 impl Drop for Template {
     fn drop(&mut self) {
         let mut templates = TEMPLATES.lock();
-        // Another template may have taken the place of this one.
-        if templates.get(&self.shape).is_some_and(|template| template.strong_count() == 0) {
+        let Some(of_shape) = templates.get_mut(&self.shape) else {
+            return;
+        };
+
+        of_shape.retain(|template| template.strong_count() > 0);
+        if of_shape.is_empty() {
             templates.remove(&self.shape);
         }
     }
@@ -94,6 +149,10 @@ impl Drop for Template {
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::StdRng;
+    use rand::seq::SliceRandom;
+    use rand::{RngExt, SeedableRng};
+
     use super::*;
 
     fn document(shape: &str, name: &str, letter: &str) -> Arc<Document> {
@@ -119,5 +178,43 @@ mod tests {
         let find = |name, letter, created| Template::find(&document("replaced", name, letter), created).unwrap();
         let found = [find("a", "x", 1), find("a", "x", 1), find("b", "y", 2), find("c", "y", 3), find("b", "y", 2)];
         assert_eq!(found.each_ref().map(|(_, delta)| delta.is_some()), [false, false, false, true, true]);
+    }
+
+    /// Returns the memory of documents with these `data`, which arrive in this order.
+    fn own_bytes(shape: &str, data: &[&String]) -> usize {
+        let find = |(number, data): (usize, &&String)| {
+            let text = format!(r#"{{"name":"{number:04}","fieldsV1":{{"{shape}":{{}}}},"data":"{data}"}}"#);
+            Template::find(&Document::new(text), number as u64).unwrap()
+        };
+        let found: Vec<_> = data.iter().enumerate().map(find).collect();
+
+        let bytes = |(template, delta): &(Arc<Template>, Option<Delta>)| match delta {
+            Some(delta) => delta.memory_bytes(),
+            None => template.document.text().len(),
+        };
+        found.iter().map(bytes).sum()
+    }
+
+    #[test]
+    fn memory_hardly_depends_on_the_order_of_the_objects() {
+        for seed in 0..20 {
+            let mut random = StdRng::seed_from_u64(seed);
+            let text =
+                |random: &mut StdRng, len| -> String { (0..len).map(|_| random.random_range('a'..='z')).collect() };
+
+            // The sorts have a common spec, and a status that is short, long or most of the object.
+            let spec = text(&mut random, 3000);
+            let sorts: Vec<String> = (1..=random.random_range(2..=6))
+                .map(|number| [spec.clone(), text(&mut random, number * number * 400)].concat())
+                .collect();
+
+            let mut data: Vec<&String> = sorts.iter().flat_map(|sort| [sort; 400]).collect();
+            let in_waves = own_bytes(&format!("waves-{seed}"), &data);
+            data.shuffle(&mut random);
+            let mixed = own_bytes(&format!("mixed-{seed}"), &data);
+
+            let whole: usize = data.iter().map(|data| data.len()).sum();
+            assert!(in_waves.max(mixed) < whole / 40, "seed {seed}: {in_waves} and {mixed} of {whole} bytes");
+        }
     }
 }
