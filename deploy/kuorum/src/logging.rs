@@ -34,7 +34,13 @@ pub struct LogArgs {
 pub struct VerbosityArg {
     /// Log more than --log-level does: from 3 each request, from 4 the level debug, and from 6 trace
     #[arg(long = "v", default_value_t = 0, value_name = "NUMBER", help_heading = "Logging")]
+    #[arg(value_parser = parse_verbosity, allow_negative_numbers = true)]
     pub v: u32,
+}
+
+/// klog accepts a negative number, which logs no more than 0.
+fn parse_verbosity(text: &str) -> Result<u32, std::num::ParseIntError> {
+    text.parse::<i32>().map(|level| level.max(0).unsigned_abs())
 }
 
 /// The log format.
