@@ -8,11 +8,11 @@ use kuorum_apiserver_core::app::diagnostics::FrontEndIdentity;
 use kuorum_apiserver_core::overload::throttled::Cause;
 use kuorum_cache::{CachePolicy, MemberState, Resource};
 use kuorum_diagnostics::{
-    Overview, StoreSpace, TICK, Table, certificate_problem, client_problems, format_bytes, reload_problem,
+    Overview, StoreSpace, TICK, Windows, certificate_problem, client_problems, format_bytes, reload_problem,
 };
 use kuorum_platform::problems::{Problem, ProblemLog};
 use kuorum_platform::{cpu_shortage, reloading};
-use kuorum_proto::v1::{AccountWindow, CertificateExpiry, FrontEndReport};
+use kuorum_proto::v1::{CertificateExpiry, FrontEndReport};
 
 /// How long a front-end that stops tries to say so.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,24 +29,13 @@ pub async fn run(app: Arc<App>) {
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        app.diagnostics.accounts.tick();
+        let windows = app.diagnostics.accounts.tick();
         let found = check(&app);
         app.diagnostics.problems.lock().update(found);
 
-        let report = report(&app);
-        let minute = table(report.last_minute.as_ref());
-        let five_minutes = table(report.last_five_minutes.as_ref());
-        let space = deliver(&app, report).await;
-        of_clients.update(client_problems(&minute, &five_minutes, space));
+        let space = deliver(&app, report(&app, &windows)).await;
+        of_clients.update(client_problems(&windows.minute.table, &windows.five_minutes.table, space));
     }
-}
-
-fn table(window: Option<&AccountWindow>) -> Table {
-    let mut table = Table::default();
-    if let Some(window) = window {
-        table.merge_wire(&window.accounts);
-    }
-    table
 }
 
 /// A failure shows on the other front-ends, as a missing report.
@@ -81,7 +70,7 @@ pub async fn report_stop(app: &App) {
 
 /// Adds this front-end's present state to what the `members` have reported. This is too long for a worker thread.
 pub fn overview(app: &App, members: &[MemberState]) -> Overview {
-    Overview::new(members, &app.config.etcd_prefix, Some(&report(app)))
+    Overview::new(members, &app.config.etcd_prefix, Some(&report(app, &app.diagnostics.accounts.windows())))
 }
 
 fn identity(app: &App) -> FrontEndIdentity {
@@ -89,15 +78,14 @@ fn identity(app: &App) -> FrontEndIdentity {
     app.diagnostics.identity.get().cloned().unwrap_or_else(unbound)
 }
 
-fn report(app: &App) -> FrontEndReport {
+fn report(app: &App, windows: &Windows) -> FrontEndReport {
     let FrontEndIdentity { lease, address } = identity(app);
-    let (last_minute, last_five_minutes) = app.diagnostics.accounts.windows();
     FrontEndReport {
         id: lease,
         address,
         problems: problems(app),
-        last_minute: Some(last_minute),
-        last_five_minutes: Some(last_five_minutes),
+        last_minute: Some(windows.minute.to_wire()),
+        last_five_minutes: Some(windows.five_minutes.to_wire()),
         ..FrontEndReport::default()
     }
 }

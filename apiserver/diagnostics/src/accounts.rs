@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use kuorum_proto::v1::{AccountWindow, Cost, Tally};
+use kuorum_proto::v1::{Cost, Tally};
 use parking_lot::{Mutex, RwLock};
 
-use crate::overview::Window;
+use crate::overview::{Costs, Window};
 use crate::table::{Key, KeyParts, Table, cut};
 use crate::tally;
 
@@ -196,6 +196,12 @@ impl Default for Accounts {
     }
 }
 
+/// The costs of one front-end's clients.
+pub struct Windows {
+    pub minute: Costs,
+    pub five_minutes: Costs,
+}
+
 impl Accounts {
     pub fn account(&self, parts: KeyParts<'_>) -> Arc<Account> {
         let hash = self.hasher.hash_one(parts);
@@ -221,31 +227,38 @@ impl Accounts {
     }
 
     /// Ends the current period. Call it every [`TICK`](crate::TICK).
-    pub fn tick(&self) {
+    pub fn tick(&self) -> Windows {
         self.harvest();
         let mut periods = self.periods.lock();
         periods.push_front(Period::begin());
         periods.truncate(1 + Window::FiveMinutes.ticks());
+
+        drop(periods);
+        self.harvested_windows()
     }
 
-    /// Returns the costs of the last minute and of the last five, up to now.
-    pub fn windows(&self) -> (AccountWindow, AccountWindow) {
+    /// Returns the costs up to now.
+    pub fn windows(&self) -> Windows {
         self.harvest();
-        let watches = self.open_watches();
-        (self.window(Window::Minute, &watches), self.window(Window::FiveMinutes, &watches))
+        self.harvested_windows()
     }
 
-    fn window(&self, window: Window, watches: &Table) -> AccountWindow {
+    fn harvested_windows(&self) -> Windows {
+        let watches = self.open_watches();
+        Windows {
+            minute: self.window(Window::Minute, &watches),
+            five_minutes: self.window(Window::FiveMinutes, &watches),
+        }
+    }
+
+    fn window(&self, window: Window, watches: &Table) -> Costs {
         let mut table = watches.clone();
         let mut duration = Duration::ZERO;
         for period in self.periods.lock().iter().take(1 + window.ticks()) {
             table.merge(&period.table);
             duration = period.started.elapsed();
         }
-        AccountWindow {
-            duration_ms: duration.as_millis() as u64,
-            accounts: table.condense().to_wire(),
-        }
+        Costs { duration, table: table.condense() }
     }
 
     fn open_watches(&self) -> Table {

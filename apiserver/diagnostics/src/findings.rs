@@ -123,14 +123,14 @@ fn growth(five_minutes: &Table, space: StoreSpace) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::accounts::tests::{SUCCESS, pods, table_of};
+    use crate::accounts::tests::{SUCCESS, pods};
     use crate::{Accounts, Charge, Outcome, Target};
 
     const HALF_FULL: StoreSpace = StoreSpace { used_bytes: 500_000, quota_bytes: 1_000_000 };
 
     fn problems(accounts: &Accounts, space: StoreSpace) -> Vec<String> {
-        let (minute, five_minutes) = accounts.windows();
-        let problems = client_problems(&table_of(&minute), &table_of(&five_minutes), space);
+        let windows = accounts.windows();
+        let problems = client_problems(&windows.minute.table, &windows.five_minutes.table, space);
         problems.iter().map(Problem::to_string).collect()
     }
 

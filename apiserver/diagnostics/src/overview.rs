@@ -37,7 +37,7 @@ impl Window {
     }
 }
 
-/// The costs of all front-ends in one [`Window`].
+/// The costs of one or all front-ends in a [`Window`].
 #[derive(Default)]
 pub struct Costs {
     pub duration: Duration,
@@ -45,6 +45,13 @@ pub struct Costs {
 }
 
 impl Costs {
+    pub fn to_wire(&self) -> AccountWindow {
+        AccountWindow {
+            duration_ms: self.duration.as_millis() as u64,
+            accounts: self.table.to_wire(),
+        }
+    }
+
     fn add(&mut self, window: Option<&AccountWindow>) {
         if let Some(window) = window {
             self.duration = self.duration.max(Duration::from_millis(window.duration_ms));
@@ -129,10 +136,16 @@ impl Overview {
 
     /// Returns everything, with at most `limit` clients.
     pub fn to_json(&self, window: Window, by: Dimension, limit: usize) -> Value {
+        let mut json = self.clients_json(window, by, limit);
+        json["problems"] = self.problems().cloned().collect();
+        json["elections"] = self.elections_json();
+        json
+    }
+
+    /// Returns the first `limit` clients, and what their costs cover.
+    pub fn clients_json(&self, window: Window, by: Dimension, limit: usize) -> Value {
         let costs = self.costs(window);
         json!({
-            "problems": self.problems().cloned().collect::<Value>(),
-            "elections": self.elections_json(),
             "frontEnds": self.front_ends.iter().cloned().collect::<Value>(),
             "windowSeconds": costs.duration.as_secs_f64(),
             "clients": costs.table.clients(by).iter().take(limit).map(client_json).collect::<Value>(),

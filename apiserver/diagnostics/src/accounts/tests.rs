@@ -25,14 +25,8 @@ pub fn pods<'a>(user: &'a str, user_agent: &'a str, verb: &'a str) -> KeyParts<'
     }
 }
 
-pub fn table_of(window: &AccountWindow) -> Table {
-    let mut table = Table::default();
-    table.merge_wire(&window.accounts);
-    table
-}
-
-fn total(window: &AccountWindow, dimension: Dimension) -> u64 {
-    table_of(window).rows().map(|(_, cost)| dimension.of(cost)).sum()
+fn total(window: &Costs, dimension: Dimension) -> u64 {
+    window.table.rows().map(|(_, cost)| dimension.of(cost)).sum()
 }
 
 #[test]
@@ -57,9 +51,9 @@ fn a_flood_of_names_is_bounded_loses_no_cost_and_hides_no_heavy_client() {
             }
         }
 
-        let (minute, _) = accounts.windows();
+        let minute = accounts.windows().minute;
         assert_eq!(total(&minute, Dimension::Requests), 12_000);
-        let table = table_of(&minute);
+        let table = minute.table;
         let users: Vec<_> = table.clients(Dimension::Cpu).iter().map(|client| client.user).take(3).collect();
         assert_eq!(users, ["(others)", "disguised", "steady"], "seed {seed}");
     }
@@ -90,8 +84,8 @@ fn the_largest_report_fits_its_limit() {
         }
     }
 
-    let (minute, five_minutes) = accounts.windows();
-    assert!(minute.encoded_len() + five_minutes.encoded_len() < REPORT_BYTES_MAX * 3 / 4);
+    let Windows { minute, five_minutes } = accounts.windows();
+    assert!(minute.to_wire().encoded_len() + five_minutes.to_wire().encoded_len() < REPORT_BYTES_MAX * 3 / 4);
 }
 
 #[test]
@@ -99,8 +93,8 @@ fn a_cost_leaves_each_window_after_its_time() {
     let accounts = Accounts::default();
     accounts.account(pods("alice", "agent", "get")).add_request(&SUCCESS);
     let requests_after = |ticks| {
-        (0..ticks).for_each(|_| accounts.tick());
-        let (minute, five_minutes) = accounts.windows();
+        (0..ticks).for_each(|_| drop(accounts.tick()));
+        let Windows { minute, five_minutes } = accounts.windows();
         [total(&minute, Dimension::Requests), total(&five_minutes, Dimension::Requests)]
     };
     assert_eq!(requests_after(12), [1, 1]);
@@ -119,11 +113,11 @@ fn a_watch_counts_once_while_it_is_open_and_is_charged_across_ticks() {
         account.add_sent(100);
     }
 
-    let (minute, _) = accounts.windows();
+    let minute = accounts.windows().minute;
     assert_eq!([total(&minute, Dimension::Watches), total(&minute, Dimension::Sent)], [1, 300]);
 
     drop(watch);
     drop(account);
-    assert_eq!(total(&accounts.windows().0, Dimension::Watches), 0);
+    assert_eq!(total(&accounts.windows().minute, Dimension::Watches), 0);
     assert!(accounts.live.read().by_hash.is_empty());
 }

@@ -56,7 +56,7 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
             "storeAvailable": app.store.available(),
             "problems": problems(&overview, may_see_clients),
             "elections": overview.elections_json(),
-            "top": may_see_clients.then(|| overview.to_json(Window::Minute, Dimension::Cpu, HEAVIEST_CLIENTS)),
+            "top": may_see_clients.then(|| overview.clients_json(Window::Minute, Dimension::Cpu, HEAVIEST_CLIENTS)),
             "members": members.iter().map(member_json).collect::<Value>(),
             "faultTolerance": fault_tolerance(&members),
             "frontEnds": kuorum_schema::value::to_value(front_ends).map_err(ApiError::internal)?,
