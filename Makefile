@@ -175,7 +175,7 @@ cluster-test: $(if $(KUORUM_BIN),,build) ## Move a kubeadm cluster in containers
 	KUORUM_BIN=$(or $(KUORUM_BIN),$(BIN)) python3 -B -m tests.cluster $(ARGS)
 
 .PHONY: memory-test
-memory-test: $(if $(KUORUM_BIN),,build) ## Play generated histories on front-ends under memory limits, for SEEDS (1-50); needs memory cgroups; docs/test-suites.md
+memory-test: $(if $(KUORUM_BIN),,build) ## Play generated histories on front-ends under memory limits, for SEEDS (1-50); needs memory cgroups; docs/testing.md
 	KUORUM_BIN=$(or $(KUORUM_BIN),$(BIN)) tests/memory/run $(if $(SEEDS),--seeds $(SEEDS)) $(ARGS)
 
 .PHONY: s3-test

@@ -1,23 +1,23 @@
 //! Finds this front-end's problems, and reports them to the store together with its accounts.
 
+mod memory;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::diagnostics::FrontEndIdentity;
 use kuorum_apiserver_core::overload::throttled::Cause;
-use kuorum_cache::{CachePolicy, MemberState, Resource};
-use kuorum_diagnostics::{
-    Overview, StoreSpace, TICK, Windows, certificate_problem, client_problems, format_bytes, reload_problem,
-};
+use kuorum_cache::MemberState;
+use kuorum_diagnostics::{Overview, StoreSpace, TICK, Windows, certificate_problem, client_problems, reload_problem};
 use kuorum_platform::problems::{Problem, ProblemLog};
 use kuorum_platform::{cpu_shortage, reloading};
 use kuorum_proto::v1::{CertificateExpiry, FrontEndReport};
 
+pub use memory::collection_path;
+
 /// How long a front-end that stops tries to say so.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many evicted resources are named.
-const EVICTED_NAMES_MAX: usize = 5;
 
 /// Checks, logs and reports in every tick.
 pub async fn run(app: Arc<App>) {
@@ -122,7 +122,7 @@ fn check(app: &App) -> Vec<Problem> {
         app.diagnostics.webhooks.discard();
     }
     cpu.into_iter()
-        .chain(memory(app))
+        .chain(memory::problems(app))
         .chain(app.diagnostics.webhooks.tick())
         .collect()
 }
@@ -135,32 +135,4 @@ fn cpu_queues(app: &App) -> Option<Problem> {
     is_short.then(|| {
         Problem::new("it is short of CPU for its requests", "stop the heaviest client, or add cores or front-ends")
     })
-}
-
-fn memory(app: &App) -> Option<Problem> {
-    let served = app.kinds.load();
-    let resources: Vec<(String, Resource)> = served
-        .registry
-        .stored()
-        .filter_map(|kind| Some((kind.qualified_resource(), app.resource(kind).ok()?)))
-        .collect();
-
-    let evicted: Vec<&str> = resources
-        .iter()
-        .filter(|(_, resource)| resource.is_evicted() && !matches!(resource.policy(), CachePolicy::Never(_)))
-        .map(|(name, _)| name.as_str())
-        .take(EVICTED_NAMES_MAX)
-        .collect();
-    let is_full = app.store.memory_usage().heap > app.store.memory_shares().heap_for_eviction();
-    if evicted.is_empty() && !is_full {
-        return None;
-    }
-
-    let detail = if evicted.is_empty() {
-        let (name, resource) = resources.iter().max_by_key(|(_, resource)| resource.cached_bytes())?;
-        format!("its largest resource is {name}, with {}", format_bytes(resource.cached_bytes() as u64))
-    } else {
-        format!("it has no room for {}, which it serves from the store", evicted.join(", "))
-    };
-    Some(Problem::new("it is short of memory", format!("{detail}; delete objects, or raise its memory limit")))
 }

@@ -17,6 +17,7 @@ pub mod connection;
 mod diagnosis;
 pub mod handlers;
 pub mod layers;
+mod memory;
 pub mod routes;
 
 // The process

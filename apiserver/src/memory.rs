@@ -1,5 +1,5 @@
 //! Gives a front-end its memory budget, from the lowest limit of the process. A failed allocation aborts and the OOM
-//! killer sends SIGKILL, and neither tells the operator how much is needed.
+//! killer sends SIGKILL, so the front-end must stay below that limit by itself.
 
 mod limit;
 mod pressure;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_options::Config;
-use kuorum_cache::{DataSize, MemoryShares};
+use kuorum_cache::MemoryShares;
 
 use limit::Limit;
 pub use pressure::{relieve_pressure, restore_evicted};
@@ -21,30 +21,6 @@ const BASE_BYTES: u64 = 32 * MIB;
 const OUTSIDE_HEAP_BYTES: u64 = 16 * MIB;
 /// A container can be resized.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// A limit that is below what the resources need that must be cached.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the resources that must be cached do not fit, because {} is {} MiB; {} MiB are recommended for the store's {} objects \
-     ({} MiB)",
-    limit.source,
-    limit.bytes / MIB,
-    recommended_bytes(*size, limit.bytes).div_ceil(MIB),
-    size.objects,
-    size.bytes.div_ceil(MIB)
-)]
-pub struct Shortage {
-    size: DataSize,
-    limit: Limit,
-}
-
-/// The size does not show what is built from CRDs and RBAC objects. But the heap is known to have filled the limit.
-fn recommended_bytes(size: DataSize, limit_bytes: u64) -> u64 {
-    size.cached_bytes()
-        .max(limit_bytes)
-        .saturating_mul(2)
-        .saturating_add(BASE_BYTES)
-}
 
 /// Sets the budget, before anything is loaded.
 pub fn configure(app: &App) {
@@ -67,12 +43,10 @@ pub async fn follow_limit(app: Arc<App>) {
     }
 }
 
-/// Resolves if the objects cannot be loaded.
-pub async fn shortage(app: &App) -> Shortage {
-    Shortage {
-        size: app.store.out_of_memory().await,
-        limit: Limit::lowest(app.config.memory.memory_limit),
-    }
+/// Describes the limit for an operator, such as `--memory-limit is 128 MiB`.
+pub fn describe_limit(app: &App) -> String {
+    let Limit { source, bytes } = Limit::lowest(app.config.memory.memory_limit);
+    format!("{source} is {} MiB", bytes / MIB)
 }
 
 fn shares(limit: Limit, config: &Config) -> MemoryShares {
@@ -86,26 +60,4 @@ fn shares(limit: Limit, config: &Config) -> MemoryShares {
 
     let data = usize::try_from(limit.bytes - base).unwrap_or(usize::MAX);
     MemoryShares::of(data).with_base(base.saturating_sub(OUTSIDE_HEAP_BYTES) as usize)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_recommendation_exceeds_the_limit_even_for_little_json() {
-        assert_eq!(recommended_bytes(DataSize { objects: 60_000, bytes: 44 * MIB }, 256 * MIB), 544 * MIB);
-    }
-
-    #[test]
-    fn the_message_states_the_need_and_the_limit() {
-        let size = DataSize { objects: 300, bytes: 270_000_000 };
-        let shortage = Shortage {
-            size,
-            limit: Limit { source: "RLIMIT_DATA", bytes: 200 * MIB },
-        };
-        let expected = "the resources that must be cached do not fit, because RLIMIT_DATA is 200 MiB; 548 MiB are \
-                        recommended for the store's 300 objects (258 MiB)";
-        assert_eq!(shortage.to_string(), expected);
-    }
 }

@@ -1,7 +1,6 @@
 //! Server startup. [`serving`] accepts connections, and [`crate::connection`] handles each.
 
 pub mod check;
-mod memory;
 mod reload;
 mod serving;
 
@@ -28,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::connection::Handshakes;
 use crate::layers::stack;
-use crate::{diagnosis, routes, services};
+use crate::{diagnosis, memory, routes, services};
 
 /// An error that prevents a front-end from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
@@ -53,8 +52,6 @@ pub enum ServeError {
     Encryption(#[from] kuorum_encryption::ConfigError),
     #[error("cannot start the watchdog thread: {0}")]
     Watchdog(std::io::Error),
-    #[error("not enough memory: {0}")]
-    Memory(memory::Shortage),
     #[error(transparent)]
     Takeover(#[from] serving::Stalled),
     #[error("the store denies access: {0}")]
@@ -69,7 +66,8 @@ fn listen_advice(error: &std::io::Error) -> &'static str {
 }
 
 /// Runs a front-end until `shutdown` is cancelled and everything in flight is drained. Connects to
-/// `config.storage_servers`. `ready` is called when it listens and `/readyz` first passes.
+/// `config.storage_servers`. `ready` is called when it listens, and `/readyz` first passes or
+/// can pass only after objects have been deleted.
 pub async fn run(config: Config, shutdown: CancellationToken, ready: ReadyCallback) -> Result<(), ServeError> {
     config.validate()?;
     let store = Store::connect(kuorum_cache::Config { prefix: config.etcd_prefix.clone(), ..store_config(&config)? });
@@ -183,7 +181,6 @@ async fn start_and_serve(
         result = serve => result,
         Err(error) = auth::setup::connect_signer(&app.config, &app.authenticator) => Err(error.into()),
         error = release::run(app.clone()) => Err(error.into()),
-        shortage = memory::shortage(&app) => Err(ServeError::Memory(shortage)),
         reason = app.store.wrong_prefix() => Err(ServeError::WrongPrefix(reason)),
     };
     app.shutdown.cancel();
@@ -235,7 +232,9 @@ fn bind(config: &Config) -> Result<Port, ServeError> {
 }
 
 async fn when_ready(app: Arc<App>, ready: ReadyCallback) {
-    while !health::is_ready(&app) {
+    // A service manager must let the start end, or the units after it would never run, such as a load balancer.
+    let is_short_of_memory = || app.is_loaded() && app.store.has_unloaded();
+    while !health::is_ready(&app) && !is_short_of_memory() {
         tokio::time::sleep(serving::READY_POLL).await;
     }
     ready();

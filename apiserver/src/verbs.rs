@@ -6,6 +6,7 @@ pub mod create;
 pub mod delete;
 pub mod delete_collection;
 pub mod get;
+mod holds;
 pub mod list;
 pub mod patch;
 pub mod selection;

@@ -87,6 +87,14 @@ groups:
     annotations:
       summary: A resource does not fit into a front-end's memory.
       description: Front-end {{ $labels.instance }} serves {{ $labels.resource }} from the store. Delete some, or add memory.
+  - alert: KuorumResourceUnloaded
+    expr: kuorum_unloaded_resource == 1
+    labels: {severity: critical}
+    annotations:
+      summary: A front-end is not ready, because a resource does not fit into its memory.
+      description: >-
+        Front-end {{ $labels.instance }} has no memory for {{ $labels.resource }}. Raise its limit, or find the largest data with
+        `kuorum ctl usage`, and delete it with `kubectl delete --raw {{ $labels.path }}`.
   - alert: KuorumCacheOverBudget
     expr: kuorum_heap_bytes > 0.92 * kuorum_heap_budget_bytes
     for: 10m

@@ -1,7 +1,7 @@
 """What a check raises, and how long it waits first."""
 
 # For a server to recover, or to stop responding with 429.
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 RETRY_SECONDS = 0.2
 
 

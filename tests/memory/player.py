@@ -7,14 +7,14 @@ from http import HTTPStatus
 from ..support.launcher import until
 from . import steps
 from .client import Connection, Request
-from .failure import PATIENCE_SECONDS, RETRY_SECONDS
+from .failure import RETRY_SECONDS, TIMEOUT_SECONDS
 from .formats import COMPACT_JSON
 from .kinds import CORE, NAMESPACE, SERVICE_ACCOUNTS, WIDGETS, Content, widget_definition
 from .model import Model
 from .plan import Plan
 from .pods import STATUS_WRITERS, create_owner
 from .population import Population, Requests, encode, slice_of
-from .reads import PAGE_SIZE, check_contents, check_list, patiently, require
+from .reads import PAGE_SIZE, check_contents, check_list, require, with_retries
 from .reflector import Reflector
 from .servers import Cluster, FrontEnd
 from .writes import Write, Writer
@@ -145,13 +145,13 @@ class Player:
     def delete_collection(self, model: Model, slice_number: int) -> None:
         request = model.requests.delete_slice(slice_number)
         with Connection(self.cluster.writer.port) as connection:
-            require(request, patiently(connection, request))
+            require(request, with_retries(connection, request))
         for number in [number for number in model.revisions if slice_of(number) == slice_number]:
             model.remove(number)
 
     def restart(self, front_end: FrontEnd, step: steps.Restart) -> None:
         front_end.restart(step.signal)
-        until(f"{front_end.name} passes /livez", lambda: front_end.passes("/livez"), PATIENCE_SECONDS)
+        until(f"{front_end.name} passes /livez", lambda: front_end.passes("/livez"), TIMEOUT_SECONDS)
 
         if front_end is self.cluster.writer and not self.writer.refusals:
             self.wait_until_ready(front_end, ", because it had accepted all data without a refusal")
@@ -160,13 +160,13 @@ class Player:
         self.check_objects(front_end)
 
     def wait_until_ready(self, front_end: FrontEnd, reason: str = "") -> None:
-        until(f"{front_end.name} is ready{reason}", lambda: front_end.passes("/readyz"), PATIENCE_SECONDS)
+        until(f"{front_end.name} is ready{reason}", lambda: front_end.passes("/readyz"), TIMEOUT_SECONDS)
 
     def wait_until_settled(self, front_end: FrontEnd) -> None:
         until(
             f"{front_end.name} is ready, or names an unloaded resource",
             lambda: front_end.passes("/readyz") or front_end.unloaded(),
-            PATIENCE_SECONDS,
+            TIMEOUT_SECONDS,
             interval=RETRY_SECONDS,
         )
 
@@ -177,7 +177,7 @@ class Player:
         until(
             "creates of every kind are accepted again",
             lambda: all(self.create(model, count=1, refusals_max=1) for model in self.models.values()),
-            PATIENCE_SECONDS,
+            TIMEOUT_SECONDS,
             interval=1,
             details=lambda: self.writer.last_refusal,
         )

@@ -1,4 +1,4 @@
-"""Lists and gets objects as a patient client does, and compares them with the model."""
+"""Lists and gets objects as a client that retries does, and compares them with the model."""
 
 import random
 import time
@@ -8,7 +8,7 @@ from typing import NamedTuple
 from urllib.parse import urlencode
 
 from .client import Connection, Request, Response
-from .failure import PATIENCE_SECONDS, RETRY_SECONDS, Failure
+from .failure import RETRY_SECONDS, TIMEOUT_SECONDS, Failure
 from .formats import COMPACT_JSON, Format, Page
 from .model import Model, checksum
 from .population import number_of
@@ -27,12 +27,12 @@ class Interrupted(Exception):
     """The server has asked its client to list again."""
 
 
-def patiently(connection: Connection, request: Request) -> Response:
+def with_retries(connection: Connection, request: Request) -> Response:
     """Repeats a request while it gets 429."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while (response := connection.exchange(request)).status == HTTPStatus.TOO_MANY_REQUESTS:
         if time.monotonic() > deadline:
-            raise Failure(f"for {PATIENCE_SECONDS} s, {request}: {response}")
+            raise Failure(f"for {TIMEOUT_SECONDS} s, {request}: {response}")
         time.sleep(RETRY_SECONDS)
     return response
 
@@ -53,7 +53,7 @@ def list_pages(connection: Connection, path: str, form: Format, page_size: int |
     pages: list[Page] = []
     while not pages or pages[-1].continue_token:
         request = list_request(path, form, page_size, pages[-1].continue_token if pages else "")
-        response = patiently(connection, request)
+        response = with_retries(connection, request)
         if pages and response.status == HTTPStatus.GONE:
             raise Interrupted(f"{request}: {response}")
 
@@ -92,7 +92,7 @@ def list_once(front_end: FrontEnd, path: str, form: Format, page_size: int | Non
 
 def check_list(front_end: FrontEnd, model: Model, form: Format, page_size: int | None) -> None:
     """Begins again after an aborted response, which is a front-end's last resort for freeing memory."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while True:
         try:
             listing = list_once(front_end, model.requests.path, form, page_size)
@@ -113,6 +113,6 @@ def check_contents(front_end: FrontEnd, model: Model, rng: random.Random) -> Non
     with Connection(front_end.port) as connection:
         for number in numbers:
             request = model.requests.get(number)
-            content = require(request, patiently(connection, request))
+            content = require(request, with_retries(connection, request))
             if checksum(content) != model.checksums[number]:
                 raise Failure(f"{request} on {front_end.name} differs from what was written: {content[:2000]!r}")

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from http import HTTPStatus
 
 from .client import Connection, Request
-from .failure import PATIENCE_SECONDS, RETRY_SECONDS, Failure
+from .failure import RETRY_SECONDS, TIMEOUT_SECONDS, Failure
 from .formats import COMPACT_JSON
 from .model import Model, revision_of
 from .population import NAME_PREFIX
@@ -50,7 +50,7 @@ class Reflector:
 
     def check_caught_up(self) -> None:
         """No write may be in flight. An unloaded resource cannot be watched, so it is excused."""
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while difference := self._difference():
             self.check_events()
             if self.model.population.kind.plural in self.front_end.unloaded():

@@ -12,7 +12,7 @@ from pathlib import Path
 from ..support.launcher import Process, apiserver_flags, free_ports
 from .cgroup import Cgroup
 from .client import TOKEN, Connection, Request, Response
-from .failure import PATIENCE_SECONDS, Failure
+from .failure import TIMEOUT_SECONDS, Failure
 from .plan import Plan, Topology
 
 UNLOADED_METRIC = re.compile(r'^kuorum_unloaded_resource\{.*?resource="([^".]+).*\} 1', re.MULTILINE)
@@ -56,9 +56,9 @@ class FrontEnd(Server):
         self.check_alive()
         self.process.send_signal(stop_signal)
         try:
-            self.process.wait(PATIENCE_SECONDS)
+            self.process.wait(TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired:
-            raise Failure(f"{self.name} still runs {PATIENCE_SECONDS} s after {stop_signal.name}") from None
+            raise Failure(f"{self.name} still runs {TIMEOUT_SECONDS} s after {stop_signal.name}") from None
 
         expected_status = 0 if stop_signal == signal.SIGTERM else -stop_signal
         if self.process.returncode != expected_status or self.cgroup.has_killed():

@@ -8,7 +8,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from .client import Connection, Request, Response
-from .failure import PATIENCE_SECONDS, RETRY_SECONDS, Failure
+from .failure import RETRY_SECONDS, TIMEOUT_SECONDS, Failure
 from .model import Model
 from .servers import FrontEnd
 
@@ -53,7 +53,7 @@ class Writer:
 
     def _settle(self, model: Model, connections: list[Connection], batch: list[Write], *, may_be_refused: bool) -> None:
         """Repeats the writes that get 429, as client-go does."""
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while True:
             postponed = []
             for write, response in exchange_all(connections, batch):
@@ -70,7 +70,7 @@ class Writer:
                 self._count_refusals(len(postponed), reason)
                 return
             if time.monotonic() > deadline:
-                raise Failure(f"for {PATIENCE_SECONDS} s, {reason}")
+                raise Failure(f"for {TIMEOUT_SECONDS} s, {reason}")
             time.sleep(RETRY_SECONDS)
             batch = postponed
 

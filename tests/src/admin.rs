@@ -37,6 +37,17 @@ impl Admin {
         self.curl(path, &flags, &object.to_string())
     }
 
+    /// Posts `object` `count` times, concurrently, and returns the status codes. It needs a `generateName`.
+    pub fn create_many(&self, path: &str, object: &Value, count: usize) -> Result<Vec<u16>> {
+        let json = ["--header", "Content-Type: application/json", "--data-binary", "@-"];
+        let flags = [&["--parallel", "--no-progress-meter", "--output", "/dev/null"][..], &json].concat();
+        // curl expands the range into that many requests, and prints a line for each.
+        let response = self.curl(&format!("{path}?number=[1-{count}]"), &flags, &object.to_string())?;
+
+        let earlier = response.body.split_whitespace().map(str::parse);
+        Ok(earlier.chain([Ok(response.code)]).collect::<Result<_, _>>()?)
+    }
+
     /// Waits for the ServiceAccount that pods in `default` need. A controller creates it, so readiness does not cover
     /// it.
     pub(crate) fn wait_for_default_account(&self) -> Result<()> {

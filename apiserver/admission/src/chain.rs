@@ -66,8 +66,8 @@ impl Chain {
             .try_for_each(|manifests| manifests.start(app))
     }
 
-    /// Rejects the request if a webhook configuration or policy cannot be decrypted, because it might match.
-    /// Those that cannot apply to the request are ignored, so that they can be repaired.
+    /// Rejects the request if a webhook configuration or policy is unloaded or cannot be decrypted, because it might
+    /// match. Those that cannot apply to the request are ignored, so that they can be repaired.
     fn check_configuration_readable(&self, review: &Review<'_>) -> Result<(), ApiError> {
         let descriptor = &review.kind.descriptor;
         if descriptor.configures_policies {
@@ -77,9 +77,12 @@ impl Chain {
         let holds_webhooks = |resource: &Resource| resource.spec().prefix.ends_with("webhookconfigurations/");
         let resources = self.configuration.get().into_iter().flatten();
         let mut resources = resources.filter(|resource| !(descriptor.configures_admission && holds_webhooks(resource)));
-        resources
-            .try_for_each(|resource| resource.check_all_readable(""))
-            .map_err(store_error)
+        resources.try_for_each(|resource| {
+            if review.request.app.store.has_unloaded() {
+                review.request.app.check_loaded(resource)?;
+            }
+            resource.check_all_readable("").map_err(store_error)
+        })
     }
 
     /// Warns a client that writes a webhook configuration, policy or binding whose plugin is disabled.
@@ -154,7 +157,7 @@ impl Chain {
             timer.record_plugin(position, result.is_err());
             result.map_err(|error| mark_origin(plugin.as_ref(), error))?;
         }
-        Ok(())
+        review.request.base.check_no_unload()
     }
 
     fn timer(&self, phase: Phase, review: &Review<'_>) -> PhaseTimer<'_> {

@@ -1,6 +1,7 @@
 //! Applies the store's events to the caches: each transaction becomes visible in a resource as a whole.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 
 use kuorum_proto::v1;
 
@@ -8,7 +9,7 @@ use crate::inner::StoreInner;
 use crate::invariants::Violation;
 use crate::key::resource_prefix;
 use crate::observer::Change;
-use crate::resource::{DecodedValue, Resource};
+use crate::resource::{DecodedValue, Residence, Resource};
 use crate::snapshot::ResourceState;
 
 impl StoreInner {
@@ -70,8 +71,15 @@ impl Resource {
     /// Applies the events that have arrived during a load, and lets readers see the resource.
     pub(crate) fn finish_load(&self, backlog: &[v1::Event]) {
         let _writer = self.shared.writer.lock();
+        if !self.shared.is_installed.swap(false, Ordering::Relaxed) {
+            return;
+        }
+        if self.is_unloaded() {
+            tracing::info!(prefix = self.spec().prefix, "a resource fits into memory again");
+        }
+
         self.apply(&backlog.iter().collect::<Vec<_>>());
-        self.set_cached();
+        self.set_residence(Residence::Cached);
     }
 
     fn apply(&self, events: &[&v1::Event]) {
@@ -94,7 +102,7 @@ impl Resource {
                     match self.decode_value(&event.key, &event.value, event.create_revision, event.revision) {
                         DecodedValue::Object(object) => Some(object),
                         DecodedValue::Unreadable(unreadable) => {
-                            self.shared.unreadable.insert(unreadable);
+                            self.shared.unreadable.insert(*unreadable);
                             gap = true;
                             None
                         }

@@ -101,12 +101,13 @@ impl Caches {
     pub fn load<'a>(resource: &Resource, kvs: impl Iterator<Item = &'a v1::KeyValue>, revision: u64) {
         match resource.policy() {
             _ if resource.is_loaded() => resource.retry_unreadable(),
+            _ if resource.is_unloaded() => {}
             CachePolicy::Never(Evictable::Everything) => resource.start_uncached(revision),
             _ => Self::reload(resource, kvs, revision),
         }
     }
 
-    /// Replaces the objects of a resource, as after a gap in the events.
+    /// Replaces the objects of a resource, as after a gap in the events, or loads an unloaded one.
     pub fn reload<'a>(resource: &Resource, kvs: impl Iterator<Item = &'a v1::KeyValue>, revision: u64) {
         let decode = |kv: &v1::KeyValue| resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision);
         resource.replace(kvs.map(decode).collect(), revision);

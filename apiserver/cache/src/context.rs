@@ -17,6 +17,7 @@ use crate::pinned::Budget;
 use crate::snapshot::SnapshotError;
 use crate::transform::{ENCRYPTED_PREFIX, ValueTransformer};
 use crate::txn::{CommitOutcome, Txn};
+use crate::unloads::Unloads;
 
 /// A read of a range ends with the value at which it reaches this size.
 pub const RANGE_BYTES_MAX: usize = 1 << 20;
@@ -28,6 +29,7 @@ pub(crate) struct Context {
     pub progress: Progress,
     pub memory: MemoryBudget,
     pub pins: Budget,
+    pub unloads: Unloads,
     pub reads: ReadLimits,
     pub negotiation: Negotiation,
     /// Encrypts and decrypts values. If unset, values are stored in plaintext.

@@ -17,7 +17,7 @@ use crate::snapshot::{ResourceState, Snapshot, SnapshotError};
 impl Resource {
     /// Whether a reader may have to wait for the store.
     pub fn is_evicted(&self) -> bool {
-        self.is_uncached() || self.drops_bodies() || self.evicted_bytes() > 0
+        !self.is_cached() || self.drops_bodies() || self.evicted_bytes() > 0
     }
 
     /// Whether [`Resource::evict`] has something to do.
@@ -74,7 +74,13 @@ impl Resource {
         self.shared.pins.release_all();
     }
 
+    /// Whether an eviction is freeing this resource's bodies right now.
+    pub(crate) fn is_being_evicted(&self) -> bool {
+        self.shared.evicting.try_lock().is_err()
+    }
+
     async fn evict_bodies(self) {
+        let _evicting = self.shared.evicting.lock().await;
         self.stop_keeping_bodies();
         self.shared.hub.shrink_ring(0, u64::MAX);
         self.drop_unreadable_values();
@@ -131,7 +137,7 @@ impl Resource {
     }
 
     /// Replaces each of `old` that is still current by the same version in `new`.
-    fn exchange(&self, old: Vec<Arc<Object>>, new: Vec<Arc<Object>>) {
+    pub(crate) fn exchange(&self, old: Vec<Arc<Object>>, new: Vec<Arc<Object>>) {
         let _writer = self.shared.writer.lock();
         let mut state = ResourceState::clone(&self.shared.state.load());
 

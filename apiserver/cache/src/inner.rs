@@ -11,7 +11,6 @@ use tokio::sync::{Notify, watch};
 use crate::context::Context;
 use crate::error::StoreError;
 use crate::key::resource_prefix;
-use crate::memory::DataSize;
 use crate::observer::Observer;
 use crate::own_writes::OwnWrites;
 use crate::resource::Resource;
@@ -32,8 +31,6 @@ pub(crate) struct StoreInner {
     pub deferred: OnceLock<&'static [&'static str]>,
     /// The revision at the last call of [`StoreInner::release_old_versions`].
     pub aged_revision: AtomicU64,
-    /// See [`crate::Store::out_of_memory`].
-    pub out_of_memory: watch::Sender<Option<DataSize>>,
     /// See [`crate::Store::wrong_prefix`].
     pub wrong_prefix: watch::Sender<Option<String>>,
 }
@@ -45,17 +42,17 @@ impl StoreInner {
         self.resources.read().values().cloned().collect()
     }
 
-    /// Whether `resource` is left out of the initial load, and has not been loaded since.
+    /// Whether `resource` is left out of the initial load, and still waits for its own.
     pub fn is_deferred(&self, resource: &Resource) -> bool {
         let prefix = resource.spec().prefix.as_str();
-        !resource.is_loaded() && self.deferred.get().is_some_and(|deferred| deferred.contains(&prefix))
+        resource.is_loading() && self.deferred.get().is_some_and(|deferred| deferred.contains(&prefix))
     }
 
     /// Returns the deferred resource to load next.
     pub fn next_deferred(&self) -> Option<Resource> {
         let resources = self.resources.read();
         let mut deferred = self.deferred.get()?.iter().filter_map(|prefix| resources.get(*prefix));
-        deferred.find(|resource| !resource.is_loaded()).cloned()
+        deferred.find(|resource| resource.is_loading()).cloned()
     }
 
     /// Returns the next one to load of the resources that were registered after the initial load.
@@ -63,8 +60,16 @@ impl StoreInner {
         let resources = self.resources.read();
         let due = resources
             .values()
-            .filter(|resource| !resource.is_loaded() && !self.is_deferred(resource));
+            .filter(|resource| resource.is_loading() && !self.is_deferred(resource));
         due.min_by_key(|resource| &resource.spec().prefix).cloned()
+    }
+
+    /// Returns the resources that do not fit into memory.
+    pub fn unloaded(&self) -> Vec<Resource> {
+        let mut unloaded = self.resources();
+        unloaded.retain(Resource::is_unloaded);
+        unloaded.sort_by(|a, b| a.spec().prefix.cmp(&b.spec().prefix));
+        unloaded
     }
 
     /// Returns the registered resource that a key belongs to.

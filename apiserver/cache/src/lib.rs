@@ -10,21 +10,22 @@
 //! A change takes this path. `remote::session` receives and validates its event, and `apply` decodes it into a copy of
 //! the resource's state, which shares all unchanged objects with the old one. `resource::publish` then shows that state
 //! to observers, readers and watchers. Readers keep the state that they have taken, and `pinned` bounds the cost.
-//! When memory is short, `pressure` evicts resources, and `read_through` fetches what is missing from the store.
+//! When memory is short, `pressure` evicts or unloads resources, and `read_through` reads them from the store.
 //!
 //! A module imports only modules that come before it in this list:
 //!
 //! 1. Data: `error`, `invariants`, `key`, `value`, `resource_metrics`, `slow_path`, `transform`, `object`, `memory`,
 //!    `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`, `shared_reads`, `negotiation`,
-//!    `own_writes`.
+//!    `own_writes`, `unloads`.
 //! 2. One resource: `context`, `watch`, `resource`, `uncached`, `past_objects`, `bodies`, `read_through`, `unreadable`,
-//!    `eviction`, `replay`, `initial_events`, `watch_start`, `stats`.
+//!    `eviction`, `compaction`, `replay`, `initial_events`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `pressure`, `apply`, `backend`.
 //! 4. The gRPC backend, `remote`, and then `store` and `kubernetes_version`.
 
 mod apply;
 pub mod backend;
 mod bodies;
+mod compaction;
 mod context;
 mod error;
 mod eviction;
@@ -57,6 +58,7 @@ mod store;
 mod transform;
 mod txn;
 mod uncached;
+mod unloads;
 mod unreadable;
 pub mod value;
 pub mod watch;
@@ -68,10 +70,10 @@ pub use invariants::Violation;
 pub use kuorum_proto::Prefix;
 pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
-pub use memory::{DataSize, MemoryShares, MemoryUsage};
+pub use memory::{DataSize, Growth, MemoryShares, MemoryUsage};
 pub use object::{
     Field, LabelSummary, Labels, Message, Object, Piece, RetainedSource, Source, TEMPLATE_SIZES, Variant,
-    limit_encodings,
+    limit_encodings, resume_encodings, suspend_encodings,
 };
 pub use observer::Observer;
 pub use past_objects::PastRange;
@@ -85,3 +87,4 @@ pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};
 pub use store::Store;
 pub use transform::{KeyTag, TransformerError, Unreadable, ValueTransformer};
 pub use txn::{CommitOutcome, Expect, Txn};
+pub use unloads::UnloadCount;

@@ -38,33 +38,32 @@ impl MemoryShares {
         self.data / 2
     }
 
-    /// An evicted resource returns if the heap then stays below this.
-    pub(crate) fn heap_for_return(self) -> usize {
-        self.heap_at(8)
+    /// What has been dropped returns if the heap then stays below this.
+    pub fn heap_for_return(self) -> usize {
+        self.heap_at(16)
     }
 
-    /// With a larger heap, the largest resources are evicted.
+    /// With a larger heap, the largest resources are evicted, and what can be rebuilt is dropped.
     pub fn heap_for_eviction(self) -> usize {
-        self.heap_at(10)
+        self.heap_at(20)
     }
 
-    /// With a larger heap and nothing to evict, large resources may not grow.
-    pub fn heap_for_growth(self) -> usize {
-        self.heap_at(12)
+    /// With a larger heap, a write of this kind is refused.
+    pub fn heap_for(self, growth: Growth) -> usize {
+        match growth {
+            Growth::Large => self.heap_at(24),
+            Growth::Small => self.heap_at(25),
+            Growth::Essential => self.heap_at(26),
+        }
     }
 
-    /// With a larger heap, no resource may grow.
-    pub(crate) fn heap_for_any_growth(self) -> usize {
-        self.heap_at(13)
+    /// With a larger heap, a load fails, or else the largest resource is unloaded.
+    pub fn heap_max(self) -> usize {
+        self.heap_at(28)
     }
 
-    /// With a larger heap, a load fails.
-    pub fn heap_for_loads(self) -> usize {
-        self.heap_at(14)
-    }
-
-    fn heap_at(self, sixteenths: usize) -> usize {
-        self.base + self.data / 16 * sixteenths
+    fn heap_at(self, thirty_seconds: usize) -> usize {
+        self.base + self.data / 32 * thirty_seconds
     }
 
     /// A smaller resource is evicted or kept from growing only as a last resort, because that frees little.
@@ -82,6 +81,17 @@ impl MemoryShares {
     pub fn history(self) -> usize {
         (self.data / 32).min(48 * MIB)
     }
+}
+
+/// How a write adds to the data, in the order in which writes are refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Growth {
+    /// A new object, or much more of one.
+    Large,
+    /// An update that adds little, such as a status.
+    Small,
+    /// A write without which nodes or controllers stop.
+    Essential,
 }
 
 /// The usage of the caches, for metrics.
@@ -114,6 +124,9 @@ pub(crate) fn cached_bytes<'a>(objects: impl Iterator<Item = &'a Arc<Object>>) -
     objects.map(|object| object.own_bytes() + OBJECT_OVERHEAD_BYTES).sum()
 }
 
+/// A resource does not fit into memory.
+pub(crate) struct TooLarge;
+
 /// Returns the bytes that the allocator has handed out.
 pub(crate) type HeapMeter = Box<dyn Fn() -> usize + Send + Sync>;
 
@@ -124,6 +137,8 @@ pub(crate) struct MemoryBudget {
     pub meter: OnceLock<HeapMeter>,
     measured: AtomicUsize,
     pub objects: Total,
+    /// The objects that loads have read, and their resources do not have yet.
+    pub loading: Total,
     pub history: Total,
 }
 
@@ -134,6 +149,7 @@ impl Default for MemoryBudget {
             meter: OnceLock::new(),
             measured: AtomicUsize::new(0),
             objects: Total::default(),
+            loading: Total::default(),
             history: Total::default(),
         }
     }
@@ -150,10 +166,10 @@ impl MemoryBudget {
 
     /// Returns the size of the heap. That takes too long to do it for each request.
     pub fn measure(&self) -> usize {
-        let bytes = self
-            .meter
-            .get()
-            .map_or_else(|| self.objects.bytes() + self.history.bytes(), |meter| meter());
+        let bytes = match self.meter.get() {
+            Some(meter) => meter(),
+            None => self.objects.bytes() + self.loading.bytes() + self.history.bytes(),
+        };
         self.measured.store(bytes, Ordering::Relaxed);
         bytes
     }
@@ -163,18 +179,28 @@ impl MemoryBudget {
         self.measured.load(Ordering::Relaxed)
     }
 
+    /// Returns the heap without the loads in progress, which give up by themselves if they do not fit.
+    pub fn heap_without_loads(&self) -> usize {
+        self.heap().saturating_sub(self.loading.bytes())
+    }
+
     pub fn is_full(&self) -> bool {
-        self.heap() > self.shares().heap_for_growth()
+        self.heap() > self.shares().heap_for(Growth::Large)
     }
 
     pub fn is_exhausted(&self) -> bool {
-        self.measure() > self.shares().heap_for_loads()
+        self.measure() > self.shares().heap_max()
+    }
+
+    /// Returns whether a load that takes `bytes` so far may go on. To give up a small one would free nothing.
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        bytes <= self.shares().significant_resource() || !self.is_exhausted()
     }
 
     pub fn usage(&self) -> MemoryUsage {
         MemoryUsage {
             heap: self.heap(),
-            objects: self.objects.bytes(),
+            objects: self.objects.bytes() + self.loading.bytes(),
             history: self.history.bytes(),
         }
     }

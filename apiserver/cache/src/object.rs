@@ -13,7 +13,7 @@ mod variant;
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -134,6 +134,11 @@ impl Object {
             revision,
             ..self.with_json(JsonLine::Whole(document))
         }
+    }
+
+    /// Returns a copy in new allocations, and without the encodings of this one.
+    pub(crate) fn reallocated(&self) -> Self {
+        self.with_json(self.json_line.reallocated())
     }
 
     /// Returns a copy with other JSON, and without the encodings of this one.
@@ -316,6 +321,16 @@ impl Object {
 pub fn limit_encodings(bytes: usize) {
     message::BUDGET.cap(bytes);
     variant::BUDGET.cap(bytes / 2);
+}
+
+/// Stops the caching of further messages and variants in this process. Returns whether that is a change.
+pub fn suspend_encodings() -> bool {
+    !budget::IS_SUSPENDED.swap(true, Ordering::Relaxed)
+}
+
+/// Undoes [`suspend_encodings`]. Returns whether that is a change.
+pub fn resume_encodings() -> bool {
+    budget::IS_SUSPENDED.swap(false, Ordering::Relaxed)
 }
 
 /// Joins the parts of a stored value around a resourceVersion. Also returns the length without the newline.

@@ -4,7 +4,11 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
+use crate::memory::{TooLarge, cached_bytes};
 use crate::object::Object;
+
+/// The size of the objects in one step of [`replace_in_steps`].
+const STEP_BYTES: usize = 256 << 10;
 
 /// Receives every change of a resource, in order. With [`Resource::observe`](crate::Resource::observe) it is notified
 /// before readers see the change, so a fence also covers the observer. With
@@ -13,9 +17,17 @@ use crate::object::Object;
 ///
 /// Unless the resource is always cached, its objects may lack their [bodies](Object::has_body).
 pub trait Observer: Send + Sync {
-    /// Replaces the full set of objects. Called at registration, after the initial load, and after a gap in the
-    /// events.
+    /// Replaces the full set of objects. Called at registration, after a load, after a gap in the events, and
+    /// without any when the resource is unloaded.
     fn replaced(&self, objects: &[Arc<Object>]);
+
+    /// Continues [`Observer::replaced`]. An observer that has no objects yet gets them in steps, between which the heap
+    /// is measured.
+    fn replaced_more(&self, objects: &[Arc<Object>]) {
+        for object in objects {
+            self.changed(None, Some(object));
+        }
+    }
 
     /// Reports a change to one object. At least one of `before` and `after` is set.
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>);
@@ -45,12 +57,15 @@ impl Observers {
         self.0.write().push(observer);
     }
 
-    pub fn replaced<'a>(&self, objects: impl Iterator<Item = &'a Arc<Object>>) {
+    pub fn replaced(&self, objects: &[Arc<Object>]) {
+        self.0.read().iter().for_each(|observer| observer.replaced(objects));
+    }
+
+    pub fn replace_in_steps(&self, objects: &[Arc<Object>], has_room: impl Fn(usize) -> bool) -> Result<(), TooLarge> {
         let observers = self.0.read();
-        if !observers.is_empty() {
-            let objects: Vec<Arc<Object>> = objects.cloned().collect();
-            observers.iter().for_each(|observer| observer.replaced(&objects));
-        }
+        observers
+            .iter()
+            .try_for_each(|observer| replace_in_steps(&**observer, objects, &has_room))
     }
 
     pub fn changed(&self, changes: &[Change]) {
@@ -60,4 +75,39 @@ impl Observers {
             }
         }
     }
+}
+
+/// Passes `objects` to an observer, whose index can be several times as large as they are. After each step but the
+/// last, `has_room` gets the size of those that have been passed.
+pub(crate) fn replace_in_steps(
+    observer: &dyn Observer,
+    objects: &[Arc<Object>],
+    has_room: impl Fn(usize) -> bool,
+) -> Result<(), TooLarge> {
+    let mut passed = step_len(objects);
+    let mut passed_bytes = cached_bytes(objects[..passed].iter());
+    observer.replaced(&objects[..passed]);
+
+    while passed < objects.len() {
+        if !has_room(passed_bytes) {
+            return Err(TooLarge);
+        }
+
+        let rest = &objects[passed..];
+        let step = &rest[..step_len(rest)];
+        observer.replaced_more(step);
+        passed += step.len();
+        passed_bytes += cached_bytes(step.iter());
+    }
+    Ok(())
+}
+
+fn step_len(objects: &[Arc<Object>]) -> usize {
+    let mut bytes = 0;
+    let has_space = |object: &&Arc<Object>| {
+        let has_space = bytes < STEP_BYTES;
+        bytes += cached_bytes([*object].into_iter());
+        has_space
+    };
+    objects.iter().take_while(has_space).count()
 }

@@ -257,6 +257,14 @@ impl Account {
         self.retain_newest(0);
     }
 
+    /// Also aborts the responses that hold a snapshot.
+    pub fn evict_all(&self) {
+        evict(self.budget.0.lock(), |ledger| {
+            let (newest, _) = ledger.entries.range(account_keys(self.id)).next_back()?;
+            Some(*newest)
+        });
+    }
+
     fn retain_newest(&self, count: usize) {
         let mut ledger = self.budget.0.lock();
         let entries = ledger.entries.range(account_keys(self.id));
@@ -295,10 +303,15 @@ impl Account {
     }
 }
 
-/// Evicts entries until the budget holds, and frees their objects after releasing the lock.
-fn enforce(mut ledger: MutexGuard<'_, Ledger>) {
+/// Evicts entries until the budget holds.
+fn enforce(ledger: MutexGuard<'_, Ledger>) {
+    evict(ledger, Ledger::next_to_evict);
+}
+
+/// Evicts the entries that `next` chooses, and frees their objects after releasing the lock.
+fn evict(mut ledger: MutexGuard<'_, Ledger>, next: impl Fn(&Ledger) -> Option<PinKey>) {
     let mut evicted = Vec::new();
-    while let Some(entry) = ledger.next_to_evict().and_then(|key| ledger.remove(key)) {
+    while let Some(entry) = next(&ledger).and_then(|key| ledger.remove(key)) {
         entry.evicted.store(true, Ordering::Relaxed);
         ledger.evictions += 1;
         evicted.push(entry);

@@ -1,22 +1,14 @@
-//! Keeps the heap within the memory budget. The largest resources are evicted, and when nothing is left to evict, the
-//! others stop growing.
+//! Keeps the heap within the memory budget. As it grows, the largest resources are evicted, then writes are refused,
+//! and at last the largest resource is unloaded.
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
 
-use kuorum_proto::v1::op::Op;
-
 use crate::error::StoreError;
 use crate::inner::StoreInner;
+use crate::memory::Growth;
 use crate::resource::Resource;
-use crate::txn::Txn;
 
-/// A write may add this much to an object that may not grow, so that its status can be set.
-const STATUS_BYTES_MAX: usize = 4 << 10;
-/// What a deletion adds to an object that has finalizers or a grace period.
-const DELETION_BYTES_MAX: usize = 1 << 10;
-/// A smaller resource is never evicted.
-const EVICTED_BYTES_MIN: usize = 16 << 10;
 /// So much of a resource's history is kept at any age. It spares the watchers of a quiet resource a new list.
 const AGELESS_HISTORY_BYTES: usize = 256 << 10;
 
@@ -51,7 +43,7 @@ impl StoreInner {
             }
 
             // The bodies that a list is sending are freed only if it is aborted, which is the last resort.
-            if !resource.shared.pins.has_readers() || heap > memory.shares().heap_for_loads() {
+            if !resource.shared.pins.has_readers() || heap > memory.shares().heap_for(Growth::Essential) {
                 resource.evict().await;
             } else if !memory.is_full() {
                 return;
@@ -69,25 +61,60 @@ impl StoreInner {
 
     /// Returns the resources that are worth evicting.
     fn evictable(&self) -> Vec<Resource> {
-        let memory = &self.context.memory;
-        let bytes_min = if memory.is_full() {
-            EVICTED_BYTES_MIN
-        } else {
-            memory.shares().significant_resource()
-        };
+        let mut resources = self.significant();
+        resources.retain(Resource::is_evictable);
+        resources
+    }
 
+    /// Returns the cached resources that take enough memory to be worth freeing it.
+    fn significant(&self) -> Vec<Resource> {
+        let bytes_min = self.context.memory.shares().significant_resource();
         let resources = self.resources.read();
         let large = resources.values().filter(|resource| resource.cached_bytes() > bytes_min);
-        large
-            .filter(|resource| resource.is_cached() && resource.is_evictable())
-            .cloned()
-            .collect()
+        large.filter(|resource| resource.is_cached()).cloned().collect()
+    }
+
+    pub async fn compact_all(&self) {
+        for resource in self.significant() {
+            resource.compact().await;
+        }
+    }
+
+    pub async fn compact_what_is_due(&self) {
+        for resource in self.significant().into_iter().filter(Resource::is_compaction_due) {
+            resource.compact().await;
+        }
+    }
+
+    /// Unloads the largest resource if the heap is too large, and returns whether it has done so.
+    pub fn unload_if_exhausted(&self) -> bool {
+        let memory = &self.context.memory;
+        let shares = memory.shares();
+        if memory.heap_without_loads() <= shares.heap_max() || self.reloading.try_lock().is_err() {
+            return false;
+        }
+        // Something else fills the heap, such as connections. Without its data, the front-end would only be useless.
+        if memory.objects.bytes() < shares.transient() / 2 {
+            return false;
+        }
+
+        let candidates = self.significant().into_iter();
+        let largest = candidates.max_by_key(Resource::cached_bytes);
+        let Some(largest) = largest.filter(Resource::may_be_unloaded) else {
+            return false;
+        };
+        if largest.is_evictable() || largest.is_being_evicted() {
+            return false;
+        }
+
+        largest.unload();
+        true
     }
 
     /// Reads the evicted bodies of those resources back that fit, the smallest first.
     pub async fn restore_what_fits(&self) {
         let mut evicted = self.resources();
-        evicted.retain(Resource::is_evicted);
+        evicted.retain(|resource| resource.is_cached() && resource.is_evicted());
         evicted.sort_by_cached_key(Resource::evicted_bytes);
 
         for resource in evicted {
@@ -100,14 +127,15 @@ impl StoreInner {
         }
     }
 
-    /// Returns the size below which an evicted resource can return without soon being evicted again.
+    /// Returns the size below which an evicted resource can return without soon being evicted again. The room that an
+    /// unloaded resource has left is not free.
     pub fn room_for_return(&self) -> usize {
         let heap = self.context.memory.measure();
         let shares = self.context.memory.shares();
 
         // The allocator rounds sizes up, and an object has an index of its JSON.
         let room = shares.heap_for_return().saturating_sub(heap) / 4 * 3;
-        if heap <= shares.heap_for_eviction() {
+        if heap <= shares.heap_for_eviction() && !self.context.unloads.any() {
             room.max(shares.significant_resource() / 2)
         } else {
             0
@@ -128,7 +156,7 @@ impl StoreInner {
 
         let is_optional = resource.is_evictable() || resource.is_uncached();
         let gives_way = is_optional && self.evictable().iter().all(|other| other.cached_bytes() <= bytes);
-        !gives_way && heap <= shares.heap_for_loads()
+        !gives_way && heap <= shares.heap_max()
     }
 
     /// Releases the snapshots that have expired, the history from before the previous call, and unused capacity.
@@ -142,38 +170,31 @@ impl StoreInner {
         }
     }
 
-    /// Refuses a write that adds to caches which are nearly too large to load. All front-ends would fail at once.
-    pub fn check_growth(&self, txn: &Txn) -> Result<(), StoreError> {
-        let heap = self.context.memory.heap();
-        let shares = self.context.memory.shares();
-        if heap <= shares.heap_for_growth() {
+    /// Refuses a write that would bring all front-ends closer to unloading a resource.
+    pub fn check_growth(&self, resource: &Resource, growth: Growth) -> Result<(), StoreError> {
+        let memory = &self.context.memory;
+        let shares = memory.shares();
+        let heap = memory.heap_without_loads();
+        let is_full = heap > shares.heap_for(Growth::Large) || self.context.unloads.any();
+        if !is_full || resource.may_be_uncached() {
             return Ok(());
         }
 
-        let is_critical = heap > shares.heap_for_any_growth();
-        if !is_critical && !self.evictable().is_empty() {
-            return Ok(());
-        }
-
-        for op in &txn.ops {
-            let Some(Op::Put(put)) = &op.op else { continue };
-            let Some(resource) = self.resource_for_key(&put.key).filter(Resource::is_cached) else {
-                continue;
-            };
-
-            let current = resource.relative_key(&put.key).and_then(|key| resource.peek_key(key));
-            let is_terminating = current.as_ref().is_some_and(|current| current.deleting());
-            let allowance = if is_critical && !is_terminating {
-                DELETION_BYTES_MAX
-            } else {
-                STATUS_BYTES_MAX
-            };
-            let grows = current.is_none_or(|current| put.value.len() > current.json_len() + allowance);
-            let is_large = resource.cached_bytes() > shares.significant_resource();
-            if grows && (is_large || (is_critical && resource.cached_bytes() > EVICTED_BYTES_MIN)) {
-                return Err(StoreError::NoMemory(resource.spec().prefix.clone()));
-            }
+        let is_refused = match growth {
+            _ if resource.is_unloaded() => true,
+            Growth::Essential => heap > shares.heap_for(Growth::Essential),
+            Growth::Large if self.is_first_to_stop(resource) => true,
+            Growth::Large | Growth::Small => heap > shares.heap_for(Growth::Small),
+        };
+        if is_refused {
+            return Err(StoreError::NoMemory(resource.spec().prefix.clone()));
         }
         Ok(())
+    }
+
+    /// A small resource is not what fills the heap, and an eviction that is due is about to make room.
+    fn is_first_to_stop(&self, resource: &Resource) -> bool {
+        let is_large = resource.cached_bytes() > self.context.memory.shares().significant_resource();
+        is_large && (self.context.unloads.any() || self.evictable().is_empty())
     }
 }

@@ -77,7 +77,7 @@ impl Resource {
 
     async fn read_body(&self, key: &str, deadline: Instant) -> Result<Option<Arc<Object>>, StoreError> {
         // Only a snapshot tells a revision at which the store has the version.
-        let snapshot = self.snapshot();
+        let snapshot = self.if_cached(Resource::snapshot).ok_or_else(|| self.not_loaded())?;
         let object = Vec::from_iter(snapshot.get(key).cloned());
         Ok(self.load_bodies(&snapshot, object, deadline).await.map_err(transient)?.pop())
     }
@@ -109,7 +109,7 @@ impl Resource {
         deadline: Instant,
     ) -> Result<Option<Unreadable>, StoreError> {
         Ok(match self.read_from_store(namespace, name, deadline).await? {
-            Some(DecodedValue::Unreadable(value)) => Some(value),
+            Some(DecodedValue::Unreadable(value)) => Some(*value),
             _ => None,
         })
     }

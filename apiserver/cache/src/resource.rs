@@ -3,11 +3,12 @@
 mod decode;
 mod publish;
 mod recount;
+mod unload;
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
@@ -18,10 +19,10 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::StoreError;
-use crate::memory::Charge;
+use crate::memory::{Charge, TooLarge};
 use crate::node_index::NodeIndex;
 use crate::object::{Field, Object};
-use crate::observer::{Observer, Observers};
+use crate::observer::{Observer, Observers, replace_in_steps};
 use crate::pinned::{Account, Pinned, UNPINNED_BYTES_MAX};
 use crate::policy::{CachePolicy, Evictable};
 use crate::resource_metrics::ResourceMetrics;
@@ -44,12 +45,20 @@ pub struct ResourceSpec {
 /// Where the objects of a resource are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Residence {
-    /// Before the initial load. Only single objects are read, from the store.
+    /// Before the initial load. Objects and pages are read from the store, and there are no watches.
     Loading,
+    /// Like `Loading`, but because the objects do not fit into memory.
+    Unloaded,
     /// All objects are in memory, with or without their bodies.
     Cached,
     /// No object is in memory. All are read from the store.
     Uncached,
+}
+
+impl Residence {
+    fn is_loaded(self) -> bool {
+        matches!(self, Residence::Cached | Residence::Uncached)
+    }
 }
 
 /// A handle on one resource. Cheap to clone.
@@ -82,7 +91,16 @@ pub(crate) struct ResourceInner {
     pub unreadable: UnreadableSet,
     /// Whether values were unreadable at the hub's last reset. The ring cannot tell since when they are repaired.
     pub had_unreadable: AtomicBool,
-    pub residence: watch::Sender<Residence>,
+    /// Changes only while `writer` is held.
+    residence: watch::Sender<Residence>,
+    /// Set when the store drops the resource, which must then never count as unloaded.
+    pub is_unregistered: AtomicBool,
+    /// Whether `state` is that of a load which is about to finish. An unload cancels that. Changes under `writer`.
+    pub is_installed: AtomicBool,
+    /// The memory of the versions that have been replaced or deleted since the last load or compaction.
+    pub freed_bytes: AtomicUsize,
+    /// Held while bodies are evicted.
+    pub evicting: tokio::sync::Mutex<()>,
     /// Held while all objects of an old revision are read from the store.
     pub loading: tokio::sync::Mutex<()>,
     /// Held while past events are read into the hub's index, so that watchers that resume together share a read.
@@ -113,6 +131,10 @@ impl Resource {
             unreadable: UnreadableSet::default(),
             had_unreadable: AtomicBool::new(false),
             residence: watch::Sender::new(Residence::Loading),
+            is_unregistered: AtomicBool::new(false),
+            is_installed: AtomicBool::new(false),
+            freed_bytes: AtomicUsize::new(0),
+            evicting: tokio::sync::Mutex::default(),
             loading: tokio::sync::Mutex::default(),
             indexing: Arc::default(),
             body_reads: SharedReads::default(),
@@ -125,9 +147,31 @@ impl Resource {
         &self.shared.spec
     }
 
-    /// Returns whether the initial load has finished. A newly registered resource is empty.
+    /// Returns whether a load has finished, and the resource has not been unloaded since. Otherwise it looks empty.
     pub fn is_loaded(&self) -> bool {
-        *self.shared.residence.borrow() != Residence::Loading
+        self.shared.residence.borrow().is_loaded()
+    }
+
+    /// Returns whether the resource waits for its first load, which may still turn out not to fit.
+    pub fn is_loading(&self) -> bool {
+        *self.shared.residence.borrow() == Residence::Loading
+    }
+
+    /// Returns whether the resource is not loaded, because it does not fit into memory.
+    pub fn is_unloaded(&self) -> bool {
+        *self.shared.residence.borrow() == Residence::Unloaded
+    }
+
+    /// The caller holds the writer's lock.
+    pub(crate) fn set_residence(&self, residence: Residence) {
+        let before = self.shared.residence.send_replace(residence);
+        let Some(store) = self.shared.store.upgrade() else { return };
+        match (before, residence) {
+            (Residence::Unloaded, Residence::Unloaded) => {}
+            (_, Residence::Unloaded) => store.unloads.record_unload(),
+            (Residence::Unloaded, _) => store.unloads.record_return(),
+            _ => {}
+        }
     }
 
     /// Returns whether [`Resource::peek`] and [`Resource::snapshot`] find all objects. Otherwise they find none.
@@ -153,20 +197,37 @@ impl Resource {
         self.shared.charge.bytes()
     }
 
-    /// Waits for the initial load.
+    /// Waits until [`Resource::is_loaded`].
     ///
     /// # Errors
     /// [`StoreError::Unavailable`] at the deadline.
     pub async fn wait_loaded(&self, deadline: Instant) -> Result<(), StoreError> {
         let loaded = tokio::time::timeout_at(deadline, self.loaded()).await;
-        loaded.map_err(|_| StoreError::Unavailable(format!("{} is not loaded yet", self.shared.spec.prefix)))
+        loaded.map_err(|_| self.not_loaded())
+    }
+
+    /// Like [`Resource::wait_loaded`], but also returns if the resource turns out not to fit.
+    pub async fn wait_for_first_load(&self, deadline: Instant) -> Result<(), StoreError> {
+        let attempted = tokio::time::timeout_at(deadline, self.first_load()).await;
+        attempted.map_err(|_| self.not_loaded())
+    }
+
+    /// Like [`Resource::wait_for_first_load`], without a deadline.
+    pub async fn first_load(&self) {
+        let mut residence = self.shared.residence.subscribe();
+        // The sender lives as long as `self`.
+        let _ = residence.wait_for(|residence| *residence != Residence::Loading).await;
+    }
+
+    pub(crate) fn not_loaded(&self) -> StoreError {
+        StoreError::Unavailable(format!("{} is not loaded yet", self.shared.spec.prefix))
     }
 
     /// Like [`Resource::wait_loaded`], without a deadline.
     pub async fn loaded(&self) {
         let mut residence = self.shared.residence.subscribe();
         // The sender lives as long as `self`.
-        let _ = residence.wait_for(|residence| *residence != Residence::Loading).await;
+        let _ = residence.wait_for(|residence| residence.is_loaded()).await;
     }
 
     /// Adds an observer that is notified before readers see a change, starting with the current objects. For indexes,
@@ -182,11 +243,21 @@ impl Resource {
     }
 
     fn register(&self, observer: Arc<dyn Observer>, list: &Observers) {
+        let mut outcome = Ok(());
         self.shared.hub.publish(&[], || {
             let objects: Vec<Arc<Object>> = self.shared.state.load().objects.iter().cloned().collect();
-            observer.replaced(&objects);
+            outcome = replace_in_steps(&*observer, &objects, |bytes| self.has_room_for(bytes));
             list.add(observer);
         });
+
+        if let Err(TooLarge) = outcome {
+            self.unload();
+        }
+    }
+
+    fn has_room_for(&self, bytes: usize) -> bool {
+        let store = self.shared.store.upgrade();
+        !self.may_be_unloaded() || store.is_none_or(|store| store.memory.has_room_for(bytes))
     }
 
     /// The index of a selectable field, for [`Object::field`].

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kuorum_proto::v1;
@@ -14,7 +15,7 @@ use crate::backend::{Backend, Caches, Detail, MemberState};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
 use crate::invariants::Violation;
-use crate::memory::{DataSize, MemoryShares, MemoryUsage};
+use crate::memory::{Growth, MemoryShares, MemoryUsage};
 use crate::observer::Observer;
 use crate::pinned::{Pinned, PinnedStats};
 use crate::policy::CachePolicy;
@@ -24,6 +25,7 @@ use crate::resource::{Resource, ResourceSpec};
 use crate::resource_metrics::Operation;
 use crate::transform::ValueTransformer;
 use crate::txn::{CommitOutcome, Expect, Txn};
+use crate::unloads::UnloadCount;
 
 /// A front-end's connection to the store, with its caches. Cheap to clone.
 #[derive(Clone)]
@@ -89,6 +91,7 @@ impl Store {
     pub fn unregister(&self, prefix: &str) {
         let removed = self.inner.resources.write().remove(prefix);
         if let Some(resource) = removed {
+            resource.shared.is_unregistered.store(true, Ordering::Relaxed);
             resource.replace(Vec::new(), self.revision());
         }
     }
@@ -116,6 +119,27 @@ impl Store {
     /// Returns the first deferred resource that is not loaded yet.
     pub fn next_deferred(&self) -> Option<Resource> {
         self.inner.next_deferred()
+    }
+
+    /// Whether any resource is [unloaded](Resource::is_unloaded).
+    pub fn has_unloaded(&self) -> bool {
+        self.inner.context.unloads.any()
+    }
+
+    /// While this is unchanged, a cache that was loaded has not been emptied.
+    pub fn unload_count(&self) -> UnloadCount {
+        self.inner.context.unloads.count()
+    }
+
+    /// Waits until `condition` holds, which is evaluated whenever a resource is unloaded or returns.
+    pub async fn wait_for_residence(&self, condition: impl FnMut() -> bool) {
+        self.inner.context.unloads.wait_for(condition).await;
+    }
+
+    /// Runs `work`, or drops it and returns `None` once the [count](Store::unload_count) is no longer `since`. Thus it
+    /// never sees a cache that an unload has emptied.
+    pub async fn until_unload<T>(&self, since: UnloadCount, work: impl Future<Output = T>) -> Option<T> {
+        self.inner.context.unloads.until_next(since, work).await
     }
 
     /// Starts the background tasks that sync with the store. They run on the current runtime and end when the last
@@ -220,7 +244,6 @@ impl Store {
     /// Applies a transaction, at most once, retrying across changes of the leader until the deadline.
     pub async fn commit(&self, mut txn: Txn, deadline: Instant) -> Result<CommitOutcome, StoreError> {
         bug::check().map_err(|bug| StoreError::Internal(bug.to_string()))?;
-        self.inner.check_growth(&txn)?;
         self.inner.context.encrypt_puts(&mut txn)?;
 
         let absent = self.inner.context.absent_keys(&txn);
@@ -297,6 +320,29 @@ impl Store {
         self.inner.evict_all().await;
     }
 
+    /// Moves the objects of all large resources to new allocations, which drops their cached encodings.
+    pub async fn compact_all(&self) {
+        self.inner.compact_all().await;
+    }
+
+    /// Like [`Store::compact_all`], for the resources that have had many deletions or updates.
+    pub async fn compact_what_is_due(&self) {
+        self.inner.compact_what_is_due().await;
+    }
+
+    /// Unloads the largest resource if the heap is above [`MemoryShares::heap_max`], and returns whether it has.
+    pub fn unload_if_exhausted(&self) -> bool {
+        self.inner.unload_if_exhausted()
+    }
+
+    /// Checks that there is memory for a write that adds to `resource`.
+    ///
+    /// # Errors
+    /// [`StoreError::NoMemory`] if there is not.
+    pub fn check_growth(&self, resource: &Resource, growth: Growth) -> Result<(), StoreError> {
+        self.inner.check_growth(resource, growth)
+    }
+
     /// Reads evicted bodies back, as far as there is room for them.
     pub async fn restore_what_fits(&self) {
         self.inner.restore_what_fits().await;
@@ -308,18 +354,6 @@ impl Store {
 
     pub fn memory_usage(&self) -> MemoryUsage {
         self.inner.context.memory.usage()
-    }
-
-    /// Resolves with the size of all stored objects if those that must be cached do not fit into the budget. Nothing
-    /// more is loaded then, and the caller must shut down.
-    pub async fn out_of_memory(&self) -> DataSize {
-        let mut size = self.inner.out_of_memory.subscribe();
-        // The sender lives as long as `self`.
-        size.wait_for(Option::is_some)
-            .await
-            .ok()
-            .and_then(|size| *size)
-            .unwrap_or_default()
     }
 
     /// Resolves with an explanation if the first load is denied, because the certificate is confined to another prefix.

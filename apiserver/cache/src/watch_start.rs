@@ -36,6 +36,11 @@ impl Resource {
             .hub
             .subscribe(selection.bucket_key(namespaced), || self.origin(start, &selection.scope));
         let Origin { current, is_cached, objects } = origin;
+        // An unload that comes after the subscription ends the watch. After an earlier one, it would get no events.
+        if !self.is_loaded() {
+            self.shared.hub.unsubscribe(&subscription);
+            return Err(self.not_loaded().into());
+        }
 
         let (after, initial) = match (start, objects) {
             (WatchStart::After(revision), _) => (revision, Initial::default()),

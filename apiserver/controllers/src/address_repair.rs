@@ -27,10 +27,10 @@ struct AddressRepair {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, services)) = app.resource_named("", "v1", "services") else {
+    let Ok((_, services)) = app.registered_named("", "v1", "services") else {
         return;
     };
-    let Ok((_, addresses)) = app.resource_named("networking.k8s.io", "v1", "ipaddresses") else {
+    let Ok((_, addresses)) = app.registered_named("networking.k8s.io", "v1", "ipaddresses") else {
         return;
     };
 

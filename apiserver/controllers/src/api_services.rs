@@ -95,7 +95,7 @@ async fn create(client: &Client, managed: &str, service: LocalService<'_>) -> Re
 
 /// Runs until the front-end drains.
 pub async fn run(app: Arc<App>) {
-    let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
+    let Ok((_, services)) = app.registered_named("apiregistration.k8s.io", "v1", "apiservices") else {
         return;
     };
 

@@ -55,8 +55,8 @@ struct Elections {
 
 fn build(app: &Arc<App>, term: Term) -> Option<Runner> {
     let candidate_kind = app.served_kind(GROUP, "leasecandidates")?;
-    let candidates = app.resource(&candidate_kind).ok()?;
-    let (_, leases) = app.resource_named(GROUP, "v1", "leases").ok()?;
+    let candidates = app.registered(&candidate_kind).ok()?;
+    let (_, leases) = app.registered_named(GROUP, "v1", "leases").ok()?;
 
     let queue = Queue::new(OWN_LEASE);
     queue.watch(&candidates, |change| {

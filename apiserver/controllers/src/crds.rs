@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::now;
-use kuorum_apiserver_core::custom::{self, is_built_in};
+use kuorum_apiserver_core::custom::is_built_in;
 use kuorum_apiserver_core::loopback::{Client, Precondition};
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_cache::{Expect, Object, Resource, Txn};
@@ -38,7 +38,9 @@ struct CrdController {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, crds)) = custom::crd_resource(&app) else { return };
+    let Ok((_, crds)) = app.registered_named("apiextensions.k8s.io", "v1", "customresourcedefinitions") else {
+        return;
+    };
 
     let queue = Queue::new("crd");
     let names = Arc::new(NameIndex::new(queue.clone()));
@@ -48,10 +50,11 @@ pub async fn run(app: Arc<App>) {
     let controller = CrdController {
         app: app.clone(),
         client: Client::new(app.clone()),
-        crds,
+        crds: crds.clone(),
         names,
     };
-    Runner::new(queue, controller).run(&app).await;
+    // The deletion of a CRD frees memory, and so must work while its objects are unloaded.
+    Runner::new(queue, controller).needing_only(vec![crds]).run(&app).await;
 }
 
 impl Controller for CrdController {
@@ -122,7 +125,7 @@ impl CrdController {
         }
 
         caches::catch_up(&self.app).await?;
-        match self.app.resource(&kind)?.find("", "", 1, |_| true).await?.pop() {
+        match self.app.registered(&kind)?.find("", "", 1, |_| true).await?.pop() {
             Some(remaining) => Ok(Action::Poll(format!("waits for the finalizers of {}", remaining.key()))),
             None => self.remove_finalizer(crd).await,
         }
@@ -171,7 +174,7 @@ impl CrdController {
     /// Deletes all objects of a kind while `crd` holds, and so never those of a CRD that was installed again. Like
     /// upstream's `CRDFinalizer`, this bypasses admission, because a webhook is often uninstalled before its CRDs.
     async fn delete_objects(&self, kind: &Arc<Kind>, crd: Precondition) -> Result<(), ControllerError> {
-        let objects = self.app.resource(kind)?;
+        let objects = self.app.registered(kind)?;
         if !kind.is_served() {
             return self.delete_in_store(&objects, &crd).await;
         }

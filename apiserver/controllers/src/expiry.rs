@@ -87,7 +87,7 @@ fn build(context: &Context, expiry: Expiry) -> Built {
     let Some(kind) = context.app.served_kind(expiry.group, expiry.plural) else {
         return Ok(Vec::new());
     };
-    let objects = context.app.resource(&kind)?;
+    let objects = context.app.registered(&kind)?;
     let client = context.client(expiry.service_account);
 
     let queue = Queue::new(&format!("{}_cleaner", expiry.plural));

@@ -36,14 +36,15 @@ struct AvailabilityController {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, api_services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
+    let Ok((_, api_services)) = app.registered_named("apiregistration.k8s.io", "v1", "apiservices") else {
         return;
     };
 
     let queue = Queue::new("RemoteAvailabilityController");
     queue.watch(&api_services, |change| change.key().filter(|_| changes_remote_spec(change)));
+    let mut needed = vec![api_services.clone()];
     for (group, plural) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
-        let Ok((_, resource)) = app.resource_named(group, "v1", plural) else {
+        let Ok((_, resource)) = app.registered_named(group, "v1", plural) else {
             continue;
         };
 
@@ -57,10 +58,11 @@ pub async fn run(app: Arc<App>) {
                 .map(|extension| extension.name.clone())
                 .collect::<Vec<_>>()
         });
+        needed.push(resource);
     }
 
     let controller = AvailabilityController { app: app.clone(), api_services, available: Mutex::default() };
-    Runner::new(queue, controller).run(&app).await;
+    Runner::new(queue, controller).needing_only(needed).run(&app).await;
 }
 
 /// A new status needs no check. Front-ends that disagree about a server would overwrite each other without a pause.

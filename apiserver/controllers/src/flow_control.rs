@@ -56,7 +56,7 @@ struct FlowController {
 /// Runs until the front-end drains.
 pub async fn run(app: Arc<App>) {
     let (Ok((_, schemas)), Ok((_, levels))) =
-        (app.resource_named(GROUP, VERSION, SCHEMAS), app.resource_named(GROUP, VERSION, LEVELS))
+        (app.registered_named(GROUP, VERSION, SCHEMAS), app.registered_named(GROUP, VERSION, LEVELS))
     else {
         return tracing::error!("failed to watch flow control objects; FlowSchemas have no effect");
     };
@@ -69,6 +69,7 @@ pub async fn run(app: Arc<App>) {
     let all_schemas = schemas.clone();
     queue.watch(&levels, move |change| schemas_of(&all_schemas, &change.key().unwrap_or_default()));
 
+    let needed = vec![schemas.clone(), levels.clone()];
     let controller = FlowController {
         app: app.clone(),
         client: Client::new(app.clone()),
@@ -77,7 +78,7 @@ pub async fn run(app: Arc<App>) {
         levels,
         condition_writes: Mutex::default(),
     };
-    Runner::new(queue, controller).run(&app).await;
+    Runner::new(queue, controller).needing_only(needed).run(&app).await;
 }
 
 /// Returns the keys of the schemas that reference a priority level.

@@ -37,7 +37,7 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases
 const TERMS: &str = "/registry/kuorum/terms/";
 
 /// Runs `work` whenever this front-end holds the Lease `name`, until it drains, which must end `work`. `term` is set
-/// before each run.
+/// before each run. A front-end with an unloaded resource leaves the Lease to the others.
 pub async fn run<F>(app: &Arc<App>, name: &str, identity: &str, term: &Term, work: impl Fn() -> F)
 where
     F: Future<Output = ()>,
@@ -70,8 +70,15 @@ where
 
         let loss = tokio::select! {
             () = work() => return election.release().await,
+            () = app.store.wait_for_residence(|| app.store.has_unloaded()) => Loss::Unloaded,
             loss = election.renew_until_lost(revision) => loss,
         };
+        if loss == Loss::Unloaded {
+            tracing::warn!(lease = name, identity = holder, "a resource is unloaded; releasing the controller lease");
+            election.release().await;
+            continue;
+        }
+
         tracing::warn!(
             lease = name,
             identity = holder,
@@ -88,6 +95,8 @@ where
 #[derive(PartialEq, Eq)]
 enum Loss {
     NotRenewed,
+    /// The controllers cannot run here, because a resource does not fit into memory.
+    Unloaded,
     /// The Lease is still this front-end's, but a restore has brought back an earlier term.
     Restored,
     /// A front-end with the same advertised address has begun a term. The two would keep deposing each other.
@@ -110,6 +119,7 @@ impl Election<'_> {
         let mut observed = LastChange::default();
         let mut next_warning = Instant::now() + WARNING_INTERVAL;
         loop {
+            self.app.wait_for_all_resources().await;
             match self.try_begin_term(&mut observed).await {
                 Ok(Some(term)) => return term,
                 Ok(None) => next_warning = Instant::now() + WARNING_INTERVAL,

@@ -66,7 +66,7 @@ struct PodCollector {
 }
 
 pub fn build(context: &Context) -> Built {
-    let (kind, pods) = context.app.resource_named("", "v1", "pods")?;
+    let (kind, pods) = context.app.registered_named("", "v1", "pods")?;
     let nodes = context.resource("", "nodes")?;
     let starts_deletions = context.is_named;
 

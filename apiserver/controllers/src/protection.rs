@@ -87,7 +87,7 @@ pub fn build(context: &Context, protection: &'static Protection) -> Built {
     let Some(kind) = app.served_kind(protection.group, protection.plural) else {
         return Ok(Vec::new());
     };
-    let objects = app.resource(&kind)?;
+    let objects = app.registered(&kind)?;
     let users = Users::new(context, protection.users, protection.uses)?;
 
     let queue = Queue::new(&format!("{}_protection", protection.plural));

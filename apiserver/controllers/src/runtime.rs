@@ -21,6 +21,7 @@ use futures_util::{FutureExt, StreamExt};
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_core::tasks::panic_message;
+use kuorum_cache::{Resource, Store};
 use kuorum_schema::bug;
 
 use crate::error::ControllerError;
@@ -72,18 +73,50 @@ impl<C: Controller> DynController for C {
 pub struct Runner {
     queue: Queue,
     controller: Box<dyn DynController>,
+    needs: Needs,
+}
+
+/// The caches that a controller reads. It pauses while one of them is unloaded, because that looks empty.
+enum Needs {
+    All,
+    Only(Vec<Resource>),
 }
 
 impl Runner {
     pub fn new(queue: Queue, controller: impl Controller + 'static) -> Self {
-        Runner { queue, controller: Box::new(controller) }
+        Runner { queue, controller: Box::new(controller), needs: Needs::All }
+    }
+
+    /// Lets the controller run while other resources are unloaded. It must read those only through the API or the
+    /// store.
+    pub fn needing_only(self, resources: Vec<Resource>) -> Self {
+        Runner { needs: Needs::Only(resources), ..self }
     }
 
     /// Reconciles all watched objects and then their changes, until the front-end drains. The future can be dropped,
     /// and `run` called again.
     pub async fn run(&self, app: &App) {
         app.work_queues.register(self.queue.status());
-        app.drain.run_until_cancelled(self.run_queue()).await;
+        app.drain.run_until_cancelled(self.run_while_loaded(&app.store)).await;
+    }
+
+    async fn run_while_loaded(&self, store: &Store) {
+        loop {
+            // The count is read first, so that it tells of any unload that the check has missed.
+            let unload_count = store.unload_count();
+            if self.can_run(store) {
+                store.until_unload(unload_count, self.run_queue()).await;
+            } else {
+                store.wait_for_residence(|| self.can_run(store)).await;
+            }
+        }
+    }
+
+    fn can_run(&self, store: &Store) -> bool {
+        match &self.needs {
+            Needs::All => !store.has_unloaded(),
+            Needs::Only(resources) => !resources.iter().any(Resource::is_unloaded),
+        }
     }
 
     async fn run_queue(&self) {

@@ -38,10 +38,10 @@ struct Mismatch {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, services)) = app.resource_named("", "v1", "services") else {
+    let Ok((_, services)) = app.registered_named("", "v1", "services") else {
         return;
     };
-    let Ok((_, cidrs)) = app.resource_named("networking.k8s.io", "v1", "servicecidrs") else {
+    let Ok((_, cidrs)) = app.registered_named("networking.k8s.io", "v1", "servicecidrs") else {
         return;
     };
 

@@ -65,7 +65,7 @@ pub fn build(context: &Context) -> Built {
     let Some(kind) = kind.filter(|kind| kind.descriptor.version != "v1alpha1") else {
         return Ok(Vec::new());
     };
-    let migrations = app.resource(&kind)?;
+    let migrations = app.registered(&kind)?;
 
     // The spec is immutable, so updates need no sync.
     let queue = Queue::new(NAME);

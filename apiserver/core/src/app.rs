@@ -44,7 +44,6 @@ use crate::body::{Body, Payload};
 use crate::documents::Documents;
 use crate::overload::Overload;
 use crate::overload::cpu_isolation::Executor;
-use crate::overload::priority::Priority;
 use crate::status::ApiError;
 use crate::tls::expiry::Expiries;
 use crate::traces::Tracer;
@@ -169,7 +168,7 @@ impl App {
             resource.add_event_handler(Arc::new(eager_encoder::EagerEncoder(kind.schema.clone())));
         }
 
-        let authorization = Authorization::from_config(&config)?;
+        let mut authorization = Authorization::from_config(&config)?;
         authorization.observe(|group, plural| {
             let mut kinds = registry.all_built_in_stored();
             let kind = kinds.find(|kind| kind.descriptor.group == group && kind.descriptor.plural == plural)?;
@@ -291,39 +290,48 @@ impl App {
         self.handler_chain.handle(self.clone(), peer, request)
     }
 
-    /// Returns the cache of a kind. Fails with 429 for a deferred resource that is not loaded yet. Some resources may
-    /// not be cached: see [`caching`].
+    /// Returns the cache of a kind. Fails with 429 for a resource that is deferred or unloaded. Some resources may not
+    /// be cached: see [`caching`].
     pub fn resource(&self, kind: &Kind) -> Result<Resource, ApiError> {
         let resource = self.registered(kind)?;
-        if self.store.is_deferred(&resource) {
-            Err(self.not_loaded(Priority::System).into())
-        } else {
-            Ok(resource)
-        }
-    }
-
-    /// Like [`App::resource`], but waits for a resource that is not loaded yet.
-    pub async fn resource_when_loaded(&self, kind: &Kind) -> Result<Resource, ApiError> {
-        let resource = self.registered(kind)?;
-        resource.loaded().await;
+        self.check_loaded(&resource)?;
         Ok(resource)
     }
 
-    /// Returns the cache of a kind, whether it is loaded or not.
-    pub(crate) fn registered(&self, kind: &Kind) -> Result<Resource, ApiError> {
+    /// Like [`App::resource`], but waits for a resource that is still being loaded.
+    pub async fn resource_when_loaded(&self, kind: &Kind) -> Result<Resource, ApiError> {
+        self.registered(kind)?.first_load().await;
+        self.resource(kind)
+    }
+
+    /// Returns the cache of a kind, whether it is loaded or not. It is for a controller, which waits for its resources,
+    /// and for a reader that falls back to the store.
+    pub fn registered(&self, kind: &Kind) -> Result<Resource, ApiError> {
         self.store
             .resource(&kind.storage_prefix)
             .ok_or_else(|| ApiError::internal(format!("{} is not stored", kind.qualified_resource())))
     }
 
-    /// Looks up a built-in kind and its cache, also if the kind is turned off.
+    /// Like [`App::resource`], for a built-in kind, also one that is turned off.
     pub fn resource_named(&self, group: &str, version: &str, plural: &str) -> Result<(Arc<Kind>, Resource), ApiError> {
+        let (kind, resource) = self.registered_named(group, version, plural)?;
+        self.check_loaded(&resource)?;
+        Ok((kind, resource))
+    }
+
+    /// Like [`App::registered`], for a built-in kind, also one that is turned off.
+    pub fn registered_named(
+        &self,
+        group: &str,
+        version: &str,
+        plural: &str,
+    ) -> Result<(Arc<Kind>, Resource), ApiError> {
         let served = self.kinds.load();
         let kind = served
             .registry
             .known_resource(group, version, plural)
             .ok_or_else(|| ApiError::internal(format!("{plural}.{group} is unknown")))?;
-        Ok((kind.clone(), self.resource(kind)?))
+        Ok((kind.clone(), self.registered(kind)?))
     }
 
     /// Divides the memory between the caches, the request bodies and the responses.

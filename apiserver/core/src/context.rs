@@ -11,6 +11,7 @@ use bytes::Bytes;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kuorum_cache::UnloadCount;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 use kuorum_schema::request::Undecided;
@@ -64,6 +65,8 @@ pub struct ReceivedRequest {
     waits_for_backend: AtomicBool,
     may_have_committed: AtomicBool,
     pub conversions: Conversions,
+    /// The count at the arrival. See [`ReceivedRequest::check_no_unload`].
+    unload_count: UnloadCount,
     /// Set for a list or watch that is subject to priority and fairness.
     pub transfer: OnceLock<Transfer>,
     /// The share of memory for a large body that is being handled.
@@ -86,6 +89,7 @@ impl ReceivedRequest {
             waits_for_backend: AtomicBool::new(false),
             may_have_committed: AtomicBool::new(false),
             conversions: Conversions::default(),
+            unload_count: app.store.unload_count(),
             transfer: OnceLock::new(),
             body_memory: Mutex::default(),
             app,
@@ -103,6 +107,18 @@ impl ReceivedRequest {
 
     pub fn info(&self) -> &RequestInfo<'_> {
         self.head.info()
+    }
+
+    /// Fails with 429 if a cache may have been emptied while this request read it. Call it after a guard has decided.
+    pub fn check_no_unload(&self) -> Result<(), ApiError> {
+        if self.has_seen_unload() {
+            return Err(self.app.not_loaded(Priority::System).into());
+        }
+        Ok(())
+    }
+
+    fn has_seen_unload(&self) -> bool {
+        self.app.store.unload_count() != self.unload_count
     }
 
     /// Adds a header to the response, whether it is a success or an error.
@@ -238,7 +254,7 @@ impl Request {
         let is_reliable = self.app.can_authorize(attributes.user);
         let decision = timeout_at(self.deadline, self.app.authorization.authorize(attributes)).await;
         let decision = decision.unwrap_or(Err(Undecided::Deadline))?;
-        if is_reliable || decision.is_allowed() {
+        if decision.is_allowed() || (is_reliable && !self.has_seen_unload()) {
             Ok(decision)
         } else {
             Err(self.app.not_loaded(self.priority()))

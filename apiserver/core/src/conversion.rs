@@ -82,6 +82,12 @@ pub fn take_held(request: &ResourceRequest<'_>) -> Vec<Variant> {
     held
 }
 
+/// Returns the size of those `conversions` that neither the cache nor another request has.
+pub fn unshared_bytes(conversions: &[Variant]) -> usize {
+    let unshared = conversions.iter().filter(|json| Arc::strong_count(json) == 1);
+    unshared.map(|json| json.len()).sum()
+}
+
 /// Like [`ensure_converted`], but the caller holds the results.
 pub async fn convert_all(
     request: &Request,

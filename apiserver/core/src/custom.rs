@@ -66,8 +66,9 @@ pub async fn try_catch_up(app: &App, deadline: Instant) {
 /// Waits until discovery and OpenAPI are up to date. Before the initial load they would omit every CRD.
 pub async fn wait_for_discovery(request: &Request) -> Result<(), ApiError> {
     wait_loaded(request).await?;
+    request.app.check_apis_known()?;
     try_catch_up(&request.app, request.deadline).await;
-    Ok(())
+    request.check_no_unload()
 }
 
 /// Waits until at least `changes` CRD changes have been applied.
@@ -151,6 +152,11 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
     };
 
     let kind = find();
+    if kind.is_none() {
+        app.check_apis_known()?;
+        request.check_no_unload()?;
+    }
+
     let writes = matches!(info.verb, Verb::Create | Verb::Update | Verb::Patch);
     if writes
         && let Some(kind) = kind

@@ -4,6 +4,7 @@ pub mod charge;
 pub mod conditions;
 pub mod decode;
 pub mod epoch;
+mod growth;
 pub mod identity;
 pub mod managed_fields;
 pub mod retry;

@@ -35,6 +35,8 @@ pub struct Process {
     pub profiler: Option<Profiler>,
     /// Returns the bytes that the allocator has handed out.
     pub heap_bytes: Option<fn() -> usize>,
+    /// Makes the allocator return its free pages, if it holds more than so many bytes.
+    pub purge_above: Option<fn(usize)>,
     /// Whether a member runs in the same process, and so within the same memory limit.
     pub has_member: bool,
     /// Whether it replaces another front-end, which goes on serving if this one exits.
@@ -53,6 +55,7 @@ impl Default for Process {
             set_verbosity: None,
             profiler: None,
             heap_bytes: None,
+            purge_above: None,
             has_member: false,
             is_replacement: false,
             is_read_only: false,

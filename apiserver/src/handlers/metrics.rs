@@ -9,10 +9,12 @@ use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_core::monitoring;
 use kuorum_apiserver_core::response::{HandlerResponse, respond};
-use kuorum_cache::{CachePolicy, Resource};
+use kuorum_cache::{CachePolicy, Growth, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::{Features, Gate, Stage};
 use metrics::{counter, gauge};
+
+use crate::diagnosis;
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
 
@@ -92,7 +94,7 @@ fn record_memory(app: &App) {
     }
 
     gauge!("kuorum_heap_bytes").set(usage.heap as f64);
-    gauge!("kuorum_heap_budget_bytes").set(shares.heap_for_growth() as f64);
+    gauge!("kuorum_heap_budget_bytes").set(shares.heap_for(Growth::Large) as f64);
 
     let pinned = app.store.pinned();
     gauge!("kuorum_pinned_bytes").set(pinned.bytes as f64);
@@ -100,19 +102,25 @@ fn record_memory(app: &App) {
     counter!("kuorum_pinned_evictions_total").absolute(pinned.evictions);
 }
 
-/// Returns the cache of each stored kind.
+/// Returns the cache of each stored kind, unless it waits for its first load.
 fn resources(app: &App) -> Vec<(Arc<Kind>, Resource)> {
     let served = app.kinds.load();
     served
         .registry
         .stored()
-        .filter_map(|kind| Some((kind.clone(), app.resource(kind).ok()?)))
+        .filter_map(|kind| Some((kind.clone(), app.registered(kind).ok()?)))
+        .filter(|(_, resource)| !resource.is_loading())
         .collect()
 }
 
 fn record_objects((kind, resource): (Arc<Kind>, Resource)) {
     let group = kind.descriptor.group.to_owned();
     let plural = kind.descriptor.plural.to_owned();
+    if resource.is_unloaded() {
+        let labels = [("resource", kind.qualified_resource()), ("path", diagnosis::collection_path(&kind))];
+        return gauge!("kuorum_unloaded_resource", &labels).set(1.0);
+    }
+
     if resource.is_evicted() {
         let reason = if matches!(resource.policy(), CachePolicy::Never(_)) {
             "flag"

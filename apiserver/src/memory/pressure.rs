@@ -1,4 +1,4 @@
-//! Measures the heap, frees what can be rebuilt when it is too large, and lets evicted resources return.
+//! Measures the heap, frees memory when it is too large, and lets evicted resources return.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,33 +6,85 @@ use std::time::Duration;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::custom;
 use kuorum_cache::MemoryShares;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 /// The heap is measured often enough to notice this much growth in a second before the memory runs out.
 const GROWTH_PER_SECOND_MAX: f64 = 1e9;
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The responses that were sending an unloaded resource need time to end, and only then is its memory free.
+const PAUSE_AFTER_UNLOAD: Duration = Duration::from_secs(1);
 const RESTORE_INTERVAL: Duration = Duration::from_secs(10);
 /// Between two releases of schemas, unless the heap grows.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(30);
 
+/// An eviction or a compaction can take seconds, during which the heap must still be watched.
 pub async fn relieve_pressure(app: Arc<App>) {
-    let mut last_release = Release { heap: 0, at: Instant::now() };
+    let shortage = Notify::new();
+    let lasting_shortage = Notify::new();
+    tokio::join!(
+        watch_heap(&app, &shortage),
+        free_memory(&app, &shortage, &lasting_shortage),
+        compact(&app, &lasting_shortage)
+    );
+}
+
+async fn watch_heap(app: &App, shortage: &Notify) {
+    let mut next_unload = Instant::now();
     loop {
         let shares = app.store.memory_shares();
         let heap = app.store.measure_heap();
-        last_release.heap = last_release.heap.min(heap);
-
         if heap > shares.heap_for_eviction() {
-            if last_release.is_due_again(heap, shares) {
-                custom::release_schemas(&app);
-                last_release = Release { heap: app.store.measure_heap(), at: Instant::now() };
-            }
-            app.store.evict_until_there_is_room().await;
+            shortage.notify_waiters();
         }
 
-        let headroom = shares.heap_for_loads().saturating_sub(heap);
+        // The room that an unloaded resource has left is not free.
+        let has_room = heap < shares.heap_for_return() && !app.store.has_unloaded();
+        if has_room && kuorum_cache::resume_encodings() {
+            tracing::info!("memory is no longer short; caching protobuf and conversions again");
+        }
+
+        if Instant::now() >= next_unload && app.store.unload_if_exhausted() {
+            next_unload = Instant::now() + PAUSE_AFTER_UNLOAD;
+        }
+        if let Some(purge_above) = app.config.observability.process.purge_above {
+            purge_above(shares.heap_for_eviction());
+        }
+
+        let headroom = shares.heap_max().saturating_sub(heap);
         sleep(Duration::from_secs_f64(headroom as f64 / GROWTH_PER_SECOND_MAX).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
+}
+
+async fn free_memory(app: &App, shortage: &Notify, lasting_shortage: &Notify) {
+    let mut last_release: Option<Release> = None;
+    loop {
+        shortage.notified().await;
+        let shares = app.store.memory_shares();
+        let heap = app.store.memory_usage().heap;
+
+        if last_release.as_mut().is_none_or(|release| release.is_due_again(heap, shares)) {
+            custom::release_schemas(app);
+            last_release = Some(Release { heap: app.store.measure_heap(), at: Instant::now() });
+        }
+
+        app.store.evict_until_there_is_room().await;
+        if app.store.measure_heap() > shares.heap_for_eviction() {
+            lasting_shortage.notify_waiters();
+        }
+    }
+}
+
+/// This comes after eviction, because lists of all resources are slower without their cached encodings.
+async fn compact(app: &App, lasting_shortage: &Notify) {
+    loop {
+        lasting_shortage.notified().await;
+        if kuorum_cache::suspend_encodings() {
+            tracing::info!("memory is short; dropping cached protobuf and conversions");
+            app.store.compact_all().await;
+        }
+        app.store.compact_what_is_due().await;
     }
 }
 
@@ -53,7 +105,8 @@ struct Release {
 
 impl Release {
     /// If other data fills the heap, the schemas in use must not be compiled over and over.
-    fn is_due_again(&self, heap: usize, shares: MemoryShares) -> bool {
+    fn is_due_again(&mut self, heap: usize, shares: MemoryShares) -> bool {
+        self.heap = self.heap.min(heap);
         heap > self.heap + shares.transient() / 4 || self.at.elapsed() >= RELEASE_INTERVAL
     }
 }

@@ -7,7 +7,7 @@ use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::identity::new_uid;
-use kuorum_apiserver_core::objects::{encode_for_store, fence, managed_fields};
+use kuorum_apiserver_core::objects::{encode_for_store, fence, managed_fields, store_error};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_options::ranges::{IpRange, find_free};
 use kuorum_cache::{Expect, Resource, Txn};
@@ -186,7 +186,8 @@ pub async fn claim(request: &ResourceRequest<'_>, service: &Value, old: &Value) 
         return Ok(txn);
     }
 
-    let (kind, resource) = request.app.resource_named(GROUP, "v1", "ipaddresses")?;
+    // A Service can be deleted while the IPAddresses are unloaded.
+    let (kind, resource) = request.app.registered_named(GROUP, "v1", "ipaddresses")?;
     for address in current.iter().filter(|address| !before.contains(address)) {
         let key = resource.key("", &address.to_string());
         txn = txn.and(Txn::create(key, encode_ip_address(request, &kind, *address, service)));
@@ -211,7 +212,8 @@ async fn release(
         fence(request.app, request.deadline).await?;
     }
 
-    let Some(object) = resource.get("", &name) else { return Ok(txn) };
+    let object = resource.read("", &name, request.deadline).await.map_err(store_error)?;
+    let Some(object) = object else { return Ok(txn) };
     let value = object.value();
     if **IPAddress::of(&value).spec().parent_ref() != parent_ref(service) {
         return Ok(txn);

@@ -1,19 +1,27 @@
 //! DELETE of a collection: every object that the selectors match, each by the rules of a single deletion.
 
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::loopback::Loopback;
 use kuorum_apiserver_core::objects::ObjectStorage;
 use kuorum_apiserver_core::overload::cpu_isolation;
-use kuorum_apiserver_core::request::options::ListOptions;
 use kuorum_apiserver_core::status::ApiError;
+use kuorum_cache::Object;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
 
 use super::delete::options::{DeleteOptions, IGNORE_READ_ERRORS};
-use super::selection::Selection;
+use super::list::{Page, Query, response};
 use super::{delete, list};
+
+/// Objects are deleted one at a time, as in kube-apiserver. But the front-end is not ready until enough of an unloaded
+/// resource is gone, which can be a million objects.
+const UNLOADED_CONCURRENCY: usize = 64;
 
 /// Deletes the matching objects, and responds with the list from before the deletion.
 pub async fn delete_collection(
@@ -21,10 +29,8 @@ pub async fn delete_collection(
     admission: &Chain,
     payload: Payload,
 ) -> Result<Response, ApiError> {
-    let mut list_options = ListOptions::parse(request.query)?;
+    let mut query = Query::parse(request)?;
     let objects = ObjectStorage::new(request)?;
-    let resource = request.app.resource(request.kind)?;
-    let selection = Selection::parse(request, &resource, &list_options)?;
     let body = request.base.read_body(payload).await?;
     let options = DeleteOptions::from_request(request, &body)?;
     if options.ignore_read_errors {
@@ -34,51 +40,73 @@ pub async fn delete_collection(
     }
 
     list::check_list_view(request)?;
+    let list_options = &mut query.options;
     if list_options.resource_version_match.is_empty() && !matches!(list_options.resource_version.as_str(), "" | "0") {
         // kube-apiserver paginates this list, which makes it read exactly this version.
         list_options.resource_version_match = "Exact".to_owned();
     }
 
-    let first = list::read_page(request, &resource, &selection, &list_options).await?;
-    delete_page(&objects, admission, &first, &options).await?;
-    if !first.is_cut(&list_options) {
-        return list::respond_with_deleted(request, first);
+    let deletion = Deletion {
+        objects: &objects,
+        admission,
+        options: &options,
+        concurrency: if query.resource.is_unloaded() { UNLOADED_CONCURRENCY } else { 1 },
+    };
+    let first = query.first_page(request).await?;
+    deletion.delete_page(&first).await?;
+    if !query.is_cut(&first) {
+        return response::with_deleted(request, first);
     }
 
     let mut next = first.next.clone();
     while let Some(token) = next {
-        let page = list::read_next_page(request, &selection, &token).await?;
-        delete_page(&objects, admission, &page, &options).await?;
+        let page = query.later_page(request, &token).await?;
+        deletion.delete_page(&page).await?;
         next = page.next;
     }
 
     // The deleted objects do not fit into memory, so the response reads them again.
-    list::respond_in_pages(request, selection, first)
+    response::with_all_pages(request, query, first)
 }
 
-async fn delete_page(
-    objects: &ObjectStorage<'_>,
-    admission: &Chain,
-    page: &list::Page,
-    options: &DeleteOptions,
-) -> Result<(), ApiError> {
-    // Like kube-apiserver, this deletes by name for other clients, and so also an object that has been recreated.
-    let is_controller = objects.request.base.parts().extensions.get::<Loopback>().is_some();
-    let mut options = options.clone();
+struct Deletion<'a> {
+    objects: &'a ObjectStorage<'a>,
+    admission: &'a Chain,
+    options: &'a DeleteOptions,
+    concurrency: usize,
+}
 
-    for object in page.items() {
-        if is_controller {
+impl Deletion<'_> {
+    async fn delete_page(&self, page: &Page) -> Result<(), ApiError> {
+        let mut items = page.items();
+        let mut running = FuturesUnordered::new();
+        loop {
+            let next = items.by_ref().take(self.concurrency - running.len());
+            for object in next {
+                running.push(self.delete(object));
+            }
+
+            match running.next().await {
+                Some(outcome) => outcome?,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    async fn delete(&self, object: Arc<Object>) -> Result<(), ApiError> {
+        // Like kube-apiserver, this deletes by name for other clients, and so also an object that has been recreated.
+        let mut options = self.options.clone();
+        if self.objects.request.base.parts().extensions.get::<Loopback>().is_some() {
             options.uid = Some(object_meta(&object.value()).uid().to_owned());
         }
 
         // A dry run, or an object that is being deleted already, does not wait for the store.
         cpu_isolation::checkpoint().await;
-        match delete::delete_one(objects, admission, object.namespace(), object.name(), &options).await {
-            Ok(_) => {}
+        match delete::delete_one(self.objects, self.admission, object.namespace(), object.name(), &options).await {
+            Ok(_) => Ok(()),
             // The object was deleted concurrently.
-            Err(error) if error.code() == http::StatusCode::NOT_FOUND => {}
-            Err(error) => return Err(error),
+            Err(error) if error.code() == http::StatusCode::NOT_FOUND => Ok(()),
+            Err(error) => Err(error),
         }
     }
-    Ok(())
 }

@@ -13,7 +13,7 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_core::{clock, conversion};
 use kuorum_cache::Object;
 
-use super::list::reservation::{PAGE_BYTES, Reservation};
+use super::holds::{Holds, PAGE_BYTES};
 
 /// Returns the requested object, at least as fresh as `resourceVersion` requires.
 pub async fn find(objects: &ObjectStorage<'_>) -> Result<Arc<Object>, ApiError> {
@@ -38,14 +38,12 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     }
 
     let objects = ObjectStorage::new(request)?;
-    let mut reservation = Reservation::Empty;
+    let mut holds = Holds::default();
     let evicted_bytes = objects.evicted_bytes(request.info.name());
-    reservation.resize(request, evicted_bytes.min(PAGE_BYTES)).await?;
+    holds.reserve(request, evicted_bytes.min(PAGE_BYTES)).await?;
 
     let object = find(&objects).await?;
-    let mut response = render(&objects, object)?;
-    reservation.hold_for(response.body_mut());
-    Ok(response)
+    Ok(holds.attach(request, render(&objects, object)?))
 }
 
 fn render(objects: &ObjectStorage<'_>, object: Arc<Object>) -> Result<Response, ApiError> {

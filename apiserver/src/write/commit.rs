@@ -160,6 +160,9 @@ impl<'a> Draft<'a> {
             self.objects
                 .enforce_size_limit(&mut self.object, encoded, old, keep_managed_fields)
                 .await?;
+            self.objects.check_growth(old, encoded)?;
+            // The transaction has read further caches since admission, for quotas and addresses.
+            request.base.check_no_unload()?;
             transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
 
             let current = match transaction.commit(request).await {

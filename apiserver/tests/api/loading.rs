@@ -78,7 +78,7 @@ async fn a_kubelet_renews_its_lease_at_once_and_resumes_its_watches_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn single_objects_are_read_and_written_but_no_collection_looks_empty() {
+async fn objects_and_pages_come_from_the_store_and_no_collection_looks_empty() {
     let server = loading("pods", without_service_accounts()).await;
     let path = format!("{PODS}/a");
     server.post(PODS, &pod()).await.is(201);
@@ -92,9 +92,15 @@ async fn single_objects_are_read_and_written_but_no_collection_looks_empty() {
         .is(200);
     assert_eq!(server.get(&path).await.is(200).json()["metadata"]["labels"]["k"], "v");
 
-    server.get(PODS).await.is(429);
-    server.delete(PODS).await.is(429);
-    server.delete(&format!("{path}?gracePeriodSeconds=0")).await.is(200);
+    for query in ["", "?limit=5&labelSelector=k", "?limit=5&fieldSelector=spec.nodeName=n", "?watch=1"] {
+        server.get(&format!("{PODS}{query}")).await.is(429);
+    }
+    for query in ["?limit=5", "?limit=5&resourceVersion=0"] {
+        let page = server.get(&format!("{PODS}{query}")).await.is(200).json();
+        assert_eq!(page["items"][0]["metadata"]["name"], "a");
+    }
+
+    server.delete(&format!("{PODS}?gracePeriodSeconds=0")).await.is(200);
     server.get(&path).await.is(404);
 }
 

@@ -73,6 +73,7 @@ mod traces;
 mod trust_bundles;
 mod unauthenticated;
 mod undecided;
+mod unloading;
 mod unverifiable_credentials;
 mod versions;
 mod watch_compression;

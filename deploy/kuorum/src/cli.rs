@@ -124,6 +124,7 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         flags,
         given_flags,
         heap_bytes: Some(crate::heap::heap_bytes),
+        purge_above: Some(crate::heap::purge_above),
         ..Process::default()
     };
 

@@ -33,6 +33,8 @@ use kuorum_schema::messages::with_causes;
 
 /// Runs the command that the arguments and the environment of the process name.
 pub fn run() -> ExitCode {
+    heap::unmap_if_address_space_is_limited();
+
     let env = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
         .collect();

@@ -20,6 +20,7 @@ mod fairness;
 mod histories;
 mod ip_families;
 mod membership;
+mod memory;
 mod migration;
 mod prefixes;
 mod recovery;

@@ -33,6 +33,7 @@ impl Plugin for NamespaceExists {
 
         Some(Box::pin(async move {
             fence(review.request.app, review.request.deadline).await?;
+            review.request.app.resource_named("", "v1", "namespaces")?;
             if is_namespace_missing(review) {
                 return Err(ApiError::not_found("", "namespaces", review.namespace));
             }

@@ -15,6 +15,7 @@ const WINDOW_BYTES: usize = 256;
 const HEADER_BYTES: usize = 3 * size_of::<u32>();
 
 /// A sequence of runs. Each has the length of a literal, the start and end of a range of the base, and the literal.
+#[derive(Clone)]
 pub(super) struct Delta(Box<[u8]>);
 
 /// A part of the bytes that a delta stands for.

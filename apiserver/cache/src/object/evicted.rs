@@ -22,7 +22,7 @@ const KEPT_METADATA: [Name; 5] = [
 ];
 
 /// The [`KEPT_METADATA`] as JSON.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(super) struct Remainder(Box<str>);
 
 impl Remainder {

@@ -12,6 +12,9 @@ use super::evicted::Remainder;
 use super::piece::Piece;
 use super::template::Template;
 
+/// jemalloc gives an allocation of this size pages of its own, so it leaves no gap.
+const OWN_PAGES_BYTES_MIN: usize = 16 << 10;
+
 /// An object's JSON and a newline.
 pub(super) enum JsonLine {
     Whole(Arc<Document>),
@@ -20,6 +23,7 @@ pub(super) enum JsonLine {
     Evicted(Box<Remainder>),
 }
 
+#[derive(Clone)]
 pub(super) struct Replica {
     template: Arc<Template>,
     delta: Delta,
@@ -42,6 +46,19 @@ impl JsonLine {
                 };
                 JsonLine::Replica(Box::new(replica))
             }
+        }
+    }
+
+    /// Returns a copy in new allocations, which still shares its template.
+    pub fn reallocated(&self) -> Self {
+        match self {
+            JsonLine::Whole(document) if !is_worth_moving(document) => JsonLine::Whole(document.clone()),
+            JsonLine::Whole(document) => {
+                JsonLine::Whole(Document::with_index(document.text().into(), document.index().clone()))
+            }
+            JsonLine::Template(template) => JsonLine::Template(template.clone()),
+            JsonLine::Replica(replica) => JsonLine::Replica(replica.clone()),
+            JsonLine::Evicted(remainder) => JsonLine::Evicted(remainder.clone()),
         }
     }
 
@@ -111,4 +128,9 @@ impl JsonLine {
         };
         own + size_of::<Document>() + self.base().text().len() + self.base().index().memory_bytes()
     }
+}
+
+/// A document that others also hold would take memory twice.
+fn is_worth_moving(document: &Arc<Document>) -> bool {
+    document.text().len() < OWN_PAGES_BYTES_MIN && Arc::strong_count(document) == 1
 }

@@ -281,8 +281,12 @@ impl Session {
                 message = responses.message(), if has_room || member.id == 0 => message?.ok_or(SessionEnd::Closed)?,
                 _ = checks.tick() => {
                     self.check_member(&member)?;
+                    let store = self.store()?;
                     // Late watchers add history without any event.
-                    self.store()?.limit_history();
+                    store.limit_history();
+                    if self.background.reconsider_unloaded(&store) {
+                        registered.notify_one();
+                    }
                     continue;
                 }
                 () = registered.notified(), if member.id != 0 => {

@@ -13,7 +13,8 @@ use crate::transform::{ENCRYPTED_PREFIX, KeyTag, TransformerError, Unreadable};
 /// The result of decoding a stored value.
 pub(crate) enum DecodedValue {
     Object(Arc<Object>),
-    Unreadable(Unreadable),
+    /// Boxed, because a load holds a value for each object.
+    Unreadable(Box<Unreadable>),
     /// The key does not name an object of this resource.
     Foreign,
 }
@@ -52,13 +53,13 @@ impl Resource {
 
         // The value is a slice of a larger message, which a clone would keep in memory.
         let stored = (!self.drops_bodies()).then(|| Bytes::copy_from_slice(value));
-        DecodedValue::Unreadable(Unreadable {
+        DecodedValue::Unreadable(Box::new(Unreadable {
             key: name.into(),
             revision: modified,
             reason,
             create_revision: created,
             stored,
-        })
+        }))
     }
 
     /// `name` is `key` without the resource's prefix.

@@ -6,60 +6,74 @@ use std::sync::atomic::Ordering;
 
 use super::{ByKey, DecodedValue, Residence, Resource};
 use crate::invariants::debit;
-use crate::memory::cached_bytes;
+use crate::memory::{TooLarge, cached_bytes};
 use crate::node_index::NodeIndex;
-use crate::observer::Change;
+use crate::object::Object;
+use crate::observer::{Change, Observers};
 use crate::snapshot::ResourceState;
 use crate::watch::WatchError;
 
 impl Resource {
-    /// Replaces all objects, at the initial load or after a gap in the events. `values` must be in strict key order.
+    /// Replaces all objects, at a load or after a gap in the events. `values` must be in strict key order. If the
+    /// observers of a first load do not fit, the resource is unloaded.
     pub(crate) fn replace(&self, values: Vec<DecodedValue>, revision: u64) {
-        let _writer = self.shared.writer.lock();
-        self.replace_state(values, revision, |swap| self.reset_hub(revision, swap));
-        self.set_cached();
+        let writer = self.shared.writer.lock();
+        match self.replace_state(values, revision, |swap| self.reset_hub(revision, swap)) {
+            Ok(()) => self.set_residence(Residence::Cached),
+            Err(TooLarge) => {
+                drop(writer);
+                self.unload();
+            }
+        }
     }
 
-    pub(crate) fn set_cached(&self) {
-        self.shared.residence.send_replace(Residence::Cached);
-    }
-
-    /// Like [`Resource::replace`], but the resource does not count as cached yet.
-    pub(crate) fn install(&self, values: Vec<DecodedValue>, revision: u64) {
-        let _writer = self.shared.writer.lock();
-        self.replace_state(values, revision, |swap| self.reset_hub(revision, swap));
+    /// Like [`Resource::replace`], but the resource counts as cached only after [`Resource::finish_load`].
+    pub(crate) fn install(&self, values: Vec<DecodedValue>, revision: u64) -> Result<(), TooLarge> {
+        let writer = self.shared.writer.lock();
+        let outcome = self.replace_state(values, revision, |swap| self.reset_hub(revision, swap));
+        self.shared.is_installed.store(outcome.is_ok(), Ordering::Relaxed);
+        drop(writer);
+        outcome.inspect_err(|TooLarge| self.unload())
     }
 
     /// Drops all objects without ending the watches. As for the functions below, the caller holds the writer's lock.
     pub(crate) fn clear(&self) {
-        self.replace_state(Vec::new(), self.current_revision(), |swap| self.shared.hub.publish(&[], swap));
+        let _always_fits =
+            self.replace_state(Vec::new(), self.current_revision(), |swap| self.shared.hub.publish(&[], swap));
     }
 
-    /// `under_hub_lock` must call its argument.
+    /// Restarts the resource at `revision`, without objects. All watches end.
+    pub(crate) fn reset_to_empty(&self, revision: u64) {
+        let _always_fits = self.replace_state(Vec::new(), revision, |swap| self.reset_hub(revision, swap));
+    }
+
+    /// `under_hub_lock` must call its argument. After an error, observers lack some of the objects.
     #[expect(clippy::mutable_key_type, reason = "hash and order are those of the key, which does not change")]
     fn replace_state(
         &self,
         values: Vec<DecodedValue>,
         revision: u64,
         under_hub_lock: impl FnOnce(Box<dyn FnOnce() + '_>),
-    ) {
+    ) -> Result<(), TooLarge> {
         let mut objects = Vec::with_capacity(values.len());
         let mut unreadable = Vec::new();
         for value in values {
             match value {
                 DecodedValue::Object(object) => objects.push(self.kept_part(object)),
-                DecodedValue::Unreadable(value) => unreadable.push(value),
+                DecodedValue::Unreadable(value) => unreadable.push(*value),
                 DecodedValue::Foreign => {}
             }
         }
 
         let index: HashSet<ByKey> = objects.iter().cloned().map(ByKey).collect();
         let nodes = NodeIndex::new(&self.shared.spec.fields, &objects);
-        let state = Arc::new(ResourceState::new(objects, revision));
+        let state = Arc::new(ResourceState::new(objects.clone(), revision));
         let replaced = self.shared.state.load_full();
         self.shared.pins.release_all();
+
+        let mut outcome = Ok(());
         under_hub_lock(Box::new(|| {
-            self.shared.observers.replaced(state.objects.iter());
+            let observed = self.show_all(&self.shared.observers, &objects);
             {
                 let mut current = self.shared.index.write();
                 let mut current_nodes = self.shared.nodes.write();
@@ -68,10 +82,23 @@ impl Resource {
                 self.shared.unreadable.replace(unreadable);
                 self.shared.state.store(state.clone());
             }
-            self.shared.event_handlers.replaced(state.objects.iter());
+            outcome = observed.and_then(|()| self.show_all(&self.shared.event_handlers, &objects));
         }));
-        self.shared.charge.set(cached_bytes(state.objects.iter()));
-        self.shared.pins.record(replaced.objects.iter(), state.objects.iter());
+
+        self.shared.charge.set(cached_bytes(objects.iter()));
+        self.shared.pins.record(replaced.objects.iter(), objects.iter());
+        self.shared.freed_bytes.store(0, Ordering::Relaxed);
+        outcome
+    }
+
+    /// The indexes of a loaded resource are in use, and must never look incomplete.
+    fn show_all(&self, observers: &Observers, objects: &[Arc<Object>]) -> Result<(), TooLarge> {
+        if self.is_loaded() {
+            observers.replaced(objects);
+            Ok(())
+        } else {
+            observers.replace_in_steps(objects, |bytes| self.has_room_for(bytes))
+        }
     }
 
     /// Publishes a state whose last change cannot be delivered as an event. All watches end.
@@ -105,6 +132,9 @@ impl Resource {
         self.shared.observers.changed(changes);
         self.swap_unobserved(state, changes);
         self.shared.event_handlers.changed(changes);
+
+        let freed = changes.iter().filter_map(|change| change.before.as_ref());
+        self.shared.freed_bytes.fetch_add(cached_bytes(freed), Ordering::Relaxed);
     }
 
     /// Replaces the state for readers only.

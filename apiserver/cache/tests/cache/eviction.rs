@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
-use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchStart, Watcher};
+use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{
-    CachePolicy, Evictable, MemoryShares, Object, Resource, ResourceSpec, Store, StoreError, Txn, value,
+    CachePolicy, Evictable, Growth, MemoryShares, Object, Resource, ResourceSpec, Store, StoreError, Txn, value,
 };
 use kuorum_cache_testing::{InMemory, PastReads};
 use tokio::time::{Duration, Instant};
@@ -65,6 +65,13 @@ impl Fixture {
         self.store.measure_heap();
         self.store.evict_until_there_is_room().await;
         self.store.restore_what_fits().await;
+    }
+
+    /// Returns the kinds of writes that are still accepted.
+    fn accepted(&self) -> Vec<Growth> {
+        let mut kinds = vec![Growth::Large, Growth::Small, Growth::Essential];
+        kinds.retain(|growth| self.store.check_growth(&self.things, *growth).is_ok());
+        kinds
     }
 
     fn reads(&self) -> PastReads {
@@ -148,12 +155,12 @@ async fn a_resource_leaves_and_returns_by_the_size_of_the_heap() {
 async fn an_eviction_waits_for_a_list_even_if_writes_are_refused() {
     let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
     let list = fixture.things.pin(&fixture.things.snapshot());
-    fixture.set_heap(85).await;
+    fixture.set_heap(80).await;
     assert!(fixture.things.awaits_eviction() && !fixture.things.is_evicted());
-    assert_eq!(fixture.put("more", 0).await, Err(StoreError::NoMemory("/registry/g/things/".to_owned())));
+    assert_eq!(fixture.accepted(), [Growth::Essential]);
 
     drop(list);
-    fixture.set_heap(85).await;
+    fixture.set_heap(80).await;
     assert!(fixture.things.is_evicted());
 }
 
@@ -163,13 +170,15 @@ async fn writes_are_refused_by_the_size_of_the_heap_and_not_by_estimates() {
         let fixture = Fixture::new(policy).await;
         fixture.put("large", MEMORY_BYTES).await.unwrap();
         fixture.set_heap(70).await;
-        fixture.put("another", 0).await.unwrap();
+        assert_eq!(fixture.accepted().len(), 3);
         fixture.delete("large").await;
 
-        fixture.set_heap(80).await;
-        assert_eq!(fixture.put("more", 0).await, Err(StoreError::NoMemory("/registry/g/things/".to_owned())));
-        fixture.put("00", 2000).await.unwrap();
-        fixture.delete("01").await;
+        for (percent, accepted) in
+            [(77, &[Growth::Small, Growth::Essential][..]), (80, &[Growth::Essential]), (83, &[])]
+        {
+            fixture.set_heap(percent).await;
+            assert_eq!(fixture.accepted(), accepted, "at {percent} %");
+        }
     }
 }
 
@@ -177,7 +186,73 @@ async fn writes_are_refused_by_the_size_of_the_heap_and_not_by_estimates() {
 async fn a_resource_that_can_leave_entirely_is_never_refused() {
     let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Everything)).await;
     fixture.set_heap(90).await;
+    assert_eq!(fixture.accepted().len(), 3);
     fixture.put("more", 0).await.unwrap();
     assert_eq!(fixture.things.cached_bytes(), 0);
     assert_eq!(fixture.things.count("").await, Ok(101));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resource_is_unloaded_only_if_eviction_cannot_help() {
+    for policy in [CachePolicy::Always, CachePolicy::IfRoom(Evictable::Bodies)] {
+        let fixture = Fixture::new(policy).await;
+        for number in 100..2000 {
+            fixture.put(&number.to_string(), 0).await.unwrap();
+        }
+        let mut watcher = fixture.watch(None).await;
+        let list = fixture.things.pin(&fixture.things.snapshot());
+
+        fixture.heap.store(MEMORY_BYTES / 100 * 90, Ordering::Relaxed);
+        fixture.store.measure_heap();
+        if policy != CachePolicy::Always {
+            assert!(!fixture.store.unload_if_exhausted());
+            fixture.store.evict_until_there_is_room().await;
+        }
+        assert!(fixture.store.unload_if_exhausted());
+
+        assert!(fixture.things.is_unloaded() && fixture.things.cached_bytes() == 0);
+        assert!(list.eviction().is_pending());
+        assert!(matches!(watcher.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchError::Closed)));
+
+        fixture.set_heap(10).await;
+        assert_eq!(fixture.accepted(), []);
+        assert_eq!(fixture.things.count("").await, Ok(2000));
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_unloaded_if_objects_are_not_what_fills_the_heap() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    fixture.set_heap(95).await;
+    assert!(!fixture.store.unload_if_exhausted());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compaction_follows_many_deletions_and_goes_unnoticed() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    let is_moved = async || {
+        let before = fixture.things.peek_key("99").unwrap();
+        fixture.store.compact_what_is_due().await;
+        let after = fixture.things.peek_key("99").unwrap();
+        assert_eq!((after.json(), after.revision()), (before.json(), before.revision()));
+        !Arc::ptr_eq(&before, &after)
+    };
+    assert!(!is_moved().await);
+
+    for number in 0..50 {
+        fixture.delete(&format!("{number:02}")).await;
+    }
+    let mut watcher = fixture.watch(None).await;
+
+    // The copies would take memory beside the objects of the list.
+    let list = fixture.things.pin(&fixture.things.snapshot());
+    let mut compaction = Box::pin(is_moved());
+    assert!(tokio::time::timeout(Duration::from_secs(10), &mut compaction).await.is_err());
+    drop(list);
+    assert!(compaction.await);
+    assert!(!is_moved().await);
+
+    fixture.put("new", 0).await.unwrap();
+    assert_eq!(next_events(&mut watcher).await.lines().count(), 1);
+    assert_eq!(fixture.store.check_invariants(), Ok(()));
 }

@@ -2,8 +2,11 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use kuorum_cache::{CachePolicy, Config, Evictable, MemoryShares, Resource, ResourceSpec, Store, value};
+use kuorum_cache::{
+    CachePolicy, Config, Evictable, MemoryShares, Object, Observer, Resource, ResourceSpec, Store, value,
+};
 use kuorum_test_support::wait;
 use tokio::time::{Duration, sleep};
 
@@ -108,7 +111,7 @@ async fn small_front_end(cluster: &Cluster, policy: CachePolicy) -> (Store, Reso
 
     store.start();
     store.wait_ready().await;
-    secrets.wait_loaded(deadline()).await.unwrap();
+    secrets.wait_for_first_load(deadline()).await.unwrap();
     (store, secrets)
 }
 
@@ -163,4 +166,95 @@ async fn a_reload_that_does_not_fit_goes_on_without_bodies() {
     reload_with(&cluster, &store, 50..200).await;
     assert_eq!(secrets.snapshot().iter().filter(|secret| !secret.has_body()).count(), 200);
     assert_eq!(cluster.range_count("/registry/"), 1);
+}
+
+fn delete_secrets(cluster: &Cluster, numbers: Range<usize>) {
+    for number in numbers {
+        cluster.delete(&format!("{SECRETS}{number:03}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resource_that_does_not_fit_is_read_from_the_store_and_returns_once_it_does() {
+    for is_deferred in [false, true] {
+        let cluster = Cluster::new();
+        put(&cluster, LEASES, "a");
+        put(&cluster, PODS, "b");
+        put_secrets(&cluster, 0..400);
+
+        let store = connect(&cluster);
+        store.set_memory(MemoryShares::of(1 << 20));
+        let [leases, secrets, pods] = [LEASES, SECRETS, PODS].map(|prefix| register(&store, prefix));
+        store.defer(if is_deferred { &[SECRETS, PODS] } else { &[PODS] });
+        store.start();
+
+        assert_eq!(loaded_names(&leases).await, ["a"]);
+        assert_eq!(loaded_names(&pods).await, ["b"]);
+        sleep(Duration::from_secs(60)).await;
+        assert!(secrets.is_unloaded() && store.has_unloaded());
+        assert!(cluster.range_count(SECRETS) <= 13);
+        assert_eq!(secrets.count("").await, Ok(400));
+
+        delete_secrets(&cluster, 2..400);
+        assert_eq!(loaded_names(&secrets).await, ["000", "001"]);
+        assert!(!store.has_unloaded());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reload_that_does_not_fit_unloads_the_largest_resource() {
+    let cluster = Cluster::new();
+    put_secrets(&cluster, 0..50);
+    let (store, secrets) = small_front_end(&cluster, CachePolicy::Always).await;
+    let leases = register(&store, LEASES);
+    leases.loaded().await;
+
+    reload_with(&cluster, &store, 50..200).await;
+    assert!(secrets.is_unloaded() && leases.is_loaded());
+}
+
+/// An index that is ten times as large as its objects.
+#[derive(Default)]
+struct LargeIndex {
+    bytes: AtomicUsize,
+    peak_bytes: AtomicUsize,
+}
+
+impl Observer for LargeIndex {
+    fn replaced(&self, objects: &[Arc<Object>]) {
+        self.bytes.store(0, Ordering::Relaxed);
+        self.replaced_more(objects);
+    }
+
+    fn changed(&self, _: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
+        let added = after.map_or(0, |object| 10 * object.json_len());
+        let before = self.bytes.fetch_add(added, Ordering::Relaxed);
+        self.peak_bytes.fetch_max(before + added, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_index_that_does_not_fit_is_never_built_whole() {
+    const MEMORY_BYTES: usize = 32 << 20;
+    for observes_late in [false, true] {
+        let cluster = Cluster::new();
+        put_secrets(&cluster, 0..900);
+        let index = Arc::new(LargeIndex::default());
+        let metered = index.clone();
+
+        let store = connect(&cluster);
+        store.set_memory(MemoryShares::of(MEMORY_BYTES));
+        store.set_heap_meter(move || metered.bytes.load(Ordering::Relaxed));
+        let secrets = register(&store, SECRETS);
+        store.start();
+        if observes_late {
+            secrets.loaded().await;
+        }
+        secrets.observe(index.clone());
+        store.wait_ready().await;
+
+        assert!(secrets.is_unloaded());
+        assert!(index.peak_bytes.load(Ordering::Relaxed) < MEMORY_BYTES);
+        assert_eq!(index.bytes.load(Ordering::Relaxed), 0);
+    }
 }

@@ -55,16 +55,13 @@ impl Observer for GraphObserver {
         // lose its `orphan` finalizer, and the dependents would then be deleted.
         objects.iter().for_each(|object| self.update(None, Some(object)));
         self.unlink_all_but(objects);
+        self.recheck(objects);
+    }
 
-        // A restore brings deleted owners back, with their UIDs.
-        if self.graph.has_deletions() {
-            objects
-                .iter()
-                .for_each(|object| self.graph.forget_deletion(&GcMetadata::from_object(object).uid));
-        }
-
-        // Deletions of owners may have been missed.
-        self.graph.queue.request_resync();
+    fn replaced_more(&self, objects: &[Arc<Object>]) {
+        self.objects.fetch_add(objects.len(), Ordering::Relaxed);
+        objects.iter().for_each(|object| self.update(None, Some(object)));
+        self.recheck(objects);
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -96,6 +93,19 @@ impl GraphObserver {
         if after.is_some_and(is_finalizing) || before.is_some_and(is_finalizing) {
             self.graph.queue.add(&key());
         }
+    }
+
+    /// Makes up for the events that were missed before `objects` were loaded.
+    fn recheck(&self, objects: &[Arc<Object>]) {
+        // A restore brings deleted owners back, with their UIDs.
+        if self.graph.has_deletions() {
+            objects
+                .iter()
+                .for_each(|object| self.graph.forget_deletion(&GcMetadata::from_object(object).uid));
+        }
+
+        // Deletions of owners may have been missed.
+        self.graph.queue.request_resync();
     }
 
     fn unlink_all_but(&self, objects: &[Arc<Object>]) {

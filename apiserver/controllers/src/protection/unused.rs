@@ -29,7 +29,7 @@ pub fn build(context: &Context, service_account: &str) -> Built {
     if !context.app.features().enabled(Gate::PersistentVolumeClaimUnusedSinceTime) {
         return Ok(Vec::new());
     }
-    let (kind, claims) = context.app.resource_named("", "v1", "persistentvolumeclaims")?;
+    let (kind, claims) = context.app.registered_named("", "v1", "persistentvolumeclaims")?;
     let pods = Users::new(context, &["pods"], needed_claims)?;
 
     let queue = Queue::new("persistentvolumeclaims_unused");

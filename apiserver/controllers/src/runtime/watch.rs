@@ -89,6 +89,10 @@ impl Observer for Watch {
         }
     }
 
+    fn replaced_more(&self, objects: &[Arc<Object>]) {
+        self.replaced(objects);
+    }
+
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         // A front-end that does not lead need not decode the objects.
         if self.queue.is_open() {

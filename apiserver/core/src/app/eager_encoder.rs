@@ -12,6 +12,8 @@ impl Observer for EagerEncoder {
     /// Encoding all objects here would delay the start of the front-end, and is left to the module `warm_up`.
     fn replaced(&self, _: &[Arc<Object>]) {}
 
+    fn replaced_more(&self, _: &[Arc<Object>]) {}
+
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         if let Some(object) = after.filter(|object| is_encoded_eagerly(object)) {
             object.message_after(before.map(Arc::as_ref).filter(|before| before.has_body()), &self.0);

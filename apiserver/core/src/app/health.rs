@@ -71,7 +71,7 @@ const CHECKS: &[Check] = &[
     Check {
         name: "informer-sync",
         endpoints: &["readyz"],
-        passes: |app| app.store.ready() && app.store.next_deferred().is_none(),
+        passes: App::has_all_resources,
     },
     Check {
         name: "poststarthook/rbac/bootstrap-roles",

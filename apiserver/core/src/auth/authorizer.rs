@@ -9,7 +9,7 @@ use kuorum_apiserver_options::AuthorizationOptions;
 use kuorum_apiserver_options::{Config, ConfigError};
 use kuorum_auth::authz::RuleList;
 use kuorum_auth::authz::config::{self, AuthorizerState, Mode};
-use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReferences};
+use kuorum_auth::authz::node::{Graph, NODES, PodReferences, Referenced, VolumeReferences};
 use kuorum_auth::authz::rbac::{GROUP, Kind, Rbac};
 use kuorum_cache::{Object, Observer, Resource};
 use kuorum_platform::reloading::{Contents, ReloadError, WatchedFiles};
@@ -34,6 +34,9 @@ pub struct Authorization {
     pub rbac: Arc<Rbac>,
     /// The graph of objects that each node may access. Maintained only if the Node authorizer is enabled.
     graph: Arc<Graph>,
+    /// The resources from which `rbac` and `graph` are built.
+    rbac_sources: Vec<Resource>,
+    graph_sources: Vec<Resource>,
     /// The gates of the Node authorizer.
     features: Arc<OnceLock<Features>>,
     /// The non-webhook modes, which cannot change after startup.
@@ -63,6 +66,8 @@ impl Authorization {
             chain: ArcSwap::from_pointee(chain),
             rbac,
             graph,
+            rbac_sources: Vec::new(),
+            graph_sources: Vec::new(),
             features,
             static_modes: static_modes(&modes),
             file,
@@ -113,10 +118,11 @@ impl Authorization {
     }
 
     /// Subscribes to the objects that authorization depends on. `resource` looks up a resource by group and plural.
-    pub fn observe(&self, resource: impl Fn(&str, &str) -> Option<Resource>) {
+    pub fn observe(&mut self, resource: impl Fn(&str, &str) -> Option<Resource>) {
         for kind in Kind::ALL {
             if let Some(resource) = resource(GROUP, kind.plural()) {
                 resource.observe(Arc::new(RbacObserver { rbac: self.rbac.clone(), kind }));
+                self.rbac_sources.push(resource);
             }
         }
 
@@ -134,8 +140,15 @@ impl Authorization {
             if let Some(resource) = resource(group, plural) {
                 let node_field = resource.field_index("spec.nodeName");
                 resource.observe(Arc::new(GraphObserver { graph: self.graph.clone(), source, node_field }));
+                self.graph_sources.push(resource);
             }
         }
+    }
+
+    /// Whether a resource is unloaded whose objects could grant `user` a permission.
+    pub fn has_unloaded_source(&self, user: &User) -> bool {
+        let has_unloaded = |sources: &[Resource]| sources.iter().any(Resource::is_unloaded);
+        has_unloaded(&self.rbac_sources) || (user.is_in(NODES) && has_unloaded(&self.graph_sources))
     }
 }
 

@@ -4,6 +4,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::ServiceReference;
 use kuorum_schema::api::core_v1::Service;
 use kuorum_schema::api::discovery_v1::EndpointSlice;
+use kuorum_schema::request::Undecided;
 use rand::seq::SliceRandom;
 
 use crate::app::App;
@@ -31,6 +32,22 @@ impl ServiceRef {
     /// The DNS name that the server's certificate must be valid for.
     pub fn host(&self) -> String {
         format!("{}.{}.svc", self.name, self.namespace)
+    }
+
+    /// Fails while Services or their endpoints are unloaded, so that any Service would seem to be missing.
+    pub fn check_resolvable(app: &App) -> Result<(), Undecided> {
+        if !app.store.has_unloaded() {
+            return Ok(());
+        }
+
+        for (group, plural) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
+            if let Ok((_, resource)) = app.registered_named(group, "v1", plural)
+                && resource.is_unloaded()
+            {
+                return Err(app.lacks(&resource));
+            }
+        }
+        Ok(())
     }
 
     pub fn service(&self, app: &App) -> Option<Value> {

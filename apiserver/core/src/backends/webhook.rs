@@ -101,6 +101,11 @@ impl Webhook {
         deadline: Instant,
         span: &Span,
     ) -> Result<Value, GuardError<WebhookCallError>> {
+        // That is no failure of the webhook, which its failure policy could ignore.
+        if self.target.service.is_some() {
+            ServiceRef::check_resolvable(&request.app)?;
+        }
+
         let time_left = move || timeout.min(deadline.saturating_duration_since(Instant::now()));
         let app = request.app.clone();
         let target = self.target.clone();

@@ -32,6 +32,8 @@ enum ServingError {
     Store(#[from] StoreError),
     #[error("failed to parse a CRD: {0}")]
     Parse(#[from] tokio::task::JoinError),
+    #[error("memory ran out while they were parsed")]
+    Unloaded,
 }
 
 /// A CRD whose kinds are served.
@@ -156,6 +158,7 @@ impl CrdReconciler<'_> {
             .map(|(name, object)| (name.clone(), object.clone(), existing(name)));
         let objects: Vec<_> = objects.collect();
         let app = self.app.clone();
+        let unload_count = app.store.unload_count();
 
         // Parsing a large CRD takes milliseconds, so it runs off the worker threads.
         let parse = tokio::task::spawn_blocking(move || {
@@ -163,12 +166,20 @@ impl CrdReconciler<'_> {
             let parse = |(name, object, existing): (String, Option<Arc<Object>>, Option<ServedCrd>)| {
                 (name, object.and_then(|object| ServedCrd::parse(registry, &object, existing)))
             };
-            objects.into_iter().map(parse).collect()
+            // Parsed CRDs are several times as large as their JSON, and can be what does not fit.
+            let has_room = |_: &_| app.store.unload_count() == unload_count;
+            objects.into_iter().take_while(has_room).map(parse).collect()
         });
-        Ok(parse.await?)
+
+        let parsed = parse.await?;
+        if self.app.store.unload_count() != unload_count {
+            return Err(ServingError::Unloaded);
+        }
+        Ok(parsed)
     }
 
-    /// Registers the kinds with the cache and waits for their objects to load.
+    /// Registers the kinds with the cache and waits for their objects to load. A kind whose objects do not fit is
+    /// served too, so that they can be deleted.
     async fn load(&self, kinds: impl Iterator<Item = &Arc<Kind>>) -> Result<(), StoreError> {
         let deadline = Instant::now() + LOAD_TIMEOUT;
         let store = &self.app.store;
@@ -187,7 +198,7 @@ impl CrdReconciler<'_> {
         }
 
         for resource in resources {
-            resource.wait_loaded(deadline).await?;
+            resource.wait_for_first_load(deadline).await?;
         }
         Ok(())
     }

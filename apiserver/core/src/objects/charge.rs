@@ -92,6 +92,8 @@ impl Charge for StatusCharge {
         self.resource.check_all_readable(self.namespace()).map_err(store_error)?;
         let mut shared = SharedObjects::default();
         let mut cursor = self.resource.snapshot().cursor(self.namespace(), "");
+        // A charge is read again while it waits for its batch.
+        self.request.check_no_unload()?;
 
         while let Some(object) = cursor.next_object() {
             let value = object.value();

@@ -183,7 +183,8 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Vec<FrontEnd>, ApiEr
         .flat_map(|status| &status.alarms);
 
     let can_renew = app.store.available() && !alarms.any(|alarm| alarm.ends_with(":NOSPACE"));
-    let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases")?;
+    // The page must also show that the Leases are unloaded, and then lists no front-end.
+    let (_, leases) = app.registered_named("coordination.k8s.io", "v1", "leases")?;
     let snapshot = leases.snapshot();
     let entries = snapshot.iter().filter(|lease| is_identity(lease)).map(|lease| {
         let object = lease.value();

@@ -44,7 +44,7 @@ fn list_work(request: &Request, level_seats_max: u32) -> Work {
 
     // A resource that is not cached is taken to be as large as the cache.
     let cache_bytes = || request.app.store.memory_shares().objects() as u64;
-    let DataSize { objects, bytes } = if resource.is_uncached() {
+    let DataSize { objects, bytes } = if !resource.is_cached() {
         DataSize { objects: cache_bytes() >> 10, bytes: cache_bytes() }
     } else {
         resource.stats()
@@ -72,13 +72,15 @@ fn reads_store(options: &ListOptions) -> bool {
     }
 }
 
-/// Returns the cache of the requested resource, once it is loaded.
+/// Returns the cache of the requested resource, unless it waits for its first load.
 pub fn resource(request: &Request) -> Option<Resource> {
     let app = &request.app;
     let info = request.info();
     let kinds = app.kinds.load();
     let kind = kinds.registry.resource(info.group, info.version, info.resource)?;
-    app.store.resource(&kind.storage_prefix).filter(Resource::is_loaded)
+    app.store
+        .resource(&kind.storage_prefix)
+        .filter(|resource| !resource.is_loading())
 }
 
 #[cfg(test)]

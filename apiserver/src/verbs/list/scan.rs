@@ -7,11 +7,11 @@ use kuorum_apiserver_core::conversion;
 use kuorum_apiserver_core::objects::version::snapshot_error;
 use kuorum_apiserver_core::overload::cpu_isolation;
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::{Object, Pinned, Resource, Snapshot, SnapshotCursor, UNPINNED_BYTES_MAX};
+use kuorum_cache::{Object, Resource, Snapshot, SnapshotCursor, UNPINNED_BYTES_MAX};
 
 use super::items::Items;
-use super::reservation::{PAGE_BYTES, Reservation};
 use super::streamed;
+use crate::verbs::holds::{Holds, PAGE_BYTES};
 use crate::verbs::selection::Selection;
 
 /// A selector that needs the conversion webhook sends it this many objects at a time, and stops when the page is full.
@@ -29,7 +29,7 @@ pub(super) struct Scan<'a> {
     pub limit: usize,
     /// Whether the client has set a limit, even one that is ignored, and so follows a continue token.
     pub has_limit: bool,
-    pub reservation: &'a mut Reservation,
+    pub holds: &'a mut Holds,
 }
 
 pub(super) struct Scanned {
@@ -37,7 +37,6 @@ pub(super) struct Scanned {
     pub items: Items,
     /// `None` for the last page.
     pub rest: Option<Rest>,
-    pub pinned: Option<Pinned>,
 }
 
 /// The objects that follow a page.
@@ -75,7 +74,7 @@ impl Scan<'_> {
 
     /// Whether the response can be sent straight from `snapshot`.
     fn may_pin(&self, snapshot: &Snapshot) -> bool {
-        snapshot.has_bodies() && !self.is_later_page() && !self.resource.awaits_eviction()
+        snapshot.has_bodies() && !self.holds.is_for_later_page() && !self.resource.awaits_eviction()
     }
 
     /// Whether the page may end after [`PAGE_BYTES`].
@@ -85,11 +84,7 @@ impl Scan<'_> {
 
     /// Whether the objects may be too large to hold all at once.
     fn reads_in_pages(&self) -> bool {
-        self.resource.is_evicted() || self.resource.awaits_eviction() || self.is_later_page()
-    }
-
-    fn is_later_page(&self) -> bool {
-        matches!(self.reservation, Reservation::Inherited)
+        self.resource.is_evicted() || self.resource.awaits_eviction() || self.holds.is_for_later_page()
     }
 
     /// Whether the cache omits an object that may be selected, which would suggest that it does not exist.
@@ -106,30 +101,32 @@ impl Scan<'_> {
         readable.is_err()
     }
 
-    async fn in_snapshot(&self, snapshot: Snapshot) -> Result<Scanned, ApiError> {
+    async fn in_snapshot(&mut self, snapshot: Snapshot) -> Result<Scanned, ApiError> {
         let Scan { request, resource, selection, limit, .. } = *self;
         let mut cursor = self.candidates(&snapshot);
 
         let is_exact = selection.scope.name.is_none() || self.single_key().is_some();
         if is_exact && selection.is_key_range() {
             let rest = self.end_page(&mut cursor, limit);
-            let pinned = resource.pin_cursor(&mut cursor);
+            if let Some(pinned) = resource.pin_cursor(&mut cursor) {
+                self.holds.pin(pinned);
+            }
             return Ok(Scanned {
                 revision: snapshot.revision(),
                 items: Items::Range(cursor),
                 rest,
-                pinned,
             });
         }
 
         let selected = select(request, selection, cursor.clone(), limit, usize::MAX).await?;
         let rest = self.end_page(&mut cursor, selected.scanned);
-        let pinned = (selected.bytes > UNPINNED_BYTES_MAX).then(|| resource.pin(&snapshot));
+        if selected.bytes > UNPINNED_BYTES_MAX {
+            self.holds.pin(resource.pin(&snapshot));
+        }
         Ok(Scanned {
             revision: snapshot.revision(),
             items: Items::Selected(selected.objects.into_iter()),
             rest,
-            pinned,
         })
     }
 
@@ -142,10 +139,10 @@ impl Scan<'_> {
         let selected = select(request, selection, cursor.clone(), limit, bytes_max).await?;
         let rest = self.end_page(&mut cursor, selected.scanned);
 
-        self.reservation.resize(request, selected.bytes.min(bytes_max)).await?;
+        self.holds.reserve(request, selected.bytes.min(bytes_max)).await?;
         let objects = resource.load_bodies(&snapshot, selected.objects, request.deadline).await;
         let items = Items::Selected(objects.map_err(snapshot_error)?.into_iter());
-        Ok(Scanned { revision: snapshot.revision(), items, rest, pinned: None })
+        Ok(Scanned { revision: snapshot.revision(), items, rest })
     }
 
     fn single_key(&self) -> Option<String> {
@@ -187,7 +184,7 @@ impl Scan<'_> {
         } else {
             usize::MAX
         };
-        self.reservation.resize(request, PAGE_BYTES).await?;
+        self.holds.reserve(request, PAGE_BYTES).await?;
 
         let mut range = resource.range_at(revision, &selection.scope, &self.start);
         let mut objects = Vec::new();
@@ -209,7 +206,7 @@ impl Scan<'_> {
                 .map(|object| unshared_bytes(resource, object))
                 .sum::<usize>();
             objects.extend(selected.objects);
-            self.reservation.resize(request, bytes.clamp(PAGE_BYTES, bytes_max)).await?;
+            self.holds.reserve(request, bytes.clamp(PAGE_BYTES, bytes_max)).await?;
 
             let unscanned = batch.len() - selected.scanned;
             if unscanned > 0 || (bytes >= bytes_max && !range.is_exhausted()) {
@@ -218,13 +215,8 @@ impl Scan<'_> {
             }
         }
 
-        self.reservation.resize(request, bytes.min(bytes_max)).await?;
-        Ok(Scanned {
-            revision,
-            items: Items::Selected(objects.into_iter()),
-            rest,
-            pinned: None,
-        })
+        self.holds.reserve(request, bytes.min(bytes_max)).await?;
+        Ok(Scanned { revision, items: Items::Selected(objects.into_iter()), rest })
     }
 }
 

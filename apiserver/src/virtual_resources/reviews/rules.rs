@@ -15,6 +15,10 @@ pub fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, Ap
         return Err(ApiError::bad_request("no namespace on request"));
     }
 
+    if request.app.authorization.has_unloaded_source(request.user) {
+        return Err(request.app.not_loaded(request.base.priority()).into());
+    }
+
     let list = request.app.authorization.rules(request.user, namespace);
     let rules_where = |predicate: fn(&PolicyRule) -> bool| -> Vec<Value> {
         let rules = list.rules.iter().map(Arc::as_ref).filter(|rule| predicate(rule));

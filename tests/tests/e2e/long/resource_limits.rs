@@ -1,4 +1,4 @@
-//! Servers at their limits: the storage quota, open files and memory.
+//! Servers at their limits: the storage quota and open files.
 
 use std::fs;
 use std::path::Path;
@@ -10,8 +10,8 @@ use kuorum_tests::{lock_machine, wait};
 use rand::distr::{Alphanumeric, SampleString};
 use serde_json::{Value, json};
 
-const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
-const OBJECT_BYTES: usize = 900_000;
+pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+pub const OBJECT_BYTES: usize = 900_000;
 
 /// Text that RocksDB cannot compress.
 pub fn random_text(bytes: usize) -> String {
@@ -37,7 +37,7 @@ pub fn create_large(cluster: &Cluster, name: &str, text: &str) -> Result<String>
 
 /// Returns a wrapper that runs its arguments under `ulimit LIMIT`. Thread stacks count against memory limits, so they
 /// get their default size.
-fn under_ulimit(limit: &str) -> Vec<String> {
+pub fn under_ulimit(limit: &str) -> Vec<String> {
     ["sh", "-c", &format!("unset RUST_MIN_STACK; ulimit {limit} && exec \"$@\""), "sh"]
         .map(str::to_owned)
         .to_vec()
@@ -127,69 +127,4 @@ fn a_member_keeps_more_files_than_it_may_open() -> Result<()> {
     cluster.wait_for_equal_hashes()?;
     ensure!(!fs::read_to_string(cluster.log("storage-1"))?.contains("Too many open files"));
     Ok(())
-}
-
-#[test]
-fn a_front_end_with_too_little_memory_states_its_need() -> Result<()> {
-    let _machine = lock_machine();
-    let cluster = Cluster::start(1, 1)?;
-
-    // JSON escapes each of these characters in six bytes, so that few requests make a lot of data.
-    let template = json!({"spec": {"containers": [{"name": "c", "image": "i", "args": ["<".repeat(OBJECT_BYTES)]}]}});
-    for index in 0..25 {
-        let object = json!({"metadata": {"name": format!("large-{index}")}, "template": template});
-        ensure!(
-            cluster
-                .admin(1)
-                .send("POST", "/api/v1/namespaces/default/podtemplates", &object)?
-                .code
-                == 201
-        );
-    }
-
-    let front_end = cluster.crash("apiserver-1")?;
-    // This limit also counts stacks and freed address space, so a front-end has two thirds of it.
-    let with_mib = |mib: u64| under_ulimit(&format!("-d {}", (mib << 10) * 3 / 2));
-    front_end.spawn_under(&["env".to_owned(), "KUORUM_MEMORY_LIMIT=128Mi".to_owned()])?;
-    cluster.wait_for_exit("apiserver-1")?;
-    let line = cluster.wait_for_log("apiserver-1", "kuorum: not enough memory")?;
-    ensure!(line.contains("because --memory-limit is 128 MiB"), "{line}");
-
-    let recommended = line
-        .split(" MiB are recommended")
-        .next()
-        .and_then(|head| head.rsplit(' ').next());
-    front_end.start_under(&with_mib(recommended.unwrap_or_default().parse()?))
-}
-
-#[test]
-fn a_front_end_serves_more_data_than_its_memory_holds_and_caches_it_again_once_it_fits() -> Result<()> {
-    let _machine = lock_machine();
-    let cluster = Cluster::start_with(1, 1, &["--memory-limit=96Mi".to_owned()])?;
-    let admin = cluster.admin(1);
-    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
-    let is_uncached = || {
-        anyhow::Ok(
-            admin
-                .get("/metrics")?
-                .body
-                .contains("kuorum_uncached_resource{resource=\"configmaps\""),
-        )
-    };
-
-    let text = "<".repeat(OBJECT_BYTES / 3);
-    for index in 0..35 {
-        ensure!(create_large(&cluster, &format!("large-{index}"), &text)?.is_empty());
-    }
-
-    wait::until("the eviction", || Ok(is_uncached()?.then_some(())))?;
-    cluster.crash("apiserver-1")?.start()?;
-    let watch = kubectl.spawn(&["get", "configmaps", "--watch", "--no-headers"], &cluster.dir().join("watch.out"))?;
-    let lines = |count| Ok((watch.output().matches("large-").count() == count).then_some(()));
-    wait::until("the list", || lines(35))?;
-    ensure!(is_uncached()?);
-    ensure!(admin.send("DELETE", CONFIG_MAPS, &json!({}))?.code == 200);
-    wait::until("the deletions", || lines(70))?;
-    wait::until("the cache", || Ok((!is_uncached()?).then_some(())))?;
-    cluster.check_logs()
 }

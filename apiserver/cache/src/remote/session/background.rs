@@ -10,6 +10,7 @@ use futures_util::future::select_all;
 use kuorum_proto::error::failure_reason;
 use kuorum_proto::v1;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
@@ -25,6 +26,10 @@ const INDEXED_ON_WORKER_MAX: usize = 256;
 /// After this silence of its member, a load starts again on that of the current session.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Only a load shows whether an unloaded resource fits. The pause before the next attempt is at least this long, and
+/// this many times as long as the last, which bounds the share of the time that attempts take.
+const UNLOADED_PAUSE_MIN: Duration = Duration::from_secs(5);
+const UNLOADED_PAUSE_FACTOR: u32 = 3;
 
 #[derive(Default)]
 pub(super) struct BackgroundLoads {
@@ -32,6 +37,12 @@ pub(super) struct BackgroundLoads {
     running: Vec<Load>,
     /// The evicted resources that may fit again.
     evicted: Vec<Resource>,
+    /// The unloaded resources that are due for another attempt.
+    unloaded: Vec<Resource>,
+    /// Since when resources are unloaded without an attempt to load them.
+    paused_since: Option<Instant>,
+    /// How long the last round of such attempts has taken.
+    attempts_duration: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,11 +50,13 @@ enum Cause {
     Registered,
     Deferred,
     Evicted,
+    Unloaded,
 }
 
 struct Load {
     resource: Resource,
     cause: Cause,
+    started: Instant,
     task: AbortOnDropHandle<Outcome>,
     backlog: Vec<v1::Event>,
     backlog_bytes: usize,
@@ -64,12 +77,13 @@ enum Outcome {
 impl BackgroundLoads {
     /// Starts the loads that are due. `reader` must read from the session's member.
     pub fn start(&mut self, store: &StoreInner, reader: &Reader, position: Option<v1::Position>) {
-        for cause in [Cause::Registered, Cause::Deferred, Cause::Evicted] {
+        for cause in [Cause::Registered, Cause::Deferred, Cause::Evicted, Cause::Unloaded] {
             let resource = match cause {
                 _ if self.running.iter().any(|load| load.cause == cause) => None,
                 Cause::Registered => store.next_registered(),
                 Cause::Deferred => store.next_deferred(),
                 Cause::Evicted => self.evicted.pop().filter(Resource::is_uncached),
+                Cause::Unloaded => self.unloaded.pop().filter(Resource::is_unloaded),
             };
             let Some(resource) = resource else { continue };
 
@@ -83,6 +97,7 @@ impl BackgroundLoads {
             self.running.push(Load {
                 resource,
                 cause,
+                started: Instant::now(),
                 task: AbortOnDropHandle::new(task),
                 backlog: Vec::new(),
                 backlog_bytes: 0,
@@ -97,6 +112,24 @@ impl BackgroundLoads {
         self.evicted.retain(|resource| {
             resource.is_uncached() && resource.policy() == CachePolicy::IfRoom(Evictable::Everything)
         });
+    }
+
+    /// Returns whether the next calls of [`BackgroundLoads::start`] try to load the unloaded resources again.
+    pub fn reconsider_unloaded(&mut self, store: &StoreInner) -> bool {
+        // Two loads at once could fail where each would succeed, and one may be about to unload its resource.
+        if !store.context.unloads.any() || !self.running.is_empty() {
+            return false;
+        }
+
+        let paused_since = *self.paused_since.get_or_insert_with(Instant::now);
+        if paused_since.elapsed() < UNLOADED_PAUSE_MIN.max(UNLOADED_PAUSE_FACTOR * self.attempts_duration) {
+            return false;
+        }
+
+        self.unloaded = store.unloaded();
+        self.paused_since = None;
+        self.attempts_duration = Duration::ZERO;
+        true
     }
 
     /// Keeps the events of the resources that are being loaded.
@@ -121,17 +154,23 @@ impl BackgroundLoads {
         }
 
         let (outcome, index, _) = select_all(self.running.iter_mut().map(|load| &mut load.task)).await;
-        let Load { resource, backlog, .. } = self.running.swap_remove(index);
+        let Load { resource, cause, started, backlog, .. } = self.running.swap_remove(index);
+        if cause == Cause::Unloaded {
+            self.attempts_duration += started.elapsed();
+        }
+
         match outcome.unwrap_or(Outcome::Failed) {
-            Outcome::Installed => {}
+            Outcome::Installed => resource.finish_load(&backlog),
             Outcome::Listed { values, revision } => {
                 tracing::info!(prefix = resource.spec().prefix, "a resource fits into memory again");
-                resource.install(values, revision);
+                if resource.install(values, revision).is_ok() {
+                    resource.finish_load(&backlog);
+                }
             }
-            Outcome::TooLarge if !resource.is_loaded() => return resource.start_uncached(resource.current_revision()),
-            Outcome::TooLarge | Outcome::Failed => return,
+            Outcome::TooLarge if resource.is_loading() => resource.drop_objects(),
+            Outcome::TooLarge => tracing::debug!(prefix = resource.spec().prefix, "a resource still does not fit"),
+            Outcome::Failed => {}
         }
-        resource.finish_load(&backlog);
     }
 
     /// Abandons the loads. When this returns, none of them changes its resource any more.
@@ -146,8 +185,8 @@ impl BackgroundLoads {
 /// Loads the objects of a revision that is not older than `since`, where the backlog begins.
 async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since: u64) -> Outcome {
     let prefix = &resource.spec().prefix;
-    let (values, revision) = match list_what_fits(&reader, range, &resource, since).await {
-        Ok(mut listing) => (listing.take(&resource), listing.revision),
+    let mut listing = match list(&reader, range, &resource, since).await {
+        Ok(listing) => listing,
         Err(LoadError::TooLarge) => return Outcome::TooLarge,
         Err(LoadError::Status(status)) => {
             tracing::warn!(prefix, reason = %failure_reason(&status), "a resource failed to load; retrying");
@@ -155,36 +194,25 @@ async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since
             return Outcome::Failed;
         }
     };
+
+    let values = listing.take(&resource);
+    let revision = listing.revision;
     if resource.is_loaded() {
         return Outcome::Listed { values, revision };
     }
 
     let objects = values.len();
     let install = || resource.install(values, revision);
-    match Handle::current().runtime_flavor() {
+    let installed = match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread if objects > INDEXED_ON_WORKER_MAX => tokio::task::block_in_place(install),
         _ => install(),
+    };
+    if installed.is_err() {
+        return Outcome::TooLarge;
     }
 
     tracing::debug!(prefix, objects, revision, "loaded a resource");
     Outcome::Installed
-}
-
-/// Only a resource that can do without any object in memory fails with [`LoadError::TooLarge`].
-async fn list_what_fits(
-    reader: &Reader,
-    range: v1::RangeRequest,
-    resource: &Resource,
-    since: u64,
-) -> Result<Listing, LoadError> {
-    let mut shortages = 0;
-    loop {
-        match list(reader, range.clone(), resource, since).await {
-            Err(LoadError::TooLarge) if resource.policy().evictable() != Some(Evictable::Everything) => {}
-            result => return result,
-        }
-        reader.make_room(&mut shortages).await;
-    }
 }
 
 async fn list(reader: &Reader, range: v1::RangeRequest, resource: &Resource, since: u64) -> Result<Listing, LoadError> {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
-use kuorum_proto::prefix::REGISTRY;
 use kuorum_proto::v1;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -33,9 +32,6 @@ const CHUNK_BYTES: usize = 256 << 10;
 const EVICTED_PER_STEP: usize = 512;
 /// How long a load waits for a KMS plugin to decrypt a seed. Values are repaired if it arrives later.
 const KEY_TIMEOUT: Duration = Duration::from_secs(1);
-/// The heap includes the requests in progress, so one load that does not fit proves nothing.
-const LOAD_ATTEMPTS_MAX: usize = 3;
-const SHORTAGE_PAUSE: Duration = Duration::from_secs(2);
 
 /// Why a load has ended early.
 pub(super) enum LoadError {
@@ -99,7 +95,8 @@ impl Reader {
         );
 
         let chunks = stream::iter(ranges).flat_map_unordered(CONCURRENT_RANGES, |range| self.chunks(range));
-        let mut parts = decode_concurrently(chunks.boxed(), |chunk| self.clone().decode(chunk, by_prefix.clone()));
+        let decode = |chunk| self.clone().decode(chunk, by_prefix.clone());
+        let mut parts = decode_concurrently(chunks.boxed(), self.decoding_bytes_max(), decode);
         while let Some(part) = parts.try_next().await? {
             listing.append(part);
             let store = self
@@ -113,6 +110,9 @@ impl Reader {
 
             listing.evict_bodies(resources).await;
             listing.update_charge(&store);
+            if store.context.memory.is_exhausted() {
+                store.evict_until_there_is_room().await;
+            }
             if !fits(&store, listing.bytes) {
                 return Err(LoadError::TooLarge);
             }
@@ -132,25 +132,10 @@ impl Reader {
         Ok(DataSize { objects: counted.count, bytes: counted.bytes })
     }
 
-    /// Frees memory for another attempt at a load that does not fit, and counts it in `shortages`. It never returns
-    /// after the last attempt.
-    pub async fn make_room(&self, shortages: &mut usize) {
-        *shortages += 1;
-        let Some(store) = self.store.upgrade().filter(|_| *shortages < LOAD_ATTEMPTS_MAX) else {
-            return self.report_out_of_memory().await;
-        };
-
-        store.evict_all().await;
-        tokio::time::sleep(SHORTAGE_PAUSE).await;
-    }
-
-    /// Reports that the objects which must be cached do not fit, and never returns.
-    async fn report_out_of_memory<T>(&self) -> T {
-        let size = self.count(REGISTRY, 0).await.unwrap_or_default();
-        if let Some(store) = self.store.upgrade() {
-            store.out_of_memory.send_replace(Some(size));
-        }
-        std::future::pending().await
+    /// A chunk takes about four times its size while it is received and decoded.
+    fn decoding_bytes_max(&self) -> usize {
+        let store = self.store.upgrade();
+        store.map_or(0, |store| store.context.memory.shares().transient() / 4)
     }
 
     fn chunks(&self, range: v1::RangeRequest) -> BoxStream<'static, Result<v1::RangeResponse, Status>> {
@@ -213,9 +198,11 @@ fn kept_value(resource: &Resource, kv: &v1::KeyValue) -> DecodedValue {
 /// Decodes each chunk in a task of its own, and returns the results in order.
 fn decode_concurrently<'a, F: Future<Output = Listing> + Send + 'static>(
     chunks: BoxStream<'a, Result<v1::RangeResponse, Status>>,
+    bytes_max: usize,
     decode: impl Fn(v1::RangeResponse) -> F + Send + 'a,
 ) -> BoxStream<'a, Result<Listing, Status>> {
-    let limit = CHUNKS_PER_WORKER * Handle::current().metrics().num_workers();
+    let for_workers = CHUNKS_PER_WORKER * Handle::current().metrics().num_workers();
+    let limit = (bytes_max / CHUNK_BYTES).clamp(1, for_workers);
     let permits = Arc::new(Semaphore::new(limit));
     let admitted = chunks.and_then(move |chunk| {
         let weight = 1 + chunk.kvs.iter().map(v1::KeyValue::data_bytes).sum::<usize>() / CHUNK_BYTES;
@@ -252,7 +239,7 @@ impl Listing {
 
     fn update_charge(&mut self, store: &StoreInner) {
         self.charge
-            .get_or_insert_with(|| store.context.memory.objects.charge())
+            .get_or_insert_with(|| store.context.memory.loading.charge())
             .set(self.bytes);
     }
 
@@ -275,13 +262,18 @@ impl Listing {
         self.bytes = self.values.values().flatten().map(DecodedValue::unshared_bytes).sum();
     }
 
+    /// Returns the memory that the values of `resource` take in addition to its cache.
+    pub fn bytes_of(&self, resource: &Resource) -> usize {
+        let values = self.values.get(&resource.spec().prefix).into_iter().flatten();
+        values.map(DecodedValue::unshared_bytes).sum()
+    }
+
     pub fn objects(&self) -> usize {
         self.values.values().map(Vec::len).sum()
     }
 
-    /// The resource charges the values to the memory budget from now on.
+    /// The values count as a load in progress until the listing is dropped, because their indexes may still not fit.
     pub fn take(&mut self, resource: &Resource) -> Vec<DecodedValue> {
-        self.charge = None;
         self.values.remove(&resource.spec().prefix).unwrap_or_default()
     }
 }
@@ -298,7 +290,7 @@ mod tests {
             let kvs = vec![v1::KeyValue { value: vec![0; bytes].into(), ..Default::default() }];
             let chunks = stream::repeat(v1::RangeResponse { kvs, ..Default::default() }).take(20).map(Ok);
             let started = AtomicUsize::new(0);
-            let mut parts = decode_concurrently(chunks.boxed(), |_| {
+            let mut parts = decode_concurrently(chunks.boxed(), usize::MAX, |_| {
                 started.fetch_add(1, Ordering::Relaxed);
                 std::future::ready(Listing::default())
             });

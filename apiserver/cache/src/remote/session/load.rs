@@ -92,8 +92,8 @@ impl Session {
         Ok(())
     }
 
-    /// A reload holds both versions of each object that has changed. If they do not fit even without bodies, it makes
-    /// room and starts again.
+    /// A reload holds both versions of each object that has changed. If they do not fit even without bodies, it starts
+    /// again without the largest resource.
     async fn list_what_fits(
         &self,
         reader: Reader,
@@ -102,7 +102,6 @@ impl Session {
         let reloading = self.store()?.reloading.clone();
         let _reloading = reloading.lock().await;
 
-        let mut shortages = 0;
         loop {
             let mut resources = self.store()?.resources();
             let total = resources.len();
@@ -110,22 +109,22 @@ impl Session {
             // The others are loaded in the background, if at all.
             resources.retain(|resource| resource.is_cached() || self.is_needed_at_once(resource));
             let is_everything = resources.len() == total;
-            match self.list(&reader, &resources, is_everything, position.clone()).await {
-                Ok(listing) => return Ok((resources, listing)),
-                Err(LoadError::Status(status)) => return Err(status.into()),
-                Err(LoadError::TooLarge) => {}
-            }
 
-            // `make_room` skips a resource whose cache is empty, although it may have grown in the store.
-            for resource in resources {
-                resource.evict().await;
+            let mut listing = Listing::default();
+            match self
+                .list(&reader, &resources, is_everything, position.clone(), &mut listing)
+                .await
+            {
+                Ok(()) => return Ok((resources, listing)),
+                Err(LoadError::Status(status)) => return Err(status.into()),
+                Err(LoadError::TooLarge) => drop_largest(&resources, listing),
             }
-            reader.make_room(&mut shortages).await;
         }
     }
 
     fn is_needed_at_once(&self, resource: &Resource) -> bool {
-        resource.policy() == CachePolicy::Always && self.store.upgrade().is_some_and(|s| !s.is_deferred(resource))
+        let is_deferred = self.store.upgrade().is_none_or(|store| store.is_deferred(resource));
+        resource.is_loading() && resource.policy() == CachePolicy::Always && !is_deferred
     }
 
     /// The first range fixes the revision. It has either all keys, or only the cluster's state, and then a range for
@@ -136,22 +135,20 @@ impl Session {
         resources: &[Resource],
         is_everything: bool,
         position: Option<v1::Position>,
-    ) -> Result<Listing, LoadError> {
-        let fits = |store: &StoreInner, bytes| {
-            let memory = &store.context.memory;
-            bytes <= memory.shares().significant_resource() || !memory.is_exhausted()
-        };
+        listing: &mut Listing,
+    ) -> Result<(), LoadError> {
+        let can_shrink = resources.iter().any(Resource::may_be_dropped);
+        let fits = |store: &StoreInner, bytes| !can_shrink || store.context.memory.has_room_for(bytes);
         let first = self.keyspace.range(if is_everything { REGISTRY } else { PREFIX_STATE });
         let first = v1::RangeRequest { linearizable: true, position, ..first };
-        let mut listing = Listing::default();
-        reader.read(vec![first], resources, &mut listing, fits).await?;
+        reader.read(vec![first], resources, listing, fits).await?;
 
         // A store at revision 0 is empty, and a request for that revision would get the current one.
         if !is_everything && listing.revision > 0 {
             let ranges = self.ranges(resources, listing.revision, Some(start_of(listing.history)));
-            reader.read(ranges, resources, &mut listing, fits).await?;
+            reader.read(ranges, resources, listing, fits).await?;
         }
-        Ok(listing)
+        Ok(())
     }
 
     fn ranges(&self, resources: &[Resource], revision: u64, position: Option<v1::Position>) -> Vec<v1::RangeRequest> {
@@ -169,5 +166,13 @@ impl Session {
             contact: self.contact.clone(),
             idle_timeout: IDLE_TIMEOUT,
         }
+    }
+}
+
+/// Frees the memory of a listing that does not fit, and of the resource that takes most with it.
+fn drop_largest(resources: &[Resource], listing: Listing) {
+    let candidates = resources.iter().filter(|resource| resource.may_be_dropped());
+    if let Some(largest) = candidates.max_by_key(|resource| resource.cached_bytes() + listing.bytes_of(resource)) {
+        largest.drop_objects();
     }
 }

@@ -1,0 +1,70 @@
+//! Moves a resource's objects to new allocations, in small steps between the events.
+//!
+//! Scattered deletions leave pages partly filled, and only allocations of the same size can use the gaps. Copies fill
+//! the gaps of some pages, so that the others become free. The copies also lack the cached encodings, which an object
+//! cannot drop while readers share it.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use crate::object::Object;
+use crate::resource::Resource;
+
+/// A pass is due once one part in this many of a resource has been freed. That bounds the copies for each write.
+const FREED_PART: usize = 4;
+const STEP_OBJECTS: usize = 256;
+/// The pages that a step frees count against the memory limit until the allocator has returned them.
+const STEP_PAUSE: Duration = Duration::from_millis(2);
+const HOLDERS_PAUSE: Duration = Duration::from_millis(100);
+
+impl Resource {
+    pub(crate) fn is_compaction_due(&self) -> bool {
+        self.shared.freed_bytes.load(Ordering::Relaxed) > self.cached_bytes() / FREED_PART
+    }
+
+    pub(crate) async fn compact(&self) {
+        let freed_bytes = self.shared.freed_bytes.swap(0, Ordering::Relaxed);
+        tracing::debug!(prefix = self.spec().prefix, freed_bytes, "compacting a resource");
+        // The history would keep a few old objects in each page.
+        self.shared.hub.shrink_ring(0, u64::MAX);
+
+        // In any other order, most pages would become free only at the end, and the heap would grow until then.
+        let mut objects: Vec<Weak<Object>> = self.snapshot().iter().map(Arc::downgrade).collect();
+        objects.sort_unstable_by_key(|object| std::cmp::Reverse(object.as_ptr()));
+
+        while !objects.is_empty() {
+            while self.has_other_holders() {
+                tokio::time::sleep(HOLDERS_PAUSE).await;
+            }
+            // The snapshots of continue tokens would hold the old objects, too.
+            self.shared.pins.release_all();
+
+            let step = objects.split_off(objects.len().saturating_sub(STEP_OBJECTS));
+            self.reallocate(step.iter().filter_map(Weak::upgrade).collect()).await;
+            tokio::time::sleep(STEP_PAUSE).await;
+        }
+    }
+
+    /// Whether a list or a reload may hold the old objects, which would then take memory beside their copies.
+    fn has_other_holders(&self) -> bool {
+        let is_loading = self
+            .shared
+            .store
+            .upgrade()
+            .is_some_and(|store| store.memory.loading.bytes() > 0);
+        is_loading || self.shared.pins.has_readers()
+    }
+
+    /// A worker makes the copies, because the gaps are in the workers' arenas. The caller frees the old objects, because
+    /// a thread's next allocations take the places that it has just freed.
+    async fn reallocate(&self, old: Vec<Arc<Object>>) {
+        let resource = self.clone();
+        let replace = async move {
+            let copies = old.iter().map(|object| Arc::new(object.reallocated())).collect();
+            resource.exchange(old.clone(), copies);
+            old
+        };
+        drop(tokio::spawn(replace).await);
+    }
+}

@@ -1,0 +1,75 @@
+//! Tells the operator which resources are short of memory, and how to free some.
+
+use std::sync::Arc;
+
+use kuorum_apiserver_core::app::App;
+use kuorum_cache::{CachePolicy, Resource};
+use kuorum_diagnostics::format_bytes;
+use kuorum_kinds::descriptor::Scope;
+use kuorum_kinds::kind::Kind;
+use kuorum_platform::problems::Problem;
+
+use crate::memory::describe_limit;
+
+/// How many resources are named.
+const NAMES_MAX: usize = 5;
+
+type Resources = [(Arc<Kind>, Resource)];
+
+pub fn problems(app: &App) -> Vec<Problem> {
+    let served = app.kinds.load();
+    let kinds = served.registry.stored();
+    let resources: Vec<_> = kinds
+        .filter_map(|kind| Some((kind.clone(), app.registered(kind).ok()?)))
+        .collect();
+
+    let unloaded = resources.iter().filter(|(_, resource)| resource.is_unloaded());
+    let mut problems: Vec<_> = unloaded.take(NAMES_MAX).map(|(kind, _)| does_not_fit(app, kind)).collect();
+    problems.extend(shortage(app, &resources));
+    problems
+}
+
+fn does_not_fit(app: &App, kind: &Kind) -> Problem {
+    Problem::new(
+        format!("it is not ready, because it has no memory for {}", kind.qualified_resource()),
+        format!(
+            "{}; raise it, or find the largest data with `kuorum ctl usage`, and delete it with \
+             `kubectl delete --raw {}`",
+            describe_limit(app),
+            collection_path(kind)
+        ),
+    )
+}
+
+/// Returns the path with which an administrator deletes the objects of a kind. It needs no discovery.
+pub fn collection_path(kind: &Kind) -> String {
+    let descriptor = &kind.descriptor;
+    let root = if descriptor.group.is_empty() { "api" } else { "apis" };
+    let namespace = match descriptor.scope {
+        Scope::Namespaced => "/namespaces/NAMESPACE",
+        Scope::Cluster => "",
+    };
+    format!("/{root}/{}{namespace}/{}", kind.api_version, descriptor.plural)
+}
+
+fn shortage(app: &App, resources: &Resources) -> Option<Problem> {
+    let is_evicted = |resource: &Resource| {
+        resource.is_loaded() && resource.is_evicted() && !matches!(resource.policy(), CachePolicy::Never(_))
+    };
+    let evicted = resources.iter().filter(|(_, resource)| is_evicted(resource));
+    let evicted: Vec<String> = evicted.take(NAMES_MAX).map(|(kind, _)| kind.qualified_resource()).collect();
+
+    let is_full = app.store.memory_usage().heap > app.store.memory_shares().heap_for_eviction();
+    if evicted.is_empty() && !is_full {
+        return None;
+    }
+
+    let detail = if evicted.is_empty() {
+        let (kind, resource) = resources.iter().max_by_key(|(_, resource)| resource.cached_bytes())?;
+        let size = format_bytes(resource.cached_bytes() as u64);
+        format!("its largest resource is {}, with {size}", kind.qualified_resource())
+    } else {
+        format!("it has no room for {}, which it serves from the store", evicted.join(", "))
+    };
+    Some(Problem::new("it is short of memory", format!("{detail}; delete objects, or raise its memory limit")))
+}

@@ -1,0 +1,342 @@
+//! A front-end whose memory is full, and one with a resource that does not fit at all.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_options::Config;
+use kuorum_cache::{MemoryShares, Resource};
+use kuorum_cache_testing::InMemory;
+use kuorum_schema::{Value, json};
+use tokio::time::{Duration, sleep};
+
+use crate::admission_edge_cases::{ADMISSION, rule};
+use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
+use crate::garbage_collection::with_owners;
+use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map, without_service_accounts};
+
+const CORE: &str = "/api/v1/namespaces/default";
+const PODS: &str = "/api/v1/namespaces/default/pods";
+const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
+const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+
+fn pod(name: &str) -> Value {
+    json!({"metadata": {"name": name}, "spec": {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]}})
+}
+
+fn resource(server: &Server, name: &str) -> Resource {
+    server.store.resource(&format!("/registry/{name}/")).unwrap()
+}
+
+fn load_again(server: &Server, resource: &Resource) {
+    server.store.memory_backend().unwrap().reload(resource);
+}
+
+async fn as_alice(server: &Server, path: &str) -> TestResponse {
+    let token = [("authorization", "Bearer alice-token")];
+    server.call_with("GET", path, &token, None::<String>).await
+}
+
+fn annotation(bytes: usize) -> Value {
+    json!({"metadata": {"annotations": {"a": "x".repeat(bytes)}}})
+}
+
+/// Creates objects that depend on others for their survival, and guards that each refuse one of [`forbidden_writes`].
+async fn populate(server: &Server) {
+    let create = async |path: &str, object: Value| server.post(path, &object).await.is(201).json();
+    create_crd(server, &widget_crd(json!({"type": "object"}))).await;
+
+    create("/api/v1/nodes", json!({"metadata": {"name": "n"}})).await;
+    let custom = create(WIDGETS, widget("w", json!({}))).await;
+    let owner = create(CONFIG_MAPS, with_owners(config_map("owner"), &[&custom])).await;
+    create(PODS, with_owners(pod("owned"), &[&owner])).await;
+    create(&format!("{CORE}/services"), json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 1}]}})).await;
+
+    let rules = json!([{"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]}]);
+    create(&format!("{RBAC}/clusterroles"), json!({"metadata": {"name": "r"}, "rules": rules})).await;
+    let binding = json!({
+        "metadata": {"name": "r"}, "subjects": [{"kind": "User", "name": "alice"}],
+        "roleRef": {"kind": "ClusterRole", "name": "r"},
+    });
+    create(&format!("{RBAC}/clusterrolebindings"), binding).await;
+
+    let limits = json!([{"type": "Container", "max": {"cpu": "1"}}]);
+    create(&format!("{CORE}/limitranges"), json!({"metadata": {"name": "l"}, "spec": {"limits": limits}})).await;
+    let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"secrets": "0"}}});
+    create(&format!("{CORE}/resourcequotas"), quota).await;
+    let level = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}});
+    server.patch(CORE, MERGE, &level).await.is(200);
+
+    let policy = json!({"metadata": {"name": "p"}, "spec": {
+        "failurePolicy": "Ignore", "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
+        "matchConstraints": {"resourceRules": [rule("CREATE", "podtemplates")]},
+        "validations": [{"expression": "params.data.k != 'v'"}],
+    }});
+    create(&format!("{ADMISSION}/validatingadmissionpolicies"), policy).await;
+    let binding = json!({"metadata": {"name": "p"}, "spec": {
+        "policyName": "p", "validationActions": ["Deny"],
+        "paramRef": {"name": "owner", "namespace": "default", "parameterNotFoundAction": "Allow"},
+    }});
+    create(&format!("{ADMISSION}/validatingadmissionpolicybindings"), binding).await;
+}
+
+fn forbidden_writes() -> [(&'static str, Value); 4] {
+    let mut large = pod("large");
+    large["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "2"}});
+    let mut on_host = pod("on-host");
+    on_host["spec"]["hostNetwork"] = true.into();
+
+    [
+        ("pods", large),
+        ("pods", on_host),
+        ("secrets", json!({"metadata": {"name": "s"}})),
+        ("podtemplates", json!({"metadata": {"name": "t"}, "template": {"spec": pod("")["spec"]}})),
+    ]
+}
+
+#[tokio::test(start_paused = true)]
+async fn whichever_resource_is_unloaded_nothing_is_deleted_admitted_or_denied_because_of_it() {
+    let config = Config {
+        authorization_mode: vec!["Node".into(), "RBAC".into()],
+        ..without_service_accounts()
+    };
+    let server = Server::with_config(config).await;
+    let controllers = server.run_controllers("*");
+    tokio::spawn(kuorum_apiserver_controllers::address_repair::run(server.app.clone()));
+    tokio::spawn(kuorum_apiserver_controllers::api_services::run(server.app.clone()));
+    populate(&server).await;
+    sleep(Duration::from_secs(120)).await;
+
+    let revision = server.store.revision();
+    let kinds: Vec<_> = server.app.kinds.load().registry.stored().cloned().collect();
+    for kind in kinds {
+        let name = kind.qualified_resource();
+        let resource = server.app.registered(&kind).unwrap();
+        resource.unload();
+        if !resource.is_unloaded() {
+            assert_eq!(name, "events");
+            continue;
+        }
+        sleep(Duration::from_secs(120)).await;
+
+        server.get("/readyz").await.is(500);
+        server.get("/ui/state").await.is(200);
+        as_alice(&server, "/livez").await.is(200);
+        for (plural, object) in forbidden_writes() {
+            let code = server.post(&format!("{CORE}/{plural}?dryRun=All"), &object).await.code;
+            assert!([403, 422, 429].contains(&code), "without {name}, {object} gets {code}");
+        }
+
+        let allowed = as_alice(&server, "/api/v1/nodes/n").await.code;
+        let custom = server.get(&format!("{WIDGETS}/w")).await.code;
+        let discovery = server.get("/apis/example.com/v1").await.code;
+        for code in [allowed, custom, discovery] {
+            assert!([200, 429].contains(&code), "without {name}: {allowed}, {custom} and {discovery}");
+        }
+
+        let root = if kind.descriptor.group.is_empty() { "api" } else { "apis" };
+        let collection = format!("/{root}/{}/{}", kind.api_version, kind.descriptor.plural);
+        server.get(&format!("{collection}?limit=1")).await.is(200);
+
+        load_again(&server, &resource);
+        sleep(Duration::from_secs(120)).await;
+        server.get("/readyz").await.is(200);
+        assert_eq!(server.store.revision(), revision, "a controller has written because of {name}");
+    }
+    controllers.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_administrator_deletes_the_objects_of_any_unloaded_resource() {
+    let server = Server::start().await;
+    populate(&server).await;
+
+    for (name, collection) in [
+        ("core/pods", format!("{PODS}?gracePeriodSeconds=0")),
+        ("core/configmaps", CONFIG_MAPS.to_owned()),
+        ("networking.k8s.io/ipaddresses", format!("{CORE}/services")),
+        ("core/limitranges", format!("{CORE}/limitranges")),
+        ("core/resourcequotas", format!("{CORE}/resourcequotas")),
+        ("core/nodes", "/api/v1/nodes".to_owned()),
+        ("example.com/widgets", WIDGETS.to_owned()),
+        ("rbac.authorization.k8s.io/clusterrolebindings", format!("{RBAC}/clusterrolebindings")),
+        (
+            "admissionregistration.k8s.io/validatingadmissionpolicies",
+            format!("{ADMISSION}/validatingadmissionpolicies"),
+        ),
+    ] {
+        let resource = resource(&server, name);
+        resource.unload();
+        server.delete(&collection).await.is(200);
+        load_again(&server, &resource);
+        let namespace = if resource.spec().namespaced { "default" } else { "" };
+        assert_eq!(resource.count(namespace).await, Ok(0), "{name}");
+    }
+
+    let widgets = resource(&server, "example.com/widgets");
+    server.post(WIDGETS, &widget("w", json!({}))).await.is(201);
+    widgets.unload();
+    server.delete(&format!("{CRDS}/widgets.example.com")).await.is(200);
+    server.wait_until_gone(&format!("{CRDS}/widgets.example.com")).await;
+    server.wait_until("/readyz?verbose", |_| !server.store.has_unloaded()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unloaded_resource_is_read_and_shrunk_but_neither_grown_nor_watched() {
+    let server = Server::start().await;
+    let path = format!("{PODS}/a");
+    server.post(PODS, &pod("a")).await.is(201);
+    server.patch(&path, MERGE, &annotation(100)).await.is(200);
+    let watch = server.watch(&format!("{PODS}?watch=1")).await;
+
+    resource(&server, "core/pods").unload();
+    assert_eq!(watch.await.json()["type"], "ADDED");
+    for path in [PODS, "/api/v1/pods?labelSelector=!k", "/api/v1/namespaces/default/pods?fieldSelector=spec.nodeName=n"]
+    {
+        assert_eq!(server.get(path).await.is(200).json()["items"][0]["metadata"]["name"], "a");
+    }
+    for path in ["/api/v1/pods?watch=1", "/api/v1/pods?fieldSelector=spec.nodeName=n&limit=500"] {
+        assert!(
+            server
+                .get(path)
+                .await
+                .is(429)
+                .message()
+                .contains("/registry/core/pods/ does not fit")
+        );
+    }
+
+    server.post(PODS, &pod("b")).await.is(507);
+    server.patch(&path, MERGE, &annotation(101)).await.is(507);
+    server.patch(&path, MERGE, &annotation(99)).await.is(200);
+    server.post(LEASES, &json!({"metadata": {"name": "new"}})).await.is(201);
+
+    let metrics = String::from_utf8(server.get("/metrics").await.body).unwrap();
+    let series = r#"kuorum_unloaded_resource{resource="pods",path="/api/v1/namespaces/NAMESPACE/pods"} 1"#;
+    assert!(metrics.contains(series));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_fails_if_a_resource_is_unloaded_while_its_guards_decide() {
+    let server = Server::start().await;
+    let (sender, body) = tokio::sync::oneshot::channel();
+    let body = futures_util::stream::once(async { body.await.map(bytes::Bytes::from) });
+    let request = http::Request::post(CONFIG_MAPS).header("authorization", "Bearer admin-token");
+    let create = server.send(
+        request
+            .body(kuorum_apiserver_core::body::Payload(axum::body::Body::from_stream(body)))
+            .unwrap(),
+    );
+
+    let unload = async {
+        sleep(Duration::from_secs(1)).await;
+        let limit_ranges = resource(&server, "core/limitranges");
+        limit_ranges.unload();
+        load_again(&server, &limit_ranges);
+        sender.send(config_map("a").to_string()).unwrap();
+    };
+    tokio::join!(create, unload).0.is(429);
+    server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+}
+
+#[tokio::test]
+async fn a_webhook_whose_service_is_unloaded_is_not_ignored() {
+    let server = Server::start().await;
+    let webhook = json!({
+        "name": "a.example.com", "failurePolicy": "Ignore", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+        "rules": [rule("CREATE", "configmaps")], "clientConfig": {"service": {"namespace": "default", "name": "absent"}},
+    });
+    let configuration = json!({"metadata": {"name": "a"}, "webhooks": [webhook]});
+    server
+        .post(&format!("{ADMISSION}/validatingwebhookconfigurations"), &configuration)
+        .await
+        .is(201);
+
+    for (name, prefix) in [("a", "core/services"), ("b", "discovery.k8s.io/endpointslices")] {
+        let unloaded = resource(&server, prefix);
+        unloaded.unload();
+        server.post(CONFIG_MAPS, &config_map(name)).await.is(429);
+        load_again(&server, &unloaded);
+        server.post(CONFIG_MAPS, &config_map(name)).await.is(201);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_an_unloaded_resource_releases_its_lease() {
+    let server = Server::with_config(Config { leader_elect: true, ..without_service_accounts() }).await;
+    let controllers = server.run_controllers("*");
+    let holder = async || {
+        sleep(Duration::from_secs(30)).await;
+        let lease = Client::new(server.app.clone())
+            .get(&format!("{LEASES}/kuorum-controllers"))
+            .await;
+        lease.unwrap()["spec"]["holderIdentity"].clone()
+    };
+    assert_eq!(holder().await, "test");
+
+    let pods = resource(&server, "core/pods");
+    pods.unload();
+    assert_eq!(holder().await, "");
+
+    load_again(&server, &pods);
+    assert_eq!(holder().await, "test");
+    controllers.stop().await;
+}
+
+#[tokio::test]
+async fn small_updates_are_refused_before_nodes_and_leases_and_deletions_never() {
+    const MEMORY_BYTES: usize = 32 << 20;
+    let server = Server::start().await;
+    let heap = Arc::new(AtomicUsize::new(0));
+    let metered = heap.clone();
+    server.store.set_memory(MemoryShares::of(MEMORY_BYTES));
+    server.store.set_heap_meter(move || metered.load(Ordering::Relaxed));
+
+    let mut large = pod("a");
+    large["metadata"] =
+        json!({"name": "a", "finalizers": ["example.com/f"], "annotations": {"b": "x".repeat(100_000)}});
+    server.post(PODS, &large).await.is(201);
+    server.post("/api/v1/nodes", &json!({"metadata": {"name": "n"}})).await.is(201);
+
+    let path = format!("{PODS}/a");
+    for (percent, expected) in
+        [(70, [201, 200, 200, 201]), (77, [507, 200, 200, 201]), (80, [507, 507, 200, 201]), (83, [507; 4])]
+    {
+        heap.store(MEMORY_BYTES / 100 * percent, Ordering::Relaxed);
+        server.store.measure_heap();
+        let responses = [
+            server.post(PODS, &pod(&format!("p{percent}"))).await,
+            server.patch(&path, MERGE, &annotation(percent)).await,
+            server.patch("/api/v1/nodes/n", MERGE, &annotation(percent * 1000)).await,
+            server.post(LEASES, &json!({"metadata": {"name": format!("l{percent}")}})).await,
+        ];
+        assert_eq!(responses.map(|response| response.code), expected, "at {percent} %");
+    }
+
+    server.delete(&format!("{path}?gracePeriodSeconds=0")).await.is(200);
+    server.patch(&path, MERGE, &annotation(1000)).await.is(200);
+    server
+        .patch(&path, MERGE, &json!({"metadata": {"finalizers": null}}))
+        .await
+        .is(200);
+    server.get(&path).await.is(404);
+}
+
+#[tokio::test]
+async fn a_compaction_drops_cached_protobuf() {
+    let server = Server::start().await;
+    server.store.set_memory(MemoryShares::of(1 << 20));
+    let mut large = pod("a");
+    large["metadata"]["annotations"] = annotation(10_000)["metadata"]["annotations"].clone();
+    server.post(PODS, &large).await.is(201);
+
+    let pods = resource(&server, "core/pods");
+    let accept = [("accept", "application/vnd.kubernetes.protobuf")];
+    let before = server.call_with("GET", PODS, &accept, None::<String>).await.is(200);
+    assert!(pods.get("default", "a").unwrap().has_cached_message());
+
+    server.store.compact_all().await;
+    assert!(!pods.get("default", "a").unwrap().has_cached_message());
+    assert_eq!(server.call_with("GET", PODS, &accept, None::<String>).await.body, before.body);
+}

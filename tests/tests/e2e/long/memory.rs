@@ -1,0 +1,162 @@
+//! Front-ends at and beyond their memory limit.
+
+use anyhow::{Result, ensure};
+use kuorum_tests::cluster::Cluster;
+use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::runbook::{self, Operator};
+use kuorum_tests::{lock_machine, paths, script, wait};
+use serde_json::json;
+
+use super::resource_limits::{CONFIG_MAPS, OBJECT_BYTES, create_large, random_text, under_ulimit};
+
+/// The exit status of `tests/memory/run` on a machine where it cannot create cgroups.
+const NO_CGROUPS: i32 = 3;
+
+#[test]
+fn a_front_end_serves_more_data_than_its_memory_holds_and_caches_it_again_once_it_fits() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start_with(1, 1, &["--memory-limit=96Mi".to_owned()])?;
+    let admin = cluster.admin(1);
+    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+    let is_uncached = || {
+        anyhow::Ok(
+            admin
+                .get("/metrics")?
+                .body
+                .contains("kuorum_uncached_resource{resource=\"configmaps\""),
+        )
+    };
+
+    let text = "<".repeat(OBJECT_BYTES / 3);
+    for index in 0..35 {
+        ensure!(create_large(&cluster, &format!("large-{index}"), &text)?.is_empty());
+    }
+
+    wait::until("the eviction", || Ok(is_uncached()?.then_some(())))?;
+    cluster.crash("apiserver-1")?.start()?;
+    let watch = kubectl.spawn(&["get", "configmaps", "--watch", "--no-headers"], &cluster.dir().join("watch.out"))?;
+    let lines = |count| Ok((watch.output().matches("large-").count() == count).then_some(()));
+    wait::until("the list", || lines(35))?;
+    ensure!(is_uncached()?);
+    ensure!(admin.send("DELETE", CONFIG_MAPS, &json!({}))?.code == 200);
+    wait::until("the deletions", || lines(70))?;
+    wait::until("the cache", || Ok((!is_uncached()?).then_some(())))?;
+    cluster.check_logs()
+}
+
+#[test]
+fn a_front_end_that_is_full_of_small_objects_starts_again() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start_with(1, 1, &["--memory-limit=64Mi".to_owned()])?;
+    let admin = cluster.admin(1);
+
+    // The label stays in memory when the body is evicted, so that fewer objects suffice.
+    let object = json!({"metadata": {"generateName": "small-", "labels": {"a": "x".repeat(63), "b": "y".repeat(63)}}});
+    let mut created = 0;
+    while !admin.create_many(CONFIG_MAPS, &object, 2000)?.contains(&507) {
+        created += 2000;
+        ensure!(created < 200_000, "no write has been refused");
+    }
+    cluster.wait_for_log("apiserver-1", "dropping cached protobuf")?;
+
+    cluster.crash("apiserver-1")?.start()?;
+    ensure!(admin.get("/readyz")?.code == 200);
+    cluster.check_logs()
+}
+
+#[test]
+fn large_objects_do_not_use_up_a_limited_address_space() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start(1, 1)?;
+
+    // Each thread's stack counts against the limit.
+    let two_cores = ["env".to_owned(), "TOKIO_WORKER_THREADS=2".to_owned()];
+    let wrapper = [&two_cores[..], &under_ulimit(&format!("-d {}", 240 << 10))].concat();
+    cluster.crash("apiserver-1")?.start_under(&wrapper)?;
+
+    let text = "x".repeat(OBJECT_BYTES);
+    for index in 0..200 {
+        let error = create_large(&cluster, &format!("large-{index}"), &text)?;
+        ensure!(error.is_empty(), "{error}");
+    }
+
+    let options = std::fs::read(format!("/proc/{}/environ", cluster.pid("apiserver-1")?))?;
+    ensure!(String::from_utf8_lossy(&options).contains("retain:false"));
+    cluster.check_logs()
+}
+
+#[test]
+fn a_cluster_starts_with_data_that_does_not_fit_and_the_manual_brings_it_back() -> Result<()> {
+    const NAMESPACE: &str = "/api/v1/namespaces/batch";
+    let _machine = lock_machine();
+    let flags = ["--memory-limit=64Mi", "--disable-admission-plugins=ServiceAccount"].map(str::to_owned);
+    let cluster = Cluster::start_with(1, 1, &flags)?;
+    let admin = cluster.admin(1);
+
+    let mut larger = cluster.crash("apiserver-1")?;
+    larger.set_flag("--memory-limit", "1Gi");
+    larger.start()?;
+    ensure!(
+        admin
+            .send("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "batch"}}))?
+            .code
+            == 201
+    );
+
+    let create_pods = |job: &str, finalizers: &[&str], count| {
+        let container = json!({"name": "c", "image": "i", "args": [random_text(OBJECT_BYTES)]});
+        let metadata = json!({"generateName": "p-", "labels": {"job-name": job}, "finalizers": finalizers});
+        let pod = json!({"metadata": metadata, "spec": {"nodeName": "n", "containers": [container]}});
+        for _ in 0..count {
+            ensure!(admin.send("POST", &format!("{NAMESPACE}/pods"), &pod)?.code == 201);
+        }
+        Ok(())
+    };
+    ensure!(admin.send("POST", "/api/v1/nodes", &json!({"metadata": {"name": "n"}}))?.code == 201);
+    create_pods("import", &["batch.kubernetes.io/job-tracking"], 70)?;
+    create_pods("other", &[], 1)?;
+
+    // The front-end has its own limit again, and the commands go through the load balancer.
+    cluster.restart()?;
+    let mut operator = Operator::new(&cluster)?;
+    operator.set("KUBECONFIG", cluster.kubeconfig().display());
+    let advice = "kubectl delete --raw /api/v1/namespaces/NAMESPACE/pods";
+    cluster.wait_for_log("apiserver-1", advice)?;
+    wait::until("the report", || Ok(cluster.ctl(&["top"])?.to_string().contains(advice).then_some(())))?;
+    ensure!(admin.get("/ui/state")?.body.contains(advice));
+    ensure!((admin.get("/livez")?.code, admin.get("/readyz")?.code) == (200, 500));
+
+    let steps: [_; 3] = runbook::steps("out-of-memory.md", "Delete objects")?;
+    for step in &steps {
+        operator.run(step, "apiserver-1")?;
+    }
+
+    cluster.wait_until_usable("apiserver-1")?;
+    ensure!(
+        operator
+            .kubectl()
+            .run(&["get", "pods", "-n", "batch", "-o", "name"])?
+            .lines()
+            .count()
+            == 1
+    );
+    cluster.check_logs()
+}
+
+/// The seeds have one front-end, two, and `standalone`.
+#[test]
+fn generated_histories_kill_no_front_end_and_lose_nothing() -> Result<()> {
+    let _machine = lock_machine();
+    let mut generator = script::python("memory/run");
+    generator
+        .args(["--quick", "--seeds", "8,25,34"])
+        .env("KUORUM_BIN", paths::kuorum());
+
+    let status = generator.status()?;
+    if status.code() == Some(NO_CGROUPS) {
+        println!("SKIPPED: no memory cgroups can be created here");
+        return Ok(());
+    }
+    ensure!(status.success(), "{status}");
+    Ok(())
+}
