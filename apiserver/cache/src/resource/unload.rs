@@ -31,7 +31,6 @@ impl Resource {
         if !self.is_unloaded() {
             tracing::error!(
                 prefix = self.spec().prefix,
-                heap_bytes = store.memory.heap(),
                 "a resource does not fit into memory; it is unloaded, and this front-end is not ready until it does"
             );
         }
