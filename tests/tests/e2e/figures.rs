@@ -19,6 +19,11 @@ fn the_soak_benchmark_tells_growth_from_noise() -> Result<()> {
 }
 
 #[test]
+fn a_lone_request_is_charged_only_with_its_own_cost() -> Result<()> {
+    script::run("lone", &mut script::python("figures/test_lone.py")).map(drop)
+}
+
+#[test]
 fn the_load_test_cleans_up() -> Result<()> {
     script::run("load-test", &mut script::python("figures/test_load_test.py")).map(drop)
 }
