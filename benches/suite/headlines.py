@@ -14,6 +14,7 @@ class Headline(NamedTuple):
 # The step and the row of each comparison with the peer.
 COMPARISONS = {
     "cpu": ("production", "geometric mean"),
+    "pod-cpu": ("pod-cpu", "all servers"),
     "memory": ("production", "memory afterwards (PSS), all processes"),
     "start": ("start", "median"),
     "crds": ("crds", "memory (PSS) after reading OpenAPI v2"),

@@ -16,6 +16,7 @@ from suite.results import ROOT, Block, Failure, parse
 # The variables by which the benchmarks find their tools.
 TOOL_VARIABLES = {
     "kuorum-load": "KUORUM_LOAD",
+    "kuorum-floor": "KUORUM_FLOOR",
     "mock-dependencies": "KUORUM_MOCK_DEPENDENCIES",
     "kuorum-previous": "KUORUM_PREVIOUS_BIN",
 }

@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from aging.control_plane import COMPONENTS
+
 from suite import headlines, limits, reliability, setup
 from suite.results import Block, Failure, Outcome
 from suite.runner import Runner, tool
@@ -39,7 +41,8 @@ class Step:
 def is_given(need: str, options: argparse.Namespace) -> bool:
     if need.startswith("--"):
         return getattr(options, need[2:].replace("-", "_")) is not None
-    return bool(shutil.which(SERVERS[need])) if need in SERVERS else tool(options, need).exists()
+    programs = {**SERVERS, **COMPONENTS}
+    return bool(shutil.which(programs[need])) if need in programs else tool(options, need).exists()
 
 
 def benchmark(command: str) -> Measure:
@@ -51,12 +54,14 @@ BESIDE_PEER = [*SERVERS, "kuorum-load"]
 STEPS = {
     "start": Step(benchmark("start"), [*SERVERS]),
     "production": Step(benchmark("measure --production --peer --rows traffic"), BESIDE_PEER),
+    "pod-cpu": Step(benchmark("pod-cpu --peer"), [*SERVERS, *COMPONENTS]),
     "crds": Step(lambda runner: runner.benchmark("crds", runner.options.crds), [*SERVERS, "--crds"]),
     "failover": Step(reliability.failover, ["kuorum", "torture"]),
     "upgrade": Step(reliability.upgrade, ["kuorum", "torture", "kuorum-previous"]),
     "torture": Step(reliability.torture, ["kuorum", "torture", "kuorum-previous"]),
     "limits": Step(lambda runner: limits.measure(runner, runner.options.nodes), ALONE),
     "latency": Step(benchmark("measure --peer --rows latency"), BESIDE_PEER),
+    "lone": Step(benchmark("lone --peer"), [*BESIDE_PEER, "kuorum-floor"]),
     "pod-memory": Step(benchmark("measure --production --rows pod-memory"), ALONE),
     "peer-limits": Step(lambda runner: limits.measure(runner, runner.options.peer_nodes, "--peer"), BESIDE_PEER),
     "conformance": Step(reliability.conformance, ["kuorum", "e2e.test", "ginkgo", "--kubeconfig"]),
