@@ -106,6 +106,15 @@ class LoadBalancer(Case):
             self.addCleanup(connection.close)
             self.assertEqual(responder(connection), self.other.host)
 
+    def test_a_refused_connection_takes_a_front_end_out_before_its_checks_do(self) -> None:
+        self.used.stop_listening()
+        # With these, the other front-end has more connections, so that haproxy tries the stopped one.
+        for _ in range(3):
+            connection = connect()
+            self.addCleanup(connection.close)
+            self.assertEqual(responder(connection), self.other.host)
+        self.assertIn(f"http2/{self.used.host} is DOWN", self.log())
+
     def test_a_storm_from_many_machines_gives_each_one_of_32_connections(self) -> None:
         self.assertTrue(all(is_served("127.0.1.1") for _ in range(3)), "one address may be a NAT gateway")
         self.assertTrue(all(is_served(f"127.0.2.{machine}") for machine in range(1, 25)))
