@@ -108,24 +108,36 @@ class Etcd:
 
 
 class Peer(OwnServer):
-    """Has the files and ports of a `Cluster`, and kube-apiserver comes first in `pids`."""
+    """Has the files and ports of a `Cluster`, and the kube-apiservers come first in `pids`."""
 
-    def __init__(self, processes: Processes, rsa: bool, port_sharing: bool, profile: Profile) -> None:
+    def __init__(
+        self, processes: Processes, rsa: bool, port_sharing: bool, profile: Profile, front_ends: int = 1
+    ) -> None:
         self.processes, self.directory, self.etcd = processes, processes.directory, Etcd(processes)
         self.base_port, self.pki = processes.base_port, self.directory / "pki"
         self.tls = ssl.create_default_context(cafile=self.pki / "ca.crt")
         serving = [f"--tls-cert-file={self.pki}/apiserver.crt", f"--tls-private-key-file={self.pki}/apiserver.key"]
         self.url = f"https://127.0.0.1:{self.base_port + 1}"
-        flags = standalone_flags(self.pki, self.base_port + 1)
-        flags += cluster_flags(self.pki, self.etcd.urls.values(), profile(self.directory))
+        flags = cluster_flags(self.pki, self.etcd.urls.values(), profile(self.directory))
         flags += [token_flag(self.directory), *(rsa_serving_flags(self.pki) if rsa else serving)]
         self.flags = flags + [PORT_SHARING] * port_sharing
-        pids = [processes.start("kube-apiserver", APISERVER, *self.flags), *self.etcd.pids]
+
+        numbers = range(1, front_ends + 1)
+        pids = [self.start_apiserver(number) for number in numbers]
         # `measure` names a column after the kubeconfig.
-        super().__init__(self.directory / "kube-apiserver", pids)
+        super().__init__(self.directory / "kube-apiserver", [*pids, *self.etcd.pids], front_ends)
         self.connect("kube-apiserver", self.base_port + 1, self.kubeconfig)
-        processes.start_haproxy({"apiserver": f"127.0.0.1:{self.base_port + 1}"})
+
+        processes.start_haproxy({f"apiserver-{number}": f"127.0.0.1:{self.base_port + number}" for number in numbers})
         self.connect("haproxy", self.base_port, self.directory / "kubeconfig")
+
+    def start_apiserver(self, number: int) -> int:
+        """Returns its process once it is ready."""
+        name = "kube-apiserver" if number == 1 else f"kube-apiserver-{number}"
+        port = self.base_port + number
+        pid = self.processes.start(name, APISERVER, *standalone_flags(self.pki, port), *self.flags)
+        self.processes.wait_for(name, f"https://127.0.0.1:{port}/readyz", self.tls)
+        return pid
 
     def connect(self, name: str, port: int, kubeconfig: Path) -> None:
         """Writes a kubeconfig for that process once it is ready."""
@@ -135,8 +147,8 @@ class Peer(OwnServer):
 
     def restart_front_end(self) -> float:
         self.processes.started["kube-apiserver"].stop()
-        self.pids[0], began = self.processes.start("kube-apiserver", APISERVER, *self.flags), time.monotonic()
-        self.processes.wait_for("kube-apiserver", f"{self.url}/readyz", self.tls)
+        began = time.monotonic()
+        self.pids[0] = self.start_apiserver(1)
         return time.monotonic() - began
 
     def leader(self) -> int:
@@ -166,6 +178,8 @@ def standalone_flags(pki: Path, port: int, address: str = "127.0.0.1") -> list[s
 
 
 @contextmanager
-def running_peer(*, rsa: bool = False, port_sharing: bool = False, profile: Profile = plain) -> Iterator[Peer]:
+def running_peer(
+    front_ends: int = 1, *, rsa: bool = False, port_sharing: bool = False, profile: Profile = plain
+) -> Iterator[Peer]:
     with Processes() as processes:
-        yield Peer(processes, rsa, port_sharing, profile)
+        yield Peer(processes, rsa, port_sharing, profile, front_ends)

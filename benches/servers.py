@@ -112,6 +112,8 @@ class Server:
 
     kubeconfig: Path
     pids: list[int]
+    # How many of the first processes are API servers.
+    front_ends: int = 1
 
     @staticmethod
     def parse(argument: str) -> "Server":
@@ -131,8 +133,12 @@ class Server:
 
     def start_first(self, command: Command, environment: dict[str, str]) -> launcher.Process:
         """Starts the successor of the first process."""
+        return self.start_successor(0, command, environment)
+
+    def start_successor(self, index: int, command: Command, environment: dict[str, str]) -> launcher.Process:
+        """Starts a process that takes the place of another in `pids`."""
         started = launcher.Process(command.words, command.log, cwd=command.directory, environment=environment, new_session=True)
-        self.pids[0] = started.pid
+        self.pids[index] = started.pid
         return started
 
     def cpu_seconds(self) -> list[float]:
@@ -209,7 +215,7 @@ class Cluster(OwnServer):
         self.processes = LocalCluster(self.directory, base_port=port, members=members, front_ends=front_ends, flags=flags,
                                       environment=ENVIRONMENT | {"KUORUM_BIN": str(binary), "KUORUM_CONTROLLERS": controllers})
         files = sorted(self.directory.glob("*-[0-9].pid"))
-        super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files])
+        super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files], front_ends)
 
     def __enter__(self) -> "Cluster":
         return self
@@ -217,9 +223,9 @@ class Cluster(OwnServer):
     def __exit__(self, *_: object) -> None:
         self.processes.stop(purge=True)
 
-    def start_first(self, command: Command, environment: dict[str, str]) -> launcher.Process:
-        started = super().start_first(command, environment)
-        (self.directory / "apiserver-1.pid").write_text(str(started.pid))
+    def start_successor(self, index: int, command: Command, environment: dict[str, str]) -> launcher.Process:
+        started = super().start_successor(index, command, environment)
+        (self.directory / f"apiserver-{index + 1}.pid").write_text(str(started.pid))
         return started
 
     def restart_front_end(self) -> float:

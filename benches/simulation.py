@@ -1,4 +1,4 @@
-"""Drives `kuorum-load kubelets` and the server that it loads through phases, and restarts the front-end."""
+"""Drives `kuorum-load kubelets` and the server that it loads through phases, and restarts the front-ends."""
 
 import json
 import os
@@ -10,14 +10,18 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from balancer import Balancer
 from servers import LOAD, PORT_SHARING, Command, Server
 
 POLL_SECONDS = 0.25
 # A watch that has resumed may still fail, so a recovery must last this long.
 STABLE_SECONDS = 2
+# `RestartSec` of the package's service. An only front-end starts again at once, since its clients can only wait.
+SUPERVISOR_SECONDS = 2
 
 
 class Usage:
@@ -79,17 +83,33 @@ class Phase(dict[str, Any]):
         return not (self["watches_down"] or self["oldest_awaited_event"] > 5 or self["oldest_renewal"] > 15)
 
 
+@dataclass
+class Crash:
+    # In seconds since the start of the phase.
+    moment: float
+    # The front-end's share of all connections, if there are others.
+    share: float | None
+    # Whether haproxy has begun to use the new process, if it has others to choose from.
+    is_back: Callable[[], bool]
+
+
 class Simulation:
     """Leaving `stack` ends every process that this starts. No wait for an outcome takes more than `cap` seconds."""
 
-    def __init__(self, stack: ExitStack, server: Server, flags: list[str], cap: float) -> None:
+    def __init__(
+        self, stack: ExitStack, server: Server, balancer: Balancer | None, flags: list[str], cap: float
+    ) -> None:
+        """`balancer` is given if there are several front-ends."""
         # With RUST_BACKTRACE set, each of a storm's many errors would capture a backtrace.
         command = ["env", "RUST_LIB_BACKTRACE=0", str(LOAD), "kubelets", "--phases", *flags]
         self.stack, self.server, self.cap = stack, server, cap
+        self.balancer = balancer
         self.client = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         stack.callback(self.client.kill)
-        self.names = {**dict.fromkeys(server.pids, "member"), server.pids[0]: "front-end", self.client.pid: "client"}
-        self.command = Command.of(server.pids[0])
+        front_ends = server.pids[: server.front_ends]
+        self.names = dict.fromkeys(server.pids, "member") | dict.fromkeys(front_ends, "front-end")
+        self.names[self.client.pid] = "client"
+        self.commands = [Command.of(pid) for pid in front_ends]
         self.population = self.read()
         # The latest resourceVersion of a Pod at each moment that the clients were asked, and the last restart.
         self.versions: dict[float, int] = {}
@@ -139,34 +159,63 @@ class Simulation:
         return self.wait(Phase.is_recovered, stable=STABLE_SECONDS)
 
     def restart(self) -> float:
-        """Replaces the front-end as planned, and returns how long the old one took to stop."""
+        """Replaces one front-end after the other, and returns the longest time that one took to stop."""
+        if {PORT_SHARING, f"{PORT_SHARING}=true"} & set(self.commands[0].words):
+            return self.take_over()
+        return max(self.stop_and_start(front_end) for front_end in range(self.server.front_ends))
+
+    def stop_and_start(self, front_end: int) -> float:
+        seconds = self.stop(self.server.pids[front_end], signal.SIGTERM)
+
+        is_back = self.expect_return(front_end)
+        self.start(front_end)
+        if not self.wait(lambda _: is_back()):
+            sys.exit("limits: the new front-end did not become ready")
+        return seconds
+
+    def take_over(self) -> float:
+        """Replaces the only front-end by a process that shares its port."""
         old = self.server.pids[0]
-        if not {PORT_SHARING, f"{PORT_SHARING}=true"} & set(self.command.words):
-            seconds = self.stop(old, signal.SIGTERM)
-            self.start()
-            return seconds
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifications:
             notifications.bind("")
-            new = self.start(NOTIFY_SOCKET=f"@{notifications.getsockname()[1:].decode()}")
+            new = self.start(0, NOTIFY_SOCKET=f"@{notifications.getsockname()[1:].decode()}")
             if not self.wait(lambda _: is_ready(notifications) or new.poll() is not None) or new.poll() is not None:
                 os.kill(old, signal.SIGKILL)
                 sys.exit("limits: the new front-end did not become ready")
         return self.stop(old, signal.SIGTERM)
 
-    def crash(self) -> float:
-        """Begins a phase in which only a new front-end responds, and returns the moment of its start."""
-        old = self.server.pids[0]
+    def crash(self) -> Crash:
+        """Begins a phase in which the front-end with the most connections has died, and a new one starts."""
+        connections = self.balancer.connections() if self.balancer else [1]
+        front_end = connections.index(max(connections))
+        share = connections[front_end] / sum(connections) if self.balancer else None
+
+        old = self.server.pids[front_end]
         os.kill(old, signal.SIGSTOP)
         try:
             self.begin()
         finally:
             self.stop(old, signal.SIGKILL)
-        self.start()
-        return self.elapsed()
+        moment = self.elapsed()
 
-    def start(self, **environment: str) -> subprocess.Popen[bytes]:
-        self.names[self.server.pids[0]] = "old front-end"
-        process = self.stack.enter_context(self.server.start_first(self.command, environment))
+        if self.balancer:
+            time.sleep(SUPERVISOR_SECONDS)
+        is_back = self.expect_return(front_end)
+        self.start(front_end)
+        return Crash(moment, share, is_back)
+
+    def expect_return(self, front_end: int) -> Callable[[], bool]:
+        """Returns a test of whether haproxy has begun to use that front-end since now. It always uses an only one."""
+        balancer = self.balancer
+        if not balancer:
+            return lambda: True
+        before = balancer.times_up(front_end)
+        return lambda: balancer.times_up(front_end) > before
+
+    def start(self, front_end: int, **environment: str) -> subprocess.Popen[bytes]:
+        self.names[self.server.pids[front_end]] = "old front-end"
+        successor = self.server.start_successor(front_end, self.commands[front_end], environment)
+        process = self.stack.enter_context(successor)
         self.stack.callback(process.kill)
         self.names[process.pid], self.restarted = "front-end", time.monotonic()
         return process
@@ -181,6 +230,10 @@ class Simulation:
                 if time.monotonic() - began > self.cap:
                     signal.pidfd_send_signal(ended.fileno(), signal.SIGKILL)
         return time.monotonic() - began
+
+    def state_changes(self) -> list[str]:
+        """Returns what haproxy has concluded about the front-ends so far."""
+        return [str(change) for change in self.balancer.changes()] if self.balancer else []
 
     def version_at(self, moment: float) -> int:
         """Interpolates between the nearest samples."""

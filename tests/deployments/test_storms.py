@@ -39,7 +39,16 @@ class Storms(Case):
         self.assertGreaterEqual(count(daemonset, "completed_lists"), AGENTS)
 
     def test_watches_resume_after_a_restart_a_pause_and_a_crash(self):
-        restart, late, crash = self.simulate("restart,late,crash", "--pause=2", "--version-age=8")
+        restart, crash = self.check_restart_pause_and_crash()
+        returns = [f"front-end {number} UP (Layer7 check passed)" for number in (1, 2)]
+        self.assertLessEqual(set(returns), set(restart["haproxy"]))
+        self.assertTrue(set(returns) & set(crash["haproxy"]), crash["haproxy"])
+
+    def test_watches_also_resume_on_an_only_front_end(self):
+        self.check_restart_pause_and_crash("--front-ends=1")
+
+    def check_restart_pause_and_crash(self, *flags):
+        restart, late, crash = self.simulate("restart,late,crash", "--pause=2", "--version-age=8", *flags)
         with self.subTest("restart"):
             self.assert_recovered(restart)
             self.assertEqual(failures(restart), [])
@@ -53,6 +62,7 @@ class Storms(Case):
             self.assertEqual(count(crash, "gone"), 0)
             # client-go lists again after a watch that has lasted less than a second.
             self.assertLessEqual(count(crash, "relists"), 3)
+        return restart, crash
 
 
 if __name__ == "__main__":
