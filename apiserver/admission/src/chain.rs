@@ -78,9 +78,7 @@ impl Chain {
         let resources = self.configuration.get().into_iter().flatten();
         let mut resources = resources.filter(|resource| !(descriptor.configures_admission && holds_webhooks(resource)));
         resources.try_for_each(|resource| {
-            if review.request.app.store.has_unloaded() {
-                review.request.app.check_loaded(resource)?;
-            }
+            review.request.app.check_none_unloaded(&[&resource.spec().prefix])?;
             resource.check_all_readable("").map_err(store_error)
         })
     }

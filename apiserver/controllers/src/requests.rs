@@ -11,15 +11,9 @@ use kuorum_schema::{Value, object};
 
 use crate::caches::PAGE_OBJECTS;
 
-/// Returns the API path of a kind's collection in `namespace`, or at cluster scope if that is empty.
+/// Like [`Kind::collection_path`], for a namespace that comes from an object.
 pub fn collection_path(kind: &Kind, namespace: &str) -> String {
-    let base = if kind.descriptor.group.is_empty() { "api" } else { "apis" };
-    let version = &kind.api_version;
-    let plural = kind.descriptor.plural;
-    match namespace {
-        "" => format!("/{base}/{version}/{plural}"),
-        namespace => format!("/{base}/{version}/namespaces/{}/{plural}", escape_segment(namespace)),
-    }
+    kind.collection_path(&escape_segment(namespace))
 }
 
 pub fn object_path(kind: &Kind, object: &Object) -> String {

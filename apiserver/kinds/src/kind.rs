@@ -116,6 +116,18 @@ impl Kind {
         }
     }
 
+    /// Returns the API path of the collection in `namespace`, or at cluster scope if that is empty. The caller escapes
+    /// the namespace.
+    pub fn collection_path(&self, namespace: &str) -> String {
+        let root = if self.descriptor.group.is_empty() { "api" } else { "apis" };
+        let version = &self.api_version;
+        let plural = self.descriptor.plural;
+        match namespace {
+            "" => format!("/{root}/{version}/{plural}"),
+            namespace => format!("/{root}/{version}/namespaces/{namespace}/{plural}"),
+        }
+    }
+
     /// Fails if upstream could not convert a decoded object, unless that is also true of `old`, which may be `Null`.
     pub fn check_convertible(&self, new: &Value, old: &Value) -> Result<(), String> {
         let Some(error_of) = self.descriptor.hooks.conversion_error else {

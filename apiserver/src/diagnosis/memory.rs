@@ -43,13 +43,10 @@ fn does_not_fit(app: &App, kind: &Kind) -> Problem {
 
 /// Returns the path with which an administrator deletes the objects of a kind. It needs no discovery.
 pub fn collection_path(kind: &Kind) -> String {
-    let descriptor = &kind.descriptor;
-    let root = if descriptor.group.is_empty() { "api" } else { "apis" };
-    let namespace = match descriptor.scope {
-        Scope::Namespaced => "/namespaces/NAMESPACE",
-        Scope::Cluster => "",
-    };
-    format!("/{root}/{}{namespace}/{}", kind.api_version, descriptor.plural)
+    match kind.descriptor.scope {
+        Scope::Namespaced => kind.collection_path("NAMESPACE"),
+        Scope::Cluster => kind.collection_path(""),
+    }
 }
 
 fn shortage(app: &App, resources: &Resources) -> Option<Problem> {

@@ -135,8 +135,7 @@ async fn whichever_resource_is_unloaded_nothing_is_deleted_admitted_or_denied_be
             assert!([200, 429].contains(&code), "without {name}: {allowed}, {custom} and {discovery}");
         }
 
-        let root = if kind.descriptor.group.is_empty() { "api" } else { "apis" };
-        let collection = format!("/{root}/{}/{}", kind.api_version, kind.descriptor.plural);
+        let collection = kind.collection_path("");
         server.get(&format!("{collection}?limit=1")).await.is(200);
 
         load_again(&server, &resource);

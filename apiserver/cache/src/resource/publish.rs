@@ -17,23 +17,30 @@ impl Resource {
     /// Replaces all objects, at a load or after a gap in the events. `values` must be in strict key order. If the
     /// observers of a first load do not fit, the resource is unloaded.
     pub(crate) fn replace(&self, values: Vec<DecodedValue>, revision: u64) {
-        let writer = self.shared.writer.lock();
-        match self.replace_state(values, revision, |swap| self.reset_hub(revision, swap)) {
-            Ok(()) => self.set_residence(Residence::Cached),
-            Err(TooLarge) => {
-                drop(writer);
-                self.unload();
-            }
-        }
+        let _is_unloaded = self.replace_or_unload(values, revision, || self.set_residence(Residence::Cached));
     }
 
     /// Like [`Resource::replace`], but the resource counts as cached only after [`Resource::finish_load`].
     pub(crate) fn install(&self, values: Vec<DecodedValue>, revision: u64) -> Result<(), TooLarge> {
+        self.replace_or_unload(values, revision, || self.shared.is_installed.store(true, Ordering::Relaxed))
+    }
+
+    /// If the objects fit, it calls `on_success` before any event can change them.
+    fn replace_or_unload(
+        &self,
+        values: Vec<DecodedValue>,
+        revision: u64,
+        on_success: impl FnOnce(),
+    ) -> Result<(), TooLarge> {
         let writer = self.shared.writer.lock();
         let outcome = self.replace_state(values, revision, |swap| self.reset_hub(revision, swap));
-        self.shared.is_installed.store(outcome.is_ok(), Ordering::Relaxed);
-        drop(writer);
-        outcome.inspect_err(|TooLarge| self.unload())
+        if outcome.is_ok() {
+            on_success();
+        } else {
+            drop(writer);
+            self.unload();
+        }
+        outcome
     }
 
     /// Drops all objects without ending the watches. As for the functions below, the caller holds the writer's lock.
@@ -130,15 +137,13 @@ impl Resource {
 
     fn swap(&self, state: Arc<ResourceState>, changes: &[Change]) {
         self.shared.observers.changed(changes);
-        self.swap_unobserved(state, changes);
+        let freed_bytes = self.swap_unobserved(state, changes);
         self.shared.event_handlers.changed(changes);
-
-        let freed = changes.iter().filter_map(|change| change.before.as_ref());
-        self.shared.freed_bytes.fetch_add(cached_bytes(freed), Ordering::Relaxed);
+        self.shared.freed_bytes.fetch_add(freed_bytes, Ordering::Relaxed);
     }
 
-    /// Replaces the state for readers only.
-    pub(crate) fn swap_unobserved(&self, state: Arc<ResourceState>, changes: &[Change]) {
+    /// Replaces the state for readers only. Returns the size of the objects that it no longer has.
+    pub(crate) fn swap_unobserved(&self, state: Arc<ResourceState>, changes: &[Change]) -> usize {
         {
             let mut index = self.shared.index.write();
             let mut nodes = self.shared.nodes.write();
@@ -163,11 +168,11 @@ impl Resource {
             .unreadable
             .remove_repaired(added.clone().map(|object| (object.key(), object.revision())));
 
+        let removed_bytes = cached_bytes(removed.clone());
         let bytes = self.cached_bytes() + cached_bytes(added.clone());
-        self.shared
-            .charge
-            .set(debit("cached objects", bytes, cached_bytes(removed.clone())));
+        self.shared.charge.set(debit("cached objects", bytes, removed_bytes));
         self.shared.pins.record(removed, added);
+        removed_bytes
     }
 
     /// Frees the capacity that a resource needed when it was much larger.

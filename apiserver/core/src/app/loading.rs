@@ -85,12 +85,20 @@ impl App {
 
     /// Fails with 429 while this front-end cannot tell which APIs exist.
     pub fn check_apis_known(&self) -> Result<(), ApiError> {
+        Ok(self.check_none_unloaded(&API_DEFINITIONS)?)
+    }
+
+    /// Fails if one of the resources with these key prefixes is unloaded, so that its objects would seem to be missing.
+    pub fn check_none_unloaded(&self, prefixes: &[&str]) -> Result<(), Undecided> {
         if !self.store.has_unloaded() {
             return Ok(());
         }
 
-        let mut definitions = API_DEFINITIONS.iter().filter_map(|prefix| self.store.resource(prefix));
-        definitions.try_for_each(|resource| self.check_loaded(&resource))
+        let mut resources = prefixes.iter().filter_map(|prefix| self.store.resource(prefix));
+        match resources.find(Resource::is_unloaded) {
+            Some(unloaded) => Err(self.lacks(&unloaded)),
+            None => Ok(()),
+        }
     }
 
     /// Whether the authorizers have all objects that could grant `user` a permission. Until then, a denial is

@@ -36,18 +36,7 @@ impl ServiceRef {
 
     /// Fails while Services or their endpoints are unloaded, so that any Service would seem to be missing.
     pub fn check_resolvable(app: &App) -> Result<(), Undecided> {
-        if !app.store.has_unloaded() {
-            return Ok(());
-        }
-
-        for (group, plural) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
-            if let Ok((_, resource)) = app.registered_named(group, "v1", plural)
-                && resource.is_unloaded()
-            {
-                return Err(app.lacks(&resource));
-            }
-        }
-        Ok(())
+        app.check_none_unloaded(&["/registry/core/services/", "/registry/discovery.k8s.io/endpointslices/"])
     }
 
     pub fn service(&self, app: &App) -> Option<Value> {
