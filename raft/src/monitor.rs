@@ -12,7 +12,10 @@ use std::{
     time::Duration,
 };
 
-use openraft::{Instant as _, RaftMetrics, async_runtime::watch::WatchReceiver};
+use openraft::{
+    Instant as _, RaftMetrics, async_runtime::watch::WatchReceiver, metrics::RaftServerMetrics,
+    type_config::alias::WatchReceiverOf,
+};
 use tokio::{sync::watch, time::Instant};
 
 use self::{
@@ -59,6 +62,7 @@ impl Monitor {
         let mut voted_at = Instant::now();
 
         loop {
+            let server = changes.borrow_and_update().clone();
             let (status, running) = {
                 let metrics = metrics.borrow_and_update();
                 if vote.replace(metrics.vote) != Some(metrics.vote) {
@@ -99,6 +103,7 @@ impl Monitor {
                 changed
             });
 
+            let has_leader = status.leader.is_some();
             self.status.send_if_modified(|current| {
                 let changed = *current != status;
                 *current = status;
@@ -122,7 +127,7 @@ impl Monitor {
                 biased;
                 diverged = self.peers.commit_guard.diverged() => return self.fail(diverged.to_string()),
                 reason = self.peers.removals.own() => return self.fail(reason.to_owned()),
-                changed = changes.changed() => changed.is_err(),
+                is_running = next_change(&mut changes, &server, has_leader) => !is_running,
                 _ = link.changed() => false,
                 () = tokio::time::sleep(INTERVAL) => false,
             };
@@ -184,6 +189,27 @@ impl Monitor {
             first
         });
     }
+}
+
+/// Waits until the server metrics differ from `seen`. Returns false if the Raft core has exited.
+///
+/// On a follower they change with every append, because they have the time of the leader's last contact. That time
+/// matters only to a member that reports no leader.
+async fn next_change(
+    changes: &mut WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    seen: &RaftServerMetrics<TypeConfig>,
+    has_leader: bool,
+) -> bool {
+    while changes.changed().await.is_ok() {
+        let mut current = changes.borrow_and_update().clone();
+        if has_leader {
+            current.last_leader_contact = seen.last_leader_contact;
+        }
+        if current != *seen {
+            return true;
+        }
+    }
+    false
 }
 
 /// Converts openraft's metrics to a [`Status`], reusing the previous membership if it is unchanged.

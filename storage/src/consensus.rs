@@ -1,6 +1,7 @@
 //! How writes and reads pass through Raft. [`Proposer`] batches transactions into log entries within the [`Quota`],
 //! [`propose`] appends the other commands, and [`Fences`] makes reads linearizable.
 
+mod batching;
 mod command;
 mod event_room;
 mod fair_queue;

@@ -144,6 +144,7 @@ impl Machine {
         }
 
         self.store.hub().publish(events, progress(&self.state, &self.applied));
+        self.store.set_milestones(&self.state);
         unsupported.map_or(Ok(responses), Err)
     }
 

@@ -6,13 +6,13 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    pin::Pin,
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use tokio::time::{Instant, Sleep};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     network::client::{Peer, Transport},
@@ -33,8 +33,6 @@ pub(super) struct Confirmer {
     idle: VecDeque<Peer>,
     requests: FuturesUnordered<BoxFuture<'static, Answer>>,
     round: u64,
-    /// Reused, because postponing a timer is cheaper than registering one.
-    hedge: Pin<Box<Sleep>>,
 }
 
 struct Answer {
@@ -54,7 +52,6 @@ impl Confirmer {
             .map(|(id, member)| Peer::for_reads(transport.clone(), *id, member.clone()))
             .collect();
 
-        let hedge = Box::pin(tokio::time::sleep(HEDGE_DELAY));
         Self {
             transport,
             vote,
@@ -63,7 +60,6 @@ impl Confirmer {
             idle,
             requests: FuturesUnordered::new(),
             round: 0,
-            hedge,
         }
     }
 
@@ -79,7 +75,8 @@ impl Confirmer {
         }
 
         self.round += 1;
-        self.hedge.as_mut().reset(Instant::now() + HEDGE_DELAY);
+        // A timer that outlived the round would wake the thread for nothing.
+        let mut hedge = pin!(sleep(HEDGE_DELAY));
         let mut confirmed = BTreeSet::from([self.transport.id]);
         let mut asked = confirmed.clone();
         let mut asks_all = false;
@@ -98,11 +95,11 @@ impl Confirmer {
                         self.idle.push_back(voter);
                     }
                 }
-                () = &mut self.hedge => {
+                () = &mut hedge => {
                     if !keep_waiting() {
                         return false;
                     }
-                    self.hedge.as_mut().reset(Instant::now() + HEDGE_DELAY);
+                    hedge.as_mut().reset(Instant::now() + HEDGE_DELAY);
                     asks_all = true;
                     asked.clone_from(&confirmed);
                 }

@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::Quota;
+use super::batching::Batching;
 use super::command::encode;
 use super::event_room::{self, EventRoom};
 use super::fair_queue::FairQueue;
@@ -29,13 +30,6 @@ const BATCH_TXNS_MAX: usize = 512;
 /// Maximum [`Submission::size`] per entry, which keeps replication and apply smooth. A larger transaction gets an entry
 /// of its own.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// How many entries hold back the next one. A small number makes batches form, and more than one keeps the disk and the
-/// network busy concurrently.
-const BATCHING_ENTRIES: usize = 2;
-/// A small entry holds back others only for this long, so that no write between zones waits for another's round trip.
-const BATCHING_TIME: Duration = Duration::from_millis(4);
-/// A larger entry holds them back until it is applied, so that a flood waits in the fair queue and not in the log.
-const SMALL_ENTRY_BYTES: usize = 64 << 10;
 /// Maximum entries in flight: enough for a round trip of 100 ms.
 const ENTRIES_IN_FLIGHT_MAX: usize = 64;
 
@@ -148,14 +142,13 @@ impl Proposer {
     pub fn start(node: Arc<Node>, store: Arc<Store>, member_id: u64, quota: Arc<Quota>) -> Self {
         let (queue, arrivals) = mpsc::unbounded_channel();
         let in_flight = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
-        let batching = Arc::new(Semaphore::new(BATCHING_ENTRIES));
         let worker = ProposeWorker {
             node,
             store,
             member_id,
             quota,
             in_flight,
-            batching,
+            batching: Batching::default(),
             unapplied: Arc::default(),
         };
         kuorum_raft::threads::spawn(worker.run(arrivals));
@@ -174,27 +167,22 @@ struct ProposeWorker {
     member_id: u64,
     quota: Arc<Quota>,
     in_flight: Arc<Semaphore>,
-    batching: Arc<Semaphore>,
+    batching: Batching,
     /// Bytes of puts that are proposed and not yet in the counters.
     unapplied: Arc<AtomicU64>,
 }
 
-/// The right to propose an entry.
-struct Slot {
-    in_flight: OwnedSemaphorePermit,
-    batching: OwnedSemaphorePermit,
-}
+/// The right to have an entry in flight.
+type Slot = OwnedSemaphorePermit;
 
 impl ProposeWorker {
-    async fn slot(&self) -> Option<Slot> {
-        let batching = self.batching.clone().acquire_owned().await.ok()?;
-        Some(Slot {
-            batching,
-            in_flight: self.in_flight.clone().acquire_owned().await.ok()?,
-        })
+    async fn slot(&mut self) -> Option<Slot> {
+        self.batching.wait_for_turn().await;
+        self.in_flight.clone().acquire_owned().await.ok()
     }
 
-    async fn run(self, mut arrivals: mpsc::UnboundedReceiver<Submission>) {
+    async fn run(mut self, mut arrivals: mpsc::UnboundedReceiver<Submission>) {
+        let node = self.node.clone();
         let mut waiting = FairQueue::default();
         // How long to wait for an in-flight slot. After one timeout, fail fast until a slot is free again.
         let mut slot_timeout = STALLED_AFTER;
@@ -205,7 +193,7 @@ impl ProposeWorker {
                 return;
             }
 
-            let slot = unless_stalled(&self.node, slot_timeout, self.slot()).await;
+            let slot = unless_stalled(&node, slot_timeout, self.slot()).await;
             for submission in first.into_iter().chain(std::iter::from_fn(|| arrivals.try_recv().ok())) {
                 waiting.push(submission.flow.clone(), submission.cost, submission);
             }
@@ -232,7 +220,7 @@ impl ProposeWorker {
         self.node.status().borrow().leader == Some(self.member_id)
     }
 
-    async fn admit_and_propose(&self, mut group: Vec<Submission>, slot: Slot) {
+    async fn admit_and_propose(&mut self, mut group: Vec<Submission>, slot: Slot) {
         self.reject_if_disk_low(&mut group);
         self.reject_events_without_room(&mut group);
         let reservation = self.reject_over_prefix_quotas(&mut group);
@@ -308,7 +296,7 @@ impl ProposeWorker {
     }
 
     /// Rejects the puts for which the quota has no room, even after [`Quota::make_room`].
-    async fn reject_over_quota(&self, group: &mut Vec<Submission>) {
+    async fn reject_over_quota(&mut self, group: &mut Vec<Submission>) {
         let bytes: u64 = group.iter().map(Submission::put_bytes).sum();
         // Read before the counters, so that an entry that is applied in between is not missed.
         let unapplied = self.unapplied.load(Ordering::Acquire);
@@ -334,7 +322,7 @@ impl ProposeWorker {
         });
     }
 
-    async fn propose(&self, group: Vec<Submission>, slot: Slot, reservation: Option<Reservation>) {
+    async fn propose(&mut self, group: Vec<Submission>, slot: Slot, reservation: Option<Reservation>) {
         metrics::histogram!("kuorum_group_commit_transactions").record(group.len() as f64);
         let bytes: u64 = group.iter().map(Submission::put_bytes).sum();
         let size: usize = group.iter().map(|submission| submission.size).sum();
@@ -355,11 +343,9 @@ impl ProposeWorker {
 
         let node = self.node.clone();
         let unapplied = self.unapplied.clone();
+        let undecided = self.batching.record_proposal(size);
         tokio::spawn(async move {
-            let batching_time = (size <= SMALL_ENTRY_BYTES).then_some(BATCHING_TIME);
-            let applied = await_with_lease_retry(&node, command, proposal);
-            let mut applied = std::pin::pin!(holding(slot.batching, batching_time, applied));
-
+            let mut applied = std::pin::pin!(await_with_lease_retry(&node, command, proposal));
             match unless_stalled(&node, STALLED_AFTER, &mut applied).await {
                 Some(outcome) => {
                     // Before the replies, so that a client's next put is not rejected for its last one.
@@ -375,20 +361,9 @@ impl ProposeWorker {
             }
 
             unapplied.fetch_sub(bytes, Ordering::Release);
-            drop(slot.in_flight);
+            drop(slot);
+            drop(undecided);
         });
-    }
-}
-
-/// Awaits `future`, and keeps `permit` until then, or for at most `time`.
-async fn holding<T>(permit: OwnedSemaphorePermit, time: Option<Duration>, future: impl Future<Output = T>) -> T {
-    let Some(time) = time else { return future.await };
-    let mut future = std::pin::pin!(future);
-    let early = tokio::time::timeout(time, &mut future).await;
-    drop(permit);
-    match early {
-        Ok(output) => output,
-        Err(_) => future.await,
     }
 }
 
@@ -431,20 +406,6 @@ mod tests {
     use kuorum_storage_testing::{compare, put};
 
     use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn only_a_small_entry_lets_the_next_one_go_before_it_is_applied() {
-        for (time, free) in [(Some(BATCHING_TIME), 1), (None, 0)] {
-            let batching = Arc::new(Semaphore::new(1));
-            let permit = batching.clone().acquire_owned().await.unwrap();
-            let round_trip = async {
-                tokio::time::sleep(2 * BATCHING_TIME).await;
-                batching.available_permits()
-            };
-            assert_eq!(holding(permit, time, round_trip).await, free);
-            assert_eq!(batching.available_permits(), 1);
-        }
-    }
 
     #[test]
     fn only_confined_transactions_fill_an_entry_by_their_cost() {

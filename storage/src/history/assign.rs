@@ -15,7 +15,7 @@ use crate::consensus::requirement::HISTORY_NAMING;
 use crate::timing::RetryLog;
 use crate::transport::connect::PeerConnector;
 
-/// Longest time between checks. A change of leader is noticed at once.
+/// Longest time between a leader's attempts. A change of leader is noticed at once.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a member may take to report its history.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -54,8 +54,11 @@ impl History {
                 }
             }
 
-            if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, status.changed()).await {
-                return;
+            let has_work = self.node.is_leader() && done_in_term != Some(term);
+            tokio::select! {
+                biased;
+                changed = status.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(CHECK_INTERVAL), if has_work => {}
             }
         }
     }

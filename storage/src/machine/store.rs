@@ -52,6 +52,14 @@ impl Counters {
     }
 }
 
+/// The parts of the state that few entries change. A task that waits for one of them is not woken by every write.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Milestones {
+    pub compact_revision: u64,
+    feature_level: u64,
+    history: HistoryRow,
+}
+
 /// How long [`Store::close`] waits for readers. A range read could block forever on a client that stopped reading.
 const CLOSE_WAIT: Duration = Duration::from_secs(2);
 const CLOSE_POLL: Duration = Duration::from_millis(2);
@@ -62,6 +70,7 @@ pub struct Store {
     hub: Hub,
     counters: ArcSwapOption<Counters>,
     alarms: watch::Sender<BTreeSet<Alarm>>,
+    milestones: watch::Sender<Milestones>,
     clock: Clock,
     expiry: Mutex<ExpiryScanner>,
     /// This member's id, once it is known.
@@ -78,6 +87,7 @@ impl Store {
             hub: Hub::new(progress),
             counters: ArcSwapOption::default(),
             alarms: watch::Sender::default(),
+            milestones: watch::Sender::default(),
             clock: Clock::new(state.time_ms),
             expiry: Mutex::default(),
             member_id: AtomicU64::new(0),
@@ -85,6 +95,7 @@ impl Store {
             prefix_quotas: OnceLock::new(),
         };
         store.set_counters(Counters::of(state));
+        store.set_milestones(state);
         store
     }
 
@@ -95,6 +106,7 @@ impl Store {
         self.set_counters(Counters::of(state));
         self.clock.reset(state.time_ms);
         self.hub.reset(progress);
+        self.set_milestones(state);
     }
 
     pub fn hub(&self) -> &Hub {
@@ -134,6 +146,22 @@ impl Store {
             changed
         });
         self.counters.store(Some(Arc::new(counters)));
+    }
+
+    /// The milestones, and their changes.
+    pub fn milestones(&self) -> watch::Receiver<Milestones> {
+        self.milestones.subscribe()
+    }
+
+    /// Call this after the counters and the hub have `state`, because the woken tasks read them.
+    pub(super) fn set_milestones(&self, state: &MvccState) {
+        let reached = Milestones {
+            compact_revision: state.compact_revision,
+            feature_level: state.feature_level,
+            history: state.history,
+        };
+        self.milestones
+            .send_if_modified(|current| std::mem::replace(current, reached) != reached);
     }
 
     /// Takes the member out of service if `error` shows that its own data is corrupt.

@@ -14,7 +14,7 @@ use crate::machine::Store;
 pub(super) fn watch(node: Arc<Node>, store: &Store, history: History) -> watch::Receiver<()> {
     let (sender, receiver) = watch::channel(());
     let mut status = node.status();
-    let mut progress = store.hub().progress();
+    let mut milestones = store.milestones();
     kuorum_raft::threads::spawn(async move {
         let mut last = None;
         loop {
@@ -33,7 +33,7 @@ pub(super) fn watch(node: Arc<Node>, store: &Store, history: History) -> watch::
                 () = sender.closed() => return,
                 changed = status.changed() => if changed.is_err() { return },
                 // `history` keeps the store and its sender alive.
-                _ = progress.changed() => {}
+                _ = milestones.changed() => {}
             }
         }
     });

@@ -18,6 +18,8 @@ const COMPACTIONS_PER_RETENTION: u32 = 10;
 const COMPACTION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Interval between compactions if the retention is a number of revisions.
 const REVISION_COMPACTION_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause after a failure to delete compacted rows.
+const CLEAN_RETRY: Duration = Duration::from_secs(1);
 
 impl Housekeeping {
     /// Runs periodic compaction. Every member samples its revision over time, so that a new leader can compact
@@ -61,10 +63,10 @@ impl Housekeeping {
     }
 
     pub(super) async fn delete_compacted_rows(self) {
-        let mut progress = self.store.hub().progress();
+        let mut milestones = self.store.milestones();
         let mut cleaned = None;
         loop {
-            let compacted = progress.borrow_and_update().compact_revision;
+            let compacted = milestones.borrow_and_update().compact_revision;
             while cleaned != Some(compacted) {
                 let store = self.store.clone();
                 match spawn_blocking(move || store.clean()).await {
@@ -72,12 +74,12 @@ impl Housekeeping {
                     Ok(Ok(false)) => cleaned = Some(compacted),
                     outcome => {
                         tracing::warn!(?outcome, "history compaction failed to remove rows; retrying");
-                        break;
+                        tokio::time::sleep(CLEAN_RETRY).await;
                     }
                 }
             }
 
-            if progress.changed().await.is_err() {
+            if milestones.changed().await.is_err() {
                 return;
             }
         }
