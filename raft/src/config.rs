@@ -89,9 +89,16 @@ impl NodeConfig {
         let wait = millis(self.election_timeout_min)
             .checked_sub(lease)
             .ok_or_else(|| ConfigError("election_timeout_min is less than half of election_timeout_max".into()))?;
+        let heartbeat_interval = millis(self.heartbeat_interval);
+        // An append that a follower has acknowledged within this time takes the place of a heartbeat. openraft requires
+        // that the gap before the next one stays below `wait`.
+        let heartbeat_min_interval = wait
+            .saturating_sub(heartbeat_interval.saturating_add(1))
+            .min(heartbeat_interval);
         let config = openraft::Config {
             cluster_name: format!("{:016x}", self.cluster_id),
-            heartbeat_interval: millis(self.heartbeat_interval),
+            heartbeat_interval,
+            heartbeat_min_interval: Some(heartbeat_min_interval),
             election_timeout_min: wait,
             election_timeout_max: lease,
             max_payload_entries: MESSAGE_ENTRIES_MAX,

@@ -4,4 +4,5 @@ pub mod access;
 mod coalesce;
 pub mod connect;
 pub mod listen;
+pub mod peer_channels;
 pub mod platform;

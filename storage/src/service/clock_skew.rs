@@ -8,10 +8,10 @@ use kuorum_proto::clock::{Skew, wall_clock_ms};
 use kuorum_proto::v1::StatusRequest;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_raft::Node;
-use kuorum_raft::ports::{Connector, Member, NodeId};
 use parking_lot::Mutex;
 
 use crate::transport::connect::PeerConnector;
+use crate::transport::peer_channels::{PeerChannel, PeerChannels};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,18 +33,10 @@ impl ClockSkew {
     /// Keeps measuring the skew.
     pub async fn monitor(self, node: Arc<Node>, connector: Arc<PeerConnector>) {
         self.record(Skew::default());
+        let mut peers = PeerChannels::new(connector);
         loop {
             tokio::time::sleep(PROBE_INTERVAL).await;
-
-            let stored = node.status().borrow().membership.clone();
-            let mut probes = Vec::new();
-            for (id, member) in &stored.membership.members {
-                if *id != node.id() {
-                    probes.push(probe(&connector, *id, member));
-                }
-            }
-
-            let skews = join_all(probes).await;
+            let skews = join_all(peers.current(&node).into_iter().map(probe)).await;
             self.record(from_median(skews.into_iter().flatten().collect()));
         }
     }
@@ -62,8 +54,8 @@ impl ClockSkew {
 }
 
 /// Measures the skew from one member, if it responds with its time.
-async fn probe(connector: &PeerConnector, id: NodeId, member: &Member) -> Option<Skew> {
-    let mut client = ClusterClient::new(connector.channel(id, member).ok()?);
+async fn probe(peer: PeerChannel) -> Option<Skew> {
+    let mut client = ClusterClient::new(peer.channel);
     let sent_ms = wall_clock_ms();
     let response = tokio::time::timeout(PROBE_TIMEOUT, client.status(StatusRequest::default()))
         .await

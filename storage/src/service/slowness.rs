@@ -1,6 +1,5 @@
 //! Names what slows this member down: its CPU, its disk, its state machine, or its link to a follower.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +8,13 @@ use kuorum_platform::cpu_shortage;
 use kuorum_platform::problems::{Problem, ProblemLog};
 use kuorum_proto::v1::MemberListRequest;
 use kuorum_proto::v1::cluster_client::ClusterClient;
-use kuorum_raft::ports::{Connector, DiskSpace, Member, NodeId};
+use kuorum_raft::ports::DiskSpace;
 use kuorum_raft::{Latency, Node};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 
 use crate::transport::connect::PeerConnector;
+use crate::transport::peer_channels::{PeerChannel, PeerChannels};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A single operation is slow from here on, as etcd's fsync is.
@@ -39,9 +38,8 @@ impl Slowness {
     /// Keeps checking. A round trip is slow if it takes longer than `heartbeat_interval`.
     pub async fn monitor(self, node: Arc<Node>, connector: Arc<PeerConnector>, heartbeat_interval: Duration) {
         let mut links = Links {
-            connector,
+            followers: PeerChannels::new(connector),
             round_trip_max: heartbeat_interval,
-            by_id: BTreeMap::new(),
         };
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -104,43 +102,30 @@ fn link_problems(followers: Vec<(String, RoundTrip)>) -> Vec<Problem> {
     }
 }
 
-/// The leader's connections for probes. Heartbeats would not do, because their responses can wait for a disk.
+/// The leader's connections for probes. Heartbeats would not do, because their responses can wait for a disk, and a
+/// busy leader sends none.
 struct Links {
-    connector: Arc<PeerConnector>,
+    followers: PeerChannels,
     round_trip_max: Duration,
-    by_id: BTreeMap<NodeId, (Member, Channel)>,
 }
 
 impl Links {
     async fn probe(&mut self, node: &Node) -> Vec<(String, RoundTrip)> {
-        self.connect_to_followers(node);
-        let probes = self.by_id.values().map(async |(member, channel)| {
-            let round_trip = tokio::time::timeout(PROBE_TIMEOUT, self.round_trip(channel.clone())).await;
-            (member.name.clone(), round_trip.unwrap_or(RoundTrip::Unknown))
+        if !node.is_leader() {
+            self.followers.close();
+            return Vec::new();
+        }
+
+        let followers = self.followers.current(node);
+        let probes = followers.iter().map(async |follower| {
+            let round_trip = tokio::time::timeout(PROBE_TIMEOUT, self.round_trip(follower)).await;
+            (follower.member.name.clone(), round_trip.unwrap_or(RoundTrip::Unknown))
         });
         join_all(probes).await
     }
 
-    fn connect_to_followers(&mut self, node: &Node) {
-        if !node.is_leader() {
-            return self.by_id.clear();
-        }
-
-        let stored = node.status().borrow().membership.clone();
-        let members = &stored.membership.members;
-        self.by_id.retain(|id, (member, _)| members.get(id) == Some(member));
-        for (id, member) in members {
-            if *id != node.id()
-                && !self.by_id.contains_key(id)
-                && let Ok(channel) = self.connector.channel(*id, member)
-            {
-                self.by_id.insert(*id, (member.clone(), channel));
-            }
-        }
-    }
-
-    async fn round_trip(&self, channel: Channel) -> RoundTrip {
-        let mut client = ClusterClient::new(channel);
+    async fn round_trip(&self, follower: &PeerChannel) -> RoundTrip {
+        let mut client = ClusterClient::new(follower.channel.clone());
         let mut shortest = Duration::MAX;
         for _ in 0..PROBES {
             let sent_at = Instant::now();
@@ -150,10 +135,17 @@ impl Links {
 
             shortest = shortest.min(sent_at.elapsed());
             if shortest <= self.round_trip_max {
-                return RoundTrip::Fast;
+                break;
             }
         }
-        RoundTrip::Slow(shortest)
+
+        let to = format!("{:x}", follower.id);
+        metrics::histogram!("etcd_network_peer_round_trip_time_seconds", "To" => to).record(shortest);
+        if shortest <= self.round_trip_max {
+            RoundTrip::Fast
+        } else {
+            RoundTrip::Slow(shortest)
+        }
     }
 }
 
