@@ -54,6 +54,7 @@ pub use monitor::lag::{Follower, Lag};
 pub use node::{Node, PROPOSAL_BYTES_MAX, Proposal, Unavailable};
 pub use peers::elections::Election;
 pub use peers::latency::Latency;
+pub use peers::subscribers::CommitSubscription;
 pub use peers::transfer::{Direction, Transfer, TransferCount};
 pub use service::{RaftService, WithProgress};
 pub use shutdown_log::is_shutdown_noise;

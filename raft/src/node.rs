@@ -35,6 +35,7 @@ use crate::{
         Peers,
         elections::Election,
         latency::Latency,
+        subscribers::CommitSubscription,
         transfer::{Direction, Transfer, TransferCount},
     },
     ports::{DiskStatus, NodeId},
@@ -124,6 +125,12 @@ impl Node {
     /// Sends `follower` the committed entries and the commit index at once, and not with its next batch.
     pub fn hurry_commit(&self, follower: NodeId) {
         self.inner.peers.reads(follower).notify_one();
+    }
+
+    /// Asks the leader to tell this member of commits within 50 ms, for as long as the result lives. Otherwise that may
+    /// take until the next heartbeat.
+    pub fn subscribe_to_commits(&self) -> CommitSubscription {
+        self.inner.peers.subscribers.subscribe()
     }
 
     /// Resolves when this member has applied `index`.

@@ -11,6 +11,7 @@ pub(crate) mod leader_link;
 mod log_writes;
 mod removals;
 mod saved_vote;
+pub(crate) mod subscribers;
 pub(crate) mod transfer;
 
 use std::{
@@ -27,7 +28,7 @@ use tokio::{sync::Notify, time::Instant};
 use self::{
     announcements::Announcements, apply_backlog::ApplyBacklog, commit_guard::CommitGuard, elections::Elections,
     latency::LatencyRecorder, leader_link::LeaderLink, log_writes::LogWrites, removals::Removals,
-    saved_vote::SavedVote, transfer::Transfers,
+    saved_vote::SavedVote, subscribers::Subscribers, transfer::Transfers,
 };
 use crate::{
     damage::Damage,
@@ -53,6 +54,7 @@ pub(crate) struct Peers {
     pub(crate) saved_vote: SavedVote,
     pub(crate) commit_guard: CommitGuard,
     pub(crate) removals: Removals,
+    pub(crate) subscribers: Subscribers,
     pub(crate) damage: Damage,
     /// The highest commit index known, plus one. It is raised before this member applies or announces that index.
     committed_below: AtomicU64,

@@ -316,7 +316,8 @@ impl v1::raft_server::Raft for RaftService {
                 peers.leader.linger_after_conflict();
             }
             let short_of_disk = peers.disk.get() != DiskSpace::Sufficient;
-            response.map(|result| v1::AppendResponse { result: Some(result), short_of_disk })
+            let has_no_subscribers = peers.subscribers.is_empty();
+            response.map(|result| v1::AppendResponse { result: Some(result), short_of_disk, has_no_subscribers })
         });
 
         let rejection =

@@ -36,7 +36,7 @@ use super::{
     APPEND_WINDOW, APPEND_WINDOW_BYTES,
     client::{APPEND_TIMEOUT, unreachable},
     entry_to_wire, id_from_wire, id_to_wire,
-    pacing::Pacer,
+    pacing::{Pacer, Role},
     vote_from_wire, vote_to_wire,
 };
 use crate::{
@@ -82,7 +82,7 @@ impl PeerReporter {
         }
     }
 
-    fn record_response(&self, response: &v1::AppendResponse, sent_at: Instant) {
+    fn record_response(&self, response: &v1::AppendResponse) {
         self.peers.record_response(self.id, response.short_of_disk, Instant::now());
         if self.carries_entries {
             let conflict = match response.result {
@@ -90,9 +90,6 @@ impl PeerReporter {
                 _ => None,
             };
             self.peers.record_append(self.id, conflict);
-        } else {
-            metrics::histogram!("etcd_network_peer_round_trip_time_seconds", "To" => format!("{:x}", self.id))
-                .record(sent_at.elapsed());
         }
     }
 }
@@ -109,8 +106,6 @@ pub(super) struct AppendStream {
     continues_at: Option<v1::LogId>,
     /// When the peer's silence counts as a failure.
     deadline: Pin<Box<Sleep>>,
-    /// Wakes the session when a delay of its [`Pacer`] ends.
-    pacing: Pin<Box<Sleep>>,
 }
 
 impl AppendStream {
@@ -129,7 +124,6 @@ impl AppendStream {
 
         let release = Release::from_metadata(responses.metadata());
         let responses = responses.into_inner();
-        let timer = || Box::pin(tokio::time::sleep(APPEND_TIMEOUT));
         Ok(Self {
             requests,
             responses,
@@ -137,8 +131,7 @@ impl AppendStream {
             release,
             accepts_compression,
             continues_at: None,
-            deadline: timer(),
-            pacing: timer(),
+            deadline: Box::pin(tokio::time::sleep(APPEND_TIMEOUT)),
         })
     }
 
@@ -199,9 +192,10 @@ pub(super) struct AppendSession<'p, S> {
     /// Holds at most [`APPEND_WINDOW`] requests, so the stream's send queue never overflows.
     inflight: VecDeque<InflightRequest>,
     pacer: Pacer,
+    /// Wakes the session when the pacer's request is due.
+    timer: Option<Pin<Box<Sleep>>>,
     /// Yields when a read on the follower waits for entries.
     reads: BoxStream<'static, ()>,
-    started: Instant,
     reporter: PeerReporter,
 }
 
@@ -245,8 +239,8 @@ impl<'p, S> AppendSession<'p, S> {
             input: Some(input),
             inflight: VecDeque::new(),
             pacer: Pacer::default(),
+            timer: None,
             reads: reads.boxed(),
-            started: Instant::now(),
             reporter,
         }
     }
@@ -261,33 +255,35 @@ impl<'p, S> AppendSession<'p, S> {
         }
 
         let now = Instant::now();
-        let paused_until = self.pacer.paused_until(now);
-        while paused_until.is_none()
-            && self.has_capacity()
-            && let Some(input) = &mut self.input
-        {
+        while self.has_capacity() {
+            if let Some(request) = self.pacer.take_due(now) {
+                self.transmit(request, now);
+                continue;
+            }
+
+            let Some(input) = &mut self.input else { break };
             match input.poll_next_unpin(cx) {
-                Poll::Pending => {
-                    self.pacer.record_caught_up(now);
-                    break;
+                Poll::Ready(Some(request)) => self.pacer.hold(request_to_wire(request), now),
+                // No further request follows a heartbeat or a probe.
+                Poll::Ready(None) => {
+                    self.input = None;
+                    self.pacer.take(now).into_iter().for_each(|last| self.transmit(last, now));
                 }
-                Poll::Ready(None) => self.input = None,
-                Poll::Ready(Some(request)) => {
-                    let request = self.pacer.offer(request_to_wire(request), now);
-                    self.transmit(request, now);
-                }
+                Poll::Pending => return self.wake_when_due(cx),
             }
         }
+    }
 
-        let commit_update = self.pacer.take_commit_update(now, self.input.is_none());
-        self.transmit(commit_update, now);
-        if let Some(wake_at) = paused_until.into_iter().chain(self.pacer.commit_update_due()).min()
-            && let Some(stream) = &mut self.stream
+    fn wake_when_due(&mut self, cx: &mut Context<'_>) {
+        let due_at = self.pacer.due_at();
+        // The timer is replaced, because one that is reset to a later time still wakes the thread at the earlier one.
+        if self.timer.as_ref().map(|timer| timer.deadline()) != due_at {
+            self.timer = due_at.map(|due_at| Box::pin(tokio::time::sleep_until(due_at)));
+        }
+        if let Some(timer) = &mut self.timer
+            && timer.as_mut().poll(cx).is_ready()
         {
-            stream.pacing.as_mut().reset(wake_at);
-            if stream.pacing.as_mut().poll(cx).is_ready() {
-                cx.waker().wake_by_ref();
-            }
+            cx.waker().wake_by_ref();
         }
     }
 
@@ -296,10 +292,8 @@ impl<'p, S> AppendSession<'p, S> {
         self.inflight.len() < APPEND_WINDOW && bytes < APPEND_WINDOW_BYTES
     }
 
-    fn transmit(&mut self, request: Option<v1::AppendRequest>, now: Instant) {
-        let (Some(request), Some(stream)) = (request, &mut self.stream) else {
-            return;
-        };
+    fn transmit(&mut self, request: v1::AppendRequest, now: Instant) {
+        let Some(stream) = &mut self.stream else { return };
 
         // The follower may apply up to this index before the leader does, so the leader's reads must cover it.
         request.commit.iter().for_each(|id| self.reporter.peers.record_commit(id.index));
@@ -367,9 +361,14 @@ where
         let item = match response {
             Ok(response) => {
                 this.reporter.peers.announcements.record(this.reporter.id, &stream.release);
-                this.reporter.record_response(&response, this.started);
+                this.reporter.record_response(&response);
+                this.pacer.set_no_subscribers(response.has_no_subscribers);
                 if let Some(index) = this.inflight.pop_front().and_then(|request| request.last_entry) {
-                    this.pacer.record_ack(index < this.reporter.peers.committed_below());
+                    this.pacer.set_role(if index < this.reporter.peers.committed_below() {
+                        Role::Redundant
+                    } else {
+                        Role::Needed
+                    });
                 }
                 response_from_wire(response)
             }
@@ -422,7 +421,7 @@ mod tests {
         let matched = |index| AppendResult::Matched(v1::append_response::Matched { last: Some(id(index)) });
         let check = |last_entry, result| {
             let request = InflightRequest { bytes: 0, prev: Some(4), last_entry };
-            request.check(v1::AppendResponse { result: Some(result), short_of_disk: false })
+            request.check(v1::AppendResponse { result: Some(result), ..v1::AppendResponse::default() })
         };
 
         check(None, matched(4)).unwrap();

@@ -167,6 +167,8 @@ impl Node {
             .transfer_leader(to)
             .await
             .map_err(|_| AdminError::Stopped)?;
+        // The successor needs the whole log before it can stand for election.
+        self.hurry_commit(to);
 
         // The status names the new leader even if the Raft core is blocked on a stalled disk.
         let mut status = self.status();

@@ -1,6 +1,9 @@
 //! Tests of replication in batches to the followers that a commit does not need.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use kuorum_test_support::wait::until_true;
 
 use crate::harness::Cluster;
@@ -52,5 +55,71 @@ async fn a_follower_whose_state_machine_hangs_takes_a_bounded_backlog_and_confir
     drop(hang);
     cluster.converge().await;
     assert_eq!(cluster.member(1).machine.commands().len(), 64);
+    cluster.stop().await;
+}
+
+/// Proposes a command every 10 ms, each of which is committed before the last member has synced it.
+async fn write_for_a_second(cluster: &Cluster) {
+    let mut ticks = tokio::time::interval(Duration::from_millis(10));
+    for _ in 0..100 {
+        ticks.tick().await;
+        let _hang = cluster.member(2).log.hold_writes();
+        cluster.member(0).node().propose("a".into()).await.unwrap().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_slower_follower_syncs_more_often_while_it_has_subscribers() {
+    let cluster = Cluster::start_without_timeouts(3).await;
+    let slower = cluster.member(2);
+    let count_syncs = async || {
+        let before = slower.log.syncs();
+        write_for_a_second(&cluster).await;
+        slower.log.syncs() - before
+    };
+
+    let syncs = count_syncs().await;
+    assert!((9..=13).contains(&syncs), "{syncs} syncs without subscribers");
+
+    let _subscription = slower.node().subscribe_to_commits();
+    let syncs = count_syncs().await;
+    assert!((30..=45).contains(&syncs), "{syncs} syncs with a subscriber");
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_learns_of_a_commit_within_50_ms() {
+    let cluster = Cluster::start_without_timeouts(3).await;
+    let followers = [cluster.member(1).node(), cluster.member(2).node()];
+    let _subscriptions = followers.map(|follower| follower.subscribe_to_commits());
+    write_for_a_second(&cluster).await;
+
+    for pause_ms in [0, 7, 30, 70, 400] {
+        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        let (index, _) = cluster.member(0).node().propose("a".into()).await.unwrap().await.unwrap();
+        let applied = try_join_all(followers.map(|follower| follower.wait_applied(index)));
+        tokio::time::timeout(Duration::from_millis(50), applied).await.unwrap().unwrap();
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn appends_replace_heartbeats_and_keep_the_leader() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let term = leader.node().status().borrow().term;
+
+    // Some of these pauses are just long enough for a heartbeat, and some just too short.
+    for pause_ms in (5..250).step_by(5) {
+        for _ in 0..10 {
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            let proposal = leader.node().propose("a".into()).await.unwrap();
+            proposal.await.expect("it has its lease");
+        }
+    }
+
+    for member in cluster.running() {
+        assert_eq!(member.node().status().borrow().term, term, "on {}", member.name);
+    }
     cluster.stop().await;
 }

@@ -137,8 +137,8 @@ impl Session {
     fn new(service: StoreService, front_end: Registration, restriction: PrefixRestriction, open: Open) -> Self {
         let guard = VersionGuard::new(&open);
         let prefix: Bytes = open.prefix;
-        let subscriber =
-            Subscriber::new(service.store.clone(), prefix, open.after_revision).on_behalf_of(restriction.clone());
+        let subscriber = Subscriber::new(&service.node, service.store.clone(), prefix, open.after_revision)
+            .on_behalf_of(restriction.clone());
 
         Self {
             service,

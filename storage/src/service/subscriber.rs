@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuorum_proto::v1::Event;
+use kuorum_raft::{CommitSubscription, Node};
 
 use crate::machine::Store;
 use crate::mvcc;
@@ -29,17 +30,19 @@ pub struct Subscriber {
     subscription: Arc<Subscription>,
     position: u64,
     restriction: PrefixRestriction,
+    _commits: CommitSubscription,
 }
 
 impl Subscriber {
     /// Creates a subscriber for the events with a revision greater than `after`.
-    pub fn new(store: Arc<Store>, prefix: Bytes, after: u64) -> Self {
+    pub fn new(node: &Node, store: Arc<Store>, prefix: Bytes, after: u64) -> Self {
         let subscription = store.hub().subscribe(prefix);
         Self {
             store,
             subscription,
             position: after,
             restriction: PrefixRestriction::default(),
+            _commits: node.subscribe_to_commits(),
         }
     }
 

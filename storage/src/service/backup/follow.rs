@@ -60,7 +60,7 @@ pub(super) async fn serve(
     }
 
     let (sender, receiver) = mpsc::channel(MESSAGES_AHEAD);
-    let subscriber = Subscriber::new(service.store.clone(), Default::default(), position.revision);
+    let subscriber = Subscriber::new(&service.node, service.store.clone(), Default::default(), position.revision);
     let mut feed = Feed {
         service: service.clone(),
         subscriber,
