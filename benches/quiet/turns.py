@@ -18,8 +18,8 @@ TURNS = 3
 WARM_UP_REQUESTS = 200
 # kube-apiserver is still busy for a moment after it is ready.
 WARM_UP_PAUSE_SECONDS = 3
-# A follower applies a write up to 50 ms after its response.
-TRAILING_SECONDS = 0.1
+# A follower applies a write up to 200 ms after its response.
+TRAILING_SECONDS = 0.25
 
 
 @dataclass(frozen=True)
