@@ -11,11 +11,13 @@ mod outgoing;
 mod proxy_protocol;
 mod streams;
 mod timeouts;
+mod turns;
 mod unauthenticated;
 
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
@@ -45,6 +47,7 @@ use tokio_util::sync::CancellationToken;
 use coalesce::coalesce;
 use streams::Streams;
 use timeouts::TIMEOUTS;
+use turns::take_turns;
 use unauthenticated::{Slot, UNAUTHENTICATED};
 
 pub use drain::{Connections, Drain};
@@ -119,11 +122,13 @@ pub async fn serve(
 
     let peer = Arc::new(peer);
     let serving = outgoing::closable(async {
-        let peer = peer.clone();
         if http2 {
-            serve_http2(app, stream, peer, drain).await
+            let cpu = app.overload.cpu.clone();
+            let connection = pin!(serve_http2(app, stream, peer.clone(), drain.clone()));
+            take_turns(&cpu, &peer, &drain, connection).await
         } else {
-            serve_http1(app, stream, peer, drain).await
+            // Its task also runs its request, which must not wait for further turns while it holds seats.
+            serve_http1(app, stream, peer.clone(), drain).await
         }
     });
 

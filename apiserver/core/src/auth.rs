@@ -28,6 +28,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::sync::Notify;
 
 use crate::clock::unix_now;
+use crate::overload::priority::HighestPriority;
 use crate::status::ApiError;
 use crate::tls::ClientCa;
 use crate::watch_drain::WatchDrain;
@@ -52,6 +53,7 @@ pub struct Peer {
     /// `None` for a client without a connection, whose watches last until the end of the drain.
     pub watches: Option<WatchDrain>,
     pub last_receiver: LastReceiver,
+    pub highest_priority: HighestPriority,
 }
 
 enum PeerCredentials {
@@ -114,6 +116,7 @@ impl Peer {
             unauthenticated: Notify::new(),
             watches: None,
             last_receiver: LastReceiver::default(),
+            highest_priority: HighestPriority::default(),
         }
     }
 }

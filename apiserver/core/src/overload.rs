@@ -24,6 +24,7 @@ pub mod transfer;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::poll;
 use kuorum_apiserver_options::Config;
@@ -46,6 +47,8 @@ use throttled::{Cause, Outcome, Throttled};
 
 /// The response header that names the [`Cause`] of a 429.
 pub const CAUSE_HEADER: http::HeaderName = http::HeaderName::from_static("x-kuorum-throttled");
+/// A request that waits longer than this in one queue counts as delayed.
+const REPORTED_WAIT_MIN: Duration = Duration::from_millis(75);
 
 /// The queues of one front-end.
 pub struct Overload {
@@ -135,7 +138,7 @@ impl Overload {
             std::task::Poll::Pending => {
                 let _step = Step::Queue(cause.name()).begin();
                 let since = Instant::now();
-                (wait.await, since.elapsed() > cpu::DELAY_MAX)
+                (wait.await, since.elapsed() > REPORTED_WAIT_MIN)
             }
         };
         match &result {

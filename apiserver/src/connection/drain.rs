@@ -43,6 +43,10 @@ impl Drain {
         self.begin.cancelled().await;
     }
 
+    pub fn has_begun(&self) -> bool {
+        self.begin.is_cancelled()
+    }
+
     /// Ends one watch once the drain has begun. Poll it after GOAWAY. Go dials once for each request that finds no
     /// connection, so this watch opens the connection that the others then use.
     pub async fn end_oldest_watch(&self) -> Infallible {

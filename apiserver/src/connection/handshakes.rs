@@ -10,9 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use kuorum_apiserver_core::overload::cpu::TURNS_PER_CORE;
 use kuorum_apiserver_core::overload::fair_queue::{FairQueue, Limits, Urgency};
-use kuorum_apiserver_core::overload::priority::Priority;
 use kuorum_apiserver_core::tls::TlsAcceptors;
 use socket2::SockRef;
 use tokio::net::TcpStream;
@@ -23,6 +21,10 @@ use tokio_rustls::{Accept, LazyConfigAcceptor, StartHandshake};
 
 use super::HANDSHAKE_TIMEOUT;
 use super::unauthenticated::UNAUTHENTICATED;
+
+/// Unlike the turns of requests and connections, these do not get fewer while the CPU is short. An administrator's
+/// handshake waits behind those of all nodes, so that queue must be the first to empty.
+const TURNS_PER_CORE: usize = 8;
 
 /// What tells clients apart before their handshake. Behind a load balancer without the PROXY protocol, all have one
 /// address. Its health checks differ in offering no ALPN, and an administrator can choose another name.
@@ -47,7 +49,7 @@ pub struct Handshakes {
 impl Handshakes {
     pub fn new(tls: TlsAcceptors) -> Arc<Self> {
         let cores = kuorum_platform::cores::count();
-        let turns = TURNS_PER_CORE[Priority::System as usize] * cores;
+        let turns = TURNS_PER_CORE * cores;
         let by_class = FairQueue::new(Limits { total: usize::MAX, per_owner: turns });
         let by_address = FairQueue::new(Limits { total: turns, per_owner: turns });
         Arc::new(Handshakes { tls, by_class, by_address, threads: Semaphore::new(cores) })

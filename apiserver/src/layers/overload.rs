@@ -45,6 +45,7 @@ impl<N: Stage<Request>> Overload<N> {
         mut payload: Payload,
         flow: Option<&Classification>,
     ) -> Result<StageResult, Overloaded> {
+        request.peer.highest_priority.raise(priority(request, flow));
         if request.app.overload.cpu.is_short() || needs_node_graph(request) {
             Box::pin(wait_for_cpu(request, flow)).await?;
         }
@@ -89,7 +90,7 @@ fn priority(request: &Request, flow: Option<&Classification>) -> Priority {
 
 /// After a restart, a node's request would mostly get 429 until the Pods are loaded. Its retries would slow that load.
 fn needs_node_graph(request: &Request) -> bool {
-    request.app.lacks_node_graph(&request.user) && request.priority() != Priority::Critical
+    request.app.lacks_node_graph(&request.user) && request.priority() < Priority::Heartbeat
 }
 
 async fn wait_for_cpu(request: &Request, flow: Option<&Classification>) -> Result<(), Overloaded> {

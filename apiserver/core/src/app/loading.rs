@@ -141,7 +141,7 @@ impl App {
         }
 
         let backoff = match priority {
-            Priority::Critical => 1,
+            Priority::Heartbeat | Priority::Critical => 1,
             _ if self.store.has_unloaded() => UNLOADED_RETRY_AFTER_SECONDS,
             _ => (RETRY_AFTER_GROWTH * self.started.elapsed().as_secs_f64()).exp() as u32,
         };

@@ -1,36 +1,47 @@
-//! Decides in which order requests start while the CPU is short. Seats limit concurrency, but say nothing about what
-//! the CPU can finish.
+//! Decides in which order work starts while the CPU is short. Seats limit concurrency, but say nothing about what the
+//! CPU can finish.
 //!
-//! A request holds its turn for one pass through a worker's run queue. So few requests start while that queue is long,
-//! any number while it is short, and every priority keeps its share at any delay.
+//! A request or a connection holds its turn for one pass through a worker's run queue, and the longer that queue is,
+//! the fewer turns there are. So little work starts while the queue is long, and any amount while it is short.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
-use super::fair_queue::{FairQueue, Limits, Urgency};
+use super::fair_queue::{FairQueue, Key, Limits, Permit, Urgency};
 use super::owner::Owner;
 use super::priority::Priority;
 
-/// Work that waits longer than this for a thread shows that the CPU is short. A write passes through the run queue
-/// about six times, and must complete within a second.
-pub(super) const DELAY_MAX: Duration = Duration::from_millis(75);
-/// The requests that start in one pass on each core, by [`Priority`].
-pub const TURNS_PER_CORE: [usize; 4] = [1, 4, 8, 32];
+/// Work that waits longer than this for a thread shows that the CPU is short. From its handshake on, a command of
+/// kubectl passes through the run queue dozens of times, and should complete within a second or two.
+const DELAY_MAX: Duration = Duration::from_millis(30);
+/// A delay of this much halves the turns, twice as much leaves a third, and so on. The work that a turn admits varies
+/// too much for any fixed number of turns to keep the run queue short.
+const DELAY_FOR_HALF: Duration = Duration::from_millis(10);
+/// The turns of requests for each core without a delay, by [`Priority`].
+const REQUEST_TURNS_PER_CORE: [usize; 5] = [1, 2, 4, 16, 16];
+/// The same for connections. A request needs at least two, to be read and to be answered.
+const CONNECTION_TURNS_PER_CORE: usize = 32;
 
 pub struct CpuQueues {
-    by_priority: [FairQueue; 4],
+    cores: usize,
+    by_priority: [FairQueue; 5],
+    /// Each connection is an owner of its own, so they are served in the order of their arrival.
+    connections: FairQueue<SocketAddr>,
     delay_micros: AtomicU64,
     is_short: AtomicBool,
 }
 
 impl CpuQueues {
     pub fn new(cores: usize) -> Self {
-        let by_priority =
-            TURNS_PER_CORE.map(|turns| FairQueue::new(Limits { total: turns * cores, per_owner: turns * cores }));
+        let without_delay = |turns_per_core| limits(turns_per_core * cores, Duration::ZERO);
         CpuQueues {
-            by_priority,
+            cores,
+            by_priority: REQUEST_TURNS_PER_CORE.map(|turns| FairQueue::new(without_delay(turns))),
+            connections: FairQueue::new(without_delay(CONNECTION_TURNS_PER_CORE)),
             delay_micros: AtomicU64::new(0),
             is_short: AtomicBool::new(false),
         }
@@ -38,63 +49,114 @@ impl CpuQueues {
 
     /// Records how long a task currently waits for a worker.
     pub fn record_delay(&self, delay: Duration) {
-        self.delay_micros.store(delay.as_micros() as u64, Ordering::Relaxed);
-        // Taking turns shortens the run queues, so the CPU also counts as short while any request waits for its turn.
-        let is_short = delay > DELAY_MAX || self.by_priority.iter().any(|queue| queue.waiting() > 0);
-        self.is_short.store(is_short, Ordering::Relaxed);
+        let micros = delay.as_micros() as u64;
+        if self.delay_micros.swap(micros, Ordering::Relaxed) != micros {
+            self.adjust_turns(delay);
+        }
+
+        // Taking turns shortens the run queues, so the CPU also counts as short while anything waits for its turn.
+        self.is_short.store(delay > DELAY_MAX || self.has_waiters(), Ordering::Relaxed);
     }
 
-    /// Whether requests must take turns.
+    fn has_waiters(&self) -> bool {
+        self.connections.waiting() > 0 || self.by_priority.iter().any(|queue| queue.waiting() > 0)
+    }
+
+    fn adjust_turns(&self, delay: Duration) {
+        self.connections
+            .set_limits(limits(CONNECTION_TURNS_PER_CORE * self.cores, delay));
+        for (queue, turns_per_core) in self.by_priority.iter().zip(REQUEST_TURNS_PER_CORE) {
+            queue.set_limits(limits(turns_per_core * self.cores, delay));
+        }
+    }
+
+    /// Whether requests and connections must take turns.
     pub fn is_short(&self) -> bool {
         self.is_short.load(Ordering::Relaxed)
     }
 
-    /// Returns false if the owner's queue is full, or the turn has not come `until` then.
+    /// Waits until a request may start. Returns false if the owner's queue is full, or the turn has not come `until`
+    /// then.
     pub async fn take_turn(&self, owner: &Owner, priority: Priority, until: Instant) -> bool {
         let Some(mut turn) = self.by_priority[priority as usize].enqueue(owner, 1, Urgency::Normal) else {
             return false;
         };
-        let has_come = timeout_at(until, turn.granted()).await.is_ok();
 
-        // In the request's own task, any further poll would end the pass early.
-        tokio::spawn(async move {
-            tokio::task::yield_now().await;
-            drop(turn);
-        });
+        let has_come = timeout_at(until, turn.granted()).await.is_ok();
+        if has_come {
+            release_after_one_pass(turn);
+        }
         has_come
+    }
+
+    /// Waits until the connection of `client` may be polled once.
+    pub async fn take_connection_turn(&self, client: SocketAddr) {
+        // A connection waits for one turn at a time, so its queue is never full.
+        if let Some(mut turn) = self.connections.enqueue(&client, 1, Urgency::Normal) {
+            turn.granted().await;
+            release_after_one_pass(turn);
+        }
     }
 
     /// Sets the gauges in the current recorder.
     pub fn record_metrics(&self) {
-        metrics::gauge!("kuorum_queueing_delay_seconds")
-            .set(Duration::from_micros(self.delay_micros.load(Ordering::Relaxed)));
+        let delay = Duration::from_micros(self.delay_micros.load(Ordering::Relaxed));
+        metrics::gauge!("kuorum_queueing_delay_seconds").set(delay);
+        metrics::gauge!("kuorum_cpu_waiting_connections").set(self.connections.waiting() as f64);
         for (priority, queue) in Priority::ALL.into_iter().zip(&self.by_priority) {
             metrics::gauge!("kuorum_cpu_waiting_requests", "priority" => priority.name()).set(queue.waiting() as f64);
         }
     }
 }
 
+/// Returns what `delay` leaves of `turns`. One turn always remains, so that no queue starves.
+fn limits(turns: usize, delay: Duration) -> Limits {
+    let divisor = 1.0 + delay.div_duration_f64(DELAY_FOR_HALF);
+    let remaining = (turns as f64 / divisor).ceil() as usize;
+    Limits { total: remaining, per_owner: remaining }
+}
+
+fn release_after_one_pass<K: Key + Send + 'static>(turn: Permit<K>) {
+    // In the holder's own task, any further poll would end the pass early.
+    tokio::spawn(async move {
+        yield_now().await;
+        drop(turn);
+    });
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
+    use futures_util::FutureExt;
     use futures_util::future::join_all;
+    use tokio::task::JoinHandle;
 
     use super::*;
+
+    fn start_request(queues: &Arc<CpuQueues>, owner: u16, priority: Priority) -> JoinHandle<bool> {
+        let queues = queues.clone();
+        let owner = Owner::Address([0x2001, 0xdb8, 0, 0, 0, 0, 0, owner].into());
+        let until = Instant::now() + Duration::from_secs(600);
+        tokio::spawn(async move { queues.take_turn(&owner, priority, until).await })
+    }
+
+    fn start_connection(queues: &Arc<CpuQueues>, port: u16) -> JoinHandle<()> {
+        let queues = queues.clone();
+        tokio::spawn(async move { queues.take_connection_turn(([192, 0, 2, 1], port).into()).await })
+    }
+
+    fn finished<T>(tasks: &[JoinHandle<T>]) -> usize {
+        tasks.iter().filter(|task| task.is_finished()).count()
+    }
 
     #[tokio::test]
     async fn a_flood_is_overtaken_by_other_owners_and_by_every_other_priority() {
         for (owner, priority) in [(2, Priority::System), (1, Priority::Probe), (1, Priority::Critical)] {
             let queues = Arc::new(CpuQueues::new(1));
-            let until = Instant::now() + Duration::from_secs(600);
-            let start = |owner: u8, priority| {
-                let queues = queues.clone();
-                let owner = Owner::Address([192, 0, 2, owner].into());
-                tokio::spawn(async move { queues.take_turn(&owner, priority, until).await })
-            };
-            let flood: Vec<_> = (0..2000).map(|_| start(1, Priority::System)).collect();
-            assert!(start(owner, priority).await.unwrap());
-            assert!(flood.iter().filter(|request| request.is_finished()).count() < 200, "{priority:?}");
+            let flood: Vec<_> = (0..2000).map(|_| start_request(&queues, 1, Priority::System)).collect();
+            assert!(start_request(&queues, owner, priority).await.unwrap());
+            assert!(finished(&flood) < 200, "{priority:?}");
 
             queues.record_delay(Duration::ZERO);
             assert!(queues.is_short());
@@ -102,5 +164,47 @@ mod tests {
             queues.record_delay(Duration::ZERO);
             assert!(!queues.is_short());
         }
+    }
+
+    #[tokio::test]
+    async fn an_administrator_overtakes_the_heartbeats_of_many_nodes() {
+        let queues = Arc::new(CpuQueues::new(1));
+        let heartbeats: Vec<_> = (1..5000)
+            .map(|node| start_request(&queues, node, Priority::Heartbeat))
+            .collect();
+        assert!(start_request(&queues, 0, Priority::Critical).await.unwrap());
+        assert!(finished(&heartbeats) < 500);
+    }
+
+    /// Returns how many connections get a turn in one pass, at this delay.
+    async fn connections_per_pass(queues: &CpuQueues, delay: Duration) -> usize {
+        queues.record_delay(delay);
+        let turns = (0..100).map(|port| queues.take_connection_turn(([192, 0, 2, 1], port).into()));
+        let granted = turns.filter_map(FutureExt::now_or_never).count();
+        while queues.connections.held() > 0 {
+            yield_now().await;
+        }
+        granted
+    }
+
+    #[tokio::test]
+    async fn the_turns_get_fewer_as_the_delay_grows_but_one_remains() {
+        let queues = CpuQueues::new(2);
+        for (milliseconds, turns) in [(0, 64), (10, 32), (30, 16), (3_600_000, 1), (0, 64)] {
+            assert_eq!(connections_per_pass(&queues, Duration::from_millis(milliseconds)).await, turns);
+        }
+    }
+
+    #[tokio::test]
+    async fn the_cpu_stays_short_while_connections_wait() {
+        let queues = Arc::new(CpuQueues::new(1));
+        let mut connections: Vec<_> = (0..1000).map(|port| start_connection(&queues, port)).collect();
+        connections.remove(0).await.unwrap();
+        queues.record_delay(Duration::ZERO);
+        assert!(queues.is_short());
+
+        join_all(connections).await;
+        queues.record_delay(Duration::ZERO);
+        assert!(!queues.is_short());
     }
 }

@@ -1,5 +1,7 @@
 //! A request's share of the CPU while that is short. It follows from the user and from the FlowSchema.
 
+use std::sync::atomic::{AtomicU8, Ordering};
+
 use kuorum_auth::authz::node::NODES;
 use kuorum_fairness::spec::EXEMPT;
 
@@ -19,12 +21,15 @@ pub enum Priority {
     Workload,
     /// Nodes and the control plane.
     System,
-    /// Their heartbeats and leader elections, and administrators.
+    /// The requests of nodes for their Leases and Nodes.
+    Heartbeat,
+    /// Administrators and leader elections, which are too few to wait behind thousands of nodes.
     Critical,
 }
 
 impl Priority {
-    pub const ALL: [Priority; 4] = [Priority::Probe, Priority::Workload, Priority::System, Priority::Critical];
+    pub const ALL: [Priority; 5] =
+        [Priority::Probe, Priority::Workload, Priority::System, Priority::Heartbeat, Priority::Critical];
 
     /// `level` is the name of the request's priority level, if it has one.
     pub fn of(user: &User, info: &RequestInfo<'_>, level: Option<&str>) -> Self {
@@ -34,7 +39,8 @@ impl Priority {
         }
 
         by_user.max(match level {
-            Some(EXEMPT | "leader-election" | "node-high") if !is_probe(info.path) => Priority::Critical,
+            Some(EXEMPT | "leader-election") if !is_probe(info.path) => Priority::Critical,
+            Some("node-high") if !is_probe(info.path) => Priority::Heartbeat,
             Some("system" | "workload-high") => Priority::System,
             _ => Priority::Workload,
         })
@@ -48,15 +54,34 @@ impl Priority {
             || CONTROL_PLANE_USERS.contains(&user.name.as_str());
         match (info.group, info.resource) {
             _ if is_administrator(user) => Priority::Critical,
+            ("coordination.k8s.io", "leases") | ("", "nodes") if is_node => Priority::Heartbeat,
             ("coordination.k8s.io", "leases") if is_system => Priority::Critical,
-            ("", "nodes") if is_node => Priority::Critical,
             _ if is_system => Priority::System,
             _ => Priority::Workload,
         }
     }
 
     pub fn name(self) -> &'static str {
-        ["probe", "workload", "system", "critical"][self as usize]
+        ["probe", "workload", "system", "heartbeat", "critical"][self as usize]
+    }
+}
+
+/// The highest priority among the requests of a connection.
+#[derive(Default)]
+pub struct HighestPriority {
+    /// Bit `n` is set after a request of the `n`th priority.
+    seen: AtomicU8,
+}
+
+impl HighestPriority {
+    pub fn raise(&self, priority: Priority) {
+        self.seen.fetch_or(1 << priority as u8, Ordering::Relaxed);
+    }
+
+    /// Returns `None` before the first request.
+    pub fn get(&self) -> Option<Priority> {
+        let highest = self.seen.load(Ordering::Relaxed).checked_ilog2()?;
+        Priority::ALL.get(highest as usize).copied()
     }
 }
 
@@ -81,10 +106,13 @@ mod tests {
     fn no_path_raises_a_strangers_priority() {
         let lease = "/apis/coordination.k8s.io/v1/namespaces/default/leases/a";
         let [nobody, manager] = ["nobody", "system:kube-controller-manager"].map(|name| User::new(name, &[]));
+        let node = User::new("system:node:a", &[NODES]);
         for (user, path, level, expected) in [
             (&nobody, "/livez", Some(EXEMPT), Priority::Probe),
             (&nobody, lease, Some("global-default"), Priority::Workload),
             (&nobody, lease, Some("leader-election"), Priority::Critical),
+            (&node, lease, None, Priority::Heartbeat),
+            (&node, lease, Some("node-high"), Priority::Heartbeat),
             (&manager, lease, None, Priority::Critical),
             (&manager, "/livez", Some(EXEMPT), Priority::System),
             (&manager, "/api/v1/pods", Some("custom"), Priority::System),

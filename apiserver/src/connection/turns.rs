@@ -1,0 +1,111 @@
+//! Makes HTTP/2 connections take turns while the CPU is short.
+//!
+//! A request waits for its own turn only once it is decoded and authenticated, and an event is sent without any. If
+//! thousands of connections read or write at once, the run queue grows to hundreds of milliseconds, which also delays
+//! the critical requests. A connection that waits costs nothing, and then reads and writes more in one system call.
+
+use std::pin::Pin;
+use std::task::Poll;
+
+use futures_util::{pending, poll};
+use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::overload::cpu::CpuQueues;
+use kuorum_apiserver_core::overload::priority::Priority;
+
+use super::Drain;
+
+/// Runs `connection`, with a turn before each poll that needs one.
+pub async fn take_turns<F: Future>(
+    cpu: &CpuQueues,
+    peer: &Peer,
+    drain: &Drain,
+    mut connection: Pin<&mut F>,
+) -> F::Output {
+    loop {
+        if cpu.is_short() && !is_exempt(peer, drain) {
+            cpu.take_connection_turn(peer.address).await;
+        }
+        if let Poll::Ready(output) = poll!(connection.as_mut()) {
+            return output;
+        }
+
+        // The connection has arranged to wake this task.
+        pending!();
+    }
+}
+
+fn is_exempt(peer: &Peer, drain: &Drain) -> bool {
+    match peer.highest_priority.get() {
+        Some(Priority::Critical) => true,
+        // Only the first request shows whether the client is an administrator.
+        None => true,
+        // A drain spreads the clients' handshakes over time. A wait would bunch them together again.
+        Some(_) => drain.has_begun(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+    use futures_util::future::join_all;
+    use tokio::task::JoinHandle;
+
+    use super::*;
+
+    const CROWD: u16 = 2000;
+
+    /// Starts a connection that has carried requests of these priorities, and that ends in its second poll.
+    fn connect(cpu: &Arc<CpuQueues>, port: u16, priorities: &[Priority], drain: Drain) -> JoinHandle<()> {
+        let peer = Peer::new(([192, 0, 2, 1], port).into(), Vec::new());
+        for priority in priorities {
+            peer.highest_priority.raise(*priority);
+        }
+
+        let cpu = cpu.clone();
+        tokio::spawn(async move { take_turns(&cpu, &peer, &drain, pin!(tokio::task::yield_now())).await })
+    }
+
+    /// Returns whether such a connection ends before most of a crowd that came earlier.
+    async fn overtakes(priorities: &[Priority], drain: Drain) -> bool {
+        let cpu = Arc::new(CpuQueues::new(1));
+        cpu.record_delay(Duration::from_secs(1));
+        let crowd: Vec<_> = (0..CROWD)
+            .map(|port| connect(&cpu, port, &[Priority::System], Drain::default()))
+            .collect();
+        connect(&cpu, CROWD, priorities, drain).await.unwrap();
+
+        let ended = crowd.iter().filter(|connection| connection.is_finished()).count();
+        assert!(join_all(crowd).await.iter().all(Result::is_ok));
+        ended < usize::from(CROWD / 2)
+    }
+
+    #[tokio::test]
+    async fn new_connections_and_those_with_a_critical_request_overtake_others() {
+        assert!(overtakes(&[], Drain::default()).await);
+        assert!(overtakes(&[Priority::Critical, Priority::System], Drain::default()).await);
+        assert!(!overtakes(&[Priority::Workload], Drain::default()).await);
+        assert!(!overtakes(&[Priority::Heartbeat, Priority::System], Drain::default()).await);
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_is_being_drained_overtakes_others() {
+        let drain = Drain::default();
+        drain.finish();
+        assert!(overtakes(&[Priority::Workload], drain).await);
+    }
+
+    #[test]
+    fn no_turn_is_taken_while_the_cpu_is_not_short() {
+        let cpu = CpuQueues::new(1);
+        let peer = Peer::new(([192, 0, 2, 1], 1).into(), Vec::new());
+        peer.highest_priority.raise(Priority::Workload);
+
+        // Without a runtime, taking a turn would panic.
+        let output = take_turns(&cpu, &peer, &Drain::default(), pin!(async { 7 })).now_or_never();
+        assert_eq!(output, Some(7));
+    }
+}
