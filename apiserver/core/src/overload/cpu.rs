@@ -23,8 +23,8 @@ const DELAY_MAX: Duration = Duration::from_millis(30);
 const DELAY_FOR_HALF: Duration = Duration::from_millis(10);
 /// The turns of requests for each core without a delay, by [`Priority`].
 const REQUEST_TURNS_PER_CORE: [usize; 5] = [1, 2, 4, 16, 16];
-/// The same for connections. A request needs at least two, to be read and to be answered.
-const CONNECTION_TURNS_PER_CORE: usize = 32;
+/// The same for connections. Each request needs two and each event one, and a heartbeat cannot overtake them.
+const CONNECTION_TURNS_PER_CORE: usize = 64;
 
 pub struct CpuQueues {
     cores: usize,
@@ -189,7 +189,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_turns_get_fewer_as_the_delay_grows_but_one_remains() {
-        let queues = CpuQueues::new(2);
+        let queues = CpuQueues::new(1);
         for (milliseconds, turns) in [(0, 64), (10, 32), (30, 16), (3_600_000, 1), (0, 64)] {
             assert_eq!(connections_per_pass(&queues, Duration::from_millis(milliseconds)).await, turns);
         }

@@ -106,7 +106,7 @@ mod tests {
     fn no_path_raises_a_strangers_priority() {
         let lease = "/apis/coordination.k8s.io/v1/namespaces/default/leases/a";
         let [nobody, manager] = ["nobody", "system:kube-controller-manager"].map(|name| User::new(name, &[]));
-        let node = User::new("system:node:a", &[NODES]);
+        let node = User::new("system:node:a", &[NODES.to_owned()]);
         for (user, path, level, expected) in [
             (&nobody, "/livez", Some(EXEMPT), Priority::Probe),
             (&nobody, lease, Some("global-default"), Priority::Workload),
