@@ -28,7 +28,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::sync::Notify;
 
 use crate::clock::unix_now;
-use crate::overload::priority::HighestPriority;
+use crate::connection_priority::HighestPriority;
 use crate::status::ApiError;
 use crate::tls::ClientCa;
 use crate::watch_drain::WatchDrain;

@@ -13,6 +13,7 @@ pub mod traces;
 
 // HTTP and TLS
 pub mod body;
+pub mod connection_priority;
 pub mod request;
 pub mod tls;
 pub mod watch_drain;

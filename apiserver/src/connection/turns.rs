@@ -9,8 +9,8 @@ use std::task::Poll;
 
 use futures_util::{pending, poll};
 use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::connection_priority::ConnectionPriority;
 use kuorum_apiserver_core::overload::cpu::CpuQueues;
-use kuorum_apiserver_core::overload::priority::Priority;
 
 use super::Drain;
 
@@ -36,11 +36,11 @@ pub async fn take_turns<F: Future>(
 
 fn is_exempt(peer: &Peer, drain: &Drain) -> bool {
     match peer.highest_priority.get() {
-        Some(Priority::Critical) => true,
+        ConnectionPriority::Critical => true,
         // Only the first request shows whether the client is an administrator.
-        None => true,
+        ConnectionPriority::Unknown => true,
         // A drain spreads the clients' handshakes over time. A wait would bunch them together again.
-        Some(_) => drain.has_begun(),
+        ConnectionPriority::Ordinary => drain.has_begun(),
     }
 }
 
@@ -52,6 +52,7 @@ mod tests {
 
     use futures_util::FutureExt;
     use futures_util::future::join_all;
+    use kuorum_apiserver_core::overload::priority::Priority;
     use tokio::task::JoinHandle;
 
     use super::*;
@@ -61,8 +62,8 @@ mod tests {
     /// Starts a connection that has carried requests of these priorities, and that ends in its second poll.
     fn connect(cpu: &Arc<CpuQueues>, port: u16, priorities: &[Priority], drain: Drain) -> JoinHandle<()> {
         let peer = Peer::new(([192, 0, 2, 1], port).into(), Vec::new());
-        for priority in priorities {
-            peer.highest_priority.raise(*priority);
+        for &priority in priorities {
+            peer.highest_priority.raise(priority.into());
         }
 
         let cpu = cpu.clone();
@@ -102,7 +103,7 @@ mod tests {
     fn no_turn_is_taken_while_the_cpu_is_not_short() {
         let cpu = CpuQueues::new(1);
         let peer = Peer::new(([192, 0, 2, 1], 1).into(), Vec::new());
-        peer.highest_priority.raise(Priority::Workload);
+        peer.highest_priority.raise(ConnectionPriority::Ordinary);
 
         // Without a runtime, taking a turn would panic.
         let output = take_turns(&cpu, &peer, &Drain::default(), pin!(async { 7 })).now_or_never();

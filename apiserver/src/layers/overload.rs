@@ -45,7 +45,7 @@ impl<N: Stage<Request>> Overload<N> {
         mut payload: Payload,
         flow: Option<&Classification>,
     ) -> Result<StageResult, Overloaded> {
-        request.peer.highest_priority.raise(priority(request, flow));
+        request.peer.highest_priority.raise(priority(request, flow).into());
         if request.app.overload.cpu.is_short() || needs_node_graph(request) {
             Box::pin(wait_for_cpu(request, flow)).await?;
         }

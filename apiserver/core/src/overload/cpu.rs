@@ -141,11 +141,6 @@ mod tests {
         tokio::spawn(async move { queues.take_turn(&owner, priority, until).await })
     }
 
-    fn start_connection(queues: &Arc<CpuQueues>, port: u16) -> JoinHandle<()> {
-        let queues = queues.clone();
-        tokio::spawn(async move { queues.take_connection_turn(([192, 0, 2, 1], port).into()).await })
-    }
-
     fn finished<T>(tasks: &[JoinHandle<T>]) -> usize {
         tasks.iter().filter(|task| task.is_finished()).count()
     }
@@ -197,9 +192,10 @@ mod tests {
 
     #[tokio::test]
     async fn the_cpu_stays_short_while_connections_wait() {
-        let queues = Arc::new(CpuQueues::new(1));
-        let mut connections: Vec<_> = (0..1000).map(|port| start_connection(&queues, port)).collect();
-        connections.remove(0).await.unwrap();
+        let queues = CpuQueues::new(1);
+        let connect = |port| Box::pin(queues.take_connection_turn(([192, 0, 2, 1], port).into()));
+        let mut connections: Vec<_> = (0..1000).map(connect).collect();
+        connections.retain_mut(|turn| turn.now_or_never().is_none());
         queues.record_delay(Duration::ZERO);
         assert!(queues.is_short());
 

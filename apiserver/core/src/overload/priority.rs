@@ -1,11 +1,10 @@
 //! A request's share of the CPU while that is short. It follows from the user and from the FlowSchema.
 
-use std::sync::atomic::{AtomicU8, Ordering};
-
 use kuorum_auth::authz::node::NODES;
 use kuorum_fairness::spec::EXEMPT;
 
 use crate::auth::{MASTERS, User};
+use crate::connection_priority::ConnectionPriority;
 use crate::request::info::RequestInfo;
 
 /// The group of kubeadm's `admin.conf`.
@@ -66,22 +65,12 @@ impl Priority {
     }
 }
 
-/// The highest priority among the requests of a connection.
-#[derive(Default)]
-pub struct HighestPriority {
-    /// Bit `n` is set after a request of the `n`th priority.
-    seen: AtomicU8,
-}
-
-impl HighestPriority {
-    pub fn raise(&self, priority: Priority) {
-        self.seen.fetch_or(1 << priority as u8, Ordering::Relaxed);
-    }
-
-    /// Returns `None` before the first request.
-    pub fn get(&self) -> Option<Priority> {
-        let highest = self.seen.load(Ordering::Relaxed).checked_ilog2()?;
-        Priority::ALL.get(highest as usize).copied()
+impl From<Priority> for ConnectionPriority {
+    fn from(priority: Priority) -> Self {
+        match priority {
+            Priority::Critical => ConnectionPriority::Critical,
+            _ => ConnectionPriority::Ordinary,
+        }
     }
 }
 
