@@ -7,6 +7,7 @@
 mod review;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kuorum_cache::{Object, SlowPath, Variant};
 use kuorum_kinds::kind::Kind;
@@ -28,6 +29,18 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Server-side apply converts the object, prunes it and converts it back, once for each version that has a field
 /// manager.
 const CONVERSION_ROUNDS_MAX: usize = 32;
+/// Optional conversions are given up once so many of them take longer than [`OPTIONAL_BATCH_TIMEOUT`].
+const OPTIONAL_BATCH_OBJECTS: usize = 500;
+const OPTIONAL_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How a list or a watch depends on the conversion webhook.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WebhookUse {
+    /// It fails if the webhook does.
+    Required,
+    /// It shows the stored labels and annotations if the webhook fails.
+    Optional,
+}
 
 /// Returns a cached object in the version of `kind`.
 pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Result<Value> {
@@ -46,6 +59,11 @@ pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Resul
     let mut value = object.value();
     kind.from_storage(&mut value);
     Ok(value)
+}
+
+/// Returns the webhook's conversion of an object, if it needs one and has one.
+pub fn webhook_result(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
+    if needs_webhook(kind, object) { object.variant(kind) } else { None }
 }
 
 /// Converts `objects` to the requested version, skipping those with a cached conversion.
@@ -86,6 +104,34 @@ pub fn take_held(request: &ResourceRequest<'_>) -> Vec<Variant> {
 pub fn unshared_bytes(conversions: &[Variant]) -> usize {
     let unshared = conversions.iter().filter(|json| Arc::strong_count(json) == 1);
     unshared.map(|json| json.len()).sum()
+}
+
+/// Like [`convert_all`], but returns only the earlier batches if the webhook fails or is slow.
+pub async fn convert_if_possible(
+    request: &Request,
+    kind: &Arc<Kind>,
+    objects: &[Arc<Object>],
+    deadline: Instant,
+) -> Vec<Variant> {
+    let mut converted = Vec::new();
+    if request.app.config.is_read_only() {
+        return converted;
+    }
+
+    for batch in objects.chunks(OPTIONAL_BATCH_OBJECTS) {
+        // The request needs time of its own after a webhook that hangs.
+        let now = Instant::now();
+        let timeout = OPTIONAL_BATCH_TIMEOUT.min(deadline.saturating_duration_since(now) / 2);
+        match convert_all(request, kind, batch, now + timeout).await {
+            Ok(results) => converted.extend(results),
+            Err(error) => {
+                let resource = kind.qualified_resource();
+                tracing::warn!(resource, %error, "conversion webhook failed; serving the stored metadata");
+                break;
+            }
+        }
+    }
+    converted
 }
 
 /// Like [`ensure_converted`], but the caller holds the results.

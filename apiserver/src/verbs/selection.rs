@@ -5,14 +5,16 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::conversion;
+use kuorum_apiserver_core::conversion::{self, WebhookUse};
 use kuorum_apiserver_core::objects::LabelView;
 use kuorum_apiserver_core::request::negotiate::View;
 use kuorum_apiserver_core::request::options::ListOptions;
+use kuorum_apiserver_core::response::served_json::needs_webhook;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::watch::{Filter, Scope};
 use kuorum_cache::{LabelSummary, Object, Resource};
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::selector::{FieldSelector, Selector};
 
@@ -27,7 +29,7 @@ pub struct Selection {
     pub filter: Option<Filter>,
     /// Whether there are no selectors, in which case a page can report `remainingItemCount`.
     pub everything: bool,
-    /// Whether the filter reads fields that only exist in the served version.
+    /// Whether the filter reads fields or labels that the storage version may lack.
     pub reads_served_fields: bool,
     /// The labels that the filter requires to have one value.
     required_labels: LabelSummary,
@@ -74,12 +76,11 @@ impl Selection {
 
         let rest: Vec<FieldCondition> = rest.into_values().collect();
         let everything = labels.is_everything() && fields.is_everything();
-        let reads_served_fields = rest.iter().any(|condition| matches!(condition.field, FieldSource::Served(_)));
-        let keys = labels.requirements().iter().map(|requirement| requirement.key());
-        let exact = keys
-            .take(SUMMARIZED_LABELS_MAX)
-            .filter_map(|key| Some((key, labels.requires_exact_match(key)?)));
-        let exact: Vec<(&str, &str)> = exact.collect();
+        // A conversion webhook may change labels, and the cache's indexes know only the stored ones.
+        let reads_served_labels = !labels.is_everything() && request.kind.conversion_webhook().is_some();
+        let reads_served_fields =
+            reads_served_labels || rest.iter().any(|condition| matches!(condition.field, FieldSource::Served(_)));
+        let exact = if reads_served_labels { Vec::new() } else { exact_labels(&labels) };
         let required_labels = exact.iter().copied().collect();
 
         // A long value, such as the name of a node or an instance, tends to select the fewest objects.
@@ -90,8 +91,12 @@ impl Selection {
             let kind = request.kind.clone();
             let accepts = Arc::new(move |object: &Object| {
                 let served = LazyCell::new(|| conversion::in_served_version(&kind, object).unwrap_or_default());
-                labels.as_ref().is_none_or(|labels| labels.matches(&LabelView(object.labels())))
-                    && rest.iter().all(|condition| condition.matches(object, &served))
+                let has_labels = match &labels {
+                    None => true,
+                    Some(labels) if needs_webhook(&kind, object) => labels.matches(object_meta(&served).labels().raw()),
+                    Some(labels) => labels.matches(&LabelView(object.labels())),
+                };
+                has_labels && rest.iter().all(|condition| condition.matches(object, &served))
             });
             Filter { accepts, reads_bodies: reads_served_fields, required_label }
         });
@@ -110,11 +115,17 @@ impl Selection {
         self.filter.is_none() && self.scope.field.is_none()
     }
 
-    /// Whether objects need the conversion webhook. Metadata views do not, so garbage collection works while it is
-    /// down.
-    pub fn needs_conversion(&self, request: &ResourceRequest<'_>) -> bool {
-        request.kind.conversion_webhook().is_some()
-            && (self.reads_served_fields || matches!(request.accept.view, View::Object | View::Table))
+    /// Returns `None` if the kind has no conversion webhook.
+    pub fn webhook_use(&self, request: &ResourceRequest<'_>) -> Option<WebhookUse> {
+        request.kind.conversion_webhook()?;
+
+        // The garbage collector lists and watches metadata, and must work while the webhook is down. A selector cannot
+        // fall back to the stored labels, because a watch would then report objects as deleted.
+        let is_metadata = matches!(request.accept.view, View::PartialObjectMetadata | View::PartialObjectMetadataList);
+        if is_metadata && !self.reads_served_fields {
+            return Some(WebhookUse::Optional);
+        }
+        Some(WebhookUse::Required)
     }
 
     pub fn matches(&self, object: &Object) -> bool {
@@ -122,6 +133,14 @@ impl Selection {
             && self.scope.matches(object)
             && self.filter.as_ref().is_none_or(|filter| (filter.accepts)(object))
     }
+}
+
+/// Returns the first labels that `selector` requires to have one value.
+fn exact_labels(selector: &Selector) -> Vec<(&str, &str)> {
+    let keys = selector.requirements().iter().map(|requirement| requirement.key());
+    keys.take(SUMMARIZED_LABELS_MAX)
+        .filter_map(|key| Some((key, selector.requires_exact_match(key)?)))
+        .collect()
 }
 
 /// Moves an equality term into the scope, if it has an index and does not conflict with another term.

@@ -67,7 +67,9 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     let content_type = request.accept.stream(request.offer)?;
     let deadline = Instant::now() + START_TIMEOUT;
     let initial_bookmark = options.allow_watch_bookmarks && options.send_initial_events == Some(true);
-    let converting = selection.needs_conversion(request).then(|| ConvertingWatch::new(request));
+    let converting = selection
+        .webhook_use(request)
+        .map(|webhook_use| ConvertingWatch::new(request, webhook_use));
     let Selection { scope, filter, .. } = selection;
     let started = match start {
         Ok(start) => match resource.watch(start, scope, filter, deadline).await {

@@ -26,6 +26,7 @@ mod concurrency;
 mod conditional_fields;
 mod connections;
 mod contention;
+mod converted_metadata;
 mod cpu_isolation;
 mod custom_resources;
 mod deletion;

@@ -9,11 +9,12 @@ use std::sync::{Arc, OnceLock};
 use kuorum_cache::{Message, Object, SlowPath, Variant};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::bug::OrReportBug;
-use kuorum_schema::codec::stored;
+use kuorum_schema::codec::stored::{self, Document};
 
 use crate::context::ResourceRequest;
+use crate::conversion::webhook_result;
 use crate::request::negotiate::{Format, View};
-use crate::response::served_json::changed_json;
+use crate::response::served_json::{changed_json, needs_webhook};
 use crate::response::{own_text, parse_own, partial, protobuf, table};
 use crate::status::ApiError;
 
@@ -143,10 +144,19 @@ impl Renderer {
                 out.into()
             }
             View::Object | View::Table => object.message(&self.kind.schema),
-            _ if self.kind.hidden_annotation().is_some() => {
-                Message::of_metadata(&parse_own(partial::cached_metadata(&self.kind, &object.document()).as_bytes()))
+            _ if self.kind.hidden_annotation().is_some() || needs_webhook(&self.kind, object) => {
+                Message::of_metadata(&parse_own(self.metadata(object, &object.document()).as_bytes()))
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => object.metadata_message(),
+        }
+    }
+
+    /// Returns the metadata of a metadata view or a Table row. It has the labels and annotations that a conversion
+    /// webhook has set, but lacks the annotations that a built-in conversion adds.
+    fn metadata<'d>(&self, object: &Object, document: &'d Document) -> Cow<'d, str> {
+        match webhook_result(&self.kind, object) {
+            Some(converted) => partial::metadata(&self.kind, &converted).into_owned().into(),
+            None => partial::cached_metadata(&self.kind, document),
         }
     }
 
@@ -154,7 +164,9 @@ impl Renderer {
     fn is_message_cacheable(&self) -> bool {
         match self.view {
             View::Object | View::Table => !self.convert,
-            View::PartialObjectMetadata | View::PartialObjectMetadataList => self.kind.hidden_annotation().is_none(),
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => {
+                self.kind.hidden_annotation().is_none() && self.kind.conversion_webhook().is_none()
+            }
         }
     }
 
@@ -213,8 +225,6 @@ impl Renderer {
     }
 
     /// Appends the object in the negotiated view, or as a Table row.
-    ///
-    /// Metadata views use the storage version, so they omit annotations that a conversion adds.
     pub fn write_item(&self, object: &Object, now_unix: i64, out: &mut Vec<u8>) {
         match self.view {
             View::Object => {
@@ -230,7 +240,7 @@ impl Renderer {
             }
             View::Table => self.write_cached_row(object, now_unix, out),
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
-                partial::wrap(&partial::cached_metadata(&self.kind, &object.document()), self.view_version, out);
+                partial::wrap(&self.metadata(object, &object.document()), self.view_version, out);
             }
         }
     }
@@ -238,7 +248,7 @@ impl Renderer {
     fn write_cached_row(&self, object: &Object, now_unix: i64, out: &mut Vec<u8>) {
         let document = object.document();
         let json = document.text().trim_ascii_end();
-        let metadata = &partial::cached_metadata(&self.kind, &document);
+        let metadata = &self.metadata(object, &document);
         if let Some(changed) = self.changed_json(object) {
             return self.write_row(&changed, json.as_bytes(), metadata, now_unix, out);
         }
@@ -302,7 +312,8 @@ impl Renderer {
                 let is_repeated = self.kind.descriptor.hooks.table.is_some_and(|printer| printer.repeats_columns);
                 let has_columns = columns == Columns::Included || is_repeated;
                 table::write_head(self.view_version, &revision, has_columns.then_some(&*self.kind), out);
-                let metadata = partial::metadata(&self.kind, stored);
+                let has_webhook = self.kind.conversion_webhook().is_some();
+                let metadata = partial::metadata(&self.kind, if has_webhook { json } else { stored });
                 self.write_row(json, stored, &metadata, now_unix, out);
                 out.extend_from_slice(table::TAIL);
             }

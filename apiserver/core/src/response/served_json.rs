@@ -64,8 +64,10 @@ fn begins_with_version(object: &Object, api_version: &str) -> bool {
         && object.json_matches_at(HEAD.len() + api_version.len(), b"\"")
 }
 
-pub(crate) fn needs_webhook(kind: &Kind, object: &Object) -> bool {
+/// Whether only the conversion webhook can give the object the version of `kind`.
+pub fn needs_webhook(kind: &Kind, object: &Object) -> bool {
     kind.conversion_webhook().is_some()
+        && !begins_with_version(object, &kind.api_version)
         && !object.is_unchanged_in(kind.id)
         && PartialObjectMetadata::of(&object.value()).api_version() != kind.api_version
 }

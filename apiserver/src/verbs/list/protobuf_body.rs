@@ -18,7 +18,7 @@ const ITEMS: u32 = 2;
 /// A list that is ready to be sent.
 pub struct ProtobufList {
     renderer: Renderer,
-    /// Magic, envelope and metadata.
+    /// Magic, envelope, metadata, and the items that are already encoded.
     head: Vec<u8>,
     items: Items,
     /// Set if the cache has all messages, so that none has to be encoded.
@@ -30,19 +30,28 @@ pub struct ProtobufList {
 }
 
 impl ProtobufList {
-    pub fn new(renderer: Renderer, items: Items, meta: &ListMeta) -> Self {
-        let mut metadata = Vec::with_capacity(64);
-        protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).or_report_bug(), &mut metadata);
-        let mut is_cached = true;
+    pub fn new(renderer: Renderer, mut items: Items, meta: &ListMeta) -> Self {
+        let mut encoded = Vec::with_capacity(64);
+        protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).or_report_bug(), &mut encoded);
+
+        // A conversion webhook's result could change an item's length between measuring and sending it.
+        if renderer.kind().conversion_webhook().is_some() {
+            for object in items.by_ref() {
+                let message = renderer.message(&object);
+                wire::write_field_head(ITEMS, message.encoded_len(), &mut encoded);
+                message.write(&mut encoded);
+            }
+        }
 
         // A message that is not cached is encoded again when it is sent, so that a list holds no memory of its own.
+        let mut is_cached = true;
         let items_len = items.total(|object| {
             let len = renderer.message_len(object);
             is_cached &= renderer.has_cached_message(object);
             wire::field_len(len)
         });
 
-        let len = metadata.len() + items_len;
+        let len = encoded.len() + items_len;
         let (api_version, kind) = match renderer.view() {
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
                 (renderer.view_api_version(), "PartialObjectMetadataList".to_owned())
@@ -50,11 +59,11 @@ impl ProtobufList {
             View::Object | View::Table => (&*renderer.kind().api_version, renderer.kind().descriptor.list_kind()),
         };
         let mut head = Vec::with_capacity(128);
-        wire::write_envelope(api_version, &kind, len, &mut head, |out| out.extend_from_slice(&metadata));
+        wire::write_envelope(api_version, &kind, len, &mut head, |out| out.extend_from_slice(&encoded));
 
         // The end of the envelope is written after the items.
         head.truncate(head.len() - wire::ENVELOPE_END.len());
-        let bytes = head.len() - metadata.len() + len + wire::ENVELOPE_END.len();
+        let bytes = head.len() - encoded.len() + len + wire::ENVELOPE_END.len();
         let is_shared = is_cached && bytes > CHUNK_BYTES;
         ProtobufList {
             renderer,
@@ -68,7 +77,7 @@ impl ProtobufList {
 
     /// The memory that no other list shares.
     pub fn unshared_bytes(&self) -> usize {
-        self.items.unshared_bytes()
+        self.head.len() + self.items.unshared_bytes()
     }
 
     /// Returns the body: a single buffer if it is small, otherwise streamed in parts. One that `is_compressed` later

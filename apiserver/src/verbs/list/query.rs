@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::conversion;
+use kuorum_apiserver_core::conversion::{self, WebhookUse};
 use kuorum_apiserver_core::objects::{fence, version};
 use kuorum_apiserver_core::overload::fair_queue::Urgency;
 use kuorum_apiserver_core::request::options::ListOptions;
@@ -107,8 +107,10 @@ impl Query {
             }
         }
 
-        if self.selection.needs_conversion(request) {
-            convert(request, &mut page).await?;
+        match self.selection.webhook_use(request) {
+            Some(WebhookUse::Required) => convert(request, &mut page).await?,
+            Some(WebhookUse::Optional) => convert_if_possible(request, &page).await,
+            None => {}
         }
         Ok(page)
     }
@@ -174,6 +176,12 @@ async fn convert(request: &ResourceRequest<'_>, page: &mut Page) -> Result<(), A
         page.remaining = None;
     }
     Ok(())
+}
+
+async fn convert_if_possible(request: &ResourceRequest<'_>, page: &Page) {
+    let objects: Vec<_> = page.items().collect();
+    let converted = conversion::convert_if_possible(request.base, request.kind, &objects, request.deadline).await;
+    conversion::hold(request, converted);
 }
 
 /// kube-apiserver's watch cache ignores the limit if `resourceVersion` is the text `0`, but it does not hold Events.

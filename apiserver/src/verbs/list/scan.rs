@@ -245,7 +245,7 @@ async fn select(
     limit: usize,
     bytes_max: usize,
 ) -> Result<Selected, ApiError> {
-    let converts = selection.reads_served_fields && selection.needs_conversion(request);
+    let converts = selection.reads_served_fields && request.kind.conversion_webhook().is_some();
     let mut selected = Selected::default();
     let mut bytes = 0;
     // This keeps the conversions of the current batch alive while its objects are matched.

@@ -5,10 +5,10 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
 use kuorum_apiserver_core::context::{Request, ResourceRequest};
-use kuorum_apiserver_core::conversion;
+use kuorum_apiserver_core::conversion::{self, WebhookUse};
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::Variant;
 use kuorum_cache::watch::{Chunk, ChunkLimits, Format, Watcher};
+use kuorum_cache::{Object, Variant};
 use kuorum_kinds::kind::Kind;
 use tokio::time::Instant;
 
@@ -21,6 +21,7 @@ const KEPT_BYTES_MAX: usize = 256 << 10;
 pub struct ConvertingWatch {
     request: Request,
     kind: Arc<Kind>,
+    webhook_use: WebhookUse,
     phase: Phase,
     /// The conversions of the events that are being delivered, or were delivered last.
     converted: Vec<Variant>,
@@ -33,10 +34,11 @@ enum Phase {
 }
 
 impl ConvertingWatch {
-    pub fn new(request: &ResourceRequest<'_>) -> Self {
+    pub fn new(request: &ResourceRequest<'_>, webhook_use: WebhookUse) -> Self {
         ConvertingWatch {
             request: request.base.clone(),
             kind: request.kind.clone(),
+            webhook_use,
             phase: Phase::WaitingForEvents,
             converted: Vec::new(),
         }
@@ -54,12 +56,7 @@ impl ConvertingWatch {
             self.phase = match &mut self.phase {
                 Phase::WaitingForEvents => {
                     let objects = ready!(watcher.poll_stage(cx)).map_err(final_error)?;
-                    let request = self.request.clone();
-                    let kind = self.kind.clone();
-                    let deadline = Instant::now() + request.app.config.request_timeout;
-                    Phase::WaitingForWebhook(Box::pin(async move {
-                        conversion::convert_all(&request, &kind, &objects, deadline).await
-                    }))
+                    Phase::WaitingForWebhook(self.convert(objects))
                 }
                 Phase::WaitingForWebhook(converted) => {
                     self.converted = ready!(converted.as_mut().poll(cx))?;
@@ -76,5 +73,19 @@ impl ConvertingWatch {
                 },
             };
         }
+    }
+
+    fn convert(&self, objects: Vec<Arc<Object>>) -> BoxFuture<'static, Result<Vec<Variant>, ApiError>> {
+        let request = self.request.clone();
+        let kind = self.kind.clone();
+        let webhook_use = self.webhook_use;
+        let deadline = Instant::now() + request.app.config.request_timeout;
+
+        Box::pin(async move {
+            match webhook_use {
+                WebhookUse::Required => conversion::convert_all(&request, &kind, &objects, deadline).await,
+                WebhookUse::Optional => Ok(conversion::convert_if_possible(&request, &kind, &objects, deadline).await),
+            }
+        })
     }
 }
