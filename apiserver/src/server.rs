@@ -123,8 +123,7 @@ async fn start_and_serve(
     let mut authentication = auth::setup::authenticators(&config, &store, client_ca.clone())?;
     let proxy_ca = authentication.authenticator.front_proxy.as_ref().map(|proxy| proxy.ca.clone());
     let client_cas = [client_ca.clone()].into_iter().chain(proxy_ca).collect();
-    let suites = &config.serving.tls_cipher_suites;
-    let tls = TlsAcceptors::new(certificates.clone(), client_cas, &config.tls_min_version, suites)?;
+    let tls = TlsAcceptors::new(certificates.clone(), client_cas, &config)?;
     auth::setup::use_signer(&config, &mut authentication.authenticator);
 
     let external = config.external_address(address.port());

@@ -42,6 +42,7 @@ use crate::auth::{Authenticator, Peer};
 use crate::body::delivery::Deliveries;
 use crate::body::{Body, Payload};
 use crate::documents::Documents;
+use crate::monitoring::MetricsFilter;
 use crate::overload::Overload;
 use crate::overload::cpu_isolation::Executor;
 use crate::status::ApiError;
@@ -101,6 +102,7 @@ pub struct App {
     features: SetOnce<Features>,
     /// `None` if tracing is disabled.
     pub tracer: Option<Tracer>,
+    pub metrics_filter: MetricsFilter,
     /// Unset if auditing is disabled.
     pub auditor: OnceLock<Arc<Auditor>>,
     /// Unset if encryption at rest is disabled.
@@ -210,6 +212,7 @@ impl App {
             key_locks: KeyLocks::default(),
             charges: Arc::default(),
             tracer: Tracer::from_config(&config, &external_address)?,
+            metrics_filter: MetricsFilter::new(&config.metrics)?,
             auditor: OnceLock::new(),
             encryption: OnceLock::new(),
             authenticator,

@@ -4,6 +4,7 @@
 mod buckets;
 pub mod excluded_time;
 mod exporter;
+mod filter;
 mod owners;
 mod recorders;
 pub mod result_metrics;
@@ -16,6 +17,7 @@ use metrics::Recorder;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use exporter::Exporter;
+pub use filter::MetricsFilter;
 pub use owners::{SeriesGuard, SeriesOwner};
 use recorders::Recorders;
 

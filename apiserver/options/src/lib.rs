@@ -9,6 +9,7 @@ pub mod authorization;
 pub mod backends;
 pub mod features;
 pub mod memory;
+pub mod metrics;
 mod min_compatibility;
 pub mod observability;
 pub mod ranges;
@@ -32,6 +33,7 @@ use kuorum_schema::messages::with_causes;
 use backends::BackendOptions;
 use features::FeatureGates;
 use memory::MemoryOptions;
+use metrics::MetricsOptions;
 use observability::ObservabilityOptions;
 use ranges::ServiceRanges;
 use runtime_config::RuntimeConfig;
@@ -198,6 +200,8 @@ pub struct Config {
     pub backends: BackendOptions,
     #[command(flatten)]
     pub observability: ObservabilityOptions,
+    #[command(flatten)]
+    pub metrics: MetricsOptions,
 
     /// Kubernetes release to serve, such as 1.36. Defaults to the cluster's, which for a new cluster is the latest. The
     /// next release raises the cluster's for good, and a lower one is rejected.
@@ -356,6 +360,7 @@ impl Config {
         }
 
         self.serving.validate()?;
+        self.metrics.validate()?;
         self.gates()?;
         self.apis()?;
         Ok(())

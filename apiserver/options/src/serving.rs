@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use kuorum_certificates::ciphers;
+use kuorum_certificates::{ciphers, select_groups};
 
 use super::sni;
 use crate::trusted_source::TrustedSource;
@@ -19,10 +19,19 @@ pub struct ServingOptions {
     /// TLS 1.2 cipher suites, by their Go names. Defaults to all secure suites.
     #[arg(long, value_delimiter = ',', help_heading = "TLS")]
     pub tls_cipher_suites: Vec<String>,
+    /// Key exchanges that clients may use, by their numbers: 23 (P-256), 24 (P-384), 25 (P-521), 29 (X25519), 4587
+    /// (SecP256r1MLKEM768), 4588 (X25519MLKEM768) and 4589 (SecP384r1MLKEM1024). The order has no effect. Defaults to
+    /// 23,24,25,29,4588.
+    #[arg(long, value_name = "NUMBERS", value_delimiter = ',', help_heading = "TLS")]
+    pub tls_curve_preferences: Vec<u16>,
     /// Certificate and key to serve for particular SNI host names, as `cert,key[:name,*.domain,...]`. Repeat the flag
     /// for each pair, or separate pairs with `;`.
     #[arg(long, value_delimiter = ';', help_heading = "TLS")]
     pub tls_sni_cert_key: Vec<String>,
+    /// Offer only HTTP/1.1. Each of a client's watches then needs a connection of its own.
+    #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    #[arg(help_heading = "Serving")]
+    pub disable_http2_serving: bool,
     /// Fraction of HTTP/2 requests, from 0 to 0.02, after which the client is sent GOAWAY. Reconnecting spreads clients
     /// over the front-ends.
     #[arg(long, default_value_t = 0.0, help_heading = "Serving")]
@@ -66,6 +75,9 @@ impl ServingOptions {
         let invalid = |flag, reason: String| Err(ConfigError::Invalid { flag, reason });
         if let Err(reason) = ciphers::select(&self.tls_cipher_suites) {
             return invalid("tls-cipher-suites", reason);
+        }
+        if let Err(reason) = select_groups(&self.tls_curve_preferences) {
+            return invalid("tls-curve-preferences", reason);
         }
 
         for pair in &self.tls_sni_cert_key {
@@ -126,8 +138,9 @@ mod tests {
     #[test]
     fn invalid_options_are_rejected() {
         type Mutation = fn(&mut ServingOptions);
-        let table: [(Mutation, &str); 8] = [
+        let table: [(Mutation, &str); 9] = [
             (|o| o.tls_cipher_suites = vec!["TLS_NONE".to_owned()], "TLS_NONE"),
+            (|o| o.tls_curve_preferences = vec![0], "--tls-curve-preferences: curve preference 0"),
             (|o| o.tls_sni_cert_key = vec!["one.crt".to_owned()], "expected comma separated certificate and key file"),
             (|o| o.goaway_chance = 0.5, "greater than 0.02"),
             (|o| o.goaway_chance = f64::NAN, "greater than 0.02"),

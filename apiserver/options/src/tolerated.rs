@@ -25,7 +25,8 @@ impl Config {
 
         let suites = &self.serving.tls_cipher_suites;
         let allows_http2 = suites.is_empty() || suites.iter().any(|suite| HTTP2_SUITES.contains(&suite.as_str()));
-        if !allows_http2 && self.tls_min_version != "VersionTLS13" {
+        let needs_http2_suite = !self.serving.disable_http2_serving && self.tls_min_version != "VersionTLS13";
+        if needs_http2_suite && !allows_http2 {
             errors.push(format!(
                 "--tls-cipher-suites lacks {}, one of which HTTP/2 requires",
                 HTTP2_SUITES.join(" and ")
@@ -39,6 +40,9 @@ impl Config {
         let reason = |flag: &str| match flag {
             _ if flag.starts_with("authorization-webhook-") && self.authorization.authorization_config.is_some() => {
                 Some("beside --authorization-config")
+            }
+            "allow-metric-labels-manifest" if !self.metrics.allow_metric_labels.is_empty() => {
+                Some("beside --allow-metric-labels")
             }
             _ if !flag.starts_with("oidc-") => None,
             _ if self.authentication.authentication_config.is_some() => Some("beside --authentication-config"),

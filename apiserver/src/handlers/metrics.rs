@@ -50,7 +50,7 @@ pub async fn scrape(request: Request) -> HandlerResponse {
         }
     })];
     texts.extend(app.overload.recorders().iter().map(|recorder| recorder.render()));
-    HandlerResponse(respond::with_bytes(StatusCode::OK, monitoring::render_with(texts), CONTENT_TYPE))
+    respond_filtered(app, monitoring::render_with(texts))
 }
 
 /// Renders only the results of health checks.
@@ -60,7 +60,11 @@ pub async fn scrape_slis(request: Request) -> HandlerResponse {
         let started = unix_seconds(request.app.config.observability.process.started);
         gauge!("process_start_time_seconds").set(started as f64);
     });
-    HandlerResponse(respond::with_bytes(StatusCode::OK, monitoring::render_slis_with(vec![gauges]), CONTENT_TYPE))
+    respond_filtered(&request.app, monitoring::render_slis_with(vec![gauges]))
+}
+
+fn respond_filtered(app: &App, text: String) -> HandlerResponse {
+    HandlerResponse(respond::with_bytes(StatusCode::OK, app.metrics_filter.apply(text), CONTENT_TYPE))
 }
 
 /// Records the release that is served, and the value of each of its gates.

@@ -36,8 +36,7 @@ pub fn files(config: Config) -> Result<(), ServeError> {
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
     if config.tls_cert_file.is_some() {
         let certificates = Arc::new(load_certificates(&config)?);
-        let suites = &config.serving.tls_cipher_suites;
-        TlsAcceptors::new(certificates, vec![client_ca.clone()], &config.tls_min_version, suites)?;
+        TlsAcceptors::new(certificates, vec![client_ca.clone()], &config)?;
     }
 
     // Opening the log would create it.

@@ -27,6 +27,31 @@ pub fn sum(text: &str, name: &str, labels: &str) -> Option<f64> {
 }
 
 #[tokio::test]
+async fn flags_disable_metrics_and_limit_the_values_of_labels() {
+    if rerun_in_subprocess() {
+        return;
+    }
+
+    monitoring::start();
+    let mut config = Config::default();
+    config.metrics.allow_metric_labels = vec!["apiserver_request_total,code=200,201".to_owned()];
+    config.metrics.disabled_metrics = vec!["kubernetes_healthcheck".to_owned()];
+    let server = Server::with_config(config).await;
+    server.get(TEMPLATES).await.is(200);
+    server.get(&format!("{TEMPLATES}/a")).await.is(404);
+    server.get(&format!("{TEMPLATES}?fieldSelector=unknown%3Da")).await.is(400);
+
+    let text = String::from_utf8(server.get("/metrics").await.is(200).body).unwrap();
+    let requests = |code| sum(&text, "apiserver_request_total", &format!("resource=\"podtemplates\",code=\"{code}\""));
+    assert_eq!(["200", "404", "unexpected"].map(requests), [Some(1.0), None, Some(2.0)]);
+
+    let slis = String::from_utf8(server.get("/metrics/slis").await.is(200).body).unwrap();
+    assert_eq!(sum(&text, "kubernetes_healthcheck", ""), None);
+    assert_eq!(sum(&slis, "kubernetes_healthcheck", ""), None);
+    assert!(sum(&slis, "process_start_time_seconds", "").is_some());
+}
+
+#[tokio::test]
 async fn metrics_include_the_series_used_by_alerts() {
     if rerun_in_subprocess() {
         return;

@@ -93,6 +93,50 @@ async fn only_configured_cipher_suites_are_negotiated() {
 }
 
 #[tokio::test]
+async fn only_configured_curves_are_negotiated() {
+    use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP256R1MLKEM768, SECP384R1, X25519, X25519MLKEM768};
+
+    let pki = Pki::new();
+    let options = ServingOptions {
+        tls_curve_preferences: vec![24, 4587],
+        ..ServingOptions::default()
+    };
+    let running = start_with(serving(&pki, options)).await;
+    let connect_with = async |kx_groups| {
+        let provider = rustls::crypto::CryptoProvider { kx_groups, ..kuorum_certificates::provider() };
+        let connector = tokio_rustls::TlsConnector::from(Arc::new(pki.client_config_with(provider, TLS12_AND_13)));
+        let socket = TcpStream::connect(running.address).await.unwrap();
+        connector.connect("localhost".try_into().unwrap(), socket).await
+    };
+
+    for listed in [SECP384R1, SECP256R1MLKEM768] {
+        let stream = connect_with(vec![X25519, listed]).await.unwrap();
+        assert_eq!(stream.get_ref().1.negotiated_key_exchange_group().unwrap().name(), listed.name());
+    }
+
+    let error = tls_error(connect_with(vec![X25519MLKEM768, X25519, SECP256R1]).await);
+    assert_eq!(error, rustls::Error::AlertReceived(AlertDescription::HandshakeFailure));
+    stop(running).await;
+}
+
+#[tokio::test]
+async fn http2_can_be_disabled() {
+    let pki = Pki::new();
+    let options = ServingOptions { disable_http2_serving: true, ..ServingOptions::default() };
+    let running = start_with(serving(&pki, options)).await;
+
+    let error = tls_error(connect(&pki, running.address, "localhost", TLS12_AND_13, b"h2").await);
+    assert_eq!(error, rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol));
+    let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
+        .await
+        .unwrap();
+    assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
+
+    drop(stream);
+    stop(running).await;
+}
+
+#[tokio::test]
 async fn aes_128_is_chosen_unless_the_client_prefers_chacha() {
     use rustls::crypto::aws_lc_rs::cipher_suite::{
         TLS13_AES_128_GCM_SHA256 as AES_128, TLS13_AES_256_GCM_SHA384 as AES_256,

@@ -39,7 +39,7 @@ pub use certificate::{Purpose, Summary, check_syntax, summarize};
 pub use error::{Rfc3339Time, VerificationError};
 pub use identity::{Identity, IdentityError, identity};
 pub use path::VerifiedPath;
-pub use provider::provider;
+pub use provider::{provider, select_groups};
 pub use request::{RequestError, request_key, verify_request};
 pub use revocation::{Crl, Fingerprint, RevocationList, RevocationListError, Serial};
 pub use roots::{BundleError, Roots};

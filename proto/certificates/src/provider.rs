@@ -1,7 +1,9 @@
 //! The cryptography of every TLS connection: aws-lc-rs, with the key exchanges that Go offers.
 
 use aws_lc_rs::agreement::{self, ECDH_P521, PrivateKey, PublicKey, UnparsedPublicKey};
-use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+use rustls::crypto::aws_lc_rs::kx_group::{
+    SECP256R1, SECP256R1MLKEM768, SECP384R1, SECP384R1MLKEM1024, X25519, X25519MLKEM768,
+};
 use rustls::crypto::{ActiveKeyExchange, CryptoProvider, GetRandomFailed, SharedSecret, SupportedKxGroup};
 use rustls::{CipherSuite, Error, NamedGroup, PeerMisbehaved};
 
@@ -17,6 +19,31 @@ pub fn provider() -> CryptoProvider {
         .cipher_suites
         .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     provider
+}
+
+/// Returns the key exchange groups with these IANA numbers. As in Go, their order is no preference. An empty list
+/// selects those of [`provider`]. Upstream: `TLSCurvePreferences`.
+///
+/// # Errors
+/// If a number is unknown or repeated.
+pub fn select_groups(numbers: &[u16]) -> Result<Vec<&'static dyn SupportedKxGroup>, String> {
+    if numbers.is_empty() {
+        return Ok(provider().kx_groups);
+    }
+
+    let mut groups = vec![X25519MLKEM768, SECP256R1MLKEM768, SECP384R1MLKEM1024, X25519, SECP256R1, SECP384R1, &P521];
+    let supported: Vec<u16> = groups.iter().map(|group| group.name().into()).collect();
+    for (index, number) in numbers.iter().enumerate() {
+        if numbers[..index].contains(number) {
+            return Err(format!("duplicate curve preference {number}"));
+        }
+        if !supported.contains(number) {
+            return Err(format!("curve preference {number} is not among the supported ones, {supported:?}"));
+        }
+    }
+
+    groups.retain(|group| numbers.contains(&group.name().into()));
+    Ok(groups)
 }
 
 /// A TLS 1.2 server may use a P-521 certificate only if its client offers this group.
@@ -68,6 +95,19 @@ mod tests {
         use NamedGroup::{X25519, X25519MLKEM768, secp256r1, secp384r1, secp521r1};
         let groups: Vec<_> = provider().kx_groups.iter().map(|group| group.name()).collect();
         assert_eq!(groups, [X25519MLKEM768, X25519, secp256r1, secp384r1, secp521r1]);
+    }
+
+    #[test]
+    fn numbers_select_groups_in_a_fixed_order() {
+        use NamedGroup::{X25519, secp256r1MLKEM768, secp521r1};
+        let select = |numbers: &[u16]| {
+            select_groups(numbers).map(|groups| groups.iter().map(|group| group.name()).collect::<Vec<_>>())
+        };
+
+        assert_eq!(select(&[25, 29, 4587]).unwrap(), [secp256r1MLKEM768, X25519, secp521r1]);
+        assert_eq!(select(&[]).unwrap().len(), provider().kx_groups.len());
+        assert_eq!(select(&[23, 29, 23]).unwrap_err(), "duplicate curve preference 23");
+        assert!(select(&[23, 30]).unwrap_err().contains("30 is not among the supported"));
     }
 
     #[test]

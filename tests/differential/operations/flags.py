@@ -21,10 +21,12 @@ FIRST_VALUES = {
 }
 # The two values of lists, and of flags whose default cannot be given.
 VALUES = {
+    "allow-metric-labels": ("first,label=a", "second,label=b"),
     "api-audiences": ("first", "second"),
     "authorization-mode": ("Node", "RBAC"),
     "cors-allowed-origins": ("//first$", "//second$"),
     "disable-admission-plugins": ("Priority", "LimitRanger"),
+    "disabled-metrics": ("first", "second"),
     "enable-admission-plugins": ("AlwaysPullImages", "NamespaceExists"),
     "feature-gates": ("ComponentStatusz=true", "ComponentFlagz=true"),
     "kubelet-preferred-address-types": ("ExternalIP", "InternalIP"),
@@ -43,16 +45,17 @@ VALUES = {
     "service-cluster-ip-range": ("fd00::/112", "10.0.0.0/16"),
     "strict-transport-security-directives": ("max-age=7777", "includeSubDomains"),
     "tls-cipher-suites": ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"),
+    "tls-curve-preferences": ("23", "29"),
     "watch-cache-sizes": ("jobs.batch#0", "cronjobs.batch#0"),
 }
 LEFT_OUT = {
     *["help", "version"],
     # They exclude other flags, or a second value.
-    *["admission-control", "emulated-version"],
+    *["admission-control", "allow-metric-labels-manifest", "emulated-version"],
     # They need further servers or certificates.
     *["etcd-servers", "etcd-servers-overrides", "tls-sni-cert-key"],
-    # kuorum rejects or ignores every value of these.
-    *["allow-metric-labels", "allow-metric-labels-manifest", "disabled-metrics", "tls-curve-preferences", "vmodule"],
+    # kuorum ignores every value of it.
+    "vmodule",
 }
 
 

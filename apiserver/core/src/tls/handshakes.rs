@@ -1,11 +1,13 @@
-//! TLS handshake configuration: versions, cipher suites, and the CAs that are advertised to clients.
+//! TLS handshake configuration: versions, cipher suites, key exchanges, and the CAs that are advertised to clients.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use kuorum_certificates::Roots;
+use kuorum_apiserver_options::Config;
 use kuorum_certificates::ciphers::{self, Protocols};
 use kuorum_certificates::tls::AnyClient;
+use kuorum_certificates::{Roots, select_groups};
+use rustls::crypto::CryptoProvider;
 use rustls::{CipherSuite, ServerConfig, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::{Accept, StartHandshake};
@@ -39,12 +41,38 @@ fn prefers_chacha(offered: &[CipherSuite]) -> bool {
         .is_some_and(|name| name.contains("CHACHA20"))
 }
 
+/// What a client can choose from in a handshake.
+struct Offer {
+    /// Has the cipher suites and the key exchange groups.
+    provider: Arc<CryptoProvider>,
+    versions: Vec<&'static SupportedProtocolVersion>,
+    alpn_protocols: Vec<Vec<u8>>,
+}
+
+impl Offer {
+    fn from_config(config: &Config) -> Result<Self, String> {
+        let allowed = match config.tls_min_version.as_str() {
+            "VersionTLS13" => TLS13_ONLY,
+            _ => rustls::ALL_VERSIONS,
+        };
+        let Protocols { mut provider, versions } = Protocols::select(allowed, &config.serving.tls_cipher_suites)?;
+        Arc::make_mut(&mut provider).kx_groups = select_groups(&config.serving.tls_curve_preferences)?;
+
+        let alpn_protocols = if config.serving.disable_http2_serving {
+            vec![b"http/1.1".to_vec()]
+        } else {
+            vec![b"h2".to_vec(), b"http/1.1".to_vec()]
+        };
+        Ok(Offer { provider, versions, alpn_protocols })
+    }
+}
+
 /// Provides the TLS acceptor, rebuilding it when a client CA is reloaded.
 pub struct TlsAcceptors {
     certificates: Arc<Certificates>,
     /// The client CA and the front proxy CA.
     client_cas: Vec<Arc<ClientCa>>,
-    protocols: Protocols,
+    offer: Offer,
     current: ArcSwap<Built>,
 }
 
@@ -55,29 +83,20 @@ struct Built {
 }
 
 impl TlsAcceptors {
-    /// Prefers h2 over http/1.1, and accepts `min_version` or newer with the named cipher suites (all if none are
-    /// named).
     pub fn new(
         certificates: Arc<Certificates>,
         client_cas: Vec<Arc<ClientCa>>,
-        min_version: &str,
-        cipher_suites: &[String],
+        config: &Config,
     ) -> Result<Self, TlsError> {
-        let allowed = if min_version == "VersionTLS13" {
-            TLS13_ONLY
-        } else {
-            rustls::ALL_VERSIONS
-        };
-        let protocols = Protocols::select(allowed, cipher_suites)
-            .map_err(|error| TlsError::Protocol(rustls::Error::General(error)))?;
-        for name in ciphers::weak_suites(cipher_suites) {
+        let offer = Offer::from_config(config).map_err(rustls::Error::General)?;
+        for name in ciphers::weak_suites(&config.serving.tls_cipher_suites) {
             tracing::warn!(name, "cipher suite is weak; not offering it");
         }
 
         let generations = generations(&client_cas);
-        let acceptor = build_acceptor(&certificates, &client_cas, &protocols)?;
+        let acceptor = build_acceptor(&certificates, &client_cas, &offer)?;
         let current = ArcSwap::from_pointee(Built { generations, acceptor });
-        Ok(TlsAcceptors { certificates, client_cas, protocols, current })
+        Ok(TlsAcceptors { certificates, client_cas, offer, current })
     }
 
     /// Whether a serving certificate lists `name`, not counting wildcards.
@@ -93,7 +112,7 @@ impl TlsAcceptors {
             return current.acceptor.clone();
         }
 
-        match build_acceptor(&self.certificates, &self.client_cas, &self.protocols) {
+        match build_acceptor(&self.certificates, &self.client_cas, &self.offer) {
             Ok(acceptor) => {
                 self.current.store(Arc::new(Built { generations, acceptor: acceptor.clone() }));
                 acceptor
@@ -113,9 +132,10 @@ fn generations(client_cas: &[Arc<ClientCa>]) -> Vec<u64> {
 fn build_acceptor(
     certificates: &Arc<Certificates>,
     client_cas: &[Arc<ClientCa>],
-    Protocols { provider, versions }: &Protocols,
+    offer: &Offer,
 ) -> Result<TlsAcceptor, TlsError> {
-    let builder = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions)?;
+    let builder =
+        ServerConfig::builder_with_provider(offer.provider.clone()).with_protocol_versions(&offer.versions)?;
     let bundles: Vec<Arc<Roots>> = client_cas.iter().filter_map(|ca| ca.roots()).collect();
     let builder = if bundles.is_empty() {
         // Without a CA a certificate is useless, and requesting one would make browsers prompt for it.
@@ -125,7 +145,7 @@ fn build_acceptor(
         builder.with_client_cert_verifier(Arc::new(AnyClient { ca_names }))
     };
     let mut config = builder.with_cert_resolver(certificates.clone());
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    config.alpn_protocols.clone_from(&offer.alpn_protocols);
 
     let client_order = Arc::new(config.clone());
     config.ignore_client_order = true;

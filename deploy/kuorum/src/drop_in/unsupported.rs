@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn unsupported_values_are_rejected_with_the_reason() {
         for (line, reason) in
-            [("--etcd-servers-overrides=events", "single store"), ("--disable-http2-serving", "always offered")]
+            [("--etcd-servers-overrides=events", "single store"), ("--enable-logs-handler", "/logs is not served")]
         {
             assert!(parse(line).unwrap_err().contains(reason), "{line}");
         }

@@ -138,11 +138,6 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         reason: "deletions always follow their propagation policy",
     },
     FlagGroup {
-        names: &["disable-http2-serving"],
-        accepts: Only(&["false"]),
-        reason: "HTTP/2 is always offered",
-    },
-    FlagGroup {
         names: &["enable-logs-handler"],
         accepts: Only(&["false"]),
         reason: "/logs is not served",
@@ -162,16 +157,6 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         accepts: Checked("if it is well-formed", check_overrides),
         reason: "all resources are kept in a single store, which rejects Events while it still has room for other \
                  objects, and whose --prefix-quota-bytes=/registry/GROUP/RESOURCE=BYTES limits any resource",
-    },
-    FlagGroup {
-        names: &["tls-curve-preferences"],
-        accepts: Only(&[]),
-        reason: "the curves are fixed to X25519, P-256 and P-384",
-    },
-    FlagGroup {
-        names: &["allow-metric-labels", "allow-metric-labels-manifest", "disabled-metrics"],
-        accepts: Only(&[]),
-        reason: "drop metrics and labels in the scraper",
     },
 ];
 
