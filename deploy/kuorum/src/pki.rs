@@ -17,6 +17,7 @@ pub mod renew;
 mod replace;
 mod revoke;
 mod revoked;
+mod scraper;
 pub mod self_signed;
 mod signer;
 
@@ -35,6 +36,7 @@ use layout::{FRONT_PROXY_CLIENT, Layout};
 use replace::Phase;
 pub use revoke::UnknownFingerprint;
 use revoke::{Audience, Selector};
+use scraper::ScraperArgs;
 use signer::Signer;
 
 use crate::files::create_private_dir;
@@ -66,6 +68,10 @@ enum PkiCommand {
     Init(InitArgs),
     /// Issue a front-end certificate that is confined to one --etcd-prefix
     FrontEnd(FrontEndArgs),
+    /// Issue the certificates with which Prometheus reads the metrics of front-ends and members
+    ///
+    /// metrics.crt is in the group system:monitoring, and store/metrics.crt has no role. Existing files are kept.
+    Scraper(ScraperArgs),
     /// Renew certificates with new keys, keeping their subject, SANs and key usage
     Rotate(RotateArgs),
     /// Add certificates to the revocation list, and renew those that are files of the directory
@@ -272,6 +278,7 @@ pub fn run(args: PkiArgs) -> Result<()> {
             print("wrote", init(&Layout::new(args.dir), &spec, existing)?);
         }
         PkiCommand::FrontEnd(args) => print("wrote", issue_confined(&args)?),
+        PkiCommand::Scraper(args) => print("wrote", scraper::issue(&Layout::new(args.dir), args.days)?),
         PkiCommand::Rotate(RotateArgs { dir, expiring_within, days, kubeconfigs }) => {
             print("renewed", renew::rotate(&Layout::new(dir), &kubeconfigs.paths, expiring_within, days)?);
         }

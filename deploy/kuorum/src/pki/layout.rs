@@ -139,6 +139,16 @@ impl Layout {
         CertKeyPaths::in_dir(&self.store_dir(), "backup")
     }
 
+    /// The client certificate with which Prometheus scrapes front-ends.
+    pub fn scraper(&self) -> CertKeyPaths {
+        CertKeyPaths::in_dir(self.dir(), "metrics")
+    }
+
+    /// The client certificate with which Prometheus scrapes members.
+    pub fn store_scraper(&self) -> CertKeyPaths {
+        CertKeyPaths::in_dir(&self.store_dir(), "metrics")
+    }
+
     /// The client certificate of `kuorum ctl` for the store.
     pub fn operator(&self) -> CertKeyPaths {
         CertKeyPaths::in_dir(&self.store_dir(), "operator")

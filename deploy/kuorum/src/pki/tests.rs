@@ -130,6 +130,27 @@ fn the_first_address_of_a_service_cidr_is_computed() {
 }
 
 #[test]
+fn the_scraper_gets_no_role_and_never_the_certificate_of_a_member() {
+    let dir = tempfile::tempdir().unwrap();
+    let layout = Layout::new(dir.path());
+    create_private_dir(&layout.store_dir()).unwrap();
+    ensure_ca(&layout, Signer::ClusterCa, false, &mut Vec::new()).unwrap();
+    let store_ca = ensure_ca(&layout, Signer::StoreCa, false, &mut Vec::new()).unwrap();
+
+    assert_eq!(scraper::issue(&layout, 1).unwrap().len(), 4);
+    assert!(scraper::issue(&layout, 1).unwrap().is_empty());
+    for leaf in renew::leaves(&layout).unwrap() {
+        assert_eq!(leaf.info.leaf.organization.as_deref(), Some("system:monitoring"));
+        assert_eq!(leaf.ca.cert.parent(), leaf.pair.cert.parent());
+    }
+
+    let member = store_ca.issue(&client_leaf("metrics", ROLE_PEER), 1).unwrap();
+    write_leaf(&layout.member("metrics"), &member, &store_ca, &mut Vec::new()).unwrap();
+    let error = scraper::issue(&layout, 1).unwrap_err().to_string();
+    assert!(error.contains("store/metrics.crt exists, and is not a scraper's"), "{error}");
+}
+
+#[test]
 fn confined_certificate_keeps_its_prefix() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path());
