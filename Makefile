@@ -158,6 +158,11 @@ torture: setup-build setup-test ## Inject faults into a cluster under load for D
 drills: setup-build setup-test ## Cause incidents, and check that the logs, the page and `ctl top` name them; ONLY=slow-disk for one
 	KUORUM_DRILLS=$(ONLY) deploy/scripts/test $(if $(DEBUG),--debug) --test e2e drills:: -- --ignored --nocapture
 
+.PHONY: compose-test
+compose-test: setup-build setup-test ## Follow docs/operations/compose.md on a Compose cluster, under a writer; needs Docker
+	cargo build --release --workspace --bin kuorum --bin kuorum-load
+	deploy/scripts/test --test e2e compose_operations:: -- --ignored --nocapture
+
 .PHONY: checker-test
 checker-test: setup-build setup-test ## Show that the simulation and the torture suite find planted defects; docs/releasing.md
 	deploy/scripts/test --test simulation -- --ignored

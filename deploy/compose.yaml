@@ -12,10 +12,11 @@
 #   docker compose -f deploy/compose.yaml exec store-1 kuorum ctl status --cluster
 #
 # The service `backup` writes a continuous backup, and `snapshot` saves snapshots and restores both; see
-# docs/operations/backup-and-restore.md.
+# docs/operations/backup-and-restore.md. docs/operations/compose.md covers users, encryption, further flags, five
+# members and Prometheus.
 #
 # KUORUM_PORT (6443) is the load balancer's port on the host, KUORUM_OUT (deploy/out) is the directory for the
-# kubeconfig, and KUORUM_IMAGE (kuorum:latest) is the image.
+# kubeconfig, and KUORUM_IMAGE (kuorum:latest) is the image. Compose also reads these variables from deploy/.env.
 
 # `up --wait` fails as soon as a service is unhealthy, and in some versions if its health check is disabled.
 x-check: &check
@@ -37,8 +38,11 @@ x-pki: &pki
     - certs-store-1:/certs/store-1
     - certs-store-2:/certs/store-2
     - certs-store-3:/certs/store-3
+    - certs-store-4:/certs/store-4
+    - certs-store-5:/certs/store-5
     - certs-apiserver:/certs/apiserver
     - certs-backup:/certs/backup
+    - certs-prometheus:/certs/prometheus
     - ${KUORUM_OUT:-./out}:/out
 
 x-store: &store
@@ -69,13 +73,39 @@ x-store-flags: &store-flags
   KUORUM_CERT: /certs/member.crt
   KUORUM_KEY: /certs/member.key
 
+x-further-store: &further-store
+  <<: *store
+  profiles: [five-members]
+  environment:
+    <<: *store-flags
+    KUORUM_INITIAL_CLUSTER: store-1=https://store-1:2380,store-2=https://store-2:2380,store-3=https://store-3:2380,store-4=https://store-4:2380,store-5=https://store-5:2380
+    KUORUM_INITIAL_CLUSTER_STATE: existing
+
+# The profile keeps `up` from starting these services.
+x-tool: &tool
+  image: ${KUORUM_IMAGE:-kuorum:latest}
+  profiles: [tools]
+  user: "0:0"
+  working_dir: /out
+  healthcheck: {disable: true}
+
+x-operator-flags: &operator-flags
+  KUORUM_CACERT: /out/operator/ca.crt
+  KUORUM_CERT: /out/operator/operator.crt
+  KUORUM_KEY: /out/operator/operator.key
+
 x-apiserver: &apiserver
   image: ${KUORUM_IMAGE:-kuorum:latest}
   restart: unless-stopped
   depends_on:
     pki: {condition: service_completed_successfully}
+    # `down` then stops the members last, so that a front-end can still record in its Lease that it has stopped.
+    store-1: {condition: service_started}
+    store-2: {condition: service_started}
+    store-3: {condition: service_started}
   volumes:
     - certs-apiserver:/certs:ro
+    - ${KUORUM_OUT:-./out}/operator/apiserver:/settings:ro
   environment:
     KUORUM_STORAGE_SERVERS: https://store-1:2379,https://store-2:2379,https://store-3:2379
     KUORUM_STORAGE_CAFILE: /certs/store-ca.crt
@@ -99,11 +129,11 @@ x-apiserver: &apiserver
     KUORUM_REQUESTHEADER_EXTRA_HEADERS_PREFIX: X-Remote-Extra-
     # Not a flag, so that the image of a release without it still starts.
     KUORUM_PROXY_PROTOCOL_TRUSTED_SOURCES: haproxy
-    KUORUM_ALLOW_PRIVILEGED: "true"
-    KUORUM_CONTROLLERS: "*"
+    KUORUM_ALLOW_PRIVILEGED: ${KUORUM_ALLOW_PRIVILEGED:-true}
+    KUORUM_CONTROLLERS: ${KUORUM_CONTROLLERS:-*}
     KUORUM_SHUTDOWN_DELAY_DURATION: 2s
-    KUORUM_ENABLE_ADMISSION_PLUGINS: NodeRestriction
-  command: ["apiserver"]
+    KUORUM_ENABLE_ADMISSION_PLUGINS: ${KUORUM_ENABLE_ADMISSION_PLUGINS:-NodeRestriction}
+  command: ["apiserver", "--config=/settings/flags.yaml"]
   healthcheck:
     <<: *check
     test: ["CMD", "kuorum", "probe", "--cacert", "/certs/ca.crt", "https://127.0.0.1:6443/readyz"]
@@ -149,6 +179,16 @@ services:
     environment: *store-flags
     volumes: ["certs-store-3:/certs:ro", "data-3:/data"]
 
+  store-4:
+    <<: *further-store
+    command: ["storage", "--name=store-4", "--advertise-client-urls=https://store-4:2379", "--initial-advertise-peer-urls=https://store-4:2380"]
+    volumes: ["certs-store-4:/certs:ro", "data-4:/data"]
+
+  store-5:
+    <<: *further-store
+    command: ["storage", "--name=store-5", "--advertise-client-urls=https://store-5:2379", "--initial-advertise-peer-urls=https://store-5:2380"]
+    volumes: ["certs-store-5:/certs:ro", "data-5:/data"]
+
   backup:
     <<: *store
     command: ["ctl", "backup", "run", "/data"]
@@ -163,26 +203,33 @@ services:
       <<: *check
       test: ["CMD", "test", "-w", "/data"]
 
-  # The profile keeps `up` from starting this service.
   snapshot:
-    image: ${KUORUM_IMAGE:-kuorum:latest}
-    profiles: [tools]
-    user: "0:0"
-    working_dir: /out
+    <<: *tool
     entrypoint: ["/bin/sh", "/snapshot"]
     environment:
-      <<: *store-flags
-      KUORUM_CACERT: /out/operator/ca.crt
-      KUORUM_CERT: /out/operator/operator.crt
-      KUORUM_KEY: /out/operator/operator.key
+      <<: [*operator-flags, *store-flags]
     volumes:
       - ./docker/snapshot:/snapshot:ro
       - ${KUORUM_OUT:-./out}:/out
       - data-1:/data/store-1
       - data-2:/data/store-2
       - data-3:/data/store-3
+      - data-4:/further/store-4
+      - data-5:/further/store-5
       - backup:/backup:ro
-    healthcheck: {disable: true}
+
+  # `kuorum ctl` with the operator's credentials, the encryption keys, and the continuous backup in /backup.
+  ctl:
+    <<: *tool
+    entrypoint: ["kuorum", "ctl"]
+    environment:
+      <<: *operator-flags
+      KUORUM_ENDPOINTS: https://store-1:2379,https://store-2:2379,https://store-3:2379
+      KUORUM_ENCRYPTION_PROVIDER_CONFIG: /out/operator/encryption.yaml
+      KUBECONFIG: /out/operator/ctl.kubeconfig
+    volumes:
+      - ${KUORUM_OUT:-./out}:/out
+      - backup:/backup:ro
 
   apiserver-1:
     <<: *apiserver
@@ -219,14 +266,36 @@ services:
       - ./docker/ctl-proxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
       - ${KUORUM_OUT:-./out}/operator/sockets:/sockets
 
+  prometheus:
+    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
+    profiles: [monitoring]
+    restart: unless-stopped
+    user: "65534:65534"
+    entrypoint: ["prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]
+    depends_on:
+      pki: {condition: service_completed_successfully}
+    ports:
+      - "127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"
+    volumes:
+      - ./docker/prometheus.yaml:/etc/prometheus/prometheus.yml:ro
+      - ./monitoring/rules.yaml:/etc/prometheus/rules.yaml:ro
+      - certs-prometheus:/certs:ro
+      - prometheus:/prometheus
+
 volumes:
   pki:
   certs-store-1:
   certs-store-2:
   certs-store-3:
+  certs-store-4:
+  certs-store-5:
   certs-apiserver:
   certs-backup:
+  certs-prometheus:
   backup:
   data-1:
   data-2:
   data-3:
+  data-4:
+  data-5:
+  prometheus:

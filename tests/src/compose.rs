@@ -65,7 +65,7 @@ impl Compose {
 
         let mut terminal = Terminal::new()?;
         // These are copies, because `deploy/out` gets the owner of the checkout.
-        terminal.run(&format!("cp -r '{0}/compose.yaml' '{0}/docker' deploy", deploy.display()))?;
+        terminal.run(&format!("cp -r '{0}/compose.yaml' '{0}/docker' '{0}/monitoring' deploy", deploy.display()))?;
         for name in ["DOCKER_HOST", "DOCKER_CONTEXT", "KUORUM_IMAGE"] {
             if let Ok(value) = env::var(name) {
                 terminal.run(&format!("export {name}='{value}'"))?;
@@ -164,7 +164,7 @@ impl Drop for Compose {
             let _ = self.run(&["ps", "-a"]);
             let _ = self.run(&["logs", "--no-color", "--tail", "15"]);
         }
-        if let Err(error) = self.run(&["down", "-v", "--timeout", "5"]) {
+        if let Err(error) = self.run(&["--profile", "*", "down", "-v", "--timeout", "5"]) {
             println!("{error:#}");
         }
     }

@@ -62,7 +62,7 @@ impl Terminal {
         if line.starts_with("export ") {
             self.exports.push(line.to_owned());
         }
-        if !line.starts_with("kuorum ctl recover") {
+        if !line.contains(" ctl recover ") {
             return script::run(line, &mut self.command(line));
         }
 

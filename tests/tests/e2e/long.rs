@@ -7,6 +7,7 @@ mod backup_faults;
 mod certificate_expiry;
 mod cluster;
 mod compose;
+mod compose_operations;
 mod coordinated_election;
 mod corruption;
 mod ctl_faults;
