@@ -61,11 +61,6 @@ pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Resul
     Ok(value)
 }
 
-/// Returns the webhook's conversion of an object, if it needs one and has one.
-pub fn webhook_result(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
-    if needs_webhook(kind, object) { object.variant(kind) } else { None }
-}
-
 /// Converts `objects` to the requested version, skipping those with a cached conversion.
 pub async fn ensure_converted(request: &ResourceRequest<'_>, objects: &[Arc<Object>]) -> Result<(), ApiError> {
     let converted = convert_all(request.base, request.kind, objects, request.deadline).await?;

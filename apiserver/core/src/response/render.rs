@@ -12,9 +12,8 @@ use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec::stored::{self, Document};
 
 use crate::context::ResourceRequest;
-use crate::conversion::webhook_result;
 use crate::request::negotiate::{Format, View};
-use crate::response::served_json::{changed_json, needs_webhook};
+use crate::response::served_json::{changed_json, needs_webhook, webhook_result};
 use crate::response::{own_text, parse_own, partial, protobuf, table};
 use crate::status::ApiError;
 

@@ -64,6 +64,11 @@ fn begins_with_version(object: &Object, api_version: &str) -> bool {
         && object.json_matches_at(HEAD.len() + api_version.len(), b"\"")
 }
 
+/// Returns the webhook's conversion of an object, if it needs one and has one.
+pub fn webhook_result(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
+    if needs_webhook(kind, object) { object.variant(kind) } else { None }
+}
+
 /// Whether only the conversion webhook can give the object the version of `kind`.
 pub fn needs_webhook(kind: &Kind, object: &Object) -> bool {
     kind.conversion_webhook().is_some()
