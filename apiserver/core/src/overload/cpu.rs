@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::fair_queue::{FairQueue, Key, Limits, Permit, Urgency};
 use super::owner::Owner;
@@ -25,6 +25,9 @@ const DELAY_FOR_HALF: Duration = Duration::from_millis(10);
 const REQUEST_TURNS_PER_CORE: [usize; 5] = [1, 2, 4, 16, 16];
 /// The same for connections. Each request needs two and each event one, and a heartbeat cannot overtake them.
 const CONNECTION_TURNS_PER_CORE: usize = 64;
+/// A heartbeat's connection waits to read it, and again to respond. After 10 s a kubelet dials anew and restarts all
+/// its watches, which would cost far more CPU time than the waits have saved.
+const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub struct CpuQueues {
     cores: usize,
@@ -89,11 +92,14 @@ impl CpuQueues {
         has_come
     }
 
-    /// Waits until the connection of `client` may be polled once.
+    /// Waits until the connection of `client` may be polled once, but no longer than [`CONNECTION_WAIT_MAX`].
     pub async fn take_connection_turn(&self, client: SocketAddr) {
         // A connection waits for one turn at a time, so its queue is never full.
-        if let Some(mut turn) = self.connections.enqueue(&client, 1, Urgency::Normal) {
-            turn.granted().await;
+        let Some(mut turn) = self.connections.enqueue(&client, 1, Urgency::Normal) else {
+            return;
+        };
+
+        if timeout(CONNECTION_WAIT_MAX, turn.granted()).await.is_ok() {
             release_after_one_pass(turn);
         }
     }
@@ -188,6 +194,21 @@ mod tests {
         for (milliseconds, turns) in [(0, 64), (10, 32), (30, 16), (3_600_000, 1), (0, 64)] {
             assert_eq!(connections_per_pass(&queues, Duration::from_millis(milliseconds)).await, turns);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_goes_on_without_a_turn_before_its_heartbeat_times_out() {
+        let queues = CpuQueues::new(1);
+        let address = |port| SocketAddr::from(([192, 0, 2, 1], port));
+        let ports = 1..=CONNECTION_TURNS_PER_CORE as u16;
+        let _all_turns: Vec<_> = ports
+            .map(|port| queues.connections.enqueue(&address(port), 1, Urgency::Normal))
+            .collect();
+
+        let began = Instant::now();
+        queues.take_connection_turn(address(0)).await;
+        assert_eq!(began.elapsed(), CONNECTION_WAIT_MAX);
+        assert_eq!(queues.connections.waiting(), 0);
     }
 
     #[tokio::test]
