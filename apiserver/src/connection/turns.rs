@@ -84,7 +84,7 @@ mod tests {
         ended < usize::from(CROWD / 2)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn new_connections_and_those_with_a_critical_request_overtake_others() {
         assert!(overtakes(&[], Drain::default()).await);
         assert!(overtakes(&[Priority::Critical, Priority::System], Drain::default()).await);
@@ -92,7 +92,7 @@ mod tests {
         assert!(!overtakes(&[Priority::Heartbeat, Priority::System], Drain::default()).await);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_connection_that_is_being_drained_overtakes_others() {
         let drain = Drain::default();
         drain.finish();
