@@ -49,7 +49,9 @@ pub fn validate_field<T: Struct>(
 /// Sets the fields of the spec that have a `+default` tag.
 pub fn apply_defaults(schema: &Schema, object: &mut Value) {
     for field in schema.field(SPEC.as_str()).map_or(&[][..], |spec| fields(spec.schema())) {
-        if let Some(default) = field.default().filter(|_| object[SPEC][field.name()].is_null()) {
+        if let Some(default) = field.default()
+            && object[SPEC][field.name()].is_null()
+        {
             object[SPEC][field.name()] = default.clone();
         }
     }

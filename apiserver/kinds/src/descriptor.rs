@@ -253,7 +253,9 @@ impl ResourceDescriptor {
             change(&mut self);
         }
 
-        self.deprecation = self.deprecation.filter(|_| self.deprecated_since <= features.release());
+        if features.release() < self.deprecated_since {
+            self.deprecation = None;
+        }
         self.release = features.release();
         self.defaults_image_volumes = features.enabled(Gate::ImageVolume);
         if let Some(adapt) = self.adapt {

@@ -133,7 +133,10 @@ impl Kind {
         let Some(error_of) = self.descriptor.hooks.conversion_error else {
             return Ok(());
         };
-        error_of(new).filter(|_| error_of(old).is_none()).map_or(Ok(()), Err)
+        match error_of(new) {
+            Some(error) if error_of(old).is_none() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Applies defaults, idempotently, to an object that is about to be written.
@@ -146,7 +149,8 @@ impl Kind {
         }
 
         self.descriptor.hooks.apply_defaults(object);
-        if let Some(path) = self.template_path().filter(|_| self.descriptor.defaults_image_volumes)
+        if self.descriptor.defaults_image_volumes
+            && let Some(path) = self.template_path()
             && let Some(spec) = pod_template::changed_spec(object, path)
         {
             pod_template::volumes::default_images(spec);
@@ -354,8 +358,11 @@ impl Kind {
             return warnings;
         }
         if !subresource.is_empty() {
-            let status_hook = self.descriptor.hooks.status_warnings.filter(|_| subresource == "status");
-            warnings.extend(status_hook.into_iter().flat_map(|hook| hook(new)));
+            if subresource == "status"
+                && let Some(hook) = self.descriptor.hooks.status_warnings
+            {
+                warnings.extend(hook(new));
+            }
             return warnings;
         }
 

@@ -48,8 +48,10 @@ pub fn term_warnings(term: &NodeSelectorTerm, about: WarnAbout, path: &Path, war
             warnings.push(format!("{}: {key} is {message}", field_path.child(NodeSelectorRequirement::KEY)));
         }
 
-        let checks_values = about == WarnAbout::KeysAndValues;
-        for (j, value) in expression.values().iter().enumerate().filter(|_| checks_values) {
+        if about != WarnAbout::KeysAndValues {
+            continue;
+        }
+        for (j, value) in expression.values().iter().enumerate() {
             for msg in kuorum_schema::names::validate_label_value(value) {
                 warnings.push(format!(
                     "{}: {value} is invalid, {msg}",

@@ -127,21 +127,29 @@ fn with_format_error(error: FieldError, group: &str) -> Vec<FieldError> {
 /// Words an error of Go's JSON decoder as `release` does. Before 1.35, a path names no embedded structs, and ends at a
 /// type that decodes itself.
 pub fn reword_decoding_error(message: &str, release: Release) -> String {
-    let earlier = || {
-        let (start, rest) = message
-            .split_once(" into Go struct field ")
-            .filter(|_| release < Release::new(35))?;
-        let (path, end) = rest.split_once(' ')?;
-        let (owner, path) = path.split_once('.')?;
-        let is_embedded = |name: &str| name != "Port" && name.starts_with(char::is_uppercase);
-        let mut names: Vec<&str> = path.split('.').filter(|name| !is_embedded(name)).collect();
-        let decodes_itself = |name: &&str| ["items", "additionalItems", "additionalProperties"].contains(name);
-        if let Some(last) = names.iter().position(decodes_itself).filter(|_| owner == "JSONSchemaProps") {
-            names.truncate(last + 1);
-        }
-        Some(format!("{start} into Go struct field {owner}.{} {end}", names.join(".")))
-    };
-    earlier().unwrap_or_else(|| message.to_owned())
+    if release < Release::new(35)
+        && let Some(reworded) = with_earlier_path(message)
+    {
+        return reworded;
+    }
+    message.to_owned()
+}
+
+/// Returns a decoder's error with the field's path as releases before 1.35 print it, or `None` if it has no path.
+fn with_earlier_path(message: &str) -> Option<String> {
+    let (start, rest) = message.split_once(" into Go struct field ")?;
+    let (path, end) = rest.split_once(' ')?;
+    let (owner, path) = path.split_once('.')?;
+
+    let is_embedded = |name: &str| name != "Port" && name.starts_with(char::is_uppercase);
+    let mut names: Vec<&str> = path.split('.').filter(|name| !is_embedded(name)).collect();
+    let decodes_itself = |name: &&str| ["items", "additionalItems", "additionalProperties"].contains(name);
+    if owner == "JSONSchemaProps"
+        && let Some(last) = names.iter().position(decodes_itself)
+    {
+        names.truncate(last + 1);
+    }
+    Some(format!("{start} into Go struct field {owner}.{} {end}", names.join(".")))
 }
 
 /// Returns a warning as `release` words it, or `None` if that release does not send it.

@@ -65,7 +65,9 @@ pub fn apply_defaults(value: &mut Value, schema: &Schema) {
 
             for (name, value) in members.iter_mut() {
                 // A stored value received its defaults when it was written.
-                if let Some(field) = object.field(name).filter(|_| !value.is_stored()) {
+                if let Some(field) = object.field(name)
+                    && !value.is_stored()
+                {
                     apply_defaults(value, field.schema());
                 }
             }
@@ -142,7 +144,7 @@ pub fn restore_nulls(sent: &Value, decoded: &mut Value, schema: &Schema) {
         (Value::Object(sent), Value::Object(decoded), Node::Object(object)) if object.custom => {
             for (name, value) in sent {
                 let is_builtin = object.embedded_resource && is_object_field(name);
-                if let Some(field) = object.field(name).filter(|_| !is_builtin) {
+                if !is_builtin && let Some(field) = object.field(name) {
                     restore_member(name, value, decoded, field.schema());
                 }
             }
@@ -348,7 +350,7 @@ fn is_nullable(json: &Value) -> bool {
 
 /// Returns the default that replaces `null` in a list or map with this element schema.
 fn null_replacement(json: &Value) -> Option<Value> {
-    default_of(json).filter(|_| !is_nullable(json))
+    if is_nullable(json) { None } else { default_of(json) }
 }
 
 fn default_of(json: &Value) -> Option<Value> {

@@ -137,9 +137,9 @@ fn write_syntax(text: &mut String, json: &Value) {
 
 /// Writes integers verbatim and floats in their shortest form.
 fn write_number(text: &mut String, number: &Number) {
-    match number.as_f64().filter(|_| number.is_f64()) {
-        Some(number) => text.push_str(&format_float(number)),
-        None => _ = write!(text, "{number}"),
+    match number.as_f64() {
+        Some(float) if number.is_f64() => text.push_str(&format_float(float)),
+        _ => _ = write!(text, "{number}"),
     }
 }
 

@@ -94,8 +94,8 @@ impl Url {
         }
 
         let may_have_host = !scheme.is_empty() || (form == Form::Reference && !rest.starts_with("///"));
-        let path = match rest.strip_prefix("//").filter(|_| may_have_host) {
-            Some(rest) => {
+        let path = match rest.strip_prefix("//") {
+            Some(rest) if may_have_host => {
                 let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
                 let (user, host) = authority
                     .rsplit_once('@')
@@ -106,7 +106,7 @@ impl Url {
                 url.host = host.to_owned();
                 path
             }
-            None => rest,
+            _ => rest,
         };
         url.path = escaped(path, PATH_PUNCTUATION)?;
         Ok(url)

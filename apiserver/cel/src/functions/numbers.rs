@@ -174,7 +174,7 @@ fn quantity_method<'a>(
         _ => None,
     };
 
-    let integer = quantity.as_i64().filter(|_| is_whole);
+    let integer = if is_whole { quantity.as_i64() } else { None };
     let stays_whole = is_whole && !matches!(arguments, [Value::Quantity(_, false)]);
     Some(Ok(match (function, arguments) {
         ("sign", []) => Value::Int(quantity.sign().into()),

@@ -25,10 +25,14 @@ impl Cidr {
 
         let address = address::parse(address).map_err(|reason| error(&reason))?;
         let legal = digits.bytes().all(|b| b.is_ascii_digit()) && (digits.len() == 1 || !digits.starts_with('0'));
-        let bits = digits.parse::<u32>().ok().filter(|_| legal);
-        let bits = bits.ok_or_else(|| error(&format!("bad bits after slash: {}", quote(digits))))?;
-        let bits = u8::try_from(bits).ok().filter(|bits| *bits <= width(address));
-        let bits = bits.ok_or_else(|| error("prefix length out of range"))?;
+        let bits = match digits.parse::<u32>() {
+            Ok(bits) if legal => bits,
+            _ => return Err(error(&format!("bad bits after slash: {}", quote(digits)))),
+        };
+        let bits = match u8::try_from(bits) {
+            Ok(bits) if bits <= width(address) => bits,
+            _ => return Err(error("prefix length out of range")),
+        };
         if matches!(address, IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some()) {
             return Err(format!("IPv4-mapped IPv6 address {} is not allowed", quote(text)));
         }

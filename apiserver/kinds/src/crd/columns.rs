@@ -61,9 +61,13 @@ pub fn cells(columns: &[PrinterColumn], object: &Value, now_unix: i64) -> impl I
         if column.kind != "string" {
             return column.cell(object, now_unix);
         }
-        let cell = fits(bytes).then(|| column.cell(object, now_unix));
-        bytes += cell.as_ref().and_then(Value::as_str).map_or(0, str::len);
-        cell.filter(|_| fits(bytes)).unwrap_or_else(|| TOO_LARGE.into())
+        if !fits(bytes) {
+            return TOO_LARGE.into();
+        }
+
+        let cell = column.cell(object, now_unix);
+        bytes += cell.as_str().map_or(0, str::len);
+        if fits(bytes) { cell } else { TOO_LARGE.into() }
     })
 }
 

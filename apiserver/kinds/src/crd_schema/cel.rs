@@ -117,7 +117,10 @@ impl CelValidator {
             additional: element(schema.additional_properties()),
             items: element(schema.items()),
             // Only the types of nodes that have rules stay in memory.
-            schema: types.filter(|_| !rules.is_empty()).unwrap_or_else(Schema::dynamic),
+            schema: match types {
+                Some(types) if !rules.is_empty() => types,
+                _ => Schema::dynamic(),
+            },
             has_transition_rule: rules.iter().flatten().any(|rule| rule.is_transition),
             rules,
         }
@@ -323,7 +326,7 @@ impl CelEvaluation<'_> {
                         node: node.member(name),
                         new,
                         old: old.and_then(|old| old.get(name)),
-                        is_unchanged: is_unchanged.filter(|_| !is_type_meta(field_path, name)),
+                        is_unchanged: if is_type_meta(field_path, name) { None } else { is_unchanged },
                     };
                     if let Some(property) = validator.properties.get(name.as_str()) {
                         let path = field_path.map_or_else(|| Path::new(name), |field_path| field_path.child(name));
@@ -374,11 +377,11 @@ impl CelEvaluation<'_> {
 
         // A message sees the plain old value, and only beside a transition rule.
         variables.truncate(1);
-        variables.extend(
-            before
-                .filter(|_| validator.has_transition_rule)
-                .map(|before| ("oldSelf", before)),
-        );
+        if validator.has_transition_rule
+            && let Some(before) = before
+        {
+            variables.push(("oldSelf", before));
+        }
 
         let invalid = |cause: String| unevaluated_error(validator, field_path, &cause);
         let cause = match result {

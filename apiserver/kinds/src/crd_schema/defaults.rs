@@ -26,7 +26,7 @@ pub fn validate(schema: &Props, features: Features, path: &Path, errors: &mut Er
 /// `in_meta` is set within the type and metadata of a resource.
 fn validate_subschema(schema: &Props, in_meta: Option<Surround>, features: Features, path: &Path, errors: &mut Errors) {
     let is_resource = schema.x_kubernetes_embedded_resource();
-    let in_meta = in_meta.filter(|_| !is_resource);
+    let in_meta = if is_resource { None } else { in_meta };
     let surround = |value: Value| match in_meta {
         Some(surround) => surround(value),
         None => value,

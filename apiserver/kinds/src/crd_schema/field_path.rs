@@ -21,11 +21,10 @@ pub fn resolve<'s>(mut schema: &'s Props, path: &str, notation: Notation) -> Res
         let name = match token {
             "." => tokens.next().ok_or(UNEXPECTED_END)?.to_owned(),
             "[" if notation == Notation::Dots => return Err("array notation is not allowed".into()),
-            "[" => {
-                let name = tokens.next().and_then(unquote);
-                name.filter(|_| tokens.next() == Some("]"))
-                    .ok_or("expected a single quoted string and ]")?
-            }
+            "[" => match tokens.next().and_then(unquote) {
+                Some(name) if tokens.next() == Some("]") => name,
+                _ => return Err("expected a single quoted string and ]".into()),
+            },
             _ => return Err(format!("expected [ or . but got: {token}")),
         };
 

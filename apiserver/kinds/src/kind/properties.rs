@@ -27,7 +27,10 @@ impl Kind {
 
     /// Returns the release, such as `1.38`, that no longer serves this deprecated version of a built-in kind.
     pub fn removed_release(&self) -> Option<&str> {
-        let warning = self.descriptor.deprecation.filter(|_| !self.is_unstructured())?;
+        if self.is_unstructured() {
+            return None;
+        }
+        let warning = self.descriptor.deprecation?;
         let (_, rest) = warning.split_once("unavailable in v")?;
         rest.split('+').next()
     }
@@ -88,7 +91,10 @@ impl Kind {
     /// Like [`Kind::id`], but shared by the versions of [`Kind::has_equal_versions`].
     pub fn schema_id(&self) -> u32 {
         let stored = self.custom.as_ref().and_then(|version| version.stored.as_ref());
-        stored.filter(|_| self.has_equal_versions()).map_or(self.id, |stored| stored.id)
+        match stored {
+            Some(stored) if self.has_equal_versions() => stored.id,
+            _ => self.id,
+        }
     }
 
     /// Returns the prefix of an object's JSON that is replaced by `{` in a list.

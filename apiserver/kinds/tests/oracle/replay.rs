@@ -397,7 +397,10 @@ fn allocate(kind: &Kind, service: &mut Value, old: Option<&Value>) -> Errors {
         return Errors::new();
     }
     let errors = service::ip_families::resolve_address_fields(service, old, &["IPv4"], Default::default());
-    let Some(spec) = service["spec"].as_object_mut().filter(|_| errors.is_empty()) else {
+    if !errors.is_empty() {
+        return errors;
+    }
+    let Some(spec) = service["spec"].as_object_mut() else {
         return errors;
     };
 

@@ -233,7 +233,9 @@ impl<'s, 't> Decoder<'s, 't> {
             self.path.pop();
 
             let mut value = if field.keeps_null { value.or(Some(Value::Null)) } else { value };
-            if let Some(value) = value.as_mut().filter(|_| object.embedded_resource) {
+            if object.embedded_resource
+                && let Some(value) = &mut value
+            {
                 self.coerce_resource_field(field.name(), value);
             }
             if let Some(value) = value.as_ref().filter(|value| is_dropped_empty(field, value)) {
@@ -368,10 +370,12 @@ impl<'s, 't> Decoder<'s, 't> {
 
             let text = self.reader.since(start);
             let byte = text.parse::<u8>().ok();
-            match json_type_name(first).filter(|_| byte.is_none()) {
-                Some("number") => self.record_mismatch(&format!("number {text}"), "uint8"),
-                Some(json_type) => self.record_mismatch(json_type, "uint8"),
-                None => {}
+            if byte.is_none() {
+                match json_type_name(first) {
+                    Some("number") => self.record_mismatch(&format!("number {text}"), "uint8"),
+                    Some(json_type) => self.record_mismatch(json_type, "uint8"),
+                    None => {}
+                }
             }
             bytes.push(byte.unwrap_or_default());
         }

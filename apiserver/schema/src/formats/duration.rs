@@ -21,9 +21,11 @@ const UNITS: [(&[&str], &str, i64); 8] = [
 /// Parses a duration such as `-1h30m`. Upstream: `time.ParseDuration`.
 pub fn parse_go_duration(text: &str) -> Option<i64> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let length = crate::time::parse_duration(unsigned)
-        .ok()
-        .filter(|_| !unsigned.starts_with('+'))?;
+    if unsigned.starts_with('+') {
+        return None;
+    }
+
+    let length = crate::time::parse_duration(unsigned).ok()?;
     let nanos = i64::try_from(length.as_nanos()).ok()?;
     Some(if text.starts_with('-') { -nanos } else { nanos })
 }

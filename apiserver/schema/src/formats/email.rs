@@ -23,9 +23,10 @@ fn mailbox(text: &str) -> Option<&str> {
 
 fn addr_spec(text: &str) -> Option<&str> {
     let local = spaces(text);
-    let rest = quoted_string(local)
-        .filter(|_| !local.starts_with("\"\""))
-        .or_else(|| dot_atom(local))?;
+    let rest = match quoted_string(local) {
+        Some(rest) if !local.starts_with("\"\"") => rest,
+        _ => dot_atom(local)?,
+    };
     let domain = spaces(rest.strip_prefix('@')?);
     match domain.strip_prefix('[').and_then(|literal| literal.split_once(']')) {
         Some((address, rest)) => address.parse::<IpAddr>().is_ok().then_some(rest),

@@ -101,13 +101,13 @@ pub fn validate_cidr_strict(value: &str) -> Vec<String> {
 /// Validates a CIDR value in a new field, which requires the canonical form. Upstream: `IsValidCIDR`.
 pub fn validate_cidr_canonical(value: &str) -> Vec<String> {
     let errors = validate_cidr_strict(value);
-    match parse_cidr_sloppy(value).filter(|_| errors.is_empty()) {
-        Some((address, prefix)) => {
-            let canonical = format!("{address}/{prefix}");
-            error_if(value != canonical, &format!("must be in canonical form ({canonical:?})"))
-        }
-        None => errors,
+    if errors.is_empty()
+        && let Some((address, prefix)) = parse_cidr_sloppy(value)
+    {
+        let canonical = format!("{address}/{prefix}");
+        return error_if(value != canonical, &format!("must be in canonical form ({canonical:?})"));
     }
+    errors
 }
 
 /// Returns the warning for a non-standard address in a legacy field. Upstream: `GetWarningsForIP`.

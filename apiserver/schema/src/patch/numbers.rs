@@ -51,7 +51,10 @@ impl NumberLiterals {
     }
 
     fn text(&self, number: &Number) -> Option<&str> {
-        let bits = number.as_f64().filter(|_| number.is_f64())?.to_bits();
+        if !number.is_f64() {
+            return None;
+        }
+        let bits = number.as_f64()?.to_bits();
         self.0.get(&bits).map(String::as_str)
     }
 }

@@ -123,9 +123,10 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, res
         other => other.to_string(),
     };
     let content_type = step["headers"]["Content-Type"].as_str().unwrap_or_default();
-    let Some(before) = before.filter(|_| !body.contains("{ns}") && !body.contains("{r")) else {
+    let Some(before) = before else { return };
+    if body.contains("{ns}") || body.contains("{r") {
         return;
-    };
+    }
 
     // Skip objects that the server changes after the patch: a CSR's signer is fixed, stringData becomes data, and
     // admission adds tolerations.

@@ -132,8 +132,10 @@ fn group_start(text: &str) -> Rest<'_> {
 
     let end = options.trim_start_matches(FLAGS);
     let end = end.strip_prefix('-').map_or(end, |cleared| cleared.trim_start_matches(FLAGS));
-    let rest = end.strip_prefix([':', ')']).filter(|_| !consumed(text, end).ends_with('-'));
-    rest.ok_or(SyntaxError("invalid or unsupported Perl syntax", consumed(text, skip_char(end))))
+    match end.strip_prefix([':', ')']) {
+        Some(rest) if !consumed(text, end).ends_with('-') => Ok(rest),
+        _ => Err(SyntaxError("invalid or unsupported Perl syntax", consumed(text, skip_char(end)))),
+    }
 }
 
 fn atom(text: &str) -> Rest<'_> {
@@ -212,12 +214,13 @@ pub(super) fn character(text: &str) -> Result<(u32, &str), SyntaxError<'_>> {
         }
         'x' if rest.starts_with('{') => {
             let end = rest[1..].trim_start_matches(|c: char| c.is_ascii_hexdigit());
-            (
-                u32::from_str_radix(consumed(&rest[1..], end), 16)
-                    .ok()
-                    .filter(|_| end.starts_with('}')),
-                skip_char(end),
-            )
+            let digits = consumed(&rest[1..], end);
+            let code = if end.starts_with('}') {
+                u32::from_str_radix(digits, 16).ok()
+            } else {
+                None
+            };
+            (code, skip_char(end))
         }
         'x' => (rest.get(..2).and_then(|digits| u32::from_str_radix(digits, 16).ok()), skip_char(skip_char(rest))),
         'a' => (Some(7), rest),

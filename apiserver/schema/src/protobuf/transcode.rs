@@ -17,9 +17,10 @@ use crate::model::{Field, Node, Object, ScalarKind, Schema};
 /// Appends the protobuf message of a struct of type `schema`. Returns `false` and appends nothing if `source` is not
 /// such a struct.
 pub(super) fn transcode(source: &Source, schema: &Schema, out: &mut Vec<u8>) -> bool {
-    let Some(object) = schema.as_object().filter(|_| source.has_type(schema) || source.is_untyped()) else {
+    let Some(object) = schema.as_object() else { return false };
+    if !source.has_type(schema) && !source.is_untyped() {
         return false;
-    };
+    }
 
     let start = out.len();
     source

@@ -249,7 +249,7 @@ impl<'t> Parser<'t> {
 
                 // The non-specific tag `!` is equivalent to no tag.
                 let bare = properties.tag.as_deref() == Some("!");
-                let properties = Properties { tag: properties.tag.filter(|_| !bare), ..properties };
+                let properties = if bare { Properties { tag: None, ..properties } } else { properties };
                 Ok((Event::Scalar { value, plain: (plain && plain_tag) || bare, properties }, start))
             }
             TokenKind::FlowSequenceStart => {

@@ -51,27 +51,29 @@ const LATER_HOOKS: Hooks<Crd> = Hooks {
 
 /// Earlier releases warn only about the formats of strings.
 const EARLIER_HOOKS: Hooks<Crd> = Hooks {
-    warnings: Some(|new, old| {
-        new_warnings(new, old, |schema| format_warning(schema).filter(|_| schema.r#type() == "string"))
-    }),
+    warnings: Some(|new, old| new_warnings(new, old, string_format_warning)),
     ..Hooks::NONE
 };
 
 /// The earliest ones do not recognize the formats of Kubernetes names either.
 const EARLIEST_HOOKS: Hooks<Crd> = Hooks {
-    warnings: Some(|new, old| {
-        new_warnings(new, old, |schema| {
-            let too_new = schema
-                .format()
-                .starts_with("k8s")
-                .then(|| format!("unrecognized format {:?}", schema.format()));
-            too_new
-                .or_else(|| format_warning(schema))
-                .filter(|_| schema.r#type() == "string")
-        })
-    }),
+    warnings: Some(|new, old| new_warnings(new, old, earliest_format_warning)),
     ..Hooks::NONE
 };
+
+fn string_format_warning(schema: &Props) -> Option<String> {
+    if schema.r#type() != "string" {
+        return None;
+    }
+    format_warning(schema)
+}
+
+fn earliest_format_warning(schema: &Props) -> Option<String> {
+    if schema.r#type() == "string" && schema.format().starts_with("k8s") {
+        return Some(format!("unrecognized format {:?}", schema.format()));
+    }
+    string_format_warning(schema)
+}
 
 pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if !features.has(Change::CRD_NAME_FORMATS) {

@@ -226,10 +226,12 @@ fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, context: &Context
     validate_update_strategy(spec.update_strategy(), may_recreate, errors);
     validate_retention_policy(spec.persistent_volume_claim_retention_policy(), errors);
 
-    let list = Path::SPEC.child(StatefulSetSpec::VOLUME_CLAIM_TEMPLATES);
-    for (i, claim) in spec.volume_claim_templates().iter().enumerate().filter(|_| is_new) {
-        let path = list.index(i);
-        claim_spec::validate(claim.spec(), &path.child(PersistentVolumeClaim::SPEC), errors);
+    if is_new {
+        let list = Path::SPEC.child(StatefulSetSpec::VOLUME_CLAIM_TEMPLATES);
+        for (i, claim) in spec.volume_claim_templates().iter().enumerate() {
+            let path = list.index(i);
+            claim_spec::validate(claim.spec(), &path.child(PersistentVolumeClaim::SPEC), errors);
+        }
     }
 
     non_negative(spec, StatefulSetSpec::REPLICAS, &Path::SPEC, errors);

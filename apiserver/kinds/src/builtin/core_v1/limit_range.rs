@@ -150,7 +150,12 @@ enum Blame {
 
 /// Requires min ≤ defaultRequest ≤ default ≤ max for the values that `lists` define.
 fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Path, errors: &mut Errors) {
-    let value_in = |list: Name| limit[list].get(name).filter(|_| lists.contains(&list)).and_then(quantity);
+    let value_in = |list: Name| {
+        if !lists.contains(&list) {
+            return None;
+        }
+        limit[list].get(name).and_then(quantity)
+    };
     let [max, min, default, request, ratio] = LISTS.map(value_in);
     let mut order =
         |list: &str, small: Option<Quantity>, large: Option<Quantity>, nouns: (&str, &str), blame: Blame| {

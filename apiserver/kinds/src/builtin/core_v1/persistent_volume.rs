@@ -104,9 +104,13 @@ fn prepare_create(volume: &mut PersistentVolume, context: &Context) {
 
 /// Maintains `lastPhaseTransitionTime` unless the client sets a new value.
 fn prepare_update(new: &mut PersistentVolume, old: &PersistentVolume, context: &Context) {
+    if context.subresource != "status" {
+        return;
+    }
+
     let before = old.status();
     let same_phase = new.status().phase() == old.status().phase();
-    let Some(status) = new.status_mut().existing().filter(|_| context.subresource == "status") else {
+    let Some(status) = new.status_mut().existing() else {
         return;
     };
 

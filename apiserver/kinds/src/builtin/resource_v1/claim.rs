@@ -273,7 +273,8 @@ mod tests {
                 };
                 let actual = hooks.validate_first.unwrap()(&new, old.as_ref(), &context);
                 let fields: Vec<&str> = actual.iter().map(|error| error.field.as_str()).collect();
-                assert_eq!(fields, Vec::from_iter(rejected.filter(|_| !permitted)), "{new} {old:?} {subresource}");
+                let expected = if permitted { None } else { rejected };
+                assert_eq!(fields, Vec::from_iter(expected), "{new} {old:?} {subresource}");
             }
         }
     }

@@ -94,22 +94,21 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
 
 /// Checks the namespace when an allocation first grants admin access. Existing grants are not rechecked.
 pub fn validate_admin_access(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> Errors {
-    let allocated = |claim: &ResourceClaim| {
-        claim
-            .status()
-            .allocation()
-            .devices()
-            .results()
-            .iter()
-            .position(|result| result.admin_access().unwrap_or(false))
+    if context.subresource != "status" || first_admin_result(old).is_some() {
+        return Errors::new();
+    }
+    let Some(first) = first_admin_result(new) else {
+        return Errors::new();
     };
 
-    let first = allocated(new).filter(|_| context.subresource == "status" && allocated(old).is_none());
     let list = Path::new("status.allocation.devices.results");
-    first
-        .and_then(|i| admin_access_error(&list.index(i), context))
-        .into_iter()
-        .collect()
+    admin_access_error(&list.index(first), context).into_iter().collect()
+}
+
+/// Returns the index of the first allocation result that grants admin access.
+fn first_admin_result(claim: &ResourceClaim) -> Option<usize> {
+    let results = claim.status().allocation().devices().results();
+    results.iter().position(|result| result.admin_access().unwrap_or(false))
 }
 
 /// Returns the fields that identify a device. Allocation results have the same ones.

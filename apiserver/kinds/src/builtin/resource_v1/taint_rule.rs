@@ -102,9 +102,10 @@ fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>, features
     }
 
     // Unknown effects are tolerated since the release that first added one.
-    let old = old
-        .filter(|_| features.has(Change::TAINT_EFFECT_NONE))
-        .map(|old| old.spec().taint());
+    let old = match old {
+        Some(old) if features.has(Change::TAINT_EFFECT_NONE) => Some(old.spec().taint()),
+        _ => None,
+    };
     validate_taint(rule.spec().taint(), old, effects(features), &Path::new("spec.taint"), &mut errors);
     errors
 }

@@ -404,7 +404,10 @@ impl<'a> SchemaValidator<'a> {
 
         let mut member = |schema: &SchemaNode, name: &str, value: &Value, path: Path| {
             if !result.errors.is_full() {
-                let before = old.filter(|_| !is_type_meta(field_path, name)).and_then(|old| old.get(name));
+                let before = match old {
+                    Some(old) if !is_type_meta(field_path, name) => old.get(name),
+                    _ => None,
+                };
                 result.merge(self.check_ratcheted(schema, value, before, Some(&path)));
             }
         };

@@ -189,7 +189,9 @@ fn validate_sysctls(pod: &PodSpecContext, context: &PodSecurityContext, path: &P
         }
 
         seen.insert(name);
-        if let Some(key) = host_namespace_of(name, pod.spec).filter(|_| !*had_host_sysctl) {
+        if let Some(key) = host_namespace_of(name, pod.spec)
+            && !*had_host_sysctl
+        {
             errors.push(FieldError::invalid(
                 field_path,
                 &name.into(),
