@@ -144,7 +144,9 @@ impl ApiServices {
     /// Creates, deletes or updates one APIService as needed.
     async fn sync(&self, name: &str) -> Result<(), ControllerError> {
         let Some(object) = self.services.get("", name) else {
-            if let Some((version, group)) = name.split_once('.').filter(|_| self.is_custom(name)) {
+            if let Some((version, group)) = name.split_once('.')
+                && self.is_custom(name)
+            {
                 let service = LocalService {
                     group,
                     version,

@@ -135,10 +135,10 @@ impl CrdController {
     fn kind_of(&self, crd: &Value) -> Option<Arc<Kind>> {
         let served = self.app.kinds.load();
         let spec = CustomResourceDefinition::of(crd).spec();
-        let group = served
-            .registry
-            .group(spec.group())
-            .filter(|_| !is_built_in(&served.registry, crd))?;
+        let group = served.registry.group(spec.group())?;
+        if is_built_in(&served.registry, crd) {
+            return None;
+        }
 
         let belongs_to_crd =
             |kind: &&Arc<Kind>| kind.custom.is_some() && kind.descriptor.plural == spec.names().plural();

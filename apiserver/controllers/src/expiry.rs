@@ -147,9 +147,8 @@ fn csr_expiry(request: &Value) -> Option<i64> {
     let expires_at =
         completed.filter_map(|condition| Some(unix_time(condition.last_update_time())? + COMPLETED_SECONDS));
     let is_approved = conditions.iter().any(|condition| condition.r#type() == "Approved");
-    expires_at
-        .chain(certificate_not_after(certificate).filter(|_| is_approved))
-        .min()
+    let not_after = if is_approved { certificate_not_after(certificate) } else { None };
+    expires_at.chain(not_after).min()
 }
 
 /// Upstream: `isApprovedUnissuedPastDeadline`.

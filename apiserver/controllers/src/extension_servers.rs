@@ -41,7 +41,7 @@ pub async fn run(app: Arc<App>) {
     };
 
     let queue = Queue::new("RemoteAvailabilityController");
-    queue.watch(&api_services, |change| change.key().filter(|_| changes_remote_spec(change)));
+    queue.watch(&api_services, |change| if changes_remote_spec(change) { change.key() } else { None });
     let mut needed = vec![api_services.clone()];
     for (group, plural) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
         let Ok((_, resource)) = app.registered_named(group, "v1", plural) else {

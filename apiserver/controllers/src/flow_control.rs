@@ -147,8 +147,10 @@ impl FlowController {
     }
 
     async fn update_condition(&self, name: &str) -> Outcome {
-        let schema = self.schemas.get("", name).filter(|_| self.app.overload.fairness().is_some());
-        let Some(schema) = schema.map(|schema| schema.value()) else {
+        if self.app.overload.fairness().is_none() {
+            return Ok(Action::Done);
+        }
+        let Some(schema) = self.schemas.get("", name).map(|schema| schema.value()) else {
             return Ok(Action::Done);
         };
 

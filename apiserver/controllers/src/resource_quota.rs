@@ -60,7 +60,7 @@ pub fn build(context: &Context) -> Built {
     let quotas = context.resource("", "resourcequotas")?;
 
     let queue = Queue::new("resource_quota_primary");
-    queue.watch(&quotas, |change| change.key().filter(|_| !is_only_usage_changed(change)));
+    queue.watch(&quotas, |change| if is_only_usage_changed(change) { None } else { change.key() });
     watch_usage(&app, queue.clone(), quotas.clone());
 
     let recounts = Arc::new(Recounts::new(queue.clone(), quotas.clone()));
@@ -90,9 +90,11 @@ fn watch_usage(app: &App, queue: Queue, quotas: Resource) {
 
 fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>) -> Option<Vec<String>> {
     // New objects were already charged by admission.
-    let before = change
-        .before
-        .filter(|_| change.after.is_none() || SHRINKING.contains(&prefix))?;
+    let before = change.before?;
+    if change.after.is_some() && !SHRINKING.contains(&prefix) {
+        return None;
+    }
+
     let keys: Vec<_> = caches::objects_in(quotas, before.namespace())
         .map(|quota| quota.key().to_owned())
         .collect();
@@ -157,9 +159,8 @@ impl ResourceQuotaController {
         let mut used = self.calculate_usage(object.namespace(), &hard, &scopes, tally).await?;
         for name in hard.keys() {
             let recorded = recorded_usage.get(name);
-            if let Some(usage) = self
-                .extension_usage(object.namespace(), name, recorded, recount)
-                .filter(|_| scopes.is_empty())
+            if let Some(usage) = self.extension_usage(object.namespace(), name, recorded, recount)
+                && scopes.is_empty()
             {
                 used.insert(name.clone(), usage);
             } else if let Some(recorded) = recorded {

@@ -120,7 +120,7 @@ impl RuntimeConfig {
         let deciding = [FLOW_CONTROL, GA, ALL]
             .into_iter()
             .find_map(|key| self.settings.get_key_value(key));
-        if let Some((key, false)) = deciding.filter(|_| has_priority_and_fairness) {
+        if has_priority_and_fairness && let Some((key, false)) = deciding {
             errors.push(format!("--runtime-config={key}=false conflicts with --enable-priority-and-fairness=true"));
         }
         errors

@@ -81,7 +81,9 @@ impl Config {
         for (index, issuer) in issuers.iter().enumerate() {
             if issuers[..index].contains(issuer) {
                 errors.push(format!("--service-account-issuer {issuer:?} is already specified"));
-            } else if let Some(error) = Url::parse_relative(issuer).err().filter(|_| issuer.contains(':')) {
+            } else if issuer.contains(':')
+                && let Err(error) = Url::parse_relative(issuer)
+            {
                 errors.push(format!("--service-account-issuer has a colon, but is not a URL: {error}"));
             }
         }

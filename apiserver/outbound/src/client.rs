@@ -347,8 +347,12 @@ impl Client {
                 .exchange(method.clone(), &endpoint, headers.clone(), body.clone())
                 .await?;
             let keeps_body = redirect::keeps_body(response.status());
-            let location = redirect_target(&response).filter(|_| keeps_body || redirects != Redirects::KeepingBody);
-            let Some(location) = location else { return Ok(response) };
+            if redirects == Redirects::KeepingBody && !keeps_body {
+                return Ok(response);
+            }
+            let Some(location) = redirect_target(&response) else {
+                return Ok(response);
+            };
 
             let host = endpoint.host.as_ref().and_then(|host| host.to_str().ok());
             let next = redirect::resolve(&endpoint.url, host, location)?;

@@ -54,7 +54,11 @@ impl Proxy {
 
     /// Returns the `Proxy-Authorization` header for an HTTP proxy.
     pub fn authorization(&self) -> Option<HeaderValue> {
-        let (user, password) = self.credentials.as_ref().filter(|_| !self.is_socks())?;
+        if self.is_socks() {
+            return None;
+        }
+
+        let (user, password) = self.credentials.as_ref()?;
         let encoded = BASE64_STANDARD.encode(format!("{user}:{password}"));
         let mut value = HeaderValue::try_from(format!("Basic {encoded}")).ok()?;
         value.set_sensitive(true);
@@ -107,16 +111,24 @@ impl Proxies {
         } else {
             (&self.0.https, 443)
         };
+        let proxy = proxy.as_ref()?;
+
         let host = to.host().unwrap_or_default();
         let port = to.port_u16().unwrap_or(port);
-        proxy
-            .as_ref()
-            .filter(|_| !self.0.no_proxy.as_ref().is_some_and(|no_proxy| no_proxy.contains(host, port)))
+        if let Some(no_proxy) = &self.0.no_proxy
+            && no_proxy.contains(host, port)
+        {
+            return None;
+        }
+        Some(proxy)
     }
 
     /// Returns the `Proxy-Authorization` header for plain HTTP requests, which the proxy forwards without a tunnel.
     pub fn authorization(&self, to: &Uri) -> Option<HeaderValue> {
-        self.proxy_for(to).filter(|_| to.scheme_str() == Some("http"))?.authorization()
+        if to.scheme_str() != Some("http") {
+            return None;
+        }
+        self.proxy_for(to)?.authorization()
     }
 }
 

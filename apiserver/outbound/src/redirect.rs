@@ -21,12 +21,10 @@ pub enum Redirects {
 
 /// Returns the `Location` of a redirect response.
 pub fn redirect_target<B>(response: &Response<B>) -> Option<&str> {
-    response
-        .headers()
-        .get(LOCATION)
-        .filter(|_| response.status().is_redirection())?
-        .to_str()
-        .ok()
+    if !response.status().is_redirection() {
+        return None;
+    }
+    response.headers().get(LOCATION)?.to_str().ok()
 }
 
 /// Whether a redirect repeats the request. The others turn it into a GET.

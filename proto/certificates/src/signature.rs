@@ -204,7 +204,10 @@ impl PublicKey {
 
     /// Returns the size of the modulus, rounded up to whole bytes, if this is a well-formed RSA key.
     pub fn rsa_bits(&self) -> Option<usize> {
-        let (_, key) = RSAPublicKey::from_der(&self.bytes).ok().filter(|_| self.kind == KeyType::Rsa)?;
+        if self.kind != KeyType::Rsa {
+            return None;
+        }
+        let (_, key) = RSAPublicKey::from_der(&self.bytes).ok()?;
         Some(key.modulus.iter().skip_while(|byte| **byte == 0).count() * 8)
     }
 

@@ -96,8 +96,11 @@ impl MatchCriteria {
 
     /// Returns the API version in which the rules match the request, or `None` if they do not match.
     pub fn matching_version(&self, review: &Review<'_>) -> Option<Arc<Kind>> {
-        self.first_match(&self.rules, review)
-            .filter(|_| self.first_match(&self.excluded, review).is_none())
+        let version = self.first_match(&self.rules, review)?;
+        if self.first_match(&self.excluded, review).is_some() {
+            return None;
+        }
+        Some(version)
     }
 
     fn first_match(&self, rules: &[Rule], review: &Review<'_>) -> Option<Arc<Kind>> {
@@ -152,7 +155,10 @@ pub struct RequestLabels<'a> {
 
 impl<'a> RequestLabels<'a> {
     pub fn new(review: &'a Review<'a>, object: Option<&'a Value>, old: Option<&'a Value>) -> Self {
-        let written = object.filter(|_| review.subresource.is_empty()).or(old).unwrap_or(&Value::Null);
+        let written = match object {
+            Some(object) if review.subresource.is_empty() => object,
+            _ => old.unwrap_or(&Value::Null),
+        };
         RequestLabels {
             review,
             of_objects: object_labels(review, object, old),
@@ -168,13 +174,10 @@ pub fn object_labels<'a>(
     object: Option<&'a Value>,
     old: Option<&'a Value>,
 ) -> [Option<&'a Value>; 2] {
-    [object, old].map(|object| {
-        Some(
-            object_meta(object.filter(|_| review.operation != Operation::Connect)?)
-                .labels()
-                .raw(),
-        )
-    })
+    if review.operation == Operation::Connect {
+        return [None, None];
+    }
+    [object, old].map(|object| Some(object_meta(object?).labels().raw()))
 }
 
 /// Parses a label selector. An absent selector matches everything.

@@ -77,13 +77,13 @@ impl MutatingWebhooks {
             if !is_due && hook.conditions.is_empty() {
                 continue;
             }
-            let Some(versioned) = hook
+            let matching = hook
                 .request_if_matching(review, &version, &mut versions, object.as_deref(), old)
-                .await?
-                .filter(|_| is_due)
-            else {
+                .await?;
+            let Some(versioned) = matching else { continue };
+            if !is_due {
                 continue;
-            };
+            }
 
             let changed = self
                 .mutate(&hook, review, &mut versions, &versioned, object.as_deref_mut())
@@ -132,7 +132,10 @@ impl MutatingWebhooks {
         let (mutated, _) = versioned.decode(patch.apply(versioned.object.clone()).map_err(ApiError::internal)?)?;
         // A patch can contain Secret data, so it is audited only at levels that include the request object.
         self.annotate(hook, review, "patch", |record| {
-            let patch: Value = serde_json::from_slice(&text).ok().filter(|_| record.wants_request_object())?;
+            if !record.wants_request_object() {
+                return None;
+            }
+            let patch: Value = serde_json::from_slice(&text).ok()?;
             Some(annotation_json(hook, &format!("\"patch\":{patch},\"patchType\":\"JSONPatch\"")))
         });
         versions.apply_mutation(review, versioned, mutated, object).await

@@ -141,8 +141,9 @@ impl VersionedRequest {
     }
 
     fn normalize(&self, object: &Value) -> Value {
-        let Some(schema) = self.schema.as_ref().filter(|_| !self.is_unstructured) else {
-            return object.clone();
+        let schema = match &self.schema {
+            Some(schema) if !self.is_unstructured => schema,
+            _ => return object.clone(),
         };
         let mut text = Vec::with_capacity(8 << 10);
         codec::encode(object, schema, &mut text);

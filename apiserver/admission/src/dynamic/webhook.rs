@@ -196,10 +196,12 @@ impl Hook {
         };
         metrics::counter!(counter, &labels).increment(1);
 
-        let Some(cause) = error.filter(|_| !self.fails_open) else {
-            return Ok(None);
-        };
-        Err(ApiError::forbidden(review.group, review.resource, review.requested_name(), cause.to_string()))
+        if !self.fails_open
+            && let Some(cause) = error
+        {
+            return Err(ApiError::forbidden(review.group, review.resource, review.requested_name(), cause.to_string()));
+        }
+        Ok(None)
     }
 
     /// Calls the webhook, applies its failure policy and records metrics.

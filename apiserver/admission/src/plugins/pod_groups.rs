@@ -36,8 +36,11 @@ impl Plugin for PodGroupProtection {
         object: Option<&'a mut Value>,
         _old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let group = object.filter(|_| review.creates(GROUP, "PodGroup"))?;
-        add_finalizer(object_meta_mut(group), "scheduling.k8s.io/podgroup-protection");
+        if review.creates(GROUP, "PodGroup")
+            && let Some(group) = object
+        {
+            add_finalizer(object_meta_mut(group), "scheduling.k8s.io/podgroup-protection");
+        }
         None
     }
 }
@@ -56,7 +59,11 @@ impl Plugin for PodGroupWorkloadExists {
         object: Option<&'a Value>,
         _old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let group = object.filter(|_| review.creates(GROUP, "PodGroup"))?;
+        if !review.creates(GROUP, "PodGroup") {
+            return None;
+        }
+
+        let group = object?;
         let reference = &group[SPEC][POD_GROUP_TEMPLATE_REF][WORKLOAD];
         let name = reference[WORKLOAD_NAME].as_str()?;
         let template = reference[POD_GROUP_TEMPLATE_NAME].as_str()?;

@@ -115,7 +115,11 @@ fn check_allowed(pod: &Pod, allowed: &Labels) -> Result<(), &'static str> {
 /// Parses a selector of the form `a=b,c=d`.
 fn parse(selector: &str) -> Result<Labels, String> {
     let mut labels = Labels::new();
-    for label in selector.split(',').filter(|_| !selector.is_empty()) {
+    if selector.is_empty() {
+        return Ok(labels);
+    }
+
+    for label in selector.split(',') {
         match label.split('=').collect::<Vec<_>>().as_slice() {
             [key, value] => labels.insert(key.trim().to_owned(), value.trim().to_owned()),
             parts => return Err(format!("invalid selector: [{}]", parts.join(" "))),

@@ -201,7 +201,7 @@ fn admit_group<'a>(review: &'a Review<'_>, group: &'a mut Value, noun: &'a str) 
 fn resolve_group(group: &mut Value, lookup: ClassLookup, noun: &str, has_policy: bool) -> Result<(), String> {
     let (default_name, priority, policy) = lookup.values(group)?;
     let spec = &mut group[SPEC];
-    let policy = policy.filter(|_| has_policy);
+    let policy = if has_policy { policy } else { None };
     if let Some(specified) = spec[PRIORITY].as_i64().filter(|specified| *specified != priority) {
         return Err(format!(
             "priority set in the {noun} ({specified}) must match the priority computed ({priority}) based on the priority class set in the spec"

@@ -91,7 +91,7 @@ impl Plugin for ResourceQuota {
 
         Some(Box::pin(async move {
             let creates_claim = evaluator == Evaluator::ResourceClaims && old.is_none() && !review.dry_run;
-            if let Some(pod) = devices::owning_pod(object).filter(|_| creates_claim) {
+            if creates_claim && let Some(pod) = devices::owning_pod(object) {
                 // Only a pod's first claim is free, so the cache must show one before the next is evaluated.
                 let key = format!("resourceclaims/{}/{}", review.namespace, pod.uid());
                 transaction.hold_lock(review.request.app.key_locks.lock(key).await);

@@ -34,6 +34,6 @@ impl Reinvocation {
     }
 
     pub fn end_pass(&mut self, object: Option<&Value>) {
-        self.last_output = object.filter(|_| !self.up_to_date.is_empty()).cloned();
+        self.last_output = if self.up_to_date.is_empty() { None } else { object.cloned() };
     }
 }

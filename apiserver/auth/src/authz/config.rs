@@ -228,14 +228,13 @@ pub fn parse(text: &[u8], policy_file: Option<&Path>) -> Result<Vec<Mode>, Vec<S
             errors.push(format!("{field_path}.name: Duplicate value: {:?}", entry.name));
         }
 
-        for message in kuorum_schema::names::validate_dns1123_subdomain(&entry.name)
-            .iter()
-            .filter(|_| !entry.name.is_empty())
-        {
-            errors.push(format!(
-                "{field_path}.name: Invalid value: {:?}: authorizer name is invalid: {message}",
-                entry.name
-            ));
+        if !entry.name.is_empty() {
+            for message in kuorum_schema::names::validate_dns1123_subdomain(&entry.name) {
+                errors.push(format!(
+                    "{field_path}.name: Invalid value: {:?}: authorizer name is invalid: {message}",
+                    entry.name
+                ));
+            }
         }
 
         if entry.webhook.is_some() && entry.r#type != "Webhook" {

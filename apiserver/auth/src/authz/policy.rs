@@ -226,10 +226,12 @@ fn binding_object(kind: &str, name: &str, namespace: Option<&str>, role: (&str, 
 /// Parses `User/<name>`, `Group/<name>` or `ServiceAccount/<namespace>/<name>`.
 fn subject_object(text: &str) -> Value {
     let (kind, rest) = text.split_once('/').unwrap_or((text, ""));
-    match rest.split_once('/').filter(|_| kind == "ServiceAccount") {
-        Some((namespace, name)) => object!(Subject { KIND: kind, NAME: name, NAMESPACE: namespace }),
-        None => object!(Subject { API_GROUP: GROUP, KIND: kind, NAME: rest }),
+    if kind == "ServiceAccount"
+        && let Some((namespace, name)) = rest.split_once('/')
+    {
+        return object!(Subject { KIND: kind, NAME: name, NAMESPACE: namespace });
     }
+    object!(Subject { API_GROUP: GROUP, KIND: kind, NAME: rest })
 }
 
 #[cfg(test)]

@@ -130,13 +130,13 @@ pub fn next_step<'a>(
     let may_respond = all
         .iter()
         .any(|candidate| !candidate.has_responded() && is_recent(candidate.pinged));
-    match strategy(&present)
-        .filter(|_| !may_respond)
-        .map(|strategy| decide(spec, holder, strategy, &present, now))
-    {
-        Some(decided) if decided != **spec => Step::Write(decided),
-        _ => Step::Wait,
+    if may_respond {
+        return Step::Wait;
     }
+
+    let Some(strategy) = strategy(&present) else { return Step::Wait };
+    let decided = decide(spec, holder, strategy, &present, now);
+    if decided == **spec { Step::Wait } else { Step::Write(decided) }
 }
 
 /// Returns the holder, unless the Lease has expired.

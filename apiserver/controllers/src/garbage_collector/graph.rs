@@ -218,7 +218,10 @@ impl Links {
         if std::mem::take(&mut owner.has_latecomer) {
             return owner.waiting.take();
         }
-        owner.waiting.clone().filter(|_| removed.blocks && owner.blocker().is_none())
+        if removed.blocks && owner.blocker().is_none() {
+            return owner.waiting.clone();
+        }
+        None
     }
 }
 

@@ -140,7 +140,10 @@ impl GarbageCollector {
 
         let spec = resource.spec();
         let relative = key.strip_prefix(&spec.prefix).unwrap_or_default();
-        let (namespace, name) = relative.split_once('/').filter(|_| spec.namespaced).unwrap_or(("", relative));
+        let (namespace, name) = match relative.split_once('/') {
+            Some(parts) if spec.namespaced => parts,
+            _ => ("", relative),
+        };
         let Some(object) = resource.read_metadata(namespace, name, caches::deadline()).await? else {
             return Ok(None);
         };

@@ -79,8 +79,10 @@ fn claims(pod: &Pod) -> impl Iterator<Item = Use> {
 
 pub fn group_of_pod(pod: &Value) -> Vec<Use> {
     let pod = Pod::of(pod);
-    let group = pod.spec().scheduling_group().pod_group_name().filter(|_| !is_finished(pod));
-    Vec::from_iter(group.map(|name| Use::of(format!("{}/{name}", pod.metadata().namespace()))))
+    match pod.spec().scheduling_group().pod_group_name() {
+        Some(name) if !is_finished(pod) => vec![Use::of(format!("{}/{name}", pod.metadata().namespace()))],
+        _ => Vec::new(),
+    }
 }
 
 fn is_finished(pod: &Pod) -> bool {

@@ -83,18 +83,19 @@ impl ResourceQuotaController {
             let extensions = self.app.extensions.all();
             let mut servers = extensions.iter().filter(|extension| extension.group() == group);
             let is_undiscovered = servers.any(|extension| !extension.documents.load().current);
-            return recorded.copied().filter(|_| is_undiscovered && !self.app.serves(group, plural));
+            if is_undiscovered && !self.app.serves(group, plural) {
+                return recorded.copied();
+            }
+            return None;
         };
         let Some(count) = mirror.count(namespace) else {
             return recorded.copied();
         };
 
         let count = Quantity::from_i64(i64::try_from(count).unwrap_or(i64::MAX), Format::DecimalSi);
-        Some(
-            recorded
-                .copied()
-                .filter(|recorded| !recount && *recorded > count)
-                .unwrap_or(count),
-        )
+        match recorded {
+            Some(recorded) if !recount && *recorded > count => Some(*recorded),
+            _ => Some(count),
+        }
     }
 }

@@ -162,7 +162,11 @@ impl Schedule {
 
         let oldest_busy = durations().filter(|duration| *duration < SLOW_AFTER).max().unwrap_or_default();
         let worker_is_free = (!self.running.is_empty()).then(|| now + (SLOW_AFTER - oldest_busy));
-        let retry = self.retries.next_due(now).filter(|_| self.has_room_for_retries());
+        let retry = if self.has_room_for_retries() {
+            self.retries.next_due(now)
+        } else {
+            None
+        };
         [worker_is_free, retry, self.rechecks.next_due()].into_iter().flatten().min()
     }
 

@@ -28,11 +28,11 @@ impl<'a> Change<'a> {
 
     /// Returns the object if it is new, or is part of a resync.
     pub fn created(self) -> Option<&'a Object> {
-        self.after.filter(|_| self.before.is_none())
+        if self.before.is_none() { self.after } else { None }
     }
 
     pub fn deleted(self) -> Option<&'a Object> {
-        self.before.filter(|_| self.after.is_none())
+        if self.after.is_none() { self.before } else { None }
     }
 
     pub fn versions(self) -> impl Iterator<Item = &'a Object> {

@@ -85,8 +85,9 @@ fn mirror_pod_owner_uid<'a>(node: &str, pod: &'a Pod) -> Result<&'a str, String>
 }
 
 pub fn admit_pod_status(operation: Operation, node: &str, new: &Pod, old: Option<&Pod>) -> Result<(), String> {
-    let Some(old) = old.filter(|_| operation == Operation::Update) else {
-        return Err(format!("unexpected operation {:?}", operation.to_string()));
+    let old = match old {
+        Some(old) if operation == Operation::Update => old,
+        _ => return Err(format!("unexpected operation {:?}", operation.to_string())),
     };
     if old.spec().node_name() != node {
         return Err(format!("node {node:?} can only update pod status for pods with spec.nodeName set to itself"));

@@ -54,8 +54,7 @@ pub async fn validate(
     }
     if let Some(pod) = &private.pod {
         check_bound_object(verifier, Kind::Pod, namespace, pod, now, dependencies).await?;
-    }
-    if let Some(node) = private.node.as_ref().filter(|_| private.pod.is_none()) {
+    } else if let Some(node) = &private.node {
         check_bound_object(verifier, Kind::Node, "", node, now, dependencies).await?;
     }
 

@@ -225,11 +225,13 @@ impl Index {
         let kind = if cluster { "clusterrole" } else { "role" };
 
         // A Role always has a namespace, so a ClusterRoleBinding cannot reference one.
-        let role = roles
-            .filter(|_| cluster || !namespace.is_empty())
-            .and_then(|roles| roles.get(name));
-        role.map(|rules| &**rules)
-            .ok_or_else(|| RoleMissing { kind, name: name.to_owned() })
+        if (cluster || !namespace.is_empty())
+            && let Some(roles) = roles
+            && let Some(rules) = roles.get(name)
+        {
+            return Ok(&**rules);
+        }
+        Err(RoleMissing { kind, name: name.to_owned() })
     }
 
     /// Returns the binding's first subject that is one of the user's groups, if that comes before `subject`.

@@ -159,7 +159,11 @@ impl Jwt {
         }
 
         let user_rules = user_rules(self.user_validation_rules, &format!("{field}.userValidationRules"), errors);
-        let mappings = mappings.filter(|_| errors.0.len() == before)?;
+        if errors.0.len() != before {
+            return None;
+        }
+
+        let mappings = mappings?;
         let text = |t: String| (!t.is_empty()).then_some(t);
         Some(JwtSpec {
             issuer_url: self.issuer.url,
