@@ -70,7 +70,10 @@ impl Backup {
         wait::until(format!("a backup up to revision {revision}"), || {
             let listed = self.ctl(&["backup", "list", &self.location]).unwrap_or_default();
             let is_reached = last_range(&listed)["last"]["revision"].as_u64() >= Some(revision);
-            Ok(listed["ranges"].as_array().filter(|_| is_reached).cloned())
+            if !is_reached {
+                return Ok(None);
+            }
+            Ok(listed["ranges"].as_array().cloned())
         })
     }
 

@@ -58,7 +58,9 @@ fn find_clusters(source: &dyn Source, own: &Prefix) -> Result<BTreeSet<Prefix>, 
     let foreign = own.key(keys::FOREIGN);
     for record in source.records(b"") {
         let key = record?.key;
-        clusters.extend(Prefix::identified_by(&key).filter(|_| !key.starts_with(&foreign)));
+        if !key.starts_with(&foreign) {
+            clusters.extend(Prefix::identified_by(&key));
+        }
     }
     Ok(clusters)
 }

@@ -161,8 +161,9 @@ impl Report {
     }
 
     pub(crate) fn add_other_cluster(&mut self, prefix: Option<Prefix>) {
-        let prefix = prefix.filter(|_| self.other_clusters.len() < GROUPS_MAX);
-        self.other_clusters.extend(prefix.map(|prefix| prefix.to_string()));
+        if self.other_clusters.len() < GROUPS_MAX {
+            self.other_clusters.extend(prefix.map(|prefix| prefix.to_string()));
+        }
     }
 
     pub(crate) fn add_unreadable(&mut self, key: &[u8], cause: String) {

@@ -212,7 +212,9 @@ impl<'a> Wave<'a> {
     fn create(&self, step: &Step, addresses: Addresses, warnings: &mut Vec<String>) -> Result<Response> {
         let mut object = step.manifest();
         let lost_owners = manifest::rewrite_owners(&mut object, self.uids);
-        warnings.extend(lost_owners.into_iter().filter(|_| step.place.late_owners.is_empty()));
+        if step.place.late_owners.is_empty() {
+            warnings.extend(lost_owners);
+        }
         if step.id.resource == VOLUMES {
             volumes::bind_to_lost_claim(PersistentVolume::of_mut(&mut object), self.api)?;
         }
@@ -247,7 +249,9 @@ impl<'a> Wave<'a> {
             false => manifest::for_create(&step.id, &step.object),
         };
         let lost_owners = manifest::rewrite_owners(&mut object, self.uids);
-        warnings.extend(lost_owners.into_iter().filter(|_| step.place.late_owners.is_empty()));
+        if step.place.late_owners.is_empty() {
+            warnings.extend(lost_owners);
+        }
         warnings.extend(rules::respect_live(&step.id, &mut object, live, step.role, self.options));
         object_meta_mut(&mut object).resource_version_mut().copy_from(object_meta(live));
         if step.id.resource == SERVICES {

@@ -174,7 +174,9 @@ fn change_version(kind: &Kind, object: &mut Value, api: &dyn Api) -> Result<Resu
         return Ok(Ok(()));
     }
 
-    if let Some(webhook) = kind.conversion_webhook().filter(|_| stored != kind.api_version) {
+    if stored != kind.api_version
+        && let Some(webhook) = kind.conversion_webhook()
+    {
         match webhook::convert(webhook, object, &kind.api_version, api)? {
             Ok(converted) => *object = converted,
             Err(cause) => {
@@ -194,12 +196,12 @@ fn change_version(kind: &Kind, object: &mut Value, api: &dyn Api) -> Result<Resu
 
 /// Removes the fields of a custom resource that the API would drop in silence, and names them.
 fn prune(kind: &Kind, object: &mut Value) -> Option<String> {
-    let stored = kind
-        .custom
-        .as_ref()?
-        .stored
-        .as_deref()
-        .filter(|_| kind.conversion_webhook().is_none());
+    let custom = kind.custom.as_ref()?;
+    let stored = if kind.conversion_webhook().is_some() {
+        None
+    } else {
+        custom.stored.as_deref()
+    };
 
     let prune = |object: Value, kind: &Kind| kuorum_schema::custom::prune(&object, &kind.schema).unwrap_or(object);
     let mut whole = object.clone();

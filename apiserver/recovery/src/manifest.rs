@@ -205,10 +205,8 @@ fn with_new_owners(entry: &ManagedFieldsEntry, stored: &Value, live: &Value, uid
         let key = |uid: &str| format!("k:{}", json!({"uid": uid}));
         for old in owner_uids(stored) {
             let new = uids.get(old).map_or(old, String::as_str);
-            if let Some(fields) = owners
-                .remove(key(old).as_str())
-                .filter(|_| owner_uids(live).any(|kept| kept == new))
-            {
+            let Some(fields) = owners.remove(key(old).as_str()) else { continue };
+            if owner_uids(live).any(|kept| kept == new) {
                 owners.insert(key(new), fields);
             }
         }

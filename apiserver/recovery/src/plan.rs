@@ -364,7 +364,9 @@ fn withhold(steps: &mut [Step], selection: &Selection, options: Options) {
             step.creation.withheld.get_or_insert(permissions::WITHDRAWN);
         }
 
-        if let Some(reason) = step.creation.withheld.filter(|_| !step.is_left_out) {
+        if !step.is_left_out
+            && let Some(reason) = step.creation.withheld
+        {
             step.action = Action::Skip(reason);
         }
     }

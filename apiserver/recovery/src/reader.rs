@@ -42,7 +42,7 @@ pub struct Version {
 impl Version {
     /// Returns the object, unless it is deleted or unreadable.
     pub fn readable(&self) -> Option<&Value> {
-        self.object.as_ref().filter(|_| self.unreadable.is_none())
+        if self.unreadable.is_some() { None } else { self.object.as_ref() }
     }
 }
 

@@ -92,14 +92,19 @@ impl ApiClient {
                 .as_ref()
                 .map_or(true, |response| matches!(response.code.as_u16(), 429 | 502..=504));
 
-            match (result, delays.next().filter(|_| is_transient)) {
-                (_, Some(delay)) => std::thread::sleep(delay),
-                (Ok(response), None) if response.code == StatusCode::UNAUTHORIZED => {
+            if is_transient && let Some(delay) = delays.next() {
+                std::thread::sleep(delay);
+                continue;
+            }
+
+            // A failure is recorded, so that later requests fail at once.
+            match result {
+                Ok(response) if response.code == StatusCode::UNAUTHORIZED => {
                     self.failure
                         .get_or_init(|| format!("{} does not accept the credentials", self.server));
                 }
-                (Ok(response), None) => return Ok(response),
-                (Err(failure), None) => drop(self.failure.set(failure)),
+                Ok(response) => return Ok(response),
+                Err(failure) => drop(self.failure.set(failure)),
             }
         }
     }

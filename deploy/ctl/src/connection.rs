@@ -81,7 +81,10 @@ impl ConnectionArgs {
     /// Returns a command's `--kubeconfig`, or else the local cluster's unless `KUBECONFIG` names one.
     pub(super) fn kubeconfig(&self, flag: Option<PathBuf>) -> Option<PathBuf> {
         let has_variable = std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
-        flag.or_else(|| Some(self.cluster_dir.as_ref().filter(|_| !has_variable)?.join("kubeconfig")))
+        if flag.is_some() || has_variable {
+            return flag;
+        }
+        Some(self.cluster_dir.as_ref()?.join("kubeconfig"))
     }
 
     /// Returns --cacert, --cert and --key.

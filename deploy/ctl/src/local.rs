@@ -107,9 +107,11 @@ fn describe(directory: &Path) -> Option<Target> {
     }
 
     let store = directory.join("pki/store");
-    let listed = fs::read_to_string(directory.join(ENDPOINTS_FILE))
-        .ok()
-        .filter(|_| store.is_dir())?;
+    if !store.is_dir() {
+        return None;
+    }
+
+    let listed = fs::read_to_string(directory.join(ENDPOINTS_FILE)).ok()?;
     let endpoints = listed.lines().map(str::to_owned).collect();
     Some(Target {
         endpoints,

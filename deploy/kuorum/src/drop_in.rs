@@ -108,12 +108,19 @@ pub fn server_arguments(
     apply_config_file(server, &mut line, &mut variables, warnings)?;
 
     let variable = |name: &str| {
-        let of_etcd = || variables.iter().find(|flag| settings::env_variable(flag.name()) == name);
-        let own = env.get(name).filter(|value| !value.is_empty());
-        let settings_file = || env.get(etcd::SETTINGS_VARIABLE).filter(|_| is_etcd && name == "KUORUM_CONFIG");
-        own.or_else(settings_file)
-            .cloned()
-            .or_else(|| Some(of_etcd()?.value.clone().into()))
+        if let Some(own) = env.get(name)
+            && !own.is_empty()
+        {
+            return Some(own.clone());
+        }
+        if is_etcd
+            && name == "KUORUM_CONFIG"
+            && let Some(settings_file) = env.get(etcd::SETTINGS_VARIABLE)
+        {
+            return Some(settings_file.clone());
+        }
+        let of_etcd = variables.iter().find(|flag| settings::env_variable(flag.name()) == name)?;
+        Some(of_etcd.value.clone().into())
     };
     warnings.extend(tolerated::warnings(&line));
 

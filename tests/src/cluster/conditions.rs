@@ -68,7 +68,10 @@ impl Cluster {
     pub fn wait_for_equal_hashes(&self) -> Result<()> {
         wait::until("equal hashes on all members", || {
             let revisions = Vec::from_iter(self.statuses().values().filter_map(|status| status["revision"].as_u64()));
-            let Some(newest) = revisions.iter().max().filter(|_| revisions.len() == self.stores) else {
+            if revisions.len() != self.stores {
+                return Ok(None);
+            }
+            let Some(newest) = revisions.iter().max() else {
                 return Ok(None);
             };
             // A lagging or compacting member briefly has no hash for that revision.

@@ -208,11 +208,11 @@ impl Mocks {
 
     /// Removes the followed files, or replaces them with pipes, whose readers wait.
     pub fn block_files(&self, fault: Fault) -> Result<()> {
-        for path in FOLLOWED
-            .iter()
-            .map(|name| self.path(name))
-            .filter(|_| matches!(fault, Fault::Refuse | Fault::Hang))
-        {
+        if !matches!(fault, Fault::Refuse | Fault::Hang) {
+            return Ok(());
+        }
+
+        for path in FOLLOWED.iter().map(|name| self.path(name)) {
             fs::rename(&path, path.with_extension("saved"))?;
             if fault == Fault::Hang {
                 nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU)?;

@@ -55,8 +55,12 @@ fn write_back_some_pages(path: &Path) -> Result<()> {
 
     let length = fs::metadata(path)?.len();
     let part = (length / PARTS_MAX + 1).next_multiple_of(PAGE_BYTES);
-    let offsets = (0..length).step_by(part as usize).filter(|_| rand::random());
-    let commands: Vec<String> = offsets.map(|offset| format!("-csync_range {offset} {part}")).collect();
+    let mut commands = Vec::new();
+    for offset in (0..length).step_by(part as usize) {
+        if rand::random::<bool>() {
+            commands.push(format!("-csync_range {offset} {part}"));
+        }
+    }
 
     if !commands.is_empty() {
         let file = path.to_string_lossy();

@@ -73,12 +73,13 @@ impl BuiltInResource {
             .versions
             .iter()
             .find(|version| version.api_version == type_meta.api_version);
-        version
-            .filter(|_| type_meta.kind == kind)
-            .ok_or_else(|| DecodeError::UnknownVersion {
+        match version {
+            Some(version) if type_meta.kind == kind => Ok(version),
+            _ => Err(DecodeError::UnknownVersion {
                 api_version: type_meta.api_version.clone(),
                 kind: type_meta.kind.clone(),
                 expected: format!("{} {kind}", self.stored.api_version),
-            })
+            }),
+        }
     }
 }

@@ -42,7 +42,7 @@ impl Wave<'_> {
         let location = Location::of(&step.id, &step.object);
         let is_new = outcome.action == Action::Create || (step.is_unfinished && uid(&live) != uid(&step.object));
         let mut failures = Vec::new();
-        if let Some(status) = step.creation.status.as_ref().filter(|_| is_new) {
+        if is_new && let Some(status) = &step.creation.status {
             failures.extend(self.restore_status(step, status)?);
             live = location.get(self.api)?.body;
         }
@@ -57,9 +57,9 @@ impl Wave<'_> {
                     sleep(SETTLE_POLL);
                     live = location.get(self.api)?.body;
                 }
-                let is_idle = !quotas::is_in_effect(ResourceQuota::of(&live));
-                failures
-                    .extend(is_idle.then(|| "no controller has counted its usage, so pods may exceed it".to_owned()));
+                if !quotas::is_in_effect(ResourceQuota::of(&live)) {
+                    failures.push("no controller has counted its usage, so pods may exceed it".to_owned());
+                }
             }
             _ => {}
         }

@@ -60,13 +60,10 @@ fn child<'a>(parent: &'a Value, step: &str) -> Option<&'a Value> {
     }
 
     let wanted: Value = serde_json::from_str(argument).ok()?;
-    parent
-        .as_array()?
-        .iter()
-        .find(|item| match wanted.as_object().filter(|_| kind == "k") {
-            Some(keys) => keys.iter().all(|(key, value)| item.get(key.as_str()) == Some(value)),
-            None => **item == wanted,
-        })
+    parent.as_array()?.iter().find(|item| match wanted.as_object() {
+        Some(keys) if kind == "k" => keys.iter().all(|(key, value)| item.get(key.as_str()) == Some(value)),
+        _ => **item == wanted,
+    })
 }
 
 #[cfg(test)]

@@ -120,9 +120,13 @@ fn departing_owner(
     api: &dyn Api,
     depth: usize,
 ) -> Result<Option<ObjectId>> {
+    if depth >= OWNER_DEPTH_MAX {
+        return Ok(None);
+    }
+
     let mut found = None;
     for reference in object_meta(object).owner_references() {
-        let Some(owner) = resources.owner(reference, &id.namespace).filter(|_| depth < OWNER_DEPTH_MAX) else {
+        let Some(owner) = resources.owner(reference, &id.namespace) else {
             return Ok(None);
         };
 
@@ -132,9 +136,12 @@ fn departing_owner(
             continue;
         }
 
-        found = match is_terminating(live) {
-            true => Some(owner).filter(|_| !object_meta(live).finalizers().contains("orphan")),
-            false => departing_owner(&owner, live, resources, api, depth + 1)?,
+        found = if !is_terminating(live) {
+            departing_owner(&owner, live, resources, api, depth + 1)?
+        } else if object_meta(live).finalizers().contains("orphan") {
+            None
+        } else {
+            Some(owner)
         };
 
         // One owner that stays is enough.
@@ -155,7 +162,9 @@ pub(super) fn replaced_claims(steps: &[Step], api: &dyn Api) -> Result<Vec<Strin
             let is_used = |claim: &&&Step| {
                 claim.id.namespace == namespace && workloads::uses_claim(StatefulSet::of(set), &claim.id.name)
             };
-            if let Some(claim) = claims.iter().find(is_used).filter(|_| !is_terminating(set)) {
+            if let Some(claim) = claims.iter().find(is_used)
+                && !is_terminating(set)
+            {
                 let name = object_meta(set).name();
                 warnings.push(format!(
                     "its StatefulSet replaces {} with an empty claim once it is gone. Before you stop the pod, run \

@@ -108,14 +108,10 @@ fn justify_prerequisites(steps: &mut [Step]) {
         };
 
         if is_wanted && returns {
-            let parts = step.place.parts.iter().filter(|_| step.action.is_write());
-            needed_by.extend(
-                step.place
-                    .prerequisites
-                    .iter()
-                    .chain(parts)
-                    .map(|need| (need.clone(), step.id.clone())),
-            );
+            let parts: &[ObjectId] = if step.action.is_write() { &step.place.parts } else { &[] };
+            for need in step.place.prerequisites.iter().chain(parts) {
+                needed_by.insert(need.clone(), step.id.clone());
+            }
         }
     }
 }

@@ -62,8 +62,12 @@ pub(super) fn note_taken_addresses(steps: &mut [Step], api: &dyn Api) -> Result<
 /// Warns of each webhook that fails closed, and whose Service has yet to be recovered.
 pub(super) fn unserved_webhooks(steps: &[Step], api: &dyn Api) -> Result<Vec<String>> {
     let missing: HashSet<&ObjectId> = steps.iter().filter(|step| is_new_service(step)).map(|step| &step.id).collect();
+    if missing.is_empty() {
+        return Ok(Vec::new());
+    }
+
     let mut warnings = Vec::new();
-    for resource in WEBHOOKS.into_iter().filter(|_| !missing.is_empty()) {
+    for resource in WEBHOOKS {
         list(api, resource, |configuration| {
             // Both kinds have these fields.
             let configuration = ValidatingWebhookConfiguration::of(configuration);

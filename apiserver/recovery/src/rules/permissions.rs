@@ -80,9 +80,10 @@ impl<'a> Withdrawals<'a> {
     }
 
     pub fn contains(&self, id: &ObjectId, item: &Item) -> bool {
-        let Some(removed_at) = item.later.removed_at.filter(|_| grants_access(id, &item.object)) else {
+        let Some(removed_at) = item.later.removed_at else { return false };
+        if !grants_access(id, &item.object) {
             return false;
-        };
+        }
 
         let was_uninstalled = |namespace: &str, name: &str| {
             self.uninstalled
@@ -125,10 +126,11 @@ pub(super) fn reduce(id: &ObjectId, object: &mut Value, later: &Value) -> Option
                     .position(|level| Some(*level) == label)
                     .unwrap_or(0)
             };
-            let stricter = object_meta(later)
-                .labels()
-                .get(POD_SECURITY_LABEL)
-                .filter(|_| level(later) > level(object))?;
+            if level(later) <= level(object) {
+                return None;
+            }
+
+            let stricter = object_meta(later).labels().get(POD_SECURITY_LABEL)?;
             object_meta_mut(object).labels_mut().insert(POD_SECURITY_LABEL, stricter);
             Some(format!("what the Pod Security level {stricter} forbids"))
         }

@@ -69,7 +69,9 @@ pub(crate) fn irreplaceable(items: &BTreeMap<ObjectId, Item>) -> Vec<ObjectId> {
         .iter()
         .filter(|(_, item)| item.left_out.is_some() && !is_terminating(&item.object))
     {
-        if let Some(owner) = controller(&item.object).filter(|_| !has_pod_finished(&item.object)) {
+        if let Some(owner) = controller(&item.object)
+            && !has_pod_finished(&item.object)
+        {
             controlled
                 .entry((&id.namespace, owner.uid(), id.resource.as_str()))
                 .or_default()

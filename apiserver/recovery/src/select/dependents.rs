@@ -118,9 +118,16 @@ impl Loader<'_> {
             .iter()
             .filter(|id| is_namespace && id.namespace != target.name && known.contains(&*id.resource));
 
-        let scanned = (namespaced.iter().filter(|_| !is_namespace))
-            .chain(cluster_scoped.iter().filter(|_| target.namespace.is_empty()))
+        let mut scanned = Vec::new();
+        if !is_namespace {
+            scanned.extend_from_slice(&namespaced);
+        }
+        if target.namespace.is_empty() {
+            scanned.extend_from_slice(&cluster_scoped);
+        }
+        let scopes = scanned
+            .iter()
             .map(|resource| (resource.stored_as.as_str(), target.namespace.as_str()));
-        self.reader.directories(scanned).with(self.reader.keys(elsewhere))
+        self.reader.directories(scopes).with(self.reader.keys(elsewhere))
     }
 }

@@ -40,7 +40,9 @@ impl Loader<'_> {
             let intact = version.object.as_ref().filter(|object| !is_terminating(object));
             if intact.is_none() {
                 deletions.entry(version.id.clone()).or_insert(version.revision);
-            } else if let Some(began) = deletions.remove(&version.id).filter(|_| causes.contains(&version.id)) {
+            } else if let Some(began) = deletions.remove(&version.id)
+                && causes.contains(&version.id)
+            {
                 accidents.push((version.id.clone(), began..version.revision));
             }
 
@@ -48,10 +50,11 @@ impl Loader<'_> {
                 if intact.is_some() && !causes.iter().any(|cause| deletions.contains_key(cause)) {
                     item.later.intact = intact.cloned();
                 }
-                item.later.last = version
-                    .object
-                    .filter(|_| version.unreadable.is_none())
-                    .or(item.later.last.take());
+                if version.unreadable.is_none()
+                    && let Some(object) = version.object
+                {
+                    item.later.last = Some(object);
+                }
             } else if let Some(object) = intact.filter(|object| since == 0 && uid(object) == uid(&item.object)) {
                 *item = Item::new(&version.id, object.clone(), item.role);
             } else if let Some(object) = version

@@ -236,7 +236,11 @@ impl Api for MockApi {
             return Ok(Response { code: StatusCode::OK, body: json!({"items": items}) });
         }
 
-        segments.extend(body.filter(|_| method == Method::POST).map(|body| object_meta(body).name()));
+        if method == Method::POST
+            && let Some(body) = body
+        {
+            segments.push(object_meta(body).name());
+        }
         let slot = segments[segments.len() - 2..].join("/");
         let respond = |code, body| Ok(Response { code, body });
         let (existing, mut object) = match (cluster.objects.get(&slot).cloned(), body) {

@@ -73,12 +73,16 @@ fn output_files(args: &ExportArgs) -> Result<Vec<OutputFile>> {
         targets.push((Path::new(location), Some(resources)));
     }
 
+    if args.conversion.dry_run {
+        return Ok(Vec::new());
+    }
+
     targets.extend(args.out.as_deref().map(|path| (path, None)));
     let create = |(path, resources): (&Path, _)| {
         let writer = Writer::create(path).with_context(|| path.display().to_string())?;
         Ok(OutputFile { path: path.to_owned(), resources, writer })
     };
-    targets.into_iter().filter(|_| !args.conversion.dry_run).map(create).collect()
+    targets.into_iter().map(create).collect()
 }
 
 struct Snapshot {

@@ -93,7 +93,7 @@ impl Job {
             .map(|((_, resources), source)| Override { resources, source });
         let import = Import { source: &etcds[0], overrides: overrides.collect() };
 
-        let target = self.target.as_ref().filter(|_| !self.conversion.dry_run);
+        let target = if self.conversion.dry_run { None } else { self.target.as_ref() };
         let builder = target.map(|target| Builder::beside(target.path())).transpose()?;
         let mut sink = BuilderSink::new(builder, etcds.iter().map(Etcd::key_count).sum())?;
         let report = with_advice(import.run(options, &mut sink))?;

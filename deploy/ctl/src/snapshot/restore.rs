@@ -118,7 +118,9 @@ impl RestoreArgs {
             members.insert(self.name.clone(), urls);
         }
 
-        if let Some(urls) = members.get(&self.name).filter(|_| !self.peer_urls.is_empty()) {
+        if !self.peer_urls.is_empty()
+            && let Some(urls) = members.get(&self.name)
+        {
             ensure!(
                 BTreeSet::from_iter(urls) == BTreeSet::from_iter(&self.peer_urls),
                 "--initial-advertise-peer-urls differs from the URLs of {} in --initial-cluster",

@@ -98,13 +98,19 @@ fn list(reader: &Reader, id: &ObjectId, diff: Option<View>, spinner: &ProgressBa
     let mut has_readable = false;
     let mut last_cause = None;
     reader.versions(id, &mut |version| {
-        let old = previous.as_ref().filter(|_| !version.is_create).and_then(Version::readable);
+        let old = if version.is_create {
+            None
+        } else {
+            previous.as_ref().and_then(Version::readable)
+        };
+        // An unreadable version must not look like the removal of every field.
+        let diff_base = if version.unreadable.is_some() { None } else { old };
         let entry = Entry {
             revision: version.revision,
             time: (version.time_ms != 0).then(|| format_time(version.time_ms)),
             operation: operation(previous.as_ref(), &version),
             manager: version.readable().and_then(|new| field_manager(old, new)),
-            diff: diff.map(|view| view.diff(old.filter(|_| version.unreadable.is_none()), version.readable())),
+            diff: diff.map(|view| view.diff(diff_base, version.readable())),
             unreadable: version.unreadable.clone(),
         };
 
@@ -126,10 +132,10 @@ fn list(reader: &Reader, id: &ObjectId, diff: Option<View>, spinner: &ProgressBa
         Output::Table => {}
     }
 
-    match last_cause.filter(|_| !has_readable) {
-        Some(cause) => Err(Error::Unreadable { id: id.clone(), cause }.into()),
-        None => Ok(()),
+    if !has_readable && let Some(cause) = last_cause {
+        return Err(Error::Unreadable { id: id.clone(), cause }.into());
     }
+    Ok(())
 }
 
 fn print_table(entries: &[Entry]) {

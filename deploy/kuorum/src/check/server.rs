@@ -132,7 +132,10 @@ impl Word {
 
     fn program(&self) -> Option<Program> {
         // Values of flags and volume mounts end in `/etcd` too.
-        Program::from_argv0(self.text.as_ref()).filter(|_| !self.text.contains(['=', ':']))
+        if self.text.contains(['=', ':']) {
+            return None;
+        }
+        Program::from_argv0(self.text.as_ref())
     }
 }
 

@@ -44,7 +44,11 @@ pub fn apply<'a>(server: &'a Command, line: &mut CommandLine<'a>, warnings: &mut
 /// Returns the ports on which etcd would serve plaintext to other hosts over IPv6. On such a host, the clients and the
 /// probes that remain connect to `::1`.
 fn exposed_ipv6_ports(flag: &Flag<'_>) -> Vec<u16> {
-    let urls = flag.value.split(',').filter(|_| flag.name().starts_with("listen-"));
+    if !flag.name().starts_with("listen-") {
+        return Vec::new();
+    }
+
+    let urls = flag.value.split(',');
     let addresses = urls.filter_map(|url| Address::parse(METRICS_URLS, url.trim()).ok());
     let exposed = addresses.filter(|address| !address.secure && !address.is_loopback());
     exposed

@@ -22,8 +22,10 @@ pub fn list(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
         let text = read(&path)?;
         table.row(row(&name, &text, revoked.has_file(layout, &path, &text))?);
         // During a replacement, a CA's file has two certificates.
-        for der in pem::certificates(text.as_bytes()).into_iter().skip(1).filter(|_| is_ca(&text)) {
-            table.row(row(&name, &pem::encode_certificates(&[der]), false)?);
+        if is_ca(&text) {
+            for der in pem::certificates(text.as_bytes()).into_iter().skip(1) {
+                table.row(row(&name, &pem::encode_certificates(&[der]), false)?);
+            }
         }
     }
 

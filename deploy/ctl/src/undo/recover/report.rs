@@ -156,14 +156,14 @@ impl Report {
     /// Formats what the plan has not foreseen, the failures and the totals.
     pub fn outcome(&self, was_applied: bool) -> String {
         let mut lines = Vec::new();
-        for row @ Row { id, .. } in self.rows.iter().filter(|_| was_applied) {
-            lines.extend(
-                row.surprises
-                    .iter()
-                    .map(|warning| format!("Warning: {id}: {}", printable(warning))),
-            );
-            if let Action::Blocked(reason) = &row.action {
-                lines.push(format!("Not recovered: {id}: {}", printable(reason)));
+        if was_applied {
+            for row @ Row { id, .. } in &self.rows {
+                for warning in &row.surprises {
+                    lines.push(format!("Warning: {id}: {}", printable(warning)));
+                }
+                if let Action::Blocked(reason) = &row.action {
+                    lines.push(format!("Not recovered: {id}: {}", printable(reason)));
+                }
             }
         }
 

@@ -98,7 +98,9 @@ fn servers(object: &Value, file: &str, report: &mut Report) -> Vec<Server> {
     let mut all = Vec::new();
     for container in pod.spec().containers().iter() {
         let found = servers_of_container(container, &origin);
-        if let Some(program) = suggested_program(container).filter(|_| found.is_empty()) {
+        if found.is_empty()
+            && let Some(program) = suggested_program(container)
+        {
             let message =
                 format!("{origin}, because the command of {:?} is not understood: use --pid", container.name());
             report.add(NotChecked, program.name(), message);
