@@ -31,7 +31,7 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_platform::silence::{NO_PING_TIMEOUT, SilenceTimeout};
 use kuorum_schema::features::Gate;
@@ -117,24 +117,24 @@ pub async fn serve(
     let chain = session.peer_certificates().unwrap_or_default();
     let chain: Vec<CertificateDer<'static>> = chain.iter().map(|c| c.clone().into_owned()).collect();
     let http2 = session.alpn_protocol() == Some(b"h2");
-    let mut peer = Peer::new(address, chain);
-    peer.watches = Some(drain.watches.clone());
+    let mut client = ClientConnection::new(address, chain);
+    client.watches = Some(drain.watches.clone());
 
-    let peer = Arc::new(peer);
+    let client = Arc::new(client);
     let serving = outgoing::closable(async {
         if http2 {
             let cpu = app.overload.cpu.clone();
-            let connection = pin!(serve_http2(app, stream, peer.clone(), drain.clone()));
-            take_turns(&cpu, &peer, &drain, connection).await
+            let connection = pin!(serve_http2(app, stream, client.clone(), drain.clone()));
+            take_turns(&cpu, &client, &drain, connection).await
         } else {
             // Its task also runs its request, which must not wait for further turns while it holds seats.
-            serve_http1(app, stream, peer.clone(), drain).await
+            serve_http1(app, stream, client.clone(), drain).await
         }
     });
 
     tokio::select! {
         biased;
-        () = evicted_unless_authenticated(slot, &peer) => {}
+        () = evicted_unless_authenticated(slot, &client) => {}
         result = serving => if let Some(Err(error)) = result {
             tracing::debug!(%address, %error, "connection ended");
         },
@@ -143,7 +143,7 @@ pub async fn serve(
 
 /// A connection until the end of its TLS handshake.
 struct Opening {
-    /// The owner of `slot`: the TCP peer, until a PROXY header names the client.
+    /// The owner of `slot`: the source address, until a PROXY header names the client.
     address: SocketAddr,
     slot: Slot<'static>,
     deadline: Instant,
@@ -164,8 +164,8 @@ impl Opening {
         proxy: &ProxyProtocol,
         tls: &Arc<Handshakes>,
     ) -> Option<TlsStream<TcpStream>> {
-        let peer = self.address.ip();
-        let client = self.run(proxy.accept(&mut socket, peer)).await?;
+        let source = self.address.ip();
+        let client = self.run(proxy.accept(&mut socket, source)).await?;
         if let Some(client) = client {
             self.address = client;
             self.slot.transfer(client.ip());
@@ -192,10 +192,10 @@ impl Opening {
 }
 
 /// Resolves when the connection is evicted from its slot. Never resolves once a request has authenticated.
-async fn evicted_unless_authenticated(mut slot: Slot<'_>, peer: &Peer) {
+async fn evicted_unless_authenticated(mut slot: Slot<'_>, client: &ClientConnection) {
     tokio::select! {
         biased;
-        () = peer.authenticated.notified() => drop(slot),
+        () = client.authenticated.notified() => drop(slot),
         () = slot.evicted() => return,
     }
     std::future::pending().await
@@ -223,7 +223,7 @@ async fn accept_tls(
 async fn serve_http2(
     app: Arc<App>,
     stream: TlsStream<TcpStream>,
-    peer: Arc<Peer>,
+    client: Arc<ClientConnection>,
     drain: Arc<Drain>,
 ) -> Result<(), hyper::Error> {
     let streams = Streams::default();
@@ -236,7 +236,7 @@ async fn serve_http2(
     let close = CancellationToken::new();
     let going_away = close.clone();
 
-    let client = peer.clone();
+    let shared_client = client.clone();
     let shared_drain = drain.clone();
     let goaway_chance = app.config.serving.goaway_chance;
     let keep_unauthenticated = !app.features().enabled(Gate::UnauthenticatedHTTP2DOSMitigation);
@@ -246,14 +246,14 @@ async fn serve_http2(
             going_away.cancel();
         }
         let app = app.clone();
-        let peer = client.clone();
+        let client = shared_client.clone();
         async move {
-            let response = app.handle(peer, request.map(Payload::from_http2)).await;
+            let response = app.handle(client, request.map(Payload::from_http2)).await;
             Ok::<_, Infallible>(outgoing::track(&app, response))
         }
     });
 
-    let (stream, flusher) = coalesce(stream, peer.clone());
+    let (stream, flusher) = coalesce(stream, client.clone());
     let stream = SilenceTimeout::new(stream, PING_INTERVAL, PING_TIMEOUT);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
@@ -263,7 +263,7 @@ async fn serve_http2(
         () = drain.begun() => {}
         () = streams.idle_for(TIMEOUTS.idle) => {}
         // As in upstream's `withAuthentication`, unauthenticated clients may not multiplex (CVE-2023-44487).
-        () = peer.unauthenticated.notified(), if !keep_unauthenticated => {}
+        () = client.unauthenticated.notified(), if !keep_unauthenticated => {}
     }
     connection.as_mut().graceful_shutdown();
 
@@ -325,10 +325,10 @@ enum Epilogue {
 async fn serve_http1(
     app: Arc<App>,
     stream: TlsStream<TcpStream>,
-    peer: Arc<Peer>,
+    client: Arc<ClientConnection>,
     drain: Arc<Drain>,
 ) -> Result<(), hyper::Error> {
-    let (stream, flusher) = coalesce(stream, peer.clone());
+    let (stream, flusher) = coalesce(stream, client.clone());
     let (stream, timer) = TIMEOUTS.wrap(stream);
     let mut builder = http1::Builder::new();
     builder
@@ -344,11 +344,11 @@ async fn serve_http1(
     let service = service_fn(move |request: Request<Incoming>| {
         shared_drain.requested.notify_one();
         let app = app.clone();
-        let peer = peer.clone();
+        let client = client.clone();
         let epilogue = shared_epilogue.clone();
         async move {
             let (request, is_reusable) = Payload::from_http1(request);
-            let mut response = app.handle(peer, request).await;
+            let mut response = app.handle(client, request).await;
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
                 *epilogue.lock() = Some(Epilogue::Upgrade(std::mem::replace(response.body_mut(), Body::empty())));
             } else if !is_reusable.await {

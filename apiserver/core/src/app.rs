@@ -38,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLocks;
 use crate::auth::authorizer::Authorization;
-use crate::auth::{Authenticator, Peer};
+use crate::auth::{Authenticator, ClientConnection};
 use crate::body::delivery::Deliveries;
 use crate::body::{Body, Payload};
 use crate::documents::Documents;
@@ -61,7 +61,7 @@ pub trait HandlerChain: Send + Sync {
     fn handle(
         &self,
         app: Arc<App>,
-        peer: Arc<Peer>,
+        connection: Arc<ClientConnection>,
         request: http::Request<Payload>,
     ) -> BoxFuture<'_, http::Response<Body>>;
 }
@@ -287,10 +287,10 @@ impl App {
     /// Handles one request. Errors are returned as responses.
     pub fn handle<'a>(
         self: &'a Arc<Self>,
-        peer: Arc<Peer>,
+        connection: Arc<ClientConnection>,
         request: http::Request<Payload>,
     ) -> BoxFuture<'a, http::Response<Body>> {
-        self.handler_chain.handle(self.clone(), peer, request)
+        self.handler_chain.handle(self.clone(), connection, request)
     }
 
     /// Returns the cache of a kind. Fails with 429 for a resource that is deferred or unloaded. Some resources may not

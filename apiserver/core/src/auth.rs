@@ -42,21 +42,21 @@ use verification::CachedVerification;
 
 pub use kuorum_schema::request::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
 
-/// The client side of a connection.
-pub struct Peer {
+/// What the requests of one client connection share. An in-process client has one too.
+pub struct ClientConnection {
     pub address: SocketAddr,
-    credentials: PeerCredentials,
+    credentials: ConnectionCredentials,
     /// Notified on each successfully authenticated request.
     pub authenticated: Notify,
     /// Notified on each request that is anonymous or gets a 401.
     pub unauthenticated: Notify,
-    /// `None` for a client without a connection, whose watches last until the end of the drain.
+    /// `None` for an in-process client, whose watches last until the end of the drain.
     pub watches: Option<WatchDrain>,
     pub last_receiver: LastReceiver,
     pub highest_priority: HighestPriority,
 }
 
-enum PeerCredentials {
+enum ConnectionCredentials {
     None,
     /// An in-process client.
     Internal(Arc<Authenticated>),
@@ -86,30 +86,30 @@ struct CertificateUser {
     expires: i64,
 }
 
-impl Peer {
+impl ClientConnection {
     pub fn new(address: SocketAddr, chain: Vec<CertificateDer<'static>>) -> Self {
         let credentials = if chain.is_empty() {
-            PeerCredentials::None
+            ConnectionCredentials::None
         } else {
             let certificate = ClientCertificate { chain, user: Default::default(), proxy: Default::default() };
-            PeerCredentials::Certificate(Box::new(certificate))
+            ConnectionCredentials::Certificate(Box::new(certificate))
         };
         Self::with_credentials(address, credentials)
     }
 
-    /// Returns the peer of the server's loopback client.
+    /// Returns the connection of the server's loopback client.
     pub fn internal() -> Self {
-        Peer::internal_as(User::loopback())
+        ClientConnection::internal_as(User::loopback())
     }
 
-    /// Returns an in-process peer that acts as `user`.
+    /// Returns the connection of an in-process client that acts as `user`.
     pub fn internal_as(user: User) -> Self {
         let user = Arc::new(Authenticated::new(user));
-        Self::with_credentials(SocketAddr::from(([127, 0, 0, 1], 0)), PeerCredentials::Internal(user))
+        Self::with_credentials(SocketAddr::from(([127, 0, 0, 1], 0)), ConnectionCredentials::Internal(user))
     }
 
-    fn with_credentials(address: SocketAddr, credentials: PeerCredentials) -> Self {
-        Peer {
+    fn with_credentials(address: SocketAddr, credentials: ConnectionCredentials) -> Self {
+        ClientConnection {
             address,
             credentials,
             authenticated: Notify::new(),
@@ -219,12 +219,12 @@ impl Authenticator {
     /// Authenticates a request. Fails with 401, or with a retryable error if an authenticator could not be asked.
     pub async fn authenticate(
         &self,
-        peer: &Peer,
+        connection: &ClientConnection,
         credentials: &Credentials,
         path: &str,
     ) -> Result<Arc<Authenticated>, ApiError> {
         let started = Instant::now();
-        let identity = self.identify(peer, credentials, path).await;
+        let identity = self.identify(connection, credentials, path).await;
         let attempt = match &identity {
             Ok(Some(identity)) => {
                 self.metrics.record_user(&identity.user);
@@ -236,17 +236,17 @@ impl Authenticator {
         self.metrics.record_attempt(attempt, started.elapsed());
 
         match &identity {
-            Ok(Some(identity)) if !identity.user.is_anonymous() => peer.authenticated.notify_one(),
+            Ok(Some(identity)) if !identity.user.is_anonymous() => connection.authenticated.notify_one(),
             // A credential that cannot be checked right now may still be valid.
             Err(error) if error.undecided().is_some() => {}
-            _ => peer.unauthenticated.notify_one(),
+            _ => connection.unauthenticated.notify_one(),
         }
         identity?.ok_or_else(ApiError::unauthorized)
     }
 
     /// Returns `None` without a certificate, or without a revocation list.
-    pub fn is_revoked(&self, peer: &Peer) -> Option<bool> {
-        let PeerCredentials::Certificate(certificate) = &peer.credentials else {
+    pub fn is_revoked(&self, connection: &ClientConnection) -> Option<bool> {
+        let ConnectionCredentials::Certificate(certificate) = &connection.credentials else {
             return None;
         };
         let revocations = self.revocations.as_ref()?;
@@ -257,10 +257,10 @@ impl Authenticator {
         Some(certificate.user.is_revoked(revocations) || certificate.proxy.is_revoked(revocations))
     }
 
-    /// Resolves once the peer's certificate is revoked.
-    pub async fn revoked(&self, peer: &Peer) {
+    /// Resolves once the client's certificate is revoked.
+    pub async fn revoked(&self, connection: &ClientConnection) {
         match &self.revocations {
-            Some(revocations) => revocations.until(|| self.is_revoked(peer) == Some(true)).await,
+            Some(revocations) => revocations.until(|| self.is_revoked(connection) == Some(true)).await,
             None => std::future::pending().await,
         }
     }
@@ -268,18 +268,20 @@ impl Authenticator {
     /// Runs the authenticators. Returns `None` if the request has no credentials and anonymous access is not allowed.
     async fn identify(
         &self,
-        peer: &Peer,
+        connection: &ClientConnection,
         credentials: &Credentials,
         path: &str,
     ) -> Result<Option<Arc<Authenticated>>, ApiError> {
-        let rejected_certificate = match &peer.credentials {
-            PeerCredentials::Internal(user) => return Ok(Some(user.clone())),
-            PeerCredentials::None => None,
-            PeerCredentials::Certificate(certificate) => match self.identify_by_certificate(certificate, credentials) {
-                Ok(Some(user)) => return Ok(Some(user)),
-                Ok(None) => None,
-                Err(reason) => Some((certificate, reason)),
-            },
+        let rejected_certificate = match &connection.credentials {
+            ConnectionCredentials::Internal(user) => return Ok(Some(user.clone())),
+            ConnectionCredentials::None => None,
+            ConnectionCredentials::Certificate(certificate) => {
+                match self.identify_by_certificate(certificate, credentials) {
+                    Ok(Some(user)) => return Ok(Some(user)),
+                    Ok(None) => None,
+                    Err(reason) => Some((certificate, reason)),
+                }
+            }
         };
 
         let mut rejections = Vec::new();
@@ -295,7 +297,7 @@ impl Authenticator {
         let bearer = credentials.bearer_token();
         for token in [bearer.as_deref(), websocket] {
             let Some(token) = token else { continue };
-            match self.tokens.authenticate(token, peer.address.ip()).await {
+            match self.tokens.authenticate(token, connection.address.ip()).await {
                 Ok(user) => return Ok(Some(user)),
                 Err(AuthnError::Invalid(reason)) => rejections.push(without_token(&reason, token)),
                 Err(AuthnError::Undecided(undecided)) => return Err(undecided.into()),
@@ -309,7 +311,7 @@ impl Authenticator {
         if rejections.is_empty() {
             return Ok(self.anonymous.user(path));
         }
-        self.rejections.log(peer.address, &rejections.join("; "));
+        self.rejections.log(connection.address, &rejections.join("; "));
         Err(ApiError::unauthorized())
     }
 

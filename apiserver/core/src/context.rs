@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::app::App;
 use crate::auth::authorizer::{Attributes, Decision};
 use crate::auth::credentials::Credentials;
-use crate::auth::{Peer, User};
+use crate::auth::{ClientConnection, User};
 use crate::body::{Body, Payload};
 use crate::monitoring::excluded_time::ExcludedTime;
 use crate::overload::bodies::decoded_bytes;
@@ -49,7 +49,7 @@ pub type Response = http::Response<Body>;
 /// A request before authentication, with the warnings, annotations and headers that layers collect for it.
 pub struct ReceivedRequest {
     pub app: Arc<App>,
-    pub peer: Arc<Peer>,
+    pub connection: Arc<ClientConnection>,
     /// The request head, with credential headers removed.
     pub head: RequestHead,
     pub credentials: Credentials,
@@ -74,7 +74,7 @@ pub struct ReceivedRequest {
 }
 
 impl ReceivedRequest {
-    pub fn new(app: Arc<App>, peer: Arc<Peer>, mut parts: Parts) -> Self {
+    pub fn new(app: Arc<App>, connection: Arc<ClientConnection>, mut parts: Parts) -> Self {
         ReceivedRequest {
             credentials: Credentials::take(&mut parts.headers, app.authenticator.header_names()),
             id: audit_id(&parts.headers),
@@ -93,7 +93,7 @@ impl ReceivedRequest {
             transfer: OnceLock::new(),
             body_memory: Mutex::default(),
             app,
-            peer,
+            connection,
         }
     }
 
@@ -190,7 +190,7 @@ impl Request {
     }
 
     pub fn owner(&self) -> Owner {
-        Owner::of(&self.user, self.peer.address.ip())
+        Owner::of(&self.user, self.connection.address.ip())
     }
 
     /// Asks to send a response of about `bytes`. Call it before encoding anything. If it fails, the request gives up

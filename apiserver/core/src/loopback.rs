@@ -14,7 +14,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::Status;
 
 use crate::app::App;
-use crate::auth::{MASTERS, Peer, User};
+use crate::auth::{ClientConnection, MASTERS, User};
 use crate::body::Payload;
 use crate::status::Advice;
 
@@ -84,7 +84,7 @@ pub fn controller_user(service_account: &str) -> User {
 #[derive(Clone)]
 pub struct Client {
     app: Arc<App>,
-    peer: Arc<Peer>,
+    connection: Arc<ClientConnection>,
     extensions: Extensions,
     term: Term,
     preconditions: Vec<Precondition>,
@@ -99,7 +99,7 @@ impl Client {
     pub fn acting_as(app: Arc<App>, user: User) -> Self {
         Client {
             app,
-            peer: Arc::new(Peer::internal_as(user)),
+            connection: Arc::new(ClientConnection::internal_as(user)),
             extensions: Extensions::new(),
             term: Term::default(),
             preconditions: Vec::new(),
@@ -177,7 +177,7 @@ impl Client {
             .map_err(|e| error(400, e.to_string()))?;
         request.extensions_mut().extend(self.extensions.clone());
 
-        let response = self.app.handle(self.peer.clone(), request).await;
+        let response = self.app.handle(self.connection.clone(), request).await;
         let status = response.status();
         let advice = response.extensions().get::<Advice>().copied();
         let collected = response.into_body().collect().await;

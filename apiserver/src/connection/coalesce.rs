@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -36,7 +36,7 @@ pub struct Coalesced<S>(Arc<Mutex<CoalesceState<S>>>);
 pub struct Flusher<S> {
     state: Arc<Mutex<CoalesceState<S>>>,
     /// The time for encrypting and sending is charged to its last receiver.
-    peer: Arc<Peer>,
+    client: Arc<ClientConnection>,
 }
 
 struct CoalesceState<S> {
@@ -50,7 +50,7 @@ struct CoalesceState<S> {
 }
 
 /// Splits a stream into its two halves.
-pub fn coalesce<S>(mut stream: TlsStream<S>, peer: Arc<Peer>) -> (Coalesced<S>, Flusher<S>) {
+pub fn coalesce<S>(mut stream: TlsStream<S>, client: Arc<ClientConnection>) -> (Coalesced<S>, Flusher<S>) {
     stream.get_mut().1.set_buffer_limit(Some(BUFFERED_BYTES_MAX));
     let state = CoalesceState {
         stream,
@@ -59,7 +59,7 @@ pub fn coalesce<S>(mut stream: TlsStream<S>, peer: Arc<Peer>) -> (Coalesced<S>, 
         write_time: Duration::ZERO,
     };
     let state = Arc::new(Mutex::new(state));
-    (Coalesced(state.clone()), Flusher { state, peer })
+    (Coalesced(state.clone()), Flusher { state, client })
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Flusher<S> {
@@ -74,7 +74,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Flusher<S> {
             // If the socket is full, it wakes this task later. The connection detects errors by itself.
             let _ = Pin::new(&mut shared.stream).poll_flush(cx);
             if let Some(started) = started {
-                self.peer
+                self.client
                     .last_receiver
                     .add_cpu(std::mem::take(&mut shared.write_time) + started.elapsed());
             }

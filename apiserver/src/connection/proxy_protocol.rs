@@ -71,7 +71,7 @@ impl ProxyProtocol {
     }
 
     /// Consumes the header, if there is one, and returns the client that it names. A health check's may name none.
-    pub async fn accept(&self, socket: &mut TcpStream, peer: IpAddr) -> io::Result<Option<SocketAddr>> {
+    pub async fn accept(&self, socket: &mut TcpStream, sender: IpAddr) -> io::Result<Option<SocketAddr>> {
         let mut start = [0; V1_PREFIX.len()];
         let length = socket.peek(&mut start).await?;
         let bytes_max = match &start[..length] {
@@ -81,14 +81,14 @@ impl ProxyProtocol {
             _ => return Ok(None),
         };
 
-        self.check_source(peer).await?;
+        self.check_source(sender).await?;
         tokio::time::timeout(HEADER_TIMEOUT, read_header(socket, bytes_max))
             .await
             .map_err(|_| Rejection::Slow)?
     }
 
-    async fn check_source(&self, peer: IpAddr) -> Result<(), Rejection> {
-        if self.is_known_source(peer) {
+    async fn check_source(&self, sender: IpAddr) -> Result<(), Rejection> {
+        if self.is_known_source(sender) {
             return Ok(());
         }
 
@@ -97,7 +97,7 @@ impl ProxyProtocol {
         let mut rejection = Rejection::Untrusted;
         for lookup in join_all(lookups).await {
             match lookup {
-                Ok(addresses) if addresses.contains(&peer) => return Ok(()),
+                Ok(addresses) if addresses.contains(&sender) => return Ok(()),
                 Ok(_) => {}
                 Err(error) => rejection = Rejection::Unresolved(error),
             }
@@ -105,10 +105,10 @@ impl ProxyProtocol {
         Err(rejection)
     }
 
-    fn is_known_source(&self, peer: IpAddr) -> bool {
-        let is_in_range = self.trusted_ranges.iter().any(|range| range.contains(&IpRange::from(peer)));
+    fn is_known_source(&self, sender: IpAddr) -> bool {
+        let is_in_range = self.trusted_ranges.iter().any(|range| range.contains(&IpRange::from(sender)));
         let mut addresses = self.trusted_hosts.iter().filter_map(|host| dns::last_addresses(host)).flatten();
-        is_in_range || addresses.any(|address| address == peer)
+        is_in_range || addresses.any(|address| address == sender)
     }
 }
 
@@ -240,12 +240,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_known_source_waits_for_no_lookup() {
-        let peer = IpAddr::from([127, 0, 0, 1]);
+        let sender = IpAddr::from([127, 0, 0, 1]);
         dns::last_or_first_addresses("localhost").await.unwrap();
 
         for source in ["127.0.0.1", "localhost"] {
             let protocol = ProxyProtocol::new(&[unresolvable(), source.parse().unwrap()]);
-            assert!(matches!(protocol.check_source(peer).now_or_never(), Some(Ok(()))), "{source}");
+            assert!(matches!(protocol.check_source(sender).now_or_never(), Some(Ok(()))), "{source}");
         }
     }
 }

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use futures_util::{pending, poll};
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::connection_priority::ConnectionPriority;
 use kuorum_apiserver_core::overload::cpu::CpuQueues;
 
@@ -17,13 +17,13 @@ use super::Drain;
 /// Runs `connection`, with a turn before each poll that needs one.
 pub async fn take_turns<F: Future>(
     cpu: &CpuQueues,
-    peer: &Peer,
+    client: &ClientConnection,
     drain: &Drain,
     mut connection: Pin<&mut F>,
 ) -> F::Output {
     loop {
-        if cpu.is_short() && !is_exempt(peer, drain) {
-            cpu.take_connection_turn(peer.address).await;
+        if cpu.is_short() && !is_exempt(client, drain) {
+            cpu.take_connection_turn(client.address).await;
         }
         if let Poll::Ready(output) = poll!(connection.as_mut()) {
             return output;
@@ -34,8 +34,8 @@ pub async fn take_turns<F: Future>(
     }
 }
 
-fn is_exempt(peer: &Peer, drain: &Drain) -> bool {
-    match peer.highest_priority.get() {
+fn is_exempt(client: &ClientConnection, drain: &Drain) -> bool {
+    match client.highest_priority.get() {
         ConnectionPriority::Critical => true,
         // Only the first request shows whether the client is an administrator.
         ConnectionPriority::Unknown => true,
@@ -61,13 +61,13 @@ mod tests {
 
     /// Starts a connection that has carried requests of these priorities, and that ends in its second poll.
     fn connect(cpu: &Arc<CpuQueues>, port: u16, priorities: &[Priority], drain: Drain) -> JoinHandle<()> {
-        let peer = Peer::new(([192, 0, 2, 1], port).into(), Vec::new());
+        let client = ClientConnection::new(([192, 0, 2, 1], port).into(), Vec::new());
         for &priority in priorities {
-            peer.highest_priority.raise(priority.into());
+            client.highest_priority.raise(priority.into());
         }
 
         let cpu = cpu.clone();
-        tokio::spawn(async move { take_turns(&cpu, &peer, &drain, pin!(tokio::task::yield_now())).await })
+        tokio::spawn(async move { take_turns(&cpu, &client, &drain, pin!(tokio::task::yield_now())).await })
     }
 
     /// Returns whether such a connection ends before most of a crowd that came earlier.
@@ -102,11 +102,11 @@ mod tests {
     #[test]
     fn no_turn_is_taken_while_the_cpu_is_not_short() {
         let cpu = CpuQueues::new(1);
-        let peer = Peer::new(([192, 0, 2, 1], 1).into(), Vec::new());
-        peer.highest_priority.raise(ConnectionPriority::Ordinary);
+        let client = ClientConnection::new(([192, 0, 2, 1], 1).into(), Vec::new());
+        client.highest_priority.raise(ConnectionPriority::Ordinary);
 
         // Without a runtime, taking a turn would panic.
-        let output = take_turns(&cpu, &peer, &Drain::default(), pin!(async { 7 })).now_or_never();
+        let output = take_turns(&cpu, &client, &Drain::default(), pin!(async { 7 })).now_or_never();
         assert_eq!(output, Some(7));
     }
 }

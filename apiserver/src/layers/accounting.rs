@@ -48,7 +48,7 @@ pub fn charge(request: &ReceivedRequest, code: Option<StatusCode>) -> Arc<Accoun
 
 /// An impersonator pays for its requests, because it can choose any number of names.
 fn user(request: &ReceivedRequest) -> Cow<'_, str> {
-    let address = request.peer.address.ip().to_canonical();
+    let address = request.connection.address.ip().to_canonical();
     match request.record.user.get() {
         Some(user) if user.is_anonymous() => format!("anonymous at {address}").into(),
         Some(user) => user.name.as_str().into(),
@@ -91,7 +91,7 @@ pub fn target(request: &ReceivedRequest) -> Target<'_> {
     let query = request.query();
     let credential = record.user.get().and_then(|user| user.extra.get(CREDENTIAL_ID));
     let impersonated = record.impersonated_user.get().map(|user| &user.name);
-    let process = (request.peer.address.ip().to_canonical(), credential, impersonated);
+    let process = (request.connection.address.ip().to_canonical(), credential, impersonated);
     let selectors = (query.text("labelSelector"), query.text("fieldSelector"));
     Target::new(without_rest(request.info()), (process, selectors))
 }

@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use http::HeaderMap;
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use kuorum_apiserver_core::audit;
-use kuorum_apiserver_core::auth::{Peer, User};
+use kuorum_apiserver_core::auth::{ClientConnection, User};
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_apiserver_core::context::{ReceivedRequest, Request, Response};
 use kuorum_apiserver_core::request::info::RequestInfo;
@@ -63,7 +63,7 @@ fn move_annotations(request: &Request, record: &Record) {
 /// Begins the audit record of a request. Returns `None` if the request is not audited.
 fn begin_record(request: &ReceivedRequest, user: &User, deadline: Instant) -> Option<Arc<Record>> {
     let auditor = request.app.auditor.get()?;
-    let peer = &request.peer;
+    let connection = &request.connection;
     let parts = request.parts();
     let info = request.info();
     let id = &request.id;
@@ -74,7 +74,7 @@ fn begin_record(request: &ReceivedRequest, user: &User, deadline: Instant) -> Op
             .path_and_query()
             .map_or_else(String::new, |uri| uri.as_str().to_owned()),
         user: audit::user_info(user),
-        source_ips: source_ips(&parts.headers, peer),
+        source_ips: source_ips(&parts.headers, connection),
         user_agent: header_text(&parts.headers, USER_AGENT.as_str()).to_owned(),
         api_version: info.version.to_owned(),
         received: SystemTime::now(),
@@ -213,8 +213,8 @@ fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Returns the source IPs: those reported by proxies, then the peer address, which cannot be spoofed.
-fn source_ips(headers: &HeaderMap, peer: &Peer) -> Vec<String> {
+/// Returns the source IPs: those reported by proxies, then that of the connection, which cannot be spoofed.
+fn source_ips(headers: &HeaderMap, connection: &ClientConnection) -> Vec<String> {
     let mut ips: Vec<std::net::IpAddr> = header_text(headers, "x-forwarded-for")
         .split(',')
         .filter_map(|part| part.trim().parse().ok())
@@ -225,7 +225,7 @@ fn source_ips(headers: &HeaderMap, peer: &Peer) -> Vec<String> {
         ips.push(real);
     }
 
-    let remote = peer.address.ip().to_canonical();
+    let remote = connection.address.ip().to_canonical();
     if ips.last() != Some(&remote) {
         ips.push(remote);
     }
@@ -247,8 +247,8 @@ mod tests {
     }
 
     #[test]
-    fn source_ips_are_forwarded_addresses_then_the_peer() {
-        let peer = Peer::new(([10, 0, 0, 9], 1234).into(), Vec::new());
+    fn source_ips_are_forwarded_addresses_then_that_of_the_connection() {
+        let connection = ClientConnection::new(([10, 0, 0, 9], 1234).into(), Vec::new());
         // X-Forwarded-For, X-Real-Ip, expected source IPs
         let table = [
             ("", "", "10.0.0.9"),
@@ -264,7 +264,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert("x-forwarded-for", HeaderValue::from_static(forwarded));
             headers.insert("x-real-ip", HeaderValue::from_static(real));
-            assert_eq!(source_ips(&headers, &peer).join(" "), want);
+            assert_eq!(source_ips(&headers, &connection).join(" "), want);
         }
     }
 }

@@ -16,18 +16,18 @@ pub struct Authentication<N>(pub N);
 impl<N: Stage<Request>> Stage<Arc<ReceivedRequest>> for Authentication<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> StageResult {
         // If the certificate is revoked already, only a token can authenticate the request.
-        let is_revocable =
-            request.info().is_long_running() && request.app.authenticator.is_revoked(&request.peer) == Some(false);
+        let is_revocable = request.info().is_long_running()
+            && request.app.authenticator.is_revoked(&request.connection) == Some(false);
 
         match authenticate(request).await {
             Ok(request) => {
                 let mut response = self.0.run(&request, payload).await?;
                 if is_revocable {
                     let app = request.app.clone();
-                    let peer = request.peer.clone();
+                    let connection = request.connection.clone();
                     response
                         .body_mut()
-                        .end_after(async move { app.authenticator.revoked(&peer).await });
+                        .end_after(async move { app.authenticator.revoked(&connection).await });
                 }
                 Ok(response)
             }
@@ -46,7 +46,11 @@ async fn authenticate(request: &Arc<ReceivedRequest>) -> Result<Request, ApiErro
     let info = request.info();
     let deadline = deadline::deadline(info, request.query(), app.config.request_timeout)?;
     let step = Step::Authentication.begin();
-    let caller = timeout_at(deadline, app.authenticator.authenticate(&request.peer, &request.credentials, info.path));
+    let caller = timeout_at(
+        deadline,
+        app.authenticator
+            .authenticate(&request.connection, &request.credentials, info.path),
+    );
     let caller = caller.await.map_err(|_| ApiError::deadline_exceeded())??;
     drop(step);
 

@@ -32,7 +32,7 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
         let app = &request.app;
         let parts = request.parts();
         let rejects =
-            app.rejects_while_draining() && request.peer.watches.as_ref().is_some_and(WatchDrain::has_ended_all);
+            app.rejects_while_draining() && request.connection.watches.as_ref().is_some_and(WatchDrain::has_ended_all);
         let rejection = if rejects { reject_while_draining(parts) } else { None };
         let mut response = match rejection.or_else(|| self.preflight(parts)) {
             Some(response) => response,

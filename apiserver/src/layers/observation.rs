@@ -31,7 +31,7 @@ impl Observation {
         let request = &self.request;
         let code = response.status();
         let account = accounting::charge(request, Some(code));
-        request.peer.last_receiver.set(&account);
+        request.connection.last_receiver.set(&account);
 
         let ending = Ending { started: self.started, code: Some(code), sending_since: None };
         if let Some(bytes) = response.body().size_hint().exact() {
@@ -57,11 +57,11 @@ fn charge_parts(request: &ReceivedRequest, account: &Arc<Account>, response: &mu
     let is_watch = request.info().verb == Verb::Watch && response.status() < StatusCode::MULTIPLE_CHOICES;
     let watch = is_watch.then(|| account.open_watch(accounting::target(request)));
     let account = account.clone();
-    let peer = request.peer.clone();
+    let connection = request.connection.clone();
     response.body_mut().on_part(move |bytes| {
         let _open_until_the_body_is_dropped = &watch;
         account.add_sent(bytes as u64);
-        peer.last_receiver.set(&account);
+        connection.last_receiver.set(&account);
     });
 }
 

@@ -45,7 +45,7 @@ impl<N: Stage<Request>> Overload<N> {
         mut payload: Payload,
         flow: Option<&Classification>,
     ) -> Result<StageResult, Overloaded> {
-        request.peer.highest_priority.raise(priority(request, flow).into());
+        request.connection.highest_priority.raise(priority(request, flow).into());
         if request.app.overload.cpu.is_short() || needs_node_graph(request) {
             Box::pin(wait_for_cpu(request, flow)).await?;
         }
@@ -120,7 +120,7 @@ pub async fn pace_rejection(request: &ReceivedRequest) {
     let cpu = &request.app.overload.cpu;
     if cpu.is_short() {
         let until = queue_deadline(Instant::now() + request.app.config.request_timeout);
-        cpu.take_turn(&Owner::Address(request.peer.address.ip()), Priority::Workload, until)
+        cpu.take_turn(&Owner::Address(request.connection.address.ip()), Priority::Workload, until)
             .await;
     }
 }

@@ -62,7 +62,7 @@ macro_rules! log_request {
             latency = ?$ending.started.elapsed(),
             userAgent = cut(&String::from_utf8_lossy(user_agent($request))),
             "audit-ID" = &*String::from_utf8_lossy($request.id.as_bytes()),
-            srcIP = %$request.peer.address,
+            srcIP = %$request.connection.address,
             apf_pl = $request.record.flow.get().map(Classification::level),
             apf_fs = $request.record.flow.get().map(Classification::schema),
             // nginx has this code for a client that has gone.

@@ -8,7 +8,7 @@ use futures_util::future::{BoxFuture, ready};
 use http::StatusCode;
 use http_body_util::BodyExt;
 use kuorum_apiserver_core::app::{App, HandlerChain};
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::part::BodyPart;
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_apiserver_core::context::{ReceivedRequest, Response};
@@ -65,11 +65,16 @@ pub fn build_handler_chain(router: Router, config: &Config) -> Box<dyn HandlerCh
 struct Stack<S>(Arc<S>);
 
 impl<S: Stage<Arc<ReceivedRequest>, Response> + 'static> HandlerChain for Stack<S> {
-    fn handle(&self, app: Arc<App>, peer: Arc<Peer>, request: http::Request<Payload>) -> BoxFuture<'_, Response> {
+    fn handle(
+        &self,
+        app: Arc<App>,
+        connection: Arc<ClientConnection>,
+        request: http::Request<Payload>,
+    ) -> BoxFuture<'_, Response> {
         let (parts, payload) = request.into_parts();
         let stages = self.0.clone();
         let executor = app.executor.clone();
-        let request = Arc::new(ReceivedRequest::new(app, peer, parts));
+        let request = Arc::new(ReceivedRequest::new(app, connection, parts));
         Box::pin(async move {
             let observation = Observation::begin(request.clone());
             let handled = request.clone();

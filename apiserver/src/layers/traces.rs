@@ -55,7 +55,7 @@ fn describe(request: &ReceivedRequest) {
     span.set_name(&span_name(&parts.method, info));
     span.set_text("http.request.method", parts.method.as_str());
     span.set_text("url.path", without_rest(info));
-    span.set_text("client.address", &request.peer.address.ip().to_canonical().to_string());
+    span.set_text("client.address", &request.connection.address.ip().to_canonical().to_string());
     set_header("audit-id", &request.id);
 
     if let Some(agent) = parts.headers.get(USER_AGENT) {

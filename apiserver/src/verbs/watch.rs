@@ -105,7 +105,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
                 initial_bookmark,
                 bookmarks: options
                     .allow_watch_bookmarks
-                    .then(|| BookmarkTimer::new(request.base.peer.address, end)),
+                    .then(|| BookmarkTimer::new(request.base.connection.address, end)),
                 deadline: end,
                 timed_out_at: None,
                 timeout: Box::pin(sleep_until(end)),
@@ -129,7 +129,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
 
 /// Resolves when the drain of the front-end reaches this watch.
 fn drained(request: &ResourceRequest<'_>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    match request.base.peer.watches.clone() {
+    match request.base.connection.watches.clone() {
         Some(watches) => Box::pin(watches.ended()),
         None => Box::pin(request.app.drain.clone().cancelled_owned()),
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use http::Request;
 use http_body_util::BodyExt;
 use kuorum_apiserver_core::audit;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_options::{AuditOptions, Config};
 use kuorum_schema::{Value, json};
@@ -339,8 +339,8 @@ async fn watches_are_recorded_when_they_begin_and_when_they_end() {
         .header("authorization", "Bearer admin-token")
         .body(Payload::from(bytes::Bytes::new()))
         .unwrap();
-    let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-    let mut response = s.app.handle(peer.into(), request).await;
+    let connection = ClientConnection::new(([127, 0, 0, 1], 1234).into(), Vec::new());
+    let mut response = s.app.handle(connection.into(), request).await;
     assert_eq!(a.take().len(), 1, "the watch is still running");
 
     s.post(CONFIG_MAPS, &config_map("seen")).await.is(201);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::body::part::BodyPart;
 use kuorum_apiserver_core::request::negotiate::Format;
@@ -160,8 +160,8 @@ impl Client {
             .body(Payload::from(bytes::Bytes::new()))
             .unwrap();
 
-        let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-        let mut body = self.server.app.handle(peer.into(), request).await.into_body();
+        let connection = ClientConnection::new(([127, 0, 0, 1], 1234).into(), Vec::new());
+        let mut body = self.server.app.handle(connection.into(), request).await.into_body();
         self.responses += 1;
         loop {
             let frame = body.frame().await.expect("an event").unwrap();

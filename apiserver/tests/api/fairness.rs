@@ -82,8 +82,8 @@ async fn occupy_seat(server: &Server) -> kuorum_apiserver_core::context::Respons
         .header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")
         .body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
-    let peer = kuorum_apiserver_core::auth::Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
-    server.app.handle(peer.into(), request).await
+    let connection = kuorum_apiserver_core::auth::ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new());
+    server.app.handle(connection.into(), request).await
 }
 
 async fn alice_gets(server: &Server, name: &str) -> crate::harness::TestResponse {
@@ -297,12 +297,12 @@ async fn requests_wait_in_queues_and_leave_them() {
 
 /// Opens a watch of ConfigMaps as alice.
 async fn watch(server: &Server) -> kuorum_apiserver_core::context::Response {
-    let peer = kuorum_apiserver_core::auth::Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
+    let connection = kuorum_apiserver_core::auth::ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new());
     let request = http::Request::get(format!("{CONFIG_MAPS}?watch=true"))
         .header(ALICE.0, ALICE.1)
         .body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
-    let response = server.app.handle(peer.into(), request).await;
+    let response = server.app.handle(connection.into(), request).await;
     assert_eq!(response.status(), 200);
     response
 }

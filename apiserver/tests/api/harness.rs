@@ -7,7 +7,7 @@ use http::{Method, Request};
 use http_body_util::BodyExt;
 use kuorum_apiserver_controllers::{Selection, bootstrap};
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::auth::setup::authenticators;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::tls::ClientCa;
@@ -95,8 +95,8 @@ impl Server {
 
     /// Returns once the response has begun, with a future for the rest of it.
     async fn begin(&self, request: Request<Payload>) -> impl Future<Output = TestResponse> + use<> {
-        let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-        let (parts, body) = self.app.handle(peer.into(), request).await.into_parts();
+        let connection = ClientConnection::new(([127, 0, 0, 1], 1234).into(), Vec::new());
+        let (parts, body) = self.app.handle(connection.into(), request).await.into_parts();
         async move {
             let body = body.collect().await.unwrap().to_bytes().to_vec();
             TestResponse { code: parts.status.as_u16(), headers: parts.headers, body }

@@ -79,12 +79,12 @@ async fn metrics_include_the_series_used_by_alerts() {
     server.call_with("GET", TEMPLATES, &wrong, None::<String>).await.is(401);
 
     // Keep a watch open during the scrape.
-    let peer = kuorum_apiserver_core::auth::Peer::internal();
+    let connection = kuorum_apiserver_core::auth::ClientConnection::internal();
     let request = http::Request::get(format!("{TEMPLATES}?watch=1"));
     let request = request
         .body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
-    let mut watch = server.app.handle(peer.into(), request).await.into_body();
+    let mut watch = server.app.handle(connection.into(), request).await.into_body();
     watch.frame().await.unwrap().unwrap();
 
     let response = server.get("/metrics").await.is(200);

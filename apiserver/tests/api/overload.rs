@@ -4,7 +4,7 @@ use bytes::Buf;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Response;
 use kuorum_apiserver_core::overload::CAUSE_HEADER;
@@ -35,10 +35,10 @@ async fn create_large_objects(server: &Server) {
 async fn open(server: &Server, [user, group]: [&str; 2], path: &str) -> Response {
     let request = http::Request::get(path).header("authorization", "Bearer admin-token");
     let request = request.header("impersonate-user", user).header("impersonate-group", group);
-    let peer = Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
+    let connection = ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new());
     server
         .app
-        .handle(peer.into(), request.body(bytes::Bytes::new().into()).unwrap())
+        .handle(connection.into(), request.body(bytes::Bytes::new().into()).unwrap())
         .await
 }
 

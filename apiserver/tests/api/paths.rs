@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashMap};
 use futures_util::{StreamExt, future, stream};
 use http::Method;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Response;
 use kuorum_schema::Value;
@@ -60,7 +60,7 @@ impl Probe {
         let request = request.body(Payload::from(bytes::Bytes::from(body))).unwrap();
         server
             .app
-            .handle(Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new()).into(), request)
+            .handle(ClientConnection::new(([127, 0, 0, 1], 1234).into(), Vec::new()).into(), request)
             .await
     }
 

@@ -2,7 +2,7 @@
 
 use http::{Method, Request};
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::Value;
@@ -89,8 +89,8 @@ async fn is_denied(server: &Server, user: &str, permission: &Permission) -> bool
         .body(Payload::from(bytes::Bytes::from(if permission.verb.starts_with("delete") { "" } else { "{}" })))
         .unwrap();
 
-    let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-    let response = server.app.handle(peer.into(), request).await;
+    let connection = ClientConnection::new(([127, 0, 0, 1], 1234).into(), Vec::new());
+    let response = server.app.handle(connection.into(), request).await;
     if response.status() != 403 {
         return false;
     }

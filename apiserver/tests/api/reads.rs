@@ -2,7 +2,7 @@
 
 use http::Request;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
@@ -34,10 +34,10 @@ impl WatchStream {
             .header("authorization", "Bearer admin-token")
             .header("accept", accept);
 
-        let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
+        let connection = ClientConnection::new(([127, 0, 0, 1], 1234).into(), Vec::new());
         let response = server
             .app
-            .handle(peer.into(), request.body(Payload::from(bytes::Bytes::new())).unwrap())
+            .handle(connection.into(), request.body(Payload::from(bytes::Bytes::new())).unwrap())
             .await;
         assert_eq!(response.status(), 200);
         WatchStream { body: response.into_body(), text: Vec::new() }

@@ -3,7 +3,7 @@
 
 use http::Request;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, cbor, codec, json, yaml};
@@ -49,7 +49,7 @@ async fn assert_streamed(server: &Server, [method, path, accept]: [&str; 3], bod
         .unwrap();
     let mut response = server
         .app
-        .handle(Peer::new(([127, 0, 0, 1], 1).into(), Vec::new()).into(), request)
+        .handle(ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new()).into(), request)
         .await;
     let case = format!("{method} {path} as {accept}: {}", response.status());
     assert!(response.status().is_success(), "{case}");

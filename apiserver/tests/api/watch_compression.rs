@@ -5,7 +5,7 @@ use std::io::Write;
 use bytes::Bytes;
 use flate2::write::GzDecoder;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
@@ -16,7 +16,7 @@ use crate::machinery_gates::{STREAMED_LIST, with_gate};
 async fn watch(server: &Server, query: &str, encoding: &str) -> http::Response<Body> {
     let request = http::Request::get(format!("{CONFIG_MAPS}?{query}")).header("accept-encoding", encoding);
     let request = request.body(Payload::from(Bytes::new())).unwrap();
-    let response = server.app.handle(Peer::internal().into(), request).await;
+    let response = server.app.handle(ClientConnection::internal().into(), request).await;
     assert_eq!(response.status(), 200);
     response
 }

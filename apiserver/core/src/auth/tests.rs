@@ -29,8 +29,8 @@ impl TestCa {
         TestCa { signer: Signer::new(params, key), file }
     }
 
-    /// Returns a peer with a certificate issued by this CA.
-    fn peer(&self, name: &str, usage: ExtendedKeyUsagePurpose) -> Peer {
+    /// Returns a connection with a certificate issued by this CA.
+    fn connection(&self, name: &str, usage: ExtendedKeyUsagePurpose) -> ClientConnection {
         let mut params = CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -40,16 +40,16 @@ impl TestCa {
             .push(DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]), "from-certificate");
         params.extended_key_usages = vec![usage];
         let leaf = params.signed_by(&KeyPair::generate().unwrap(), &self.signer).unwrap();
-        Peer::new(([127, 0, 0, 1], 1).into(), vec![leaf.der().clone()])
+        ClientConnection::new(([127, 0, 0, 1], 1).into(), vec![leaf.der().clone()])
     }
 
-    fn client(&self, name: &str) -> Peer {
-        self.peer(name, ExtendedKeyUsagePurpose::ClientAuth)
+    fn client(&self, name: &str) -> ClientConnection {
+        self.connection(name, ExtendedKeyUsagePurpose::ClientAuth)
     }
 }
 
-fn plain_peer() -> Peer {
-    Peer::new(([127, 0, 0, 1], 1).into(), Vec::new())
+fn plain_connection() -> ClientConnection {
+    ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new())
 }
 
 fn authenticator(config: &Config, client_ca: Option<&TestCa>) -> Authenticator {
@@ -72,31 +72,35 @@ fn headers(list: &[(&'static str, &str)]) -> HeaderMap {
 /// Returns the authenticated name and groups, or the error's status code.
 async fn identify(
     auth: &Authenticator,
-    peer: &Peer,
+    connection: &ClientConnection,
     list: &[(&'static str, &str)],
 ) -> Result<(String, Vec<String>), u16> {
     let credentials = Credentials::take(&mut headers(list), auth.header_names());
     let authenticated = auth
-        .authenticate(peer, &credentials, "/api")
+        .authenticate(connection, &credentials, "/api")
         .await
         .map_err(|e| e.code().as_u16())?;
     Ok((authenticated.user.name.clone(), authenticated.user.groups.clone()))
 }
 
-async fn name(auth: &Authenticator, peer: &Peer, list: &[(&'static str, &str)]) -> Result<String, u16> {
-    identify(auth, peer, list).await.map(|(name, _)| name)
+async fn name(
+    auth: &Authenticator,
+    connection: &ClientConnection,
+    list: &[(&'static str, &str)],
+) -> Result<String, u16> {
+    identify(auth, connection, list).await.map(|(name, _)| name)
 }
 
 #[tokio::test]
 async fn invalid_credentials_are_not_anonymous() {
     let auth = authenticator(&Config::default(), None);
-    let peer = plain_peer();
-    assert_eq!(name(&auth, &peer, &[("authorization", "Bearer t1")]).await.unwrap(), "alice");
-    assert_eq!(name(&auth, &peer, &[("authorization", "Bearer nope")]).await, Err(401));
-    assert_eq!(name(&auth, &peer, &[]).await.unwrap(), "system:anonymous");
-    assert_eq!(name(&auth, &peer, &[("authorization", "Basic abc")]).await.unwrap(), "system:anonymous");
+    let connection = plain_connection();
+    assert_eq!(name(&auth, &connection, &[("authorization", "Bearer t1")]).await.unwrap(), "alice");
+    assert_eq!(name(&auth, &connection, &[("authorization", "Bearer nope")]).await, Err(401));
+    assert_eq!(name(&auth, &connection, &[]).await.unwrap(), "system:anonymous");
+    assert_eq!(name(&auth, &connection, &[("authorization", "Basic abc")]).await.unwrap(), "system:anonymous");
 
-    let (_, groups) = identify(&auth, &peer, &[("authorization", "Bearer t1")]).await.unwrap();
+    let (_, groups) = identify(&auth, &connection, &[("authorization", "Bearer t1")]).await.unwrap();
     assert_eq!(groups, ["dev", "ops", "system:authenticated"]);
 }
 
@@ -110,7 +114,7 @@ async fn anonymous_may_be_limited_to_paths() {
         (Anonymous::new(false, Vec::new()), [false, false]),
     ] {
         auth.anonymous = spec;
-        let is_allowed = async |path| auth.authenticate(&plain_peer(), &none, path).await.is_ok();
+        let is_allowed = async |path| auth.authenticate(&plain_connection(), &none, path).await.is_ok();
         assert_eq!([is_allowed("/livez").await, is_allowed("/api").await], allowed);
     }
 }
@@ -123,7 +127,7 @@ async fn a_certificate_needs_client_usage_and_a_trusted_ca() {
     let (username, groups) = identify(&auth, &trusted.client("bob"), &[]).await.unwrap();
     assert_eq!((username.as_str(), groups), ("bob", vec!["staff".to_owned(), "system:authenticated".to_owned()]));
     assert_eq!(name(&auth, &untrusted.client("bob"), &[]).await, Err(401));
-    assert_eq!(name(&auth, &trusted.peer("bob", ExtendedKeyUsagePurpose::ServerAuth), &[]).await, Err(401));
+    assert_eq!(name(&auth, &trusted.connection("bob", ExtendedKeyUsagePurpose::ServerAuth), &[]).await, Err(401));
 
     // An untrusted certificate does not invalidate a valid token.
     assert_eq!(
@@ -168,10 +172,10 @@ async fn only_the_front_proxy_can_assert_identities() {
     // The headers are ignored with another name from the same CA, a client certificate, a token or no credentials.
     assert_eq!(name(&auth, &proxies.client("other"), &SPOOFED).await, Err(401));
     assert_eq!(name(&auth, &clients.client("bob"), &SPOOFED).await.unwrap(), "bob");
-    assert_eq!(name(&auth, &plain_peer(), &SPOOFED).await.unwrap(), "system:anonymous");
+    assert_eq!(name(&auth, &plain_connection(), &SPOOFED).await.unwrap(), "system:anonymous");
 
     let with_token: Vec<_> = SPOOFED.into_iter().chain([("authorization", "Bearer t1")]).collect();
-    assert_eq!(name(&auth, &plain_peer(), &with_token).await.unwrap(), "alice");
+    assert_eq!(name(&auth, &plain_connection(), &with_token).await.unwrap(), "alice");
     // A client CA certificate is not a front proxy certificate, even with the proxy's name.
     assert_eq!(name(&auth, &clients.client("front"), &SPOOFED).await.unwrap(), "front");
 }
@@ -255,8 +259,8 @@ async fn gates_decide_whether_uids_are_read() {
         };
         let auth = authenticator(&config, Some(&clients));
         let credentials = Credentials::take(&mut headers(&SPOOFED), auth.header_names());
-        for (peer, uid) in [clients.client("bob"), proxies.client("front")].iter().zip(expected) {
-            assert_eq!(auth.authenticate(peer, &credentials, "/").await.unwrap().user.uid, uid, "{gates}");
+        for (connection, uid) in [clients.client("bob"), proxies.client("front")].iter().zip(expected) {
+            assert_eq!(auth.authenticate(connection, &credentials, "/").await.unwrap().user.uid, uid, "{gates}");
         }
     }
 }
@@ -277,7 +281,7 @@ async fn proxy_headers_are_ignored_without_a_front_proxy() {
     let clients = TestCa::new("clients");
     let auth = authenticator(&Config::default(), Some(&clients));
     assert_eq!(name(&auth, &clients.client("bob"), &SPOOFED).await.unwrap(), "bob");
-    assert_eq!(name(&auth, &plain_peer(), &SPOOFED).await.unwrap(), "system:anonymous");
+    assert_eq!(name(&auth, &plain_connection(), &SPOOFED).await.unwrap(), "system:anonymous");
 }
 
 #[tokio::test]
@@ -289,7 +293,7 @@ async fn websocket_tokens_are_authenticated() {
         let protocols = format!("v5.channel.k8s.io, base64url.bearer.authorization.k8s.io.{}", encode(token));
         let list =
             [("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-protocol", protocols.as_str())];
-        assert_eq!(name(&auth, &plain_peer(), &list).await, expected);
+        assert_eq!(name(&auth, &plain_connection(), &list).await, expected);
     }
 }
 
@@ -322,16 +326,16 @@ async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
     let authenticator = authenticator(&config, Some(&ca));
     let leaked = ca.client("alice");
     let other = ca.client("alice");
-    let is_accepted = async |peer, fields: &[_]| {
+    let is_accepted = async |connection, fields: &[_]| {
         let credentials = Credentials::take(&mut headers(fields), None);
-        authenticator.authenticate(peer, &credentials, "/").await.is_ok()
+        authenticator.authenticate(connection, &credentials, "/").await.is_ok()
     };
     assert!(is_accepted(&leaked, &[]).await);
 
     let mut revoked = Box::pin(authenticator.revoked(&leaked));
     assert!((&mut revoked).now_or_never().is_none());
 
-    let PeerCredentials::Certificate(certificate) = &leaked.credentials else {
+    let ConnectionCredentials::Certificate(certificate) = &leaked.credentials else {
         panic!("no certificate")
     };
 

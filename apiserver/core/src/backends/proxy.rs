@@ -78,7 +78,7 @@ pub fn forwarded_request(request: &Request, url: &str, payload: Payload) -> Resu
         set_header(headers, HOST, host.as_str());
     }
 
-    let client = request.peer.address.ip().to_canonical().to_string();
+    let client = request.connection.address.ip().to_canonical().to_string();
     let hops = parts
         .headers
         .get_all("x-forwarded-for")

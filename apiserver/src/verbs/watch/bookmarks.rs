@@ -26,9 +26,9 @@ pub(super) struct BookmarkTimer {
 
 impl BookmarkTimer {
     /// Creates the timer of a watch that times out at `end`.
-    pub fn new(peer: SocketAddr, end: Instant) -> Self {
+    pub fn new(client_address: SocketAddr, end: Instant) -> Self {
         let mut hasher = DefaultHasher::new();
-        peer.hash(&mut hasher);
+        client_address.hash(&mut hasher);
         let first_turn = *ORIGIN + Duration::from_millis(hasher.finish() % INTERVAL.as_millis() as u64);
         BookmarkTimer {
             first_turn,

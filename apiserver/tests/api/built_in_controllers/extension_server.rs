@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use kuorum_apiserver_controllers::extension_servers;
-use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_apiserver_core::context::Response;
 use kuorum_apiserver_testing::https::TestServer;
@@ -105,11 +105,11 @@ impl State {
 
         parts.headers.insert("authorization", "Bearer admin-token".parse().unwrap());
         let payload = Payload::from(body.collect().await.map(|body| body.to_bytes()).unwrap_or_default());
-        let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
+        let connection = ClientConnection::new(([127, 0, 0, 1], 1234).into(), Vec::new());
         Ok(self
             .backend
             .app
-            .handle(peer.into(), http::Request::from_parts(parts, payload))
+            .handle(connection.into(), http::Request::from_parts(parts, payload))
             .await)
     }
 }
