@@ -206,7 +206,7 @@ impl MemoryBudget {
     }
 }
 
-/// The sum of some [`Charge`]s. It cannot go below zero, because each charge takes back only what it has added.
+/// The sum of some [`Subtotal`]s. It cannot go below zero, because each takes back only what it has added.
 #[derive(Clone, Default)]
 pub(crate) struct Total(Arc<AtomicUsize>);
 
@@ -215,18 +215,18 @@ impl Total {
         self.0.load(Ordering::Relaxed)
     }
 
-    pub fn charge(&self) -> Charge {
-        Charge { total: self.clone(), bytes: AtomicUsize::new(0) }
+    pub fn subtotal(&self) -> Subtotal {
+        Subtotal { total: self.clone(), bytes: AtomicUsize::new(0) }
     }
 }
 
 /// One holder's part of a [`Total`], until it is dropped.
-pub(crate) struct Charge {
+pub(crate) struct Subtotal {
     total: Total,
     bytes: AtomicUsize,
 }
 
-impl Charge {
+impl Subtotal {
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -234,13 +234,13 @@ impl Charge {
     pub fn set(&self, bytes: usize) {
         let before = self.bytes.swap(bytes, Ordering::Relaxed);
         if before != bytes {
-            // Adding the wrapped difference subtracts, if the charge has shrunk.
+            // Adding the wrapped difference subtracts, if the subtotal has shrunk.
             self.total.0.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
         }
     }
 }
 
-impl Drop for Charge {
+impl Drop for Subtotal {
     fn drop(&mut self) {
         self.set(0);
     }
@@ -251,10 +251,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_total_follows_its_charges() {
+    fn a_total_follows_its_subtotals() {
         let total = Total::default();
-        let first = total.charge();
-        let second = total.charge();
+        let first = total.subtotal();
+        let second = total.subtotal();
         first.set(10);
         second.set(5);
         first.set(3);

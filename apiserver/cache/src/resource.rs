@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::StoreError;
-use crate::memory::{Charge, TooLarge};
+use crate::memory::{Subtotal, TooLarge};
 use crate::node_index::NodeIndex;
 use crate::object::{Field, Object};
 use crate::observer::{Observer, Observers, replace_in_steps};
@@ -86,7 +86,7 @@ pub(crate) struct ResourceInner {
     observers: Observers,
     pub event_handlers: Observers,
     /// Invariant: it is the memory of the objects in `state`.
-    charge: Charge,
+    subtotal: Subtotal,
     pub pins: Account,
     pub unreadable: UnreadableSet,
     /// Whether values were unreadable at the hub's last reset. The ring cannot tell since when they are repaired.
@@ -114,7 +114,7 @@ pub(crate) struct ResourceInner {
 impl Resource {
     pub(crate) fn new(spec: ResourceSpec, policy: CachePolicy, store: &Arc<Context>) -> Self {
         let shared = ResourceInner {
-            hub: Hub::new(&spec.fields, store.memory.history.charge()),
+            hub: Hub::new(&spec.fields, store.memory.history.subtotal()),
             nodes: RwLock::new(NodeIndex::new(&spec.fields, [])),
             metrics: ResourceMetrics::new(&spec.prefix),
             spec,
@@ -126,7 +126,7 @@ impl Resource {
             index: RwLock::default(),
             observers: Observers::default(),
             event_handlers: Observers::default(),
-            charge: store.memory.objects.charge(),
+            subtotal: store.memory.objects.subtotal(),
             pins: store.pins.open_account(),
             unreadable: UnreadableSet::default(),
             had_unreadable: AtomicBool::new(false),
@@ -194,7 +194,7 @@ impl Resource {
 
     /// Returns about how much memory the current objects take.
     pub fn cached_bytes(&self) -> usize {
-        self.shared.charge.bytes()
+        self.shared.subtotal.bytes()
     }
 
     /// Waits until [`Resource::is_loaded`].

@@ -92,7 +92,7 @@ impl Resource {
             outcome = observed.and_then(|()| self.show_all(&self.shared.event_handlers, &objects));
         }));
 
-        self.shared.charge.set(cached_bytes(objects.iter()));
+        self.shared.subtotal.set(cached_bytes(objects.iter()));
         self.shared.pins.record(replaced.objects.iter(), objects.iter());
         self.shared.freed_bytes.store(0, Ordering::Relaxed);
         outcome
@@ -170,7 +170,7 @@ impl Resource {
 
         let removed_bytes = cached_bytes(removed.clone());
         let bytes = self.cached_bytes() + cached_bytes(added.clone());
-        self.shared.charge.set(debit("cached objects", bytes, removed_bytes));
+        self.shared.subtotal.set(debit("cached objects", bytes, removed_bytes));
         self.shared.pins.record(removed, added);
         removed_bytes
     }

@@ -14,7 +14,7 @@ use super::event::Event;
 use super::index::indexed_text;
 use super::recent::RecentEvents;
 use crate::invariants::check_event_order;
-use crate::memory::Charge;
+use crate::memory::Subtotal;
 use crate::node_index::node_field;
 use crate::object::Field;
 use crate::observer::Change;
@@ -28,7 +28,7 @@ pub(crate) struct Hub {
     node_field: Option<usize>,
     state: Mutex<HubState>,
     /// The memory of the ring.
-    charge: Charge,
+    subtotal: Subtotal,
 }
 
 struct HubState {
@@ -57,13 +57,13 @@ pub(crate) struct Subscription {
 }
 
 impl Hub {
-    pub fn new(fields: &[Field], charge: Charge) -> Self {
+    pub fn new(fields: &[Field], subtotal: Subtotal) -> Self {
         let node_field = node_field(fields);
         let state = HubState {
             recent: RecentEvents::new(node_field, 0),
             buckets: Buckets::default(),
         };
-        Hub { node_field, state: Mutex::new(state), charge }
+        Hub { node_field, state: Mutex::new(state), subtotal }
     }
 
     /// Publishes changes. `publish` swaps the resource's state under the lock that new watchers also take, so that a
@@ -107,21 +107,21 @@ impl Hub {
         }
 
         recent.evict(|event| buckets.evict(event));
-        self.charge.set(recent.ring_bytes());
+        self.subtotal.set(recent.ring_bytes());
 
         drop(state);
         wake(woken);
     }
 
     pub fn ring_bytes(&self) -> usize {
-        self.charge.bytes()
+        self.subtotal.bytes()
     }
 
     /// Drops the oldest events until the ring has at most `bytes`, but none after the revision `up_to`.
     pub fn shrink_ring(&self, bytes: usize, up_to: u64) {
         let HubState { recent, buckets } = &mut *self.state.lock();
         recent.shrink(bytes, up_to, |event| buckets.evict(event));
-        self.charge.set(recent.ring_bytes());
+        self.subtotal.set(recent.ring_bytes());
     }
 
     /// Frees the index of the events up to `compacted`, which the store no longer has.
@@ -136,7 +136,7 @@ impl Hub {
             let mut state = self.state.lock();
             publish();
             state.recent = RecentEvents::new(self.node_field, revision);
-            self.charge.set(0);
+            self.subtotal.set(0);
             std::mem::take(&mut state.buckets).for_each(|bucket| {
                 bucket.close(reason.clone());
                 bucket.take_waiting(Instant::now(), &mut woken);
@@ -165,7 +165,7 @@ impl Hub {
     pub fn recent<T>(&self, access: impl FnOnce(&mut RecentEvents) -> T) -> T {
         let recent = &mut self.state.lock().recent;
         let result = access(recent);
-        self.charge.set(recent.ring_bytes());
+        self.subtotal.set(recent.ring_bytes());
         result
     }
 

@@ -50,8 +50,8 @@ struct Known {
     value: Value,
 }
 
-/// A write's change to shared objects, which can be applied to any version of them.
-pub trait Charge: Send + Sync {
+/// What a write counts against the quotas or budgets of its namespace. It can be applied to any version of them.
+pub trait NamespaceCharge: Send + Sync {
     /// The common prefix of the shared objects' keys.
     fn prefix(&self) -> String;
 
@@ -67,7 +67,7 @@ pub trait Charge: Send + Sync {
 
 /// A write that waits in a queue. Dropping it returns it to its request undecided.
 struct Write {
-    charge: Arc<dyn Charge>,
+    charge: Arc<dyn NamespaceCharge>,
     compares: Vec<v1::Compare>,
     /// The last one changes the request's object.
     ops: Vec<v1::Op>,
@@ -77,7 +77,7 @@ struct Write {
     done: oneshot::Sender<Result<CommitOutcome, StoreError>>,
 }
 
-/// The queues that have work, by [`Charge::prefix`].
+/// The queues that have work, by [`NamespaceCharge::prefix`].
 #[derive(Default)]
 pub struct ChargeQueues {
     queues: Mutex<HashMap<String, mpsc::UnboundedSender<Write>>>,
@@ -93,7 +93,7 @@ impl ChargeQueues {
     pub async fn commit(
         self: &Arc<Self>,
         store: &Store,
-        charge: Arc<dyn Charge>,
+        charge: Arc<dyn NamespaceCharge>,
         txn: Txn,
         deadline: Instant,
     ) -> Option<Result<CommitOutcome, StoreError>> {

@@ -9,7 +9,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 
 use super::{encode_for_store, fence, managed_fields, store_error};
-use crate::app::charges::{Changes, Charge, SharedObjects, Version, is_outdated};
+use crate::app::charges::{Changes, NamespaceCharge, SharedObjects, Version, is_outdated};
 use crate::context::{Request, ResourceRequest};
 use crate::status::ApiError;
 
@@ -82,7 +82,7 @@ impl StatusCharge {
     }
 }
 
-impl Charge for StatusCharge {
+impl NamespaceCharge for StatusCharge {
     fn prefix(&self) -> String {
         self.resource.key(self.namespace(), "")
     }

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::inner::StoreInner;
 use crate::key::resource_prefix;
-use crate::memory::{Charge, DataSize};
+use crate::memory::{DataSize, Subtotal};
 use crate::policy::Evictable;
 use crate::remote::contact::LeaderContact;
 use crate::remote::keyspace::Keyspace;
@@ -71,7 +71,7 @@ pub(super) struct Listing {
     values: HashMap<String, Vec<DecodedValue>>,
     /// The memory of the values that the caches do not have already.
     bytes: usize,
-    charge: Option<Charge>,
+    subtotal: Option<Subtotal>,
 }
 
 type Resources = HashMap<String, Resource>;
@@ -103,13 +103,13 @@ impl Reader {
                 .store
                 .upgrade()
                 .ok_or_else(|| Status::cancelled("this front-end is shutting down"))?;
-            listing.update_charge(&store);
+            listing.update_subtotal(&store);
             if fits(&store, listing.bytes) {
                 continue;
             }
 
             listing.evict_bodies(resources).await;
-            listing.update_charge(&store);
+            listing.update_subtotal(&store);
             if store.context.memory.is_exhausted() {
                 store.evict_until_there_is_room().await;
             }
@@ -237,9 +237,9 @@ impl Listing {
         }
     }
 
-    fn update_charge(&mut self, store: &StoreInner) {
-        self.charge
-            .get_or_insert_with(|| store.context.memory.loading.charge())
+    fn update_subtotal(&mut self, store: &StoreInner) {
+        self.subtotal
+            .get_or_insert_with(|| store.context.memory.loading.subtotal())
             .set(self.bytes);
     }
 
