@@ -34,7 +34,7 @@ impl StoreInner {
 
         // Readers that wait for the revision must find its changes in all resources.
         self.context.progress.advance(last.revision);
-        self.limit_history();
+        self.limit_recent_events();
     }
 
     /// Checks events whose revisions the caches have passed. A duplicate is harmless. An event that is new to its

@@ -26,7 +26,7 @@ impl Resource {
     pub(crate) async fn compact(&self) {
         let freed_bytes = self.shared.freed_bytes.swap(0, Ordering::Relaxed);
         tracing::debug!(prefix = self.spec().prefix, freed_bytes, "compacting a resource");
-        // The history would keep a few old objects in each page.
+        // The ring's events would keep a few old objects alive in each page.
         self.shared.hub.shrink_ring(0, u64::MAX);
 
         // In any other order, most pages would become free only at the end, and the heap would grow until then.

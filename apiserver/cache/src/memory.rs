@@ -78,7 +78,7 @@ impl MemoryShares {
     }
 
     /// The old object versions in the rings of all resources.
-    pub fn history(self) -> usize {
+    pub fn recent_events(self) -> usize {
         (self.data / 32).min(48 * MIB)
     }
 }
@@ -101,7 +101,8 @@ pub struct MemoryUsage {
     pub heap: usize,
     /// An estimate, which includes the objects that are being loaded.
     pub objects: usize,
-    pub history: usize,
+    /// The old versions in the rings of all resources.
+    pub recent_events: usize,
 }
 
 /// The number and the size of stored objects.
@@ -139,7 +140,7 @@ pub(crate) struct MemoryBudget {
     pub objects: Total,
     /// The objects that loads have read, and their resources do not have yet.
     pub loading: Total,
-    pub history: Total,
+    pub recent_events: Total,
 }
 
 impl Default for MemoryBudget {
@@ -150,7 +151,7 @@ impl Default for MemoryBudget {
             measured: AtomicUsize::new(0),
             objects: Total::default(),
             loading: Total::default(),
-            history: Total::default(),
+            recent_events: Total::default(),
         }
     }
 }
@@ -168,7 +169,7 @@ impl MemoryBudget {
     pub fn measure(&self) -> usize {
         let bytes = match self.meter.get() {
             Some(meter) => meter(),
-            None => self.objects.bytes() + self.loading.bytes() + self.history.bytes(),
+            None => self.objects.bytes() + self.loading.bytes() + self.recent_events.bytes(),
         };
         self.measured.store(bytes, Ordering::Relaxed);
         bytes
@@ -201,7 +202,7 @@ impl MemoryBudget {
         MemoryUsage {
             heap: self.heap(),
             objects: self.objects.bytes() + self.loading.bytes(),
-            history: self.history.bytes(),
+            recent_events: self.recent_events.bytes(),
         }
     }
 }

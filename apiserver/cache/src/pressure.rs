@@ -9,14 +9,14 @@ use crate::inner::StoreInner;
 use crate::memory::Growth;
 use crate::resource::Resource;
 
-/// So much of a resource's history is kept at any age. It spares the watchers of a quiet resource a new list.
-const AGELESS_HISTORY_BYTES: usize = 256 << 10;
+/// A ring keeps this much of its events at any age, which spares the watchers of a quiet resource a new list.
+const AGELESS_RING_BYTES: usize = 256 << 10;
 
 impl StoreInner {
-    /// Keeps the history of all resources within its share.
-    pub fn limit_history(&self) {
+    /// Keeps the rings of all resources within their share of the memory.
+    pub fn limit_recent_events(&self) {
         let memory = &self.context.memory;
-        while memory.history.bytes() > memory.shares().history() {
+        while memory.recent_events.bytes() > memory.shares().recent_events() {
             let hubs = self
                 .resources()
                 .into_iter()
@@ -24,7 +24,7 @@ impl StoreInner {
             let Some((bytes, resource)) = hubs.filter(|(bytes, _)| *bytes > 0).max_by_key(|(bytes, _)| *bytes) else {
                 break;
             };
-            // Halving the largest ring leaves the history of quiet resources alone.
+            // Halving the largest ring leaves the events of quiet resources alone.
             resource.shared.hub.shrink_ring(bytes / 2, u64::MAX);
         }
     }
@@ -159,12 +159,12 @@ impl StoreInner {
         !gives_way && heap <= shares.heap_max()
     }
 
-    /// Releases the snapshots that have expired, the history from before the previous call, and unused capacity.
+    /// Releases the snapshots that have expired, the events from before the previous call, and unused capacity.
     pub fn release_old_versions(&self) {
         let aged = self.aged_revision.swap(self.context.progress.revision(), Ordering::Relaxed);
         for resource in self.resources() {
             resource.shared.pins.release_expired();
-            resource.shared.hub.shrink_ring(AGELESS_HISTORY_BYTES, aged);
+            resource.shared.hub.shrink_ring(AGELESS_RING_BYTES, aged);
             resource.shared.hub.release_compacted(self.context.progress.compacted());
             resource.shrink_index();
         }

@@ -114,7 +114,7 @@ pub(crate) struct ResourceInner {
 impl Resource {
     pub(crate) fn new(spec: ResourceSpec, policy: CachePolicy, store: &Arc<Context>) -> Self {
         let shared = ResourceInner {
-            hub: Hub::new(&spec.fields, store.memory.history.subtotal()),
+            hub: Hub::new(&spec.fields, store.memory.recent_events.subtotal()),
             nodes: RwLock::new(NodeIndex::new(&spec.fields, [])),
             metrics: ResourceMetrics::new(&spec.prefix),
             spec,

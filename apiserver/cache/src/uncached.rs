@@ -11,7 +11,7 @@ use crate::policy::CachePolicy;
 use crate::resource::{Residence, Resource};
 
 impl Resource {
-    /// Drops the objects and their history. Watches go on.
+    /// Drops the objects and their recent events. Watches go on.
     pub(crate) fn uncache(&self) {
         let _writer = self.shared.writer.lock();
         if self.is_cached() {

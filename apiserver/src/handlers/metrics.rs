@@ -91,7 +91,7 @@ fn record_memory(app: &App) {
     let usage = app.store.memory_usage();
     let shares = app.store.memory_shares();
     for (part, bytes, budget) in
-        [("objects", usage.objects, shares.objects()), ("history", usage.history, shares.history())]
+        [("objects", usage.objects, shares.objects()), ("history", usage.recent_events, shares.recent_events())]
     {
         gauge!("kuorum_cache_bytes", "part" => part).set(bytes as f64);
         gauge!("kuorum_cache_budget_bytes", "part" => part).set(budget as f64);

@@ -271,7 +271,7 @@ impl Stream for EventStream {
 
             if this.drain.as_mut().poll(cx).is_ready() {
                 this.ended = true;
-                // With a last bookmark, the next front-end need not read up to a minute of history for this client.
+                // With a last bookmark, the next front-end need not read up to a minute of past events for this client.
                 return Poll::Ready(this.bookmark());
             }
             if this.timeout.as_mut().poll(cx).is_ready() || this.schema.as_mut().poll(cx).is_ready() {

@@ -193,7 +193,7 @@ async fn all_resources_share_the_budget_for_history() {
         for round in 0..10 {
             let patch = json!({"metadata": {"annotations": {"a": round.to_string().repeat(200_000)}}});
             server.patch(&format!("{path}/a"), MERGE, &patch).await.is(200);
-            assert!((1..=shares.history()).contains(&server.store.memory_usage().history));
+            assert!((1..=shares.recent_events()).contains(&server.store.memory_usage().recent_events));
         }
     }
 }

@@ -282,8 +282,8 @@ impl Session {
                 _ = checks.tick() => {
                     self.check_member(&member)?;
                     let store = self.store()?;
-                    // Late watchers add history without any event.
-                    store.limit_history();
+                    // A ring also grows without new events, when late watchers read older ones into it.
+                    store.limit_recent_events();
                     if self.background.reconsider_unloaded(&store) {
                         registered.notify_one();
                     }
