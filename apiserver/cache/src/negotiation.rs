@@ -23,16 +23,11 @@ impl Negotiation {
     }
 
     /// Reads the member's announcement from the response that opens a session.
-    pub fn accept<T>(&self, response: Response<T>) -> T {
+    pub fn accept<T>(response: Response<T>) -> T {
         let member = Release::from_metadata(response.metadata());
         metrics::gauge!("kuorum_store_member_feature_level").set(member.level as f64);
         if member != Release::current() {
             tracing::info!("the store member runs {member}, and this front-end runs {}", Release::current());
-        }
-
-        // A newer member reports the cluster's level in the session.
-        if member.level == BASE_LEVEL {
-            self.set_cluster_level(BASE_LEVEL);
         }
         response.into_inner()
     }

@@ -247,7 +247,7 @@ impl Session {
             .await
             .ok_or(SessionEnd::Move(None))??;
 
-        let mut responses = self.store()?.context.negotiation.accept(response);
+        let mut responses = Negotiation::accept(response);
 
         let opened_at = Instant::now();
         let mut member = Current {

@@ -31,10 +31,7 @@ impl Remote {
         let fetched = tokio::time::timeout(TIMEOUT, self.fetch_usage()).await;
         let report = fetched
             .map_err(|_| "the member took too long")?
-            .map_err(|status| match status.code() {
-                tonic::Code::Unimplemented => "the member runs an earlier release".to_owned(),
-                _ => status.message().to_owned(),
-            })?;
+            .map_err(|status| status.message().to_owned())?;
         *last = Some(ReceivedUsage { at: Instant::now(), report: Box::new(report.clone()) });
         Ok(report)
     }

@@ -15,7 +15,6 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::Stream;
-use kuorum_proto::prefix::QUOTA_EXCEEDED;
 use kuorum_proto::v1;
 use kuorum_proto::v1::txn_result::Outcome;
 use kuorum_proto::v1::txn_result::rejected::Code as RejectedCode;
@@ -421,12 +420,10 @@ async fn to_commit_outcome(
             store.conflict_outcome(failed.index as usize, failed.current, failed.revision)
         }
         Outcome::Rejected(rejected) => {
-            // Fallback for members up to release 0.4.0, which neither set nor forward the field.
-            let is_prefix_quota = rejected.is_prefix_quota || rejected.message.starts_with(QUOTA_EXCEEDED);
             let code = rejected.code();
             let message = rejected.message;
             Err(match code {
-                RejectedCode::NoSpace if is_prefix_quota => StoreError::OverPrefixQuota(message),
+                RejectedCode::NoSpace if rejected.is_prefix_quota => StoreError::OverPrefixQuota(message),
                 RejectedCode::NoSpace => StoreError::NoSpace(message),
                 RejectedCode::TooLarge => StoreError::TooLarge(message),
                 RejectedCode::Overloaded => StoreError::Overloaded(message),
