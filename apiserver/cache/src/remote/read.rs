@@ -127,7 +127,7 @@ async fn range(mut client: ReadClient, request: v1::RangeRequest) -> Result<Vec<
     let mut chunks = client.range(request).await?.into_inner();
     let mut kvs = Vec::new();
     let mut bytes = 0;
-    // A member of an earlier release ignores the size limit. Only its stream is cancelled before the end.
+    // The member stops at the same size, so the stream is read to its end. The check bounds the memory if it does not.
     while let Some(chunk) = chunks.message().await?
         && bytes < RANGE_BYTES_MAX
     {
@@ -143,7 +143,7 @@ async fn read_events(mut client: ReadClient, request: v1::HistoryRequest) -> Res
     let mut room = request.bytes_max;
     let mut batches = client.history(request).await?.into_inner();
     let mut events: Vec<v1::Event> = Vec::new();
-    // A member of an earlier release ignores the limit. Only its stream is cancelled before the end.
+    // As for a range, the stream is cancelled only if the member exceeds the limit.
     while let Some(batch) = batches.message().await?
         && room > 0
     {

@@ -55,7 +55,7 @@ struct ClusterState {
     session_member: usize,
     /// The member that received the last transaction that was decided.
     write_member: usize,
-    /// Whether followers forward writes, which those of release 0.3 do not.
+    /// Whether followers forward writes. Otherwise they refer to the leader, like one that cannot reach it.
     forwards: bool,
     links: HashMap<usize, Link>,
 }
@@ -554,7 +554,7 @@ impl Store for Member {
                 && event.revision <= request.up_to_revision
         };
         let events: Vec<_> = data.log.iter().filter(in_range).cloned().collect();
-        // Like a member of an earlier release, this one ignores `bytes_max`.
+        // This member ignores `bytes_max`, so that the front-end's own limit is tested.
         let revisions = events.chunk_by(|a, b| a.revision == b.revision);
         let batches: Vec<_> = revisions.map(|events| Ok(v1::EventBatch { events: events.to_vec() })).collect();
         Ok(Response::new(Box::pin(stream::iter(batches))))

@@ -60,7 +60,7 @@ impl Session {
         }
 
         let Listing { revision, history, restored_at, .. } = listing;
-        // A member of the previous release does not check positions.
+        // The member should have refused such a position, but the caches must never go back in time.
         if revision < self.revision() {
             let message = format!("the member is at revision {revision}, behind this front-end's {}", self.revision());
             return Err(SessionEnd::OtherHistory(message));

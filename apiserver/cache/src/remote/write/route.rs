@@ -13,7 +13,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(5);
 const BACKOFF_MAX: Duration = Duration::from_millis(80);
 /// How long only the session's member is tried. It knows of a new leader first, and the others may be unreachable.
 const ENTRANCE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a detour lasts. The time doubles whenever the return fails, as it does among members of release 0.3.
+/// How long a detour lasts. The time doubles whenever the session's member still cannot forward.
 const DETOUR_MIN: Duration = Duration::from_secs(5);
 const DETOUR_MAX: Duration = Duration::from_secs(640);
 
