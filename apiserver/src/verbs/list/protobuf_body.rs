@@ -6,6 +6,7 @@ use kuorum_apiserver_core::body::part::{BodyPart, PartBuilder};
 use kuorum_apiserver_core::request::negotiate::View;
 use kuorum_apiserver_core::response::protobuf;
 use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_cache::{Message, Object};
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::protobuf as wire;
 
@@ -34,11 +35,11 @@ impl ProtobufList {
         let mut encoded = Vec::with_capacity(64);
         protobuf::encode_list_meta(&kuorum_schema::value::to_value(meta).or_report_bug(), &mut encoded);
 
-        // A conversion webhook's result could change an item's length between measuring and sending it.
+        // A conversion webhook's result could change an item's length between measuring and sending it. Such items are
+        // therefore encoded now, which leaves `items` empty.
         if renderer.kind().conversion_webhook().is_some() {
             for object in items.by_ref() {
-                let message = renderer.message(&object);
-                wire::write_field_head(ITEMS, message.encoded_len(), &mut encoded);
+                let message = begin_item(&renderer, &object, &mut encoded);
                 message.write(&mut encoded);
             }
         }
@@ -101,8 +102,7 @@ impl ProtobufList {
         out.copied().append(&mut self.head);
         while out.bytes() < limit {
             let has_item = self.items.visit_next(|object| {
-                let message = self.renderer.message(object);
-                wire::write_field_head(ITEMS, message.encoded_len(), out.copied());
+                let message = begin_item(&self.renderer, object, out.copied());
                 if self.is_shared {
                     out.push_message(&message)
                 } else {
@@ -120,4 +120,11 @@ impl ProtobufList {
         self.copied_bytes = out.copied().len();
         Some(out.finish())
     }
+}
+
+/// Appends the head of an item's field, and returns the message that must follow it.
+fn begin_item<'o>(renderer: &Renderer, object: &'o Object, out: &mut Vec<u8>) -> Message<'o> {
+    let message = renderer.message(object);
+    wire::write_field_head(ITEMS, message.encoded_len(), out);
+    message
 }
