@@ -279,22 +279,25 @@ impl Renderer {
         }
 
         match self.view {
+            View::Object => out.extend_from_slice(&self.json(object)),
+            View::Table => {
+                let document = object.document();
+                let stored = document.text().trim_ascii_end().as_bytes();
+                self.write_table_head(stored, columns, out);
+                self.write_row(&self.json(object), stored, &self.metadata(object, &document), now_unix, out);
+                out.extend_from_slice(table::TAIL);
+            }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => self.write_item(object, now_unix, out),
-            View::Object | View::Table => self.write_view(&self.json(object), &object.json(), columns, now_unix, out),
         }
     }
 
     /// Like [`Renderer::write_single`], for an object that is not stored (a bookmark).
     pub fn write_single_json(&self, json: &[u8], columns: Columns, now_unix: i64, out: &mut Vec<u8>) {
-        self.write_view(json, json, columns, now_unix, out);
-    }
-
-    fn write_view(&self, json: &[u8], stored: &[u8], columns: Columns, now_unix: i64, out: &mut Vec<u8>) {
         if self.format == Format::Protobuf {
             let mut view = Vec::new();
             let json = match self.view {
                 View::PartialObjectMetadata | View::PartialObjectMetadataList => {
-                    partial::encode(&self.kind, stored, self.view_version, &mut view);
+                    partial::encode(&self.kind, json, self.view_version, &mut view);
                     &view
                 }
                 View::Object | View::Table => json,
@@ -307,18 +310,21 @@ impl Renderer {
         match self.view {
             View::Object => out.extend_from_slice(json),
             View::Table => {
-                let revision = partial::resource_version(stored);
-                let is_repeated = self.kind.descriptor.hooks.table.is_some_and(|printer| printer.repeats_columns);
-                let has_columns = columns == Columns::Included || is_repeated;
-                table::write_head(self.view_version, &revision, has_columns.then_some(&*self.kind), out);
-                let has_webhook = self.kind.conversion_webhook().is_some();
-                let metadata = partial::metadata(&self.kind, if has_webhook { json } else { stored });
-                self.write_row(json, stored, &metadata, now_unix, out);
+                self.write_table_head(json, columns, out);
+                self.write_row(json, json, &partial::metadata(&self.kind, json), now_unix, out);
                 out.extend_from_slice(table::TAIL);
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
-                partial::encode(&self.kind, stored, self.view_version, out);
+                partial::encode(&self.kind, json, self.view_version, out);
             }
         }
+    }
+
+    /// Begins a Table whose only row is the object `json`.
+    fn write_table_head(&self, json: &[u8], columns: Columns, out: &mut Vec<u8>) {
+        let revision = partial::resource_version(json);
+        let is_repeated = self.kind.descriptor.hooks.table.is_some_and(|printer| printer.repeats_columns);
+        let has_columns = columns == Columns::Included || is_repeated;
+        table::write_head(self.view_version, &revision, has_columns.then_some(&*self.kind), out);
     }
 }
