@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use kuorum_cache::{Object, SlowPath, Variant};
 use kuorum_kinds::kind::Kind;
-use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::codec::{self, stored};
 
 /// Returns the JSON in the version of `kind`, unless that equals the stored JSON.
@@ -71,8 +70,15 @@ pub fn webhook_result(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
 
 /// Whether only the conversion webhook can give the object the version of `kind`.
 pub fn needs_webhook(kind: &Kind, object: &Object) -> bool {
-    kind.conversion_webhook().is_some()
-        && !begins_with_version(object, &kind.api_version)
-        && !object.is_unchanged_in(kind.id)
-        && PartialObjectMetadata::of(&object.value()).api_version() != kind.api_version
+    if kind.conversion_webhook().is_none() {
+        return false;
+    }
+    // These two checks settle most objects without reading their document.
+    if begins_with_version(object, &kind.api_version) || object.is_unchanged_in(kind.id) {
+        return false;
+    }
+
+    let document = object.document();
+    let stored_version = document.member("apiVersion").unwrap_or_default().trim_matches('"');
+    stored_version != kind.api_version
 }
