@@ -108,8 +108,8 @@ impl Query {
         }
 
         match self.selection.webhook_use(request) {
-            Some(WebhookUse::Required) => convert(request, &mut page).await?,
-            Some(WebhookUse::Optional) => convert_if_possible(request, &page).await,
+            Some(WebhookUse::Required) => convert_page(request, &mut page).await?,
+            Some(WebhookUse::Optional) => try_convert_page(request, &page).await,
             None => {}
         }
         Ok(page)
@@ -166,7 +166,7 @@ fn parse_token(options: &ListOptions) -> Result<Option<ContinueToken>, ApiError>
 }
 
 /// Has the conversion webhook convert the page's objects. A read-only front-end omits those that would need it.
-async fn convert(request: &ResourceRequest<'_>, page: &mut Page) -> Result<(), ApiError> {
+async fn convert_page(request: &ResourceRequest<'_>, page: &mut Page) -> Result<(), ApiError> {
     let mut objects: Vec<_> = page.items().collect();
     conversion::retain_listable(request, &mut objects);
     conversion::ensure_converted(request, &objects).await?;
@@ -178,7 +178,8 @@ async fn convert(request: &ResourceRequest<'_>, page: &mut Page) -> Result<(), A
     Ok(())
 }
 
-async fn convert_if_possible(request: &ResourceRequest<'_>, page: &Page) {
+/// Like [`convert_page`], but the objects that the webhook does not convert in time keep their stored metadata.
+async fn try_convert_page(request: &ResourceRequest<'_>, page: &Page) {
     let objects: Vec<_> = page.items().collect();
     let converted = conversion::convert_if_possible(request.base, request.kind, &objects, request.deadline).await;
     conversion::hold(request, converted);
