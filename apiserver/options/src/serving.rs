@@ -1,10 +1,12 @@
 //! Options for serving and for encryption at rest, with kube-apiserver's flags.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use kuorum_certificates::{ciphers, select_groups};
+use kuorum_certificates::ciphers::Protocols;
+use kuorum_certificates::select_groups;
 
 use super::sni;
 use crate::trusted_source::TrustedSource;
@@ -73,12 +75,7 @@ impl ServingOptions {
     /// Validates the values and their combinations.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let invalid = |flag, reason: String| Err(ConfigError::Invalid { flag, reason });
-        if let Err(reason) = ciphers::select(&self.tls_cipher_suites) {
-            return invalid("tls-cipher-suites", reason);
-        }
-        if let Err(reason) = select_groups(&self.tls_curve_preferences) {
-            return invalid("tls-curve-preferences", reason);
-        }
+        self.tls_protocols()?;
 
         for pair in &self.tls_sni_cert_key {
             if let Err(reason) = sni::SniCertKey::parse(pair) {
@@ -113,6 +110,18 @@ impl ServingOptions {
             return invalid("encryption-provider-config-automatic-reload", reason.to_owned());
         }
         Ok(())
+    }
+
+    /// Returns the selected cipher suites and key exchanges, and the TLS versions for which a suite is left.
+    pub fn tls_protocols(&self) -> Result<Protocols, ConfigError> {
+        let all_versions = Protocols::default().versions;
+        let mut protocols = Protocols::select(&all_versions, &self.tls_cipher_suites)
+            .map_err(|reason| ConfigError::Invalid { flag: "tls-cipher-suites", reason })?;
+
+        let groups = select_groups(&self.tls_curve_preferences)
+            .map_err(|reason| ConfigError::Invalid { flag: "tls-curve-preferences", reason })?;
+        Arc::make_mut(&mut protocols.provider).kx_groups = groups;
+        Ok(protocols)
     }
 
     /// Returns the `Strict-Transport-Security` value, if one is configured.

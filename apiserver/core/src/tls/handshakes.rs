@@ -3,18 +3,16 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use kuorum_apiserver_options::Config;
+use kuorum_apiserver_options::{Config, ConfigError};
+use kuorum_certificates::Roots;
 use kuorum_certificates::ciphers::{self, Protocols};
 use kuorum_certificates::tls::AnyClient;
-use kuorum_certificates::{Roots, select_groups};
 use rustls::crypto::CryptoProvider;
 use rustls::{CipherSuite, ServerConfig, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::{Accept, StartHandshake};
 
 use super::{Certificates, ClientCa, TlsError};
-
-static TLS13_ONLY: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
 
 /// Accepts TLS connections, and chooses their cipher suite as Go does.
 #[derive(Clone)]
@@ -50,13 +48,11 @@ struct Offer {
 }
 
 impl Offer {
-    fn from_config(config: &Config) -> Result<Self, String> {
-        let allowed = match config.tls_min_version.as_str() {
-            "VersionTLS13" => TLS13_ONLY,
-            _ => rustls::ALL_VERSIONS,
-        };
-        let Protocols { mut provider, versions } = Protocols::select(allowed, &config.serving.tls_cipher_suites)?;
-        Arc::make_mut(&mut provider).kx_groups = select_groups(&config.serving.tls_curve_preferences)?;
+    fn from_config(config: &Config) -> Result<Self, ConfigError> {
+        let Protocols { provider, mut versions } = config.serving.tls_protocols()?;
+        if config.tls_min_version == "VersionTLS13" {
+            versions = vec![&rustls::version::TLS13];
+        }
 
         let alpn_protocols = if config.serving.disable_http2_serving {
             vec![b"http/1.1".to_vec()]
@@ -88,7 +84,7 @@ impl TlsAcceptors {
         client_cas: Vec<Arc<ClientCa>>,
         config: &Config,
     ) -> Result<Self, TlsError> {
-        let offer = Offer::from_config(config).map_err(rustls::Error::General)?;
+        let offer = Offer::from_config(config).map_err(|error| rustls::Error::General(error.to_string()))?;
         for name in ciphers::weak_suites(&config.serving.tls_cipher_suites) {
             tracing::warn!(name, "cipher suite is weak; not offering it");
         }
