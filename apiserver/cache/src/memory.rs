@@ -195,7 +195,12 @@ impl MemoryBudget {
 
     /// Returns whether a load that takes `bytes` so far may go on. To give up a small one would free nothing.
     pub fn has_room_for(&self, bytes: usize) -> bool {
-        bytes <= self.shares().significant_resource() || !self.is_exhausted()
+        !self.is_significant(bytes) || !self.is_exhausted()
+    }
+
+    /// Returns whether it is worth freeing a resource or a load of this size.
+    pub fn is_significant(&self, bytes: usize) -> bool {
+        bytes > self.shares().significant_resource()
     }
 
     pub fn usage(&self) -> MemoryUsage {

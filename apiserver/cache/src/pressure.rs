@@ -144,19 +144,20 @@ impl StoreInner {
 
     /// Returns whether a load that has read `bytes` of `resource` may go on.
     pub fn has_room_to_load(&self, resource: &Resource, bytes: usize) -> bool {
-        let shares = self.context.memory.shares();
-        if bytes <= shares.significant_resource() {
-            return true;
-        }
+        // For a significant load, the first call also measures the heap that the second one reads.
+        self.context.memory.has_room_for(bytes) && !self.is_next_to_evict(resource, bytes)
+    }
 
-        let heap = self.context.memory.measure();
-        if heap <= shares.heap_for_eviction() {
-            return true;
+    /// Returns whether `resource` would be evicted first if it were cached with `bytes`. Loading it would be in vain.
+    fn is_next_to_evict(&self, resource: &Resource, bytes: usize) -> bool {
+        let memory = &self.context.memory;
+        let is_memory_short = memory.heap() > memory.shares().heap_for_eviction();
+        if !memory.is_significant(bytes) || !is_memory_short {
+            return false;
         }
 
         let is_optional = resource.is_evictable() || resource.is_uncached();
-        let gives_way = is_optional && self.evictable().iter().all(|other| other.cached_bytes() <= bytes);
-        !gives_way && heap <= shares.heap_max()
+        is_optional && self.evictable().iter().all(|other| other.cached_bytes() <= bytes)
     }
 
     /// Releases the snapshots that have expired, the events from before the previous call, and unused capacity.
@@ -194,7 +195,7 @@ impl StoreInner {
 
     /// A small resource is not what fills the heap, and an eviction that is due is about to make room.
     fn is_first_to_stop(&self, resource: &Resource) -> bool {
-        let is_large = resource.cached_bytes() > self.context.memory.shares().significant_resource();
+        let is_large = self.context.memory.is_significant(resource.cached_bytes());
         is_large && (self.context.unloads.any() || self.evictable().is_empty())
     }
 }
