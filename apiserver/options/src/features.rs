@@ -1,4 +1,4 @@
-//! Parses `--feature-gates` and `--emulated-version`. Upstream: `featuregate` and `compatibility` in component-base.
+//! Parses `--feature-gates`. Upstream: `featuregate` in component-base.
 //!
 //! What kube-apiserver would reject, apart from bad syntax, is a warning here: installers pass one list of gates to
 //! every component and release.
@@ -6,28 +6,10 @@
 use std::collections::BTreeMap;
 
 use kuorum_go_syntax::parse_bool;
-use kuorum_schema::features::{Features, Gate, Release, Stage, Support, UnsupportedRelease};
+use kuorum_schema::features::{Features, Gate, Release, Stage, Support};
 
 /// The names that stand for all gates of a stage.
 const STAGES: [(&str, Stage); 2] = [("AllAlpha", Stage::Alpha), ("AllBeta", Stage::Beta)];
-
-/// Parses a release, which may follow the name of the component as in `kube=1.36`. Upstream's flag is a list with an
-/// item per component, and there is only one.
-pub fn parse_release(text: &str) -> Result<Release, UnsupportedRelease> {
-    let parse = |item: &str| {
-        item.trim()
-            .trim_start_matches("kube=")
-            .trim_start_matches('v')
-            .parse::<Release>()
-    };
-    let mut items = text.split(',').filter(|item| !item.trim().is_empty()).map(parse);
-    let first = items.next().unwrap_or_else(|| text.parse())?;
-    if items.all(|item| item == Ok(first)) {
-        Ok(first)
-    } else {
-        text.parse()
-    }
-}
 
 /// The value of `--feature-gates`: the requested position of each name.
 #[derive(Debug, Default)]
@@ -166,17 +148,6 @@ mod tests {
 
     fn parse(text: &str) -> Result<FeatureGates, String> {
         FeatureGates::parse(&text.split(',').map(str::to_owned).collect::<Vec<_>>())
-    }
-
-    #[test]
-    fn releases_may_name_the_component() {
-        for text in ["1.36", "v1.36", "kube=1.36", "1.36,kube=1.36"] {
-            assert_eq!(parse_release(text), Ok(V1_36), "{text}");
-        }
-        for text in ["", "1.20", "1.36.2", "wardle=1.36", "1.36,1.37"] {
-            let error = parse_release(text).map(drop).unwrap_err().to_string();
-            assert!(error.contains("not among the supported"), "{text}: {error}");
-        }
     }
 
     #[test]

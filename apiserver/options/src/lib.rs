@@ -205,7 +205,7 @@ pub struct Config {
 
     /// Kubernetes release to serve, such as 1.36. Defaults to the cluster's, which for a new cluster is the latest. The
     /// next release raises the cluster's for good, and a lower one is rejected.
-    #[arg(long, value_name = "VERSION", value_parser = features::parse_release, help_heading = "APIs and features")]
+    #[arg(long, value_name = "VERSION", value_parser = kuorum_cache::kubernetes_version::parse_flag, help_heading = "APIs and features")]
     pub emulated_version: Option<Release>,
     /// Kubernetes release, such as 1.35, whose CEL functions new expressions may use. A value that is not the served
     /// release or one of the three before it gets a warning.
