@@ -2,8 +2,9 @@
 
 use kuorum_schema::{Value, json, protobuf};
 
+use crate::admission_exemptions::enforce;
 use crate::custom_resources::CRDS;
-use crate::harness::{MERGE, TestResponse};
+use crate::harness::{CONFIG_MAPS, MERGE, TestResponse, config_map};
 use crate::webhook_calls::{Fixture, convert, widgets};
 
 const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
@@ -82,6 +83,35 @@ async fn selectors_match_the_labels_of_the_requested_version() {
         for accept in ["application/json", METADATA_LIST] {
             let list = read(&fixture, version, &format!("?labelSelector={selector}"), accept).await;
             assert_eq!(list.is(200).json()["items"].as_array().map_or(0, Vec::len), count, "{selector} in {version}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_policy_selects_its_params_by_the_labels_of_their_version() {
+    for (version, shape, is_selected) in [
+        ("v1beta1", "converted", true),
+        ("v1beta1", "stored", false),
+        ("v1", "converted", false),
+        ("v1", "stored", true),
+    ] {
+        let fixture = start().await;
+        let policy = json!({
+            "paramKind": {"apiVersion": format!("example.com/{version}"), "kind": "Widget"},
+            "validations": [{"expression": "false", "message": "a widget is selected"}],
+        });
+        let reference = json!({
+            "namespace": "default", "selector": {"matchLabels": {"shape": shape}}, "parameterNotFoundAction": "Allow",
+        });
+        let binding = json!({"validationActions": ["Deny"], "paramRef": reference});
+        enforce(&fixture.server, "validating", policy, binding).await;
+
+        let response = fixture.server.post(CONFIG_MAPS, &config_map("c")).await;
+        if is_selected {
+            let message = response.is(422).message();
+            assert!(message.ends_with("a widget is selected"), "{shape} in {version}: {message}");
+        } else {
+            response.is(201);
         }
     }
 }

@@ -9,6 +9,7 @@ use kuorum_apiserver_core::request::info::group_version;
 use kuorum_apiserver_core::{conversion, custom};
 use kuorum_cache::{Object, Resource, StoreError};
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{self, ParamKind};
 use kuorum_schema::changes::Change;
@@ -63,32 +64,64 @@ impl ParamRef {
         let loaded = tokio::time::timeout_at(request.deadline, request.app.resource_when_loaded(kind)).await;
         let resource = loaded.map_err(|_| Undecided::Deadline)??;
         let objects = ObjectStorage::new(&request)?;
-        let mut params = self.find(review, &resource).await?;
+        let mut params = self.read(review, &objects, &resource).await?;
         let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);
 
         if params.is_empty() && (self.required || is_named()) {
             objects.fence().await?;
-            params = self.find(review, &resource).await?;
+            params = self.read(review, &objects, &resource).await?;
             if params.is_empty() && self.required {
                 return Err("no params found for policy binding with `Deny` parameterNotFoundAction"
                     .to_owned()
                     .into());
             }
         }
+        Ok(params)
+    }
 
-        conversion::ensure_converted(&request, &params).await?;
-        let as_param = |object: &Arc<Object>| {
+    /// Returns the selected objects in the version of the policy's `paramKind`.
+    async fn read(
+        &self,
+        review: &Review<'_>,
+        objects: &ObjectStorage<'_>,
+        resource: &Resource,
+    ) -> Result<Vec<Value>, GuardError> {
+        let kind = objects.request.kind;
+        let candidates = self.find_candidates(review, kind, resource).await?;
+        conversion::ensure_converted(objects.request, &candidates).await?;
+
+        let mut params = Vec::with_capacity(candidates.len());
+        for object in &candidates {
             let mut param = objects.as_serialized(object)?;
+            if !self.selects(&param) {
+                continue;
+            }
+
             // kube-apiserver's informers for built-in kinds drop these.
             if !kind.is_unstructured() {
                 take_managed_fields(&mut param);
             }
-            Ok(param)
-        };
-        params.iter().map(as_param).collect()
+            params.push(param);
+        }
+        Ok(params)
     }
 
-    async fn find(&self, review: &Review<'_>, resource: &Resource) -> Result<Vec<Arc<Object>>, GuardError> {
+    fn selects(&self, param: &Value) -> bool {
+        if !self.name.is_empty() {
+            return true;
+        }
+        self.selector
+            .as_ref()
+            .is_ok_and(|selector| selector.matches(object_meta(param).labels().raw()))
+    }
+
+    /// Returns the stored objects that may be selected once they are converted.
+    async fn find_candidates(
+        &self,
+        review: &Review<'_>,
+        kind: &Kind,
+        resource: &Resource,
+    ) -> Result<Vec<Arc<Object>>, GuardError> {
         let namespace = match (resource.spec().namespaced, self.namespace.as_str()) {
             (true, "") if review.namespace.is_empty() => {
                 return Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
@@ -119,9 +152,11 @@ impl ParamRef {
 
         resource.check_all_readable(namespace).map_err(unreadable)?;
         let selector = self.selector.as_ref().map_err(String::clone)?;
-        let is_selected = |object: &Object| selector.matches(&LabelView(object.labels()));
+        // A conversion webhook may change the labels, so the stored ones rule no object out.
+        let has_webhook = kind.conversion_webhook().is_some();
+        let is_candidate = |object: &Object| has_webhook || selector.matches(&LabelView(object.labels()));
         Ok(resource
-            .read_all(namespace, is_selected, review.request.deadline)
+            .read_all(namespace, is_candidate, review.request.deadline)
             .await
             .map_err(unreadable)?)
     }
