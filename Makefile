@@ -54,6 +54,10 @@ release: ## Build deploy/out/release for ARCHITECTURES (amd64 arm64), to be uplo
 release-test: ## Install and run the files in RELEASE_DIR (deploy/out/release); needs root and Docker
 	deploy/release/verify $(or $(RELEASE_DIR),deploy/out/release) $(ARGS)
 
+.PHONY: publish
+publish: ## Upload the release of TAG to the registry of IMAGE and to GitHub, as the release workflow does; docs/releasing.md
+	deploy/release/publish $(STEPS)
+
 .PHONY: bench
 bench: setup-build ## Run a short load test and draw its chart, on a new local cluster or on the kubeconfig in CLUSTER; benches/README.md
 	@deploy/scripts/setup bench
@@ -86,6 +90,11 @@ check: setup-build setup-check ## Check formatting, dependency rules, lints and 
 	deploy/scripts/lint-scripts
 	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps --document-private-items
+
+.PHONY: advisories
+advisories: ## Check the dependencies against the RustSec database; unlike `make check`, fail if it cannot be fetched
+	@deploy/scripts/setup advisories
+	$(KUORUM_TOOLS)/cargo-deny/bin/cargo-deny --locked check --config .deny.toml advisories
 
 .PHONY: check-macos
 check-macos: setup-build ## Type-check the product for macOS
