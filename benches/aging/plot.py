@@ -1,4 +1,8 @@
-"""Draws the curves of runs as an SVG. Each run has its own scales from zero, because the levels differ widely."""
+"""Draws the curves of runs as an SVG.
+
+Each run has its own vertical scale from zero, because the levels differ widely. The runs share the horizontal scale,
+because the start of a short run would look like a leak if it were stretched to the width of a long one.
+"""
 
 import math
 from collections.abc import Iterator
@@ -15,7 +19,7 @@ AXIS_WIDTH = 52
 PLOT_HEIGHT = 84
 WIDTH = 2 * (MARGIN + PANEL_WIDTH)
 HEIGHT = 3 * MARGIN + PANEL_HEIGHT * math.ceil(len(CURVES) / 2)
-CAPTION = "Each plot has its own scales. Memory is anonymous memory. The shaded half is judged."
+CAPTION = "Each plot has its own vertical scale. Memory is anonymous memory. The shaded half is judged."
 PLOT_STYLE = """
 .end { text-anchor: end } .frame { fill: none; stroke: #818b9866 } .judged { fill: #818b9822 }
 polyline.kuorum { fill: none; stroke: #2f81f7; stroke-width: 1.5 }
@@ -30,13 +34,13 @@ def axis_end(largest: float) -> float:
     return step * math.ceil(1.05 * largest / step)
 
 
-def draw(run: Run, key: str, left: int, top: int, width: int) -> Iterator[str]:
+def draw(run: Run, key: str, pods_max: float, left: int, top: int, width: int) -> Iterator[str]:
     points = run.points(key)
-    pods_max = run.samples[-1]["pods"]
     value_max = axis_end(max(value for _, value in points))
     bottom = top + PLOT_HEIGHT
+    half_run = width * run.samples[-1]["pods"] / pods_max / 2
 
-    yield f'<rect class="judged" x="{left + width / 2}" y="{top}" width="{width / 2}" height="{PLOT_HEIGHT}"/>'
+    yield f'<rect class="judged" x="{left + half_run:.1f}" y="{top}" width="{half_run:.1f}" height="{PLOT_HEIGHT}"/>'
     yield f'<rect class="frame" x="{left}" y="{top}" width="{width}" height="{PLOT_HEIGHT}"/>'
     yield text(left, top - 5, COLUMNS[run.system], "note")
     yield text(left - 4, top + 9, f"{value_max:,g}", "note end")
@@ -56,11 +60,13 @@ def svg(runs: list[Run]) -> str:
         f'<rect class="card" x="0.5" y="0.5" width="{WIDTH - 1}" height="{HEIGHT - 1}" rx="6"/>',
     ]
     run_width = (PANEL_WIDTH - MARGIN) // len(runs)
+    pods_max = max(run.samples[-1]["pods"] for run in runs)
     for index, curve in enumerate(CURVES):
         row, column = divmod(index, 2)
         left = MARGIN + column * PANEL_WIDTH
         top = MARGIN + row * PANEL_HEIGHT
         lines.append(text(left, top + 14, curve.title, "title"))
         for position, run in enumerate(runs):
-            lines += draw(run, curve.key, left + position * run_width + AXIS_WIDTH, top + 42, run_width - AXIS_WIDTH)
+            plot_left = left + position * run_width + AXIS_WIDTH
+            lines += draw(run, curve.key, pods_max, plot_left, top + 42, run_width - AXIS_WIDTH)
     return "\n".join([*lines, text(MARGIN, HEIGHT - MARGIN, CAPTION, "note"), "</svg>\n"])

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from suite import chart, headlines, limits
+from suite import chart, headlines, latency, limits
 from suite.results import Block, Failure, Outcome, Results
 from suite.steps import STEPS
 
@@ -36,7 +36,10 @@ def blocks(results: Results, name: str) -> list[Block]:
         raise Failure(f"no step or figure is named {name}")
     outcome = results.outcome(name)
     ranges = [headlines.ranges(name, outcome)] if outcome.samples else []
-    return [*failure_notice(outcome), *outcome.blocks, *ranges, caption(outcome)]
+    measured = outcome.blocks
+    if name == "latency":
+        measured = [latency.mark_saturated(block) if isinstance(block, list) else block for block in measured]
+    return [*failure_notice(outcome), *measured, *ranges, caption(outcome)]
 
 
 def limits_blocks(results: Results) -> list[Block]:

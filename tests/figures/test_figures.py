@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "benches"))
-from suite import chart, headlines, pages
+from suite import chart, headlines, latency, pages
 from suite.results import FILE, Failure, Outcome, Results
 from suite.steps import STEPS
 
@@ -48,6 +48,18 @@ class Manual(unittest.TestCase):
 
     def test_no_block_is_empty(self) -> None:
         self.assertRaisesRegex(Failure, "has no result", pages.contents, Results({}), "latency")
+
+    def test_a_saturated_server_has_no_ratio(self) -> None:
+        table = [
+            ["latency", "kuorum", "kube-apiserver", "ratio"],
+            ["PUT, 50 /s", "900 µs; 2 ms", "9 ms; 20 ms", "10.0 ×"],
+            ["PUT, 200 /s", "1 ms; 2 ms", "80 ms; 1 s", "80.0 ×"],
+            ["PUT, 500 /s", "1 ms; 2 ms", "1.2 s; 2 s", "1200.0 ×"],
+            ["LIST, 50 /s", "50 ms; 60 ms", "100 ms; 200 ms", "2.0 ×"],
+            ["LIST, 200 /s", "1 s; 2 s", "100 ms; 200 ms", "0.1 ×"],
+        ]
+        ratios = [row[-1] for row in latency.mark_saturated(table)]
+        self.assertEqual(ratios, ["ratio", "10.0 ×", "80.0 ×", "saturated", "2.0 ×", "saturated"])
 
     def test_the_peers_limits_are_in_the_same_table(self) -> None:
         setup = Results.load(ROOT).steps["limits"].setup

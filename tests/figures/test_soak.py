@@ -97,6 +97,17 @@ class Reports(unittest.TestCase):
         self.assertIn("3,800 Pods", self.report(file, self.save("peer"), "--svg", svg, status=0))
         self.assertEqual(len(ElementTree.parse(svg).findall("{*}polyline")), 2 * len(records.CURVES))
 
+    def test_a_shorter_run_is_not_stretched(self):
+        svg = self.directory / "soak.svg"
+        self.report(self.save("kuorum", samples=40), self.save("peer", samples=20), "--svg", svg, status=0)
+
+        def first_step(line):
+            first, second, *_ = (float(point.split(",")[0]) for point in line.get("points").split())
+            return second - first
+
+        ours, peers, *_ = ElementTree.parse(svg).findall("{*}polyline")
+        self.assertAlmostEqual(first_step(ours), first_step(peers), delta=0.2)
+
 
 if __name__ == "__main__":
     unittest.main()
