@@ -49,8 +49,9 @@ pub fn connect(endpoint: Endpoint, dialer: Dialer) -> Connecting {
 /// or tonic would run another.
 pub fn endpoint(url: &str) -> Result<Endpoint, Error> {
     let origin = Endpoint::from_shared(url.to_owned())?.uri().clone();
-    let Some(authority) = origin.authority().filter(|_| origin.scheme_str() == Some("https")) else {
-        return Ok(Endpoint::from(origin));
+    let authority = match origin.authority() {
+        Some(authority) if origin.scheme_str() == Some("https") => authority,
+        _ => return Ok(Endpoint::from(origin)),
     };
     let port = authority.port_u16().unwrap_or(443);
     Ok(Endpoint::from_shared(format!("http://{}:{port}", authority.host()))?.origin(origin))

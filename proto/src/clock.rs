@@ -59,7 +59,9 @@ impl StatusResponse {
         let mut warnings = Vec::new();
 
         let skew = Skew { ms: self.clock_skew_ms };
-        if let Some(member) = self.member.as_ref().filter(|_| skew.is_excessive()) {
+        if let Some(member) = &self.member
+            && skew.is_excessive()
+        {
             warnings.push(format!("the clock of member {} is {skew}", member.name));
         }
 

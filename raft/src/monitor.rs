@@ -140,17 +140,14 @@ impl Monitor {
 
     /// Returns the lowest index after which a follower still needs the log, if there is disk space to retain it.
     fn needed_from(&self, status: &Status) -> Option<u64> {
-        let is_healthy = |id| {
-            let responded_recently = self
-                .peers
-                .last_response_at(id)
-                .is_some_and(|last_response| last_response.elapsed() < self.contact_timeout);
-            responded_recently && self.peers.error(id).is_none()
-        };
+        if self.peers.disk.get() != DiskSpace::Sufficient {
+            return None;
+        }
+
         let followers = status
             .replication
             .iter()
-            .filter(|(id, _)| **id != status.id && is_healthy(**id));
+            .filter(|(id, _)| **id != status.id && self.is_healthy(**id));
 
         // openraft's metrics show an installed snapshot only after its transfer has ended. The transfers are read
         // first, so that one that ends meanwhile is not missed.
@@ -160,7 +157,13 @@ impl Monitor {
             followers.filter_map(|(id, matched)| matched.map(|at| at.index).max(transfers.installed_index(*id)));
         // A follower behind the purged index needs a snapshot, and is counted once that transfer starts.
         let needed = stored.filter(|index| index + 1 >= next_index(status.purged)).chain(sending);
-        needed.min().filter(|_| self.peers.disk.get() == DiskSpace::Sufficient)
+        needed.min()
+    }
+
+    /// Returns whether a follower has responded recently, and its last append has not failed.
+    fn is_healthy(&self, follower: NodeId) -> bool {
+        let responded_at = self.peers.last_response_at(follower);
+        responded_at.is_some_and(|at| at.elapsed() < self.contact_timeout) && self.peers.error(follower).is_none()
     }
 
     /// Returns whether the leader that openraft reports is still active. openraft keeps the last known leader, even

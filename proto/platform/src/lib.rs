@@ -4,6 +4,7 @@
 //! `linux.rs` and `fallback.rs` have the same functions. The script `check-macos` type-checks the product with the
 //! latter.
 
+pub mod backoff;
 pub mod clock;
 pub mod cores;
 pub mod cpu_shortage;
@@ -21,6 +22,7 @@ pub mod reloading;
 pub mod silence;
 mod single_flight;
 pub mod steps;
+pub mod token_bucket;
 pub mod ttl_cache;
 
 use std::env::consts::{ARCH, OS};

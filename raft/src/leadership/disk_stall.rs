@@ -63,12 +63,7 @@ impl DiskWatchdog {
         let mut log_ends = VecDeque::from([None; CHECKS_PER_TIMEOUT as usize]);
         loop {
             checks.tick().await;
-            // A write that waits for free space is reported as a full disk.
-            let oldest = self
-                .peers
-                .log_writes
-                .oldest_pending()
-                .filter(|_| self.peers.disk.get() != DiskSpace::Full);
+            let oldest = self.oldest_pending_write();
             self.report(write.observe(oldest) >= STALL_CHECKS);
 
             // Only the time counts in which the other voters have kept up.
@@ -90,6 +85,16 @@ impl DiskWatchdog {
                 let trigger = self.raft.trigger();
                 let _ = tokio::time::timeout(self.election_timeout, trigger.transfer_leader(to)).await;
             }
+        }
+    }
+
+    /// Returns the number of the oldest write in progress.
+    fn oldest_pending_write(&self) -> Option<u64> {
+        let oldest = self.peers.log_writes.oldest_pending()?;
+        match self.peers.disk.get() {
+            // A write that waits for free space is reported as a full disk, and not as a stalled one.
+            DiskSpace::Full => None,
+            DiskSpace::Sufficient | DiskSpace::Low => Some(oldest),
         }
     }
 
@@ -118,19 +123,23 @@ impl DiskWatchdog {
     fn successor(&self, due: Option<u64>) -> Option<NodeId> {
         let status = self.status.borrow();
         let membership = &status.membership.membership;
-        let keeps_up = |id: NodeId| {
-            let responded_at = self
-                .peers
-                .last_response_at(id)
-                .filter(|_| id != status.id && membership.is_voter(id));
-            let synced = status.replication.get(&id).copied().flatten().map(|entry| entry.index);
-            synced >= due && responded_at.is_some_and(|responded_at| responded_at.elapsed() < self.election_timeout)
-        };
+        let keeps_up = |id: NodeId| self.keeps_up(&status, id, due);
         if status.leader != Some(status.id) || !membership.is_quorum(keeps_up) {
             return None;
         }
 
         let followers = status.replication.iter().map(|(id, matched)| (*id, *matched));
         self.peers.best_successor(followers.filter(|(id, _)| keeps_up(*id)))
+    }
+
+    /// Returns whether `id` is another voter that responds, and has synced the entries up to index `due`.
+    fn keeps_up(&self, status: &Status, id: NodeId, due: Option<u64>) -> bool {
+        if id == status.id || !status.membership.membership.is_voter(id) {
+            return false;
+        }
+
+        let responded_at = self.peers.last_response_at(id);
+        let synced = status.replication.get(&id).copied().flatten().map(|entry| entry.index);
+        synced >= due && responded_at.is_some_and(|at| at.elapsed() < self.election_timeout)
     }
 }

@@ -54,9 +54,10 @@ impl Failover {
     }
 
     async fn react(&self, link: LinkState) {
-        let Some(leader) = link.leader.filter(|_| !matches!(link.streams, Streams::Open(_))) else {
+        let Some(leader) = link.leader else { return };
+        if matches!(link.streams, Streams::Open(_)) {
             return;
-        };
+        }
 
         let mut pause = RETRY_MIN;
         while let Some((last, membership)) = self.state_under(leader).await {

@@ -117,7 +117,11 @@ impl LogWriter {
                 next = if bytes < BATCH_BYTES_MAX { queue.try_recv().ok() } else { None };
             }
 
-            ops.extend(committed.filter(|_| bytes < BATCH_BYTES_MAX));
+            // A full batch may have left committed entries in the queue. The commit index must not reach the disk
+            // before them, and it is only a hint, so it is dropped.
+            if bytes < BATCH_BYTES_MAX {
+                ops.extend(committed);
+            }
             self.write(&ops).await;
             ops.clear();
             for callback in callbacks.drain(..) {

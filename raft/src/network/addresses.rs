@@ -23,14 +23,13 @@ impl Addresses {
         let status = self.status.borrow();
         let Member { name, peer_urls: recorded, .. } = status.membership.membership.members.get(&id).unwrap_or(member);
 
+        let mut peer_urls = recorded.clone();
+
         // A follower only calls its leader, whose URLs are recorded as soon as it leads.
         let is_follower = status.leader.is_some_and(|leader| leader != status.id);
-        let fallback = self.fallback.get(name).filter(|_| !is_follower).into_iter().flatten();
-        let peer_urls = recorded
-            .iter()
-            .chain(fallback.filter(|url| !recorded.contains(url)))
-            .cloned()
-            .collect();
+        if !is_follower && let Some(fallback) = self.fallback.get(name) {
+            peer_urls.extend(fallback.iter().filter(|url| !recorded.contains(url)).cloned());
+        }
         Member { name: name.clone(), peer_urls, ..member.clone() }
     }
 

@@ -29,10 +29,10 @@ impl Node {
             .members
             .iter()
             .filter(|(_, member)| member.directory_id != NO_DIRECTORY);
-        // `None` is less than every level.
-        let lowest = started
-            .map(|(id, _)| self.announced_release(*id).map(|release| release.level))
-            .min();
-        lowest.flatten().filter(|_| self.is_leader())
+        let levels = started.map(|(id, _)| self.announced_release(*id).map(|release| release.level));
+
+        // `None` is less than every level, so one member without an announcement makes the minimum unknown.
+        let lowest = levels.min().flatten()?;
+        if self.is_leader() { Some(lowest) } else { None }
     }
 }

@@ -31,7 +31,7 @@ impl RetentionClock {
     pub fn cutoff_ms(&mut self, wall_ms: u64, now: Instant, retention: Duration) -> (u64, Option<Duration>) {
         let steady_ms = self.anchor_ms + (now - self.anchored_at).as_millis() as u64;
         let lead = Some(Duration::from_millis(wall_ms.saturating_sub(steady_ms))).filter(|lead| *lead >= LEAP_MIN);
-        let noticed = lead.filter(|_| self.ahead_since.is_none());
+        let noticed = if self.ahead_since.is_none() { lead } else { None };
         self.ahead_since = lead.map(|_| self.ahead_since.unwrap_or(now));
         if self.ahead_since.is_some_and(|since| now - since >= retention) {
             *self = Self::new(wall_ms, now);

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use kuorum_platform::backoff::Backoff;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -160,7 +161,7 @@ impl<'a> Writer<'a> {
             return Err(error);
         }
 
-        let mut pause = RETRY_MIN;
+        let mut backoff = Backoff::doubling(RETRY_MIN, RETRY_MAX);
         let mut denied_since = None;
         loop {
             let open = async { Session::new(self, connect().await?).open().await };
@@ -172,7 +173,7 @@ impl<'a> Writer<'a> {
                 Ok((session, stream)) => {
                     let ended = session.run(stream, stop).await;
                     if session.has_written() {
-                        pause = RETRY_MIN;
+                        backoff.reset();
                         denied_since = None;
                         self.failures
                             .borrow_mut()
@@ -191,8 +192,8 @@ impl<'a> Writer<'a> {
                 ended => return ended,
             }
 
-            stop.run_until_cancelled(sleep(pause)).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            stop.run_until_cancelled(sleep(backoff.delay())).await;
+            backoff.grow();
         }
     }
 

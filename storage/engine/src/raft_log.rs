@@ -146,7 +146,9 @@ impl RaftLog {
         }
 
         // Sync the previous segment first, so that a crash cannot leave a gap before later synced writes.
-        if let Some(file) = last.as_ref().filter(|_| self.durable < self.written) {
+        if let Some(file) = &last
+            && self.durable < self.written
+        {
             self.sync_file(file)?;
         }
 

@@ -267,9 +267,12 @@ impl ProposeWorker {
 
     /// Rejects the puts for which the quota of a prefix has no room, and reserves room for the others.
     fn reject_over_prefix_quotas(&self, group: &mut Vec<Submission>) -> Option<Reservation> {
-        let quotas = self.store.prefix_quotas().filter(|_| self.is_leader())?;
-        let mut reservation = Reservation::new(quotas.clone());
+        let quotas = self.store.prefix_quotas()?;
+        if !self.is_leader() {
+            return None;
+        }
 
+        let mut reservation = Reservation::new(quotas.clone());
         for submission in std::mem::take(group) {
             let reserved = match submission.limits {
                 Limits::All => reservation.add(&submission.txn),

@@ -76,17 +76,19 @@ impl Reply {
         let _ = self.replies.send((reply, self.permit));
     }
 
+    /// Grows the permit until it covers a result of `bytes`. Returns false if its semaphore has too little left.
     fn make_room(&mut self, bytes: usize) -> bool {
-        let Some(held) = self.permit.as_mut().filter(|_| self.counts_bytes) else {
+        if !self.counts_bytes {
             return true;
-        };
+        }
+        let Some(held) = &mut self.permit else { return true };
 
         let missing = bytes.saturating_sub(held.num_permits()) as u32;
-        held.semaphore()
-            .clone()
-            .try_acquire_many_owned(missing)
-            .map(|more| held.merge(more))
-            .is_ok()
+        let Ok(more) = held.semaphore().clone().try_acquire_many_owned(missing) else {
+            return false;
+        };
+        held.merge(more);
+        true
     }
 }
 

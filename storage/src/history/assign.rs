@@ -111,6 +111,7 @@ impl History {
     }
 }
 
+/// Returns the id of a peer's history, which is 0 if it knows none, or `None` if the peer does not respond.
 async fn fetch_id(connector: &PeerConnector, id: NodeId, member: &Member) -> Option<u64> {
     let mut client = ClusterClient::new(connector.channel(id, member).ok()?);
     let status = tokio::time::timeout(STATUS_TIMEOUT, client.status(StatusRequest::default()))
@@ -121,5 +122,8 @@ async fn fetch_id(connector: &PeerConnector, id: NodeId, member: &Member) -> Opt
     let is_same_member = status
         .member
         .is_some_and(|own| own.id == id && !member.has_other_directory(own.directory_id));
-    Some(status.history.filter(|_| is_same_member).map_or(0, |history| history.id))
+    match status.history {
+        Some(history) if is_same_member => Some(history.id),
+        _ => Some(0),
+    }
 }

@@ -91,8 +91,8 @@ async fn health(State(source): State<MetricsSource>, uri: Uri) -> Reply {
         (needs_peers && node.leader().is_none()).then(|| "no leader".to_owned()),
         alarm,
         stalled_disk(node),
-        stalled_replication(node).filter(|_| needs_peers),
-        full_disk(node).filter(|_| counts(Alarm::NO_SPACE)),
+        if needs_peers { stalled_replication(node) } else { None },
+        if counts(Alarm::NO_SPACE) { full_disk(node) } else { None },
     ];
 
     match problems.into_iter().flatten().next() {

@@ -157,7 +157,11 @@ fn assigned_response(member_id: NodeId, stored: &StoredMembership) -> MeetRespon
         directory_id: member.directory_id,
         client_urls: member.client_urls.clone(),
     };
-    let founders = stored.membership.members.values().filter(|_| is_first).map(founder).collect();
+    let founders = if is_first {
+        stored.membership.members.values().map(founder).collect()
+    } else {
+        Vec::new()
+    };
     MeetResponse {
         place: Place::Yours as i32,
         member_id,

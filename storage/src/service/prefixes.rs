@@ -155,9 +155,11 @@ impl StoreService {
 }
 
 pub(super) fn parse_prefix(prefix: &str) -> Result<Prefix, Status> {
-    // An empty field must not stand for the prefix that contains all others.
-    let parsed = prefix.parse::<Prefix>().ok().filter(|_| prefix.starts_with('/'));
-    parsed.ok_or_else(|| Status::invalid_argument("the prefix is invalid"))
+    match prefix.parse::<Prefix>() {
+        // An empty field must not stand for the prefix that contains all others.
+        Ok(parsed) if prefix.starts_with('/') => Ok(parsed),
+        _ => Err(Status::invalid_argument("the prefix is invalid")),
+    }
 }
 
 /// Sends the keys of a cluster from one view.

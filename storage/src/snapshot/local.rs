@@ -144,9 +144,11 @@ impl DirectoryCopy {
     /// Returns whether the log has every entry after `applied`.
     fn continues(&self, applied: Option<LogId>) -> Result<bool> {
         let Some(log) = &self.log else { return Ok(false) };
-        let Some(id) = applied.filter(|_| applied != self.purged) else {
-            return Ok(applied == self.purged);
-        };
+        if applied == self.purged {
+            return Ok(true);
+        }
+
+        let Some(id) = applied else { return Ok(false) };
         let entries = log.read(id.index, id.index + 1, usize::MAX).map_err(log_error)?;
         Ok(entries.first().is_some_and(|entry| entry.id == id))
     }

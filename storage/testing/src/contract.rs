@@ -259,7 +259,11 @@ async fn pagination(client: &Client) -> CheckResult {
         // The later pages read the first one's revision.
         client.commit(vec![], vec![put(&format!("/pages/{seen:02}-new"), "")]).await?;
         ensure(more == (seen < 25), format!("more {more} after {seen}"))?;
-        let Some(last) = kvs.last().filter(|_| more) else { break };
+        if !more {
+            break;
+        }
+
+        let Some(last) = kvs.last() else { break };
         let mut start = last.key.to_vec();
         start.push(0);
         request = RangeRequest { start: start.into(), revision, ..request };

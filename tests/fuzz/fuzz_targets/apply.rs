@@ -15,9 +15,10 @@ fn run(input: &[u8]) {
         .schema
         .field("metadata")
         .is_some_and(|meta| meta.schema().go_type() == "v1.ObjectMeta");
-    let Some(config) = yaml::to_json(config).ok().filter(|_| has_owners) else {
+    let Ok(config) = yaml::to_json(config) else { return };
+    if !has_owners {
         return;
-    };
+    }
 
     // Stored objects always have a name.
     object["metadata"]["name"] = "a".into();

@@ -29,7 +29,10 @@ pub struct Step {
 impl Step {
     /// Returns a seed for [`object`](crate::object) if the request was a patch of this content type.
     pub fn patch(&self, content_type: &str) -> Option<Vec<u8>> {
-        with_object(&self.object, &self.body).filter(|_| self.content_type.starts_with(content_type))
+        if !self.content_type.starts_with(content_type) {
+            return None;
+        }
+        with_object(&self.object, &self.body)
     }
 }
 

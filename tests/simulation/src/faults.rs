@@ -206,7 +206,10 @@ impl Faults {
             let mut consensus = self.world.consensus.lock();
             (consensus.leader(), std::mem::take(&mut consensus.membership_changed))
         };
-        if let Some(leader) = leader.filter(|_| membership_changed && self.rng.random_ratio(1, 3)) {
+        if let Some(leader) = leader
+            && membership_changed
+            && self.rng.random_ratio(1, 3)
+        {
             report::count("fault, aimed at a change of membership", 1);
             let fault = LEADER_CHANGES[self.rng.random_range(0..LEADER_CHANGES.len())];
             self.inject(sim, fault, leader);
@@ -219,7 +222,10 @@ impl Faults {
             let (fault, _) = *WEIGHTS
                 .choose_weighted(&mut self.rng, |(_, weight)| *weight)
                 .expect("weights are valid");
-            let member = leader.filter(|_| self.rng.random()).unwrap_or_else(|| self.any_member());
+            let member = match leader {
+                Some(leader) if self.rng.random::<bool>() => leader,
+                _ => self.any_member(),
+            };
             self.inject(sim, fault, member);
         }
     }

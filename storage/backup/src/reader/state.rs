@@ -91,7 +91,7 @@ impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
         let mut bytes = 0;
         while bytes < frame::FULL_BYTES {
             let Some(change) = self.next_key().await? else {
-                return Ok(Some(records).filter(|_| bytes > 0));
+                return Ok(if bytes > 0 { Some(records) } else { None });
             };
             bytes += change.key.len() + change.value.len();
             if !change.is_delete() && (self.filter)(&change.key) {

@@ -108,8 +108,9 @@ impl Session<'_> {
     /// the retention counts.
     fn next_base(&self, usable: Option<Moment>, time_ms: u64) -> Instant {
         let writer = self.writer;
-        let Some(base) = usable.filter(|_| !writer.is_base_requested.get()) else {
-            return writer.base_not_before.get();
+        let base = match usable {
+            Some(base) if !writer.is_base_requested.get() => base,
+            _ => return writer.base_not_before.get(),
         };
 
         // After the clock was set back, the next base must not wait until it has caught up.

@@ -47,7 +47,9 @@ pub(super) mod fake_disk {
         FAKE_DISK.with_borrow_mut(|fake_disk| {
             let Some(fake_disk) = fake_disk else { return Ok(()) };
             for (path, offset, bytes) in fake_disk.cached.extract_if(.., |(cached, ..)| *cached == *path) {
-                if let Some(file) = fake_disk.files.get_mut(&path).filter(|_| !fake_disk.failing) {
+                if !fake_disk.failing
+                    && let Some(file) = fake_disk.files.get_mut(&path)
+                {
                     file[offset as usize..][..bytes.len()].copy_from_slice(&bytes);
                 }
             }

@@ -118,9 +118,10 @@ impl<'a> Reader<'a> {
         let header = header.ok_or_else(|| damaged(offset, &format!("is not page {id}")))?;
         let span = 1 + u64::from(header.overflow);
 
-        let visited = self.visited.get_mut(id as usize..(id + span) as usize);
-        let visited = visited.filter(|_| span * page_size as u64 <= PAGE_BYTES_MAX);
-        let visited = visited.ok_or_else(|| damaged(offset, "has too many overflow pages"))?;
+        let visited = match self.visited.get_mut(id as usize..(id + span) as usize) {
+            Some(visited) if span * page_size as u64 <= PAGE_BYTES_MAX => visited,
+            _ => return Err(damaged(offset, "has too many overflow pages")),
+        };
         if visited.contains(&true) {
             return Err(damaged(offset, "is in use twice"));
         }
@@ -254,7 +255,11 @@ impl<'a> Body<'a> {
         let offset = self.elements.u32()?;
         let key_length = self.elements.u32()?;
         let value_length = self.elements.u32()?;
-        let key = self.take(key_length).filter(|_| offset as usize == expected_offset)?;
+        let key = self.take(key_length)?;
+        if offset as usize != expected_offset {
+            return None;
+        }
+
         let offset = page_end - self.data.0.len() as u64;
         Some(Entry {
             key,

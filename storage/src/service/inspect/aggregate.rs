@@ -41,10 +41,10 @@ impl UsageAggregator {
             None => key.split_once('/').unwrap_or((key, "")),
         };
         // The front-ends' own keys are in no namespace.
-        let (namespace, name) = rest
-            .split_once('/')
-            .filter(|_| !key.starts_with("kuorum/"))
-            .unwrap_or(("", rest));
+        let (namespace, name) = match rest.split_once('/') {
+            Some(parts) if !key.starts_with("kuorum/") => parts,
+            _ => ("", rest),
+        };
 
         let mut row = UsageRow::default();
         accumulate(&mut row, footprint);
@@ -127,7 +127,10 @@ impl Ranking {
     }
 
     fn admits(&self, row: &UsageRow) -> bool {
-        let lowest = self.rows.last().filter(|_| self.rows.len() == self.limit).map_or(0, self.score);
+        let lowest = match self.rows.last() {
+            Some(last) if self.rows.len() == self.limit => (self.score)(last),
+            _ => 0,
+        };
         (self.score)(row) > lowest
     }
 

@@ -206,7 +206,11 @@ impl Forwarding for StoreService {
 
 /// Returns the current member that has sent `request`.
 fn sender<T>(service: &StoreService, request: &Request<T>) -> Option<NodeId> {
-    let id = metadata_number(request, header::FROM).filter(|_| is_raft_message(request, service.peering.cluster_id))?;
+    if !is_raft_message(request, service.peering.cluster_id) {
+        return None;
+    }
+
+    let id = metadata_number(request, header::FROM)?;
     let stored = service.node.status().borrow().membership.clone();
     let member = stored.membership.members.get(&id)?;
     let identity = request.extensions().get::<Identity>()?;

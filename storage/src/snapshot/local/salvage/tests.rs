@@ -69,7 +69,8 @@ impl Stopped {
                     machine.apply(&pending).unwrap();
                     store.checkpoint(&root.path().join(format!("flush-{index}"))).unwrap();
                     let last = pending.drain(..).next_back().map(|entry: LogEntry| LogOp::Purge(entry.id));
-                    log.write(last.filter(|_| is_purged).as_slice(), true).unwrap();
+                    let purge = if is_purged { last } else { None };
+                    log.write(purge.as_slice(), true).unwrap();
                     continue;
                 }
             });
