@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use kuorum_platform::backoff::Backoff;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -114,15 +115,15 @@ impl Kms {
     /// Polls the plugin's status until the future is dropped.
     pub async fn watch(&self) {
         // Retry quickly at first, since the plugin may start just after the front-end.
-        let mut retry = POLL_FIRST_RETRY;
+        let mut backoff = Backoff::doubling(POLL_FIRST_RETRY, POLL_UNHEALTHY);
         loop {
-            let was_healthy = self.health().is_ok();
-            tokio::time::sleep(if was_healthy { POLL_HEALTHY } else { retry }).await;
-            retry = if was_healthy {
-                POLL_FIRST_RETRY
+            if self.health().is_ok() {
+                tokio::time::sleep(POLL_HEALTHY).await;
+                backoff.reset();
             } else {
-                (retry * 2).min(POLL_UNHEALTHY)
-            };
+                tokio::time::sleep(backoff.delay()).await;
+                backoff.grow();
+            }
 
             // `health` has the result.
             let _ = self.poll().await;

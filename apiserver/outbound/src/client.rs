@@ -12,6 +12,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body as _, Incoming};
 use kuorum_certificates::Roots;
+use kuorum_platform::backoff::RetryPolicy;
 use kuorum_schema::Value;
 use kuorum_schema::messages::with_causes;
 use kuorum_schema::request::{GuardError, Undecided};
@@ -24,7 +25,6 @@ use super::exec::{self, Plugin};
 use super::kubeconfig::{Kubeconfig, Token};
 use super::token_file::TokenFile;
 use super::trust::{TrustError, TrustSource};
-use crate::backoff::Backoff;
 use crate::document;
 use crate::error::CallError;
 use crate::proxy::Proxies;
@@ -173,7 +173,7 @@ impl Client {
         owner: &str,
         review: &Value,
         timeout: Duration,
-        backoff: Backoff,
+        backoff: RetryPolicy,
     ) -> Result<Value, GuardError<CallError>> {
         let endpoint = Endpoint::new(self.base.clone(), timeout);
         let response = self
@@ -185,7 +185,7 @@ impl Client {
     /// POSTs JSON and returns the object in the response. The call is retried only if the server asks for that.
     pub async fn post(&self, endpoint: &Endpoint, body: Bytes) -> Result<Value, CallError> {
         let _slot = self.queue.acquire(OWN_CALLS).await?;
-        document::parse_review(&self.post_with_retries(endpoint, body, Backoff::NONE).await?)
+        document::parse_review(&self.post_with_retries(endpoint, body, RetryPolicy::NONE).await?)
     }
 
     /// Like [`Client::post`], for a client's request. The call counts against the share of `owner`: the user's name, or
@@ -196,7 +196,7 @@ impl Client {
         endpoint: impl FnOnce() -> Result<Endpoint, CallError> + Send + 'static,
         body: Bytes,
     ) -> Result<Value, GuardError<CallError>> {
-        Ok(document::parse_review(&self.post_in_task(owner, endpoint, body, Backoff::NONE).await?)?)
+        Ok(document::parse_review(&self.post_in_task(owner, endpoint, body, RetryPolicy::NONE).await?)?)
     }
 
     /// The request of a user who takes much CPU time is polled late. In a task of its own, the call does not time out
@@ -206,7 +206,7 @@ impl Client {
         owner: &str,
         endpoint: impl FnOnce() -> Result<Endpoint, CallError> + Send + 'static,
         body: Bytes,
-        backoff: Backoff,
+        backoff: RetryPolicy,
     ) -> Result<Response<Bytes>, GuardError<CallError>> {
         let client = self.clone();
         let owner = owner.to_owned();
@@ -229,7 +229,7 @@ impl Client {
         &self,
         endpoint: &Endpoint,
         body: Bytes,
-        backoff: Backoff,
+        backoff: RetryPolicy,
     ) -> Result<Response<Bytes>, CallError> {
         let timed_out = |_| CallError::Timeout(endpoint.timeout);
         let attempt = |deadline| timeout_at(deadline, self.post_once(endpoint, body.clone(), Redirects::SameServer));

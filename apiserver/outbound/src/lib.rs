@@ -3,8 +3,7 @@
 //!
 //! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
-// Errors, retries and responses.
-mod backoff;
+// Errors and responses.
 mod document;
 mod error;
 mod redirect;
@@ -34,7 +33,6 @@ mod transport;
 #[cfg(test)]
 mod tests;
 
-pub use backoff::Backoff;
 pub use client::{Client, Endpoint};
 pub use error::{CallError, status_text};
 pub use kubeconfig::{HostCredentials, Kubeconfig, KubeconfigError};

@@ -6,6 +6,7 @@ use std::time::Instant;
 use anyhow::bail;
 use http::StatusCode;
 use kuorum_apiserver_core::status::ApiError;
+use kuorum_platform::token_bucket::TokenBucket;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Event;
 use parking_lot::Mutex;
@@ -135,8 +136,7 @@ fn source_and_object(event: &Event) -> String {
 
 /// The token bucket for one key.
 struct Bucket {
-    tokens: f64,
-    last_refill: Instant,
+    tokens: TokenBucket,
     /// The sequence number of the last use, for LRU eviction.
     last_use: u64,
 }
@@ -152,20 +152,16 @@ struct Buckets {
 impl Buckets {
     fn try_acquire(&mut self, key: &str, limit: &Limit, now: Instant) -> bool {
         self.uses += 1;
-        let burst = f64::from(limit.burst);
-        let fresh = || Bucket { tokens: burst, last_refill: now, last_use: 0 };
+        let fresh = || Bucket {
+            tokens: TokenBucket::new(f64::from(limit.qps), limit.burst, now.into()),
+            last_use: 0,
+        };
         let bucket = self.by_key.entry(key.to_owned()).or_insert_with(fresh);
         self.by_use.remove(&bucket.last_use);
         bucket.last_use = self.uses;
         self.by_use.insert(self.uses, key.to_owned());
 
-        let seconds = now.saturating_duration_since(bucket.last_refill).as_secs_f64();
-        bucket.tokens = (bucket.tokens + seconds * f64::from(limit.qps)).min(burst);
-        bucket.last_refill = now;
-        let allowed = bucket.tokens >= 1.0;
-        if allowed {
-            bucket.tokens -= 1.0;
-        }
+        let allowed = bucket.tokens.try_take(now.into());
 
         let capacity = if limit.cache_size == 0 {
             DEFAULT_CACHE_SIZE

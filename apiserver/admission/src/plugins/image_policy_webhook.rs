@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::Context;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::pod_template::container_list;
-use kuorum_outbound::{Backoff, CallError, Client, Kubeconfig};
+use kuorum_outbound::{CallError, Client, Kubeconfig};
+use kuorum_platform::backoff::RetryPolicy;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::request::GuardError;
@@ -27,7 +28,7 @@ const AUDIT_PREFIX: &str = "imagepolicywebhook.image-policy.k8s.io/";
 
 pub struct ImagePolicyWebhook {
     client: Client,
-    backoff: Backoff,
+    backoff: RetryPolicy,
     allow_ttl: Duration,
     deny_ttl: Duration,
     /// Whether pods are admitted when the webhook call fails.
@@ -78,7 +79,7 @@ impl ImagePolicyWebhook {
         let kubeconfig = Kubeconfig::load(Path::new(&image_policy.kube_config_file))?;
         let second = Duration::from_secs(1);
         let minute = Duration::from_secs(60);
-        let backoff = Backoff::default();
+        let backoff = RetryPolicy::default();
         let initial_delay = normalize_duration(
             image_policy.retry_backoff,
             Duration::from_millis(1),
@@ -88,7 +89,7 @@ impl ImagePolicyWebhook {
 
         Ok(ImagePolicyWebhook {
             client: Client::from_kubeconfig(&kubeconfig)?,
-            backoff: Backoff { initial_delay, ..backoff },
+            backoff: RetryPolicy { initial_delay, ..backoff },
             allow_ttl: normalize_duration(image_policy.allow_ttl, second, 5 * minute, 30 * minute)?,
             deny_ttl: normalize_duration(image_policy.deny_ttl, second, 30 * second, 30 * minute)?,
             default_allow: image_policy.default_allow,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuorum_platform::token_bucket::TokenBucket;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -48,38 +49,11 @@ pub struct RateLimit {
     pub burst: usize,
 }
 
-/// A token bucket that limits batches per second.
-pub struct Throttle {
-    rate: f64,
-    burst: f64,
-    tokens: f64,
-    last: Instant,
-}
-
-impl Throttle {
-    pub fn new(RateLimit { qps, burst }: RateLimit) -> Self {
-        Throttle {
-            rate: qps,
-            burst: burst as f64,
-            tokens: burst as f64,
-            last: Instant::now(),
-        }
-    }
-
-    /// Waits for a token.
-    pub async fn wait(&mut self) {
-        loop {
-            let now = Instant::now();
-            self.tokens = (self.tokens + now.duration_since(self.last).as_secs_f64() * self.rate).min(self.burst);
-            self.last = now;
-            if self.tokens >= 1.0 {
-                self.tokens -= 1.0;
-                return;
-            }
-
-            let seconds = (1.0 - self.tokens) / self.rate;
-            tokio::time::sleep(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::from_secs(1))).await;
-        }
+impl RateLimit {
+    /// Returns a full bucket, from which each batch takes a token.
+    pub(super) fn bucket(self) -> TokenBucket {
+        let burst = u32::try_from(self.burst).unwrap_or(u32::MAX);
+        TokenBucket::new(self.qps, burst, Instant::now())
     }
 }
 

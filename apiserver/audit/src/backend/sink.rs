@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
-use super::batch::{self, BatchConfig, Mode, Throttle};
+use super::batch::{self, BatchConfig, Mode, RateLimit};
 use super::log::{Format, LogConfig, Writer};
 use super::truncate::{TruncateConfig, encode_within_limit};
 use super::webhook::{self, Sender, WebhookConfig};
@@ -192,14 +192,14 @@ async fn write_batches(
     config: BatchConfig,
     truncate: Option<TruncateConfig>,
 ) {
-    let mut throttle = config.throttle.map(Throttle::new);
+    let mut throttle = config.throttle.map(RateLimit::bucket);
     let bytes_max = truncate.map_or(usize::MAX, |truncate| truncate.batch_bytes_max);
     let destination = Arc::new(destination);
     let mut sending = tokio::task::JoinSet::new();
 
     while let Some(events) = batch::next_batch(&mut queue, &config, bytes_max).await {
         if let Some(throttle) = &mut throttle {
-            throttle.wait().await;
+            throttle.take().await;
         }
 
         match &*destination {

@@ -5,14 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kuorum_platform::backoff::RetryPolicy;
 
 use super::batch::{BatchConfig, Mode};
 use super::truncate::TruncateConfig;
-
-/// The number of attempts and the backoff, as in kube-apiserver.
-const ATTEMPTS_MAX: u32 = 5;
-const BACKOFF_FACTOR: f64 = 1.5;
-const BACKOFF_JITTER: f64 = 0.2;
 
 /// A failure to deliver a batch.
 pub type SendError = Box<dyn std::error::Error + Send + Sync>;
@@ -49,17 +45,12 @@ pub fn event_list(events: &[Bytes]) -> Bytes {
 
 /// Posts a batch, retrying with exponential backoff.
 pub async fn send(sender: &Sender, body: Bytes, initial_backoff: Duration) -> Result<(), SendError> {
-    let mut backoff = initial_backoff;
-    let mut attempt = 1;
-    loop {
-        let result = sender(body.clone()).await;
-        if result.is_ok() || attempt >= ATTEMPTS_MAX {
-            return result;
+    let policy = RetryPolicy { initial_delay: initial_backoff, ..RetryPolicy::default() };
+    for delay in policy.delays() {
+        if sender(body.clone()).await.is_ok() {
+            return Ok(());
         }
-
-        attempt += 1;
-        let jitter = 1.0 + rand::random::<f64>() * BACKOFF_JITTER;
-        tokio::time::sleep(backoff.mul_f64(jitter)).await;
-        backoff = backoff.mul_f64(BACKOFF_FACTOR);
+        tokio::time::sleep(delay).await;
     }
+    sender(body).await
 }

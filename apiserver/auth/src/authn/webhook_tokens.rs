@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kuorum_outbound::{Backoff, Client, Kubeconfig};
+use kuorum_outbound::{Client, Kubeconfig};
+use kuorum_platform::backoff::RetryPolicy;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::authentication_v1::{TokenReviewSpec, TokenReviewStatus};
@@ -34,7 +35,7 @@ pub struct WebhookTokens {
     version: String,
     /// How long responses are cached, including negative ones. Zero disables caching.
     ttl: Duration,
-    backoff: Backoff,
+    backoff: RetryPolicy,
     cache: TtlCache<CacheKey, ReviewResult>,
 }
 
@@ -51,10 +52,10 @@ enum ReviewResult {
 impl WebhookTokens {
     pub fn load(kubeconfig: &Path, version: &str, ttl: Duration) -> Result<Self, SetupError> {
         let client = Client::from_kubeconfig(&Kubeconfig::load(kubeconfig)?)?;
-        Self::new(client, version, ttl, Backoff::default())
+        Self::new(client, version, ttl, RetryPolicy::default())
     }
 
-    pub fn new(client: Client, version: &str, ttl: Duration, backoff: Backoff) -> Result<Self, SetupError> {
+    pub fn new(client: Client, version: &str, ttl: Duration, backoff: RetryPolicy) -> Result<Self, SetupError> {
         if !matches!(version, "v1" | "v1beta1") {
             return Err(SetupError::Version(version.to_owned()));
         }
@@ -170,9 +171,9 @@ mod tests {
     fn hook_of(server: TestServer, ttl: Duration) -> (WebhookTokens, TestServer) {
         let roots = kuorum_certificates::Roots::from_pem(server.ca_pem.as_bytes()).unwrap();
         let client = Client::new(&format!("{}/review", server.url), Some(roots.into())).unwrap();
-        let backoff = Backoff {
+        let backoff = RetryPolicy {
             initial_delay: Duration::from_millis(1),
-            ..Backoff::default()
+            ..RetryPolicy::default()
         };
         (WebhookTokens::new(client, "v1", ttl, backoff).unwrap(), server)
     }
@@ -268,7 +269,7 @@ mod tests {
     fn unknown_versions_are_rejected() {
         let client = Client::new("https://x", None).unwrap();
         assert!(matches!(
-            WebhookTokens::new(client, "v2", Duration::ZERO, Backoff::default()),
+            WebhookTokens::new(client, "v2", Duration::ZERO, RetryPolicy::default()),
             Err(SetupError::Version(_))
         ));
     }

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kuorum_outbound::{Backoff, Client, Kubeconfig, KubeconfigError, TrustError};
+use kuorum_outbound::{Client, Kubeconfig, KubeconfigError, TrustError};
+use kuorum_platform::backoff::RetryPolicy;
 use kuorum_schema::configuration;
 use kuorum_schema::features::Features;
 use kuorum_schema::request::user::User;
@@ -367,7 +368,7 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
             authorized_ttl: ttl(hook.cache_authorized_requests, authorized_ttl),
             unauthorized_ttl: ttl(hook.cache_unauthorized_requests, unauthorized_ttl),
             timeout,
-            backoff: Backoff::default(),
+            backoff: RetryPolicy::default(),
             failure_policy: if policy == "Deny" {
                 FailurePolicy::Deny
             } else {

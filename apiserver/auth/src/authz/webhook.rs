@@ -5,7 +5,8 @@ mod evaluation;
 use std::time::{Duration, Instant};
 
 use kuorum_cel::identity::{CelError, Program, Variable};
-use kuorum_outbound::{Backoff, Client};
+use kuorum_outbound::Client;
+use kuorum_platform::backoff::RetryPolicy;
 use kuorum_platform::steps::Step;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::authorization_v1::{SubjectAccessReviewSpec, SubjectAccessReviewStatus};
@@ -41,7 +42,7 @@ pub struct Settings {
     pub unauthorized_ttl: Duration,
     /// The timeout of one call.
     pub timeout: Duration,
-    pub backoff: Backoff,
+    pub backoff: RetryPolicy,
     pub failure_policy: FailurePolicy,
 }
 
@@ -53,7 +54,7 @@ impl Default for Settings {
             authorized_ttl: Duration::from_secs(5 * 60),
             unauthorized_ttl: Duration::from_secs(30),
             timeout: Duration::from_secs(30),
-            backoff: Backoff::default(),
+            backoff: RetryPolicy::default(),
             failure_policy: FailurePolicy::NoOpinion,
         }
     }

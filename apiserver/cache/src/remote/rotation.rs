@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kuorum_platform::backoff::Backoff;
 use rand::RngExt;
 
 use super::members::Members;
@@ -13,10 +14,8 @@ pub(super) struct Rotation {
     last: String,
     /// The term of the last leader hint that was seen. A newer leader is tried at once, even twice in a round.
     term: u64,
-    /// The pause after this round, which doubles from `backoff_min` to `backoff_max`.
-    backoff: Duration,
-    backoff_min: Duration,
-    backoff_max: Duration,
+    /// The pause after this round.
+    backoff: Backoff,
 }
 
 impl Rotation {
@@ -25,16 +24,14 @@ impl Rotation {
             tried: Vec::new(),
             last: String::new(),
             term: 0,
-            backoff: backoff_min,
-            backoff_min,
-            backoff_max,
+            backoff: Backoff::doubling(backoff_min, backoff_max),
         }
     }
 
     /// Starts over after the last member has worked for a while. That member has to wait for the next round.
     pub fn reset(&mut self) {
         self.tried = vec![self.last.clone()];
-        self.backoff = self.backoff_min;
+        self.backoff.reset();
     }
 
     /// Returns the next member to try. After a round it first waits for the backoff or for news of a leader.
@@ -57,8 +54,8 @@ impl Rotation {
     pub async fn pause(&mut self, members: &Members) {
         let mut leader = members.leader();
         let elected = leader.wait_for(|hint| hint.term > self.term);
-        let _ = tokio::time::timeout(jittered(self.backoff), elected).await;
-        self.backoff = (self.backoff * 2).min(self.backoff_max);
+        let _ = tokio::time::timeout(jittered(self.backoff.delay()), elected).await;
+        self.backoff.grow();
         self.tried.clear();
     }
 

@@ -8,6 +8,7 @@ use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::backends::extension::CallError;
 use kuorum_kinds::metadata::object_meta;
+use kuorum_platform::backoff::Backoff;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::Status;
 use parking_lot::Mutex;
@@ -71,12 +72,12 @@ impl Mirror {
 
     /// Follows the server until the future is dropped.
     pub(super) async fn follow(&self, app: &App, user: &User, listener: &dyn Listener) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::doubling(PAUSE_MIN, PAUSE_MAX);
         let mut server_changes = app.extensions.changes();
         loop {
             // What was known before, also under an earlier leadership, is outdated until the list is complete.
             self.state.lock().is_current = false;
-            let result = self.list_and_watch(app, user, listener, &mut pause).await;
+            let result = self.list_and_watch(app, user, listener, &mut backoff).await;
             self.state.lock().is_current = false;
             if let Err(error) = result.map_err(|error| error.to_string()) {
                 let resource = self.resource.collection_path("");
@@ -84,8 +85,8 @@ impl Mirror {
             }
 
             // A server that passes its check again is not kept waiting.
-            let _ = tokio::time::timeout(pause, server_changes.changed()).await;
-            pause = PAUSE_MAX.min(2 * pause);
+            let _ = tokio::time::timeout(backoff.delay(), server_changes.changed()).await;
+            backoff.grow();
         }
     }
 
@@ -95,7 +96,7 @@ impl Mirror {
         app: &App,
         user: &User,
         listener: &dyn Listener,
-        pause: &mut Duration,
+        backoff: &mut Backoff,
     ) -> Result<(), CallError> {
         let mut unlisted: HashSet<String> = self.keys().into_iter().collect();
         let listed = self.resource.list(app, user, "", |object| {
@@ -116,7 +117,7 @@ impl Mirror {
             self.resource
                 .watch(app, user, &start, |event| self.apply(event, &mut version, listener))
                 .await?;
-            *pause = PAUSE_MIN;
+            backoff.reset();
             tokio::time::sleep(PAUSE_MIN).await;
         }
     }

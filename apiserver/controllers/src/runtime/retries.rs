@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_platform::backoff::Backoff;
+use kuorum_platform::token_bucket::TokenBucket;
 use tokio::time::Instant;
 
 use super::timers::Timers;
@@ -17,12 +19,16 @@ const BACKOFF_MAX: Duration = Duration::from_secs(30);
 const BACKOFF_STEPS: usize = 14;
 
 /// The token bucket allows ten retries a second, and a hundred at once.
-const TOKEN_INTERVAL: Duration = Duration::from_millis(100);
+const TOKENS_PER_SECOND: f64 = 10.0;
 const TOKENS_MAX: u32 = 100;
 
 /// Returns the delay after this many failures in a row.
 pub fn backoff(failures: usize) -> Duration {
-    BACKOFF_MAX.min(BACKOFF_MIN * (1 << step(failures)))
+    let mut backoff = Backoff::doubling(BACKOFF_MIN, BACKOFF_MAX);
+    for _ in 0..step(failures) {
+        backoff.grow();
+    }
+    backoff.delay()
 }
 
 fn step(failures: usize) -> usize {
@@ -32,13 +38,15 @@ fn step(failures: usize) -> usize {
 /// The keys that wait for a retry.
 pub struct Retries {
     by_step: [Timers; BACKOFF_STEPS],
-    /// When the token bucket is full again.
-    full_at: Instant,
+    tokens: TokenBucket,
 }
 
 impl Retries {
     pub fn new(now: Instant) -> Self {
-        Retries { by_step: Default::default(), full_at: now }
+        Retries {
+            by_step: Default::default(),
+            tokens: TokenBucket::new(TOKENS_PER_SECOND, TOKENS_MAX, now),
+        }
     }
 
     pub fn add(&mut self, key: Arc<str>, failures: usize, now: Instant) {
@@ -51,26 +59,23 @@ impl Retries {
 
     pub fn next_due(&self, now: Instant) -> Option<Instant> {
         let backoff_ends = self.by_step.iter().filter_map(Timers::next_due).min()?;
-        Some(backoff_ends.max(now + self.time_to_next_token(now)))
+        Some(backoff_ends.max(now + self.tokens.time_to_next_token(now)))
     }
 
     /// Returns a key whose back-off has ended, and takes a token for it.
     pub fn pop_due(&mut self, now: Instant) -> Option<Arc<str>> {
-        if !self.time_to_next_token(now).is_zero() {
+        if !self.tokens.try_take(now) {
             return None;
         }
-        let key = self.by_step.iter_mut().find_map(|timers| timers.pop_due(now))?;
-        self.full_at = self.full_at.max(now) + TOKEN_INTERVAL;
-        Some(key)
+
+        let key = self.by_step.iter_mut().find_map(|timers| timers.pop_due(now));
+        if key.is_none() {
+            self.tokens.put_back();
+        }
+        key
     }
 
     pub fn return_token(&mut self) {
-        self.full_at -= TOKEN_INTERVAL;
-    }
-
-    fn time_to_next_token(&self, now: Instant) -> Duration {
-        self.full_at
-            .saturating_duration_since(now)
-            .saturating_sub(TOKEN_INTERVAL * (TOKENS_MAX - 1))
+        self.tokens.put_back();
     }
 }

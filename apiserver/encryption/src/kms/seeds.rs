@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_platform::backoff::Backoff;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{self, Instant, sleep};
@@ -90,7 +91,7 @@ impl Seeds {
         let client = self.client.clone();
         let arrivals = self.arrivals.clone();
         tokio::spawn(async move {
-            let mut pause = RETRY_PAUSE_MIN;
+            let mut backoff = Backoff::doubling(RETRY_PAUSE_MIN, REFUSAL_PAUSE_MAX);
             while !state.is_closed() {
                 let result = client.decrypt_seed(&envelope).await;
                 let is_first = state.send_replace(Some(result.clone())).is_none();
@@ -99,12 +100,13 @@ impl Seeds {
                     tracing::warn!(provider, %error, "KMS plugin failed to decrypt a seed; values under it stay unreadable until it does");
                 }
 
-                sleep(pause).await;
-                pause = (2 * pause).min(if error.is_transient {
+                sleep(backoff.delay()).await;
+                backoff.set_max(if error.is_transient {
                     TRANSIENT_PAUSE_MAX
                 } else {
                     REFUSAL_PAUSE_MAX
                 });
+                backoff.grow();
             }
         });
         receiver

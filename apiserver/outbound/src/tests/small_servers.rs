@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use kuorum_platform::backoff::RetryPolicy;
 use rustls_pki_types::PrivateKeyDer;
 
 use super::*;
@@ -145,9 +146,9 @@ async fn retry_after_and_backoff_share_one_limit() {
         [(vec![busy], 11), (vec![broken], 5), (busy_then_broken, 11), (vec![response("403 Forbidden", "")], 1)]
     {
         let server = SmallServer::start("/", responses).await;
-        let backoff = Backoff {
+        let backoff = RetryPolicy {
             initial_delay: Duration::from_millis(1),
-            ..Backoff::default()
+            ..RetryPolicy::default()
         };
         let result = server.client.review("user", &json!({}), TIMEOUT, backoff).await;
         assert!(
