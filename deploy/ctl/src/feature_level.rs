@@ -1,6 +1,6 @@
 //! `ctl feature-level`: shows and raises the cluster's feature level.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use clap::Subcommand;
 use kuorum_proto::release::BASE_LEVEL;
 use kuorum_proto::v1::{FrontEnd, RaiseFeatureLevelRequest, StatusResponse};
@@ -27,7 +27,7 @@ pub async fn run(command: FeatureLevelCommand, client: &Client, out: Output) -> 
     }
 }
 
-/// Returns a level from a member's status. Release 0.1 leaves it at 0.
+/// Returns a level from a member's status. The protocol defines 0 as the base level.
 pub(super) fn reported(level: u64) -> u64 {
     level.max(BASE_LEVEL)
 }
@@ -84,19 +84,8 @@ pub(super) fn front_ends_json(status: &StatusResponse) -> Value {
 
 async fn raise(client: &Client, out: Output) -> Result<()> {
     let (endpoint, mut leader) = client.leader().await?;
-    let raised = match leader.raise_feature_level(RaiseFeatureLevelRequest {}).await {
-        Ok(response) => response.into_inner(),
-        Err(status) if status.code() == tonic::Code::Unimplemented => {
-            let (_, older) = client.status(&endpoint).await?;
-            let name = name(&older);
-            let version = &older.version;
-            return Err(anyhow!(
-                "cannot raise the feature level: member {name} runs kuorum {version} (feature level {BASE_LEVEL}) and \
-                 must be upgraded first"
-            ));
-        }
-        Err(status) => return Err(rpc_error(&endpoint, status)),
-    };
+    let response = leader.raise_feature_level(RaiseFeatureLevelRequest {}).await;
+    let raised = response.map_err(|status| rpc_error(&endpoint, status))?.into_inner();
 
     let previous = raised.previous_level;
     let level = raised.level;

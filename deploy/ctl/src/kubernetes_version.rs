@@ -10,7 +10,6 @@ use kuorum_proto::v1::store_client::StoreClient;
 use kuorum_proto::v1::{KeyValue, RaiseKubernetesVersionRequest, RangeRequest, StatusRequest};
 use kuorum_schema::features::Release;
 use serde_json::json;
-use tonic::Code;
 use tonic::transport::Channel;
 
 use super::client::{Client, rpc_error};
@@ -200,9 +199,6 @@ impl Cluster {
             admission_epoch: kubernetes_version::admission_epoch_value(),
         };
         let response = KubernetesVersionClient::new(self.leader.clone()).raise(request).await;
-        response.map(drop).map_err(|status| match status.code() {
-            Code::Unimplemented => anyhow!("{}: upgrade this member first", self.endpoint),
-            _ => rpc_error(&self.endpoint, status),
-        })
+        response.map(drop).map_err(|status| rpc_error(&self.endpoint, status))
     }
 }

@@ -1,10 +1,10 @@
 //! The client of a member's `Prefixes` service, which lists, saves, restores and drops single clusters.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use kuorum_proto::MESSAGE_BYTES_MAX;
 use kuorum_proto::v1::prefixes_client::PrefixesClient;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use super::client::{Client, rpc_error};
 use super::failure::StreamTimeout;
@@ -28,11 +28,6 @@ impl PrefixService {
     }
 
     pub fn error(&self, status: Status) -> anyhow::Error {
-        match status.code() {
-            Code::Unimplemented => {
-                anyhow!("{}: this member must be upgraded for commands on one prefix", self.endpoint)
-            }
-            _ => rpc_error(&self.endpoint, status),
-        }
+        rpc_error(&self.endpoint, status)
     }
 }

@@ -1,13 +1,13 @@
 //! `ctl usage`: shows which resources, namespaces and objects fill the store, and which are written most often.
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::Result;
 use clap::Args;
 use kuorum_diagnostics::format_bytes;
 use kuorum_proto::v1::inspect_client::InspectClient;
 use kuorum_proto::v1::{UsageReport, UsageRequest, UsageRow};
 use kuorum_proto::{MESSAGE_BYTES_MAX, Prefix};
 use serde_json::{Value, json};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::Output;
 use super::client::{Client, Reached, rpc_error};
@@ -54,13 +54,9 @@ pub(super) async fn run(args: &UsageArgs, client: &Client, out: Output) -> Resul
         }
     };
 
-    let report = scanning.await.map_err(|status| match status.code() {
-        Code::Unimplemented => anyhow!("{endpoint}: upgrade this member, or name an upgraded one in --endpoints"),
-        _ => rpc_error(&endpoint, status),
-    })?;
+    let report = scanning.await.map_err(|status| rpc_error(&endpoint, status))?;
 
     drop(bar);
-    ensure!(!args.recursive || report.nested.is_some(), "{endpoint}: upgrade this member for --recursive");
     match out {
         Output::Table => print_tables(&report, &args.etcd_prefix, status.quota_bytes),
         Output::Json => print_json(&to_json(&report, &args.etcd_prefix, status.quota_bytes)),

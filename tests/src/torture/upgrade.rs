@@ -153,7 +153,7 @@ impl Upgrade {
         self.switch(FRONT_ENDS[0], Release::Previous)
     }
 
-    /// `level` is that of the previous release. Release 0.1.0 has other messages.
+    /// `level` is that of the previous release.
     fn check_previous_release_is_excluded(&self, level: u64) -> Result<()> {
         let [leader, _, name] = MEMBERS;
         self.move_leader(leader)?;

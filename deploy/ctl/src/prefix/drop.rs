@@ -5,7 +5,7 @@ use clap::Args;
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::{PrefixProgress, PrefixRequest};
 use serde_json::json;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{
     Confirmation, Overview, PrefixService, check_no_front_ends, check_no_nested_front_ends, describe, describe_nested,
@@ -106,10 +106,6 @@ async fn remove(leader: &mut PrefixService, prefix: &Prefix, recursive: bool, ke
         }
     };
 
-    match dropping.await {
-        Err(status) if status.code() == Code::Unimplemented => {
-            bail!("{}: upgrade this member for --recursive", leader.endpoint)
-        }
-        dropped => dropped.map_err(|status| unfinished("drop", leader, status)),
-    }
+    let dropped = dropping.await;
+    dropped.map_err(|status| unfinished("drop", leader, status))
 }

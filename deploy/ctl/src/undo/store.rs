@@ -102,11 +102,10 @@ impl StoreSource {
     /// Moves to the next endpoint, or returns the error if that cannot help.
     async fn fail_over(&self, status: Status) -> Result<()> {
         let Member { endpoint, history, .. } = self.member.borrow().clone();
-        let error = match status.code() {
-            Code::OutOfRange => return Err(Error::Compacted),
-            Code::Unimplemented => return Err(Error::Source(format!("{endpoint}: upgrade this member first"))),
-            _ => rpc_error(&endpoint, status),
-        };
+        if status.code() == Code::OutOfRange {
+            return Err(Error::Compacted);
+        }
+        let error = rpc_error(&endpoint, status);
 
         let next = async {
             ensure!(self.spinner.suspend(|| self.client.can_fail_over(&error)), "{error}");
