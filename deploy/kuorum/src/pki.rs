@@ -29,7 +29,7 @@ use std::str::FromStr;
 use anyhow::{Context, Result, bail, ensure};
 use ca::{CertificateAuthority, Leaf, Usage, client_leaf};
 use clap::{ArgGroup, Args, Subcommand};
-use directory::{load_ca, lock, pair_exists, read, write_leaf, write_signer};
+use directory::{ensure_leaf, issue_leaf, load_ca, lock, pair_exists, read, write_leaf, write_signer};
 use kuorum_proto::Prefix;
 use kuorum_storage::subject;
 use layout::{FRONT_PROXY_CLIENT, Layout};
@@ -376,13 +376,12 @@ fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
     let layout = Layout::new(&args.dir);
     let _lock = lock(&layout)?;
     let pair = layout.confined_front_end(&args.name);
-    let organization = format!("{}{prefix}", subject::PREFIX_ORGANIZATION);
+    let leaf = client_leaf(&args.name, &format!("{}{prefix}", subject::PREFIX_ORGANIZATION));
+    let signer = layout.store_ca();
     let mut written = Vec::new();
-    if args.overwrite || !pair_exists(&pair)? {
-        let leaf = client_leaf(&args.name, &organization);
-        let ca = load_ca(&layout.store_ca())?;
-        write_leaf(&pair, &ca.issue(&leaf, args.days)?, &ca, &mut written)?;
-    } else if inspect::inspect(&read(&pair.cert)?)?.leaf.organization != Some(organization) {
+    if args.overwrite {
+        issue_leaf(&pair, &leaf, &signer, args.days, &mut written)?;
+    } else if ensure_leaf(&pair, &leaf, &signer, args.days, &mut written)? != leaf.organization {
         bail!("{} exists, and is not confined to {prefix}: --overwrite replaces it", pair.cert.display());
     }
     Ok(written)
@@ -408,8 +407,7 @@ pub fn ensure_serving_names(layout: &Layout, spec: &PkiSpec) -> Result<bool> {
         .collect::<Vec<_>>();
     leaf.hosts.extend(added);
 
-    let ca = load_ca(&layout.ca())?;
-    write_leaf(&pair, &ca.issue(&leaf, spec.days)?, &ca, &mut Vec::new())?;
+    issue_leaf(&pair, &leaf, &layout.ca(), spec.days, &mut Vec::new())?;
     Ok(true)
 }
 

@@ -8,7 +8,8 @@ use anyhow::{Context, Result, bail};
 use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, parent_of};
 
 use super::bundle::Bundle;
-use super::ca::{CertificateAuthority, IssuedCertificate};
+use super::ca::{CertificateAuthority, IssuedCertificate, Leaf};
+use super::inspect::inspect;
 use super::issued::record;
 use super::layout::{CertKeyPaths, Layout, replaced_dir};
 use crate::files::{keep_copy, write_keeping_access};
@@ -86,6 +87,35 @@ pub fn keep_pair(pair: &CertKeyPaths) -> Result<()> {
         keep_copy(path, &replaced_dir(path))?;
     }
     Ok(())
+}
+
+/// Issues `leaf` unless `pair` exists. Returns the organization of the certificate that is then in place, because an
+/// existing one may have been issued for another role.
+pub fn ensure_leaf(
+    pair: &CertKeyPaths,
+    leaf: &Leaf,
+    signer: &CertKeyPaths,
+    days: u32,
+    written: &mut Vec<PathBuf>,
+) -> Result<Option<String>> {
+    if pair_exists(pair)? {
+        return Ok(inspect(&read(&pair.cert)?)?.leaf.organization);
+    }
+
+    issue_leaf(pair, leaf, signer, days, written)?;
+    Ok(leaf.organization.clone())
+}
+
+/// Issues `leaf` with the CA in the files `signer`, and writes it to `pair`.
+pub fn issue_leaf(
+    pair: &CertKeyPaths,
+    leaf: &Leaf,
+    signer: &CertKeyPaths,
+    days: u32,
+    written: &mut Vec<PathBuf>,
+) -> Result<()> {
+    let ca = load_ca(signer)?;
+    write_leaf(pair, &ca.issue(leaf, days)?, &ca, written)
 }
 
 /// Records and writes a certificate from `ca`. The pair that it replaces is kept, unless `ca` has issued that too.

@@ -6,8 +6,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use super::ca::client_leaf;
-use super::directory::{load_ca, lock, pair_exists, read, write_leaf};
-use super::inspect::inspect;
+use super::directory::{ensure_leaf, lock};
 use super::layout::Layout;
 
 const USER: &str = "metrics";
@@ -30,16 +29,11 @@ pub(super) fn issue(layout: &Layout, days: u32) -> Result<Vec<PathBuf>> {
     let _lock = lock(layout)?;
     let mut written = Vec::new();
 
+    let leaf = client_leaf(USER, GROUP);
     for (signer, pair) in [(layout.ca(), layout.scraper()), (layout.store_ca(), layout.store_scraper())] {
-        if pair_exists(&pair)? {
-            // A member of that name has the same file, and its certificate gives access to all data.
-            let organization = inspect(&read(&pair.cert)?)?.leaf.organization;
-            ensure!(organization.as_deref() == Some(GROUP), "{} exists, and is not a scraper's", pair.cert.display());
-            continue;
-        }
-
-        let ca = load_ca(&signer)?;
-        write_leaf(&pair, &ca.issue(&client_leaf(USER, GROUP), days)?, &ca, &mut written)?;
+        let organization = ensure_leaf(&pair, &leaf, &signer, days, &mut written)?;
+        // A member of that name has the same file, and its certificate gives access to all data.
+        ensure!(organization == leaf.organization, "{} exists, and is not a scraper's", pair.cert.display());
     }
     Ok(written)
 }
