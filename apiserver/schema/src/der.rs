@@ -1,4 +1,9 @@
-//! As much of DER as keys, certificates and requests for them need to be read.
+//! Reads single values of DER, for the code that picks a few fields from a key or a certificate. The crate `der` parses
+//! the tags and lengths. Code that needs a whole certificate uses `x509-parser` instead.
+//!
+//! The crates `pkcs1`, `pkcs8` and `sec1` reject keys that Go accepts. For example, `pkcs1` requires the three CRT
+//! values of an RSA key, `pkcs8` checks the version, and `sec1` allows no further fields. With them, a TLS Secret would
+//! get a warning that kube-apiserver does not give.
 
 use der::Decode;
 use der::asn1::AnyRef;

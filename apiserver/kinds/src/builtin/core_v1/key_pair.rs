@@ -26,8 +26,7 @@ struct Key<'a> {
 pub fn check(certificates: &str, key: &str) -> Result<(), String> {
     let certificate = first_certificate(certificates)?;
     let key = first_key(key)?;
-    let public = public_key(&certificate.bytes).ok_or("x509: malformed certificate")?;
-    let public = public.ok_or("tls: unknown public key algorithm")?;
+    let public = public_key(&certificate.bytes)?;
     let private = private_key(&key.bytes).ok_or("tls: failed to parse private key")?;
     if public.algorithm != private.algorithm {
         return Err("tls: private key type does not match public key type".to_owned());
@@ -86,8 +85,19 @@ fn algorithm(identifier: &[u8]) -> Option<Algorithm> {
     }
 }
 
-/// Returns a certificate's public key: `None` if it is malformed, `Some(None)` if the algorithm is unknown.
-fn public_key(certificate: &[u8]) -> Option<Option<Key<'_>>> {
+fn public_key(certificate: &[u8]) -> Result<Key<'_>, &'static str> {
+    const MALFORMED: &str = "x509: malformed certificate";
+    let (identifier, key) = public_key_info(certificate).ok_or(MALFORMED)?;
+    let algorithm = algorithm(identifier).ok_or("tls: unknown public key algorithm")?;
+    let public = match algorithm {
+        Algorithm::Rsa => rsa_modulus(key).ok_or(MALFORMED)?,
+        _ => key,
+    };
+    Ok(Key { algorithm, public: Some(public) })
+}
+
+/// Returns the algorithm identifier and the key of a certificate's `SubjectPublicKeyInfo`.
+fn public_key_info(certificate: &[u8]) -> Option<(&[u8], &[u8])> {
     let (outer, _) = element(certificate, SEQUENCE)?;
     let (content, _) = element(outer, SEQUENCE)?;
     let mut rest = element(content, CONTEXT_TAG_0).map_or(content, |(_, rest)| rest);
@@ -98,17 +108,13 @@ fn public_key(certificate: &[u8]) -> Option<Option<Key<'_>>> {
 
     let (info, _) = element(rest, SEQUENCE)?;
     let (identifier, rest) = element(info, SEQUENCE)?;
-    let key = bits(rest)?;
-    let Some(algorithm) = algorithm(identifier) else {
-        return Some(None);
-    };
+    Some((identifier, bits(rest)?))
+}
 
-    let public = match algorithm {
-        // The modulus, without the exponent.
-        Algorithm::Rsa => element(element(key, SEQUENCE)?.0, INTEGER)?.0,
-        _ => key,
-    };
-    Some(Some(Key { algorithm, public: Some(public) }))
+fn rsa_modulus(public_key: &[u8]) -> Option<&[u8]> {
+    let (fields, _) = element(public_key, SEQUENCE)?;
+    let (modulus, _exponent) = element(fields, INTEGER)?;
+    Some(modulus)
 }
 
 fn private_key(der: &[u8]) -> Option<Key<'_>> {
