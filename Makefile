@@ -126,19 +126,19 @@ DIFFERENTIAL = python3 -B -m tests.differential --etcd $(ETCD) $(REFERENCE) $(BI
 COVERAGE := $(CARGO_TARGET_DIR)/coverage
 
 .PHONY: differential
-differential: build setup-differential ## Compare with REFERENCE, a kube-apiserver or its URL, on generated requests; docs/testing.md
+differential: build setup-differential ## Compare with REFERENCE, a kube-apiserver or its URL, on generated requests; tests/differential/README.md
 	$(DIFFERENTIAL) $(ARGS)
 
 .PHONY: differential-settings
-differential-settings: build setup-differential ## Compare with REFERENCE on generated flags, files and reloads; docs/testing.md
+differential-settings: build setup-differential ## Compare with REFERENCE on generated flags, files and reloads; tests/differential/README.md
 	python3 -B -m tests.differential.settings --etcd $(ETCD) $(REFERENCE) $(BIN) $(ARGS)
 
 .PHONY: differential-controllers
-differential-controllers: build setup-differential ## Compare the built-in controllers with kube-controller-manager; docs/testing.md
+differential-controllers: build setup-differential ## Compare the built-in controllers with kube-controller-manager; tests/differential/README.md
 	python3 -B -m tests.differential.controllers --etcd $(ETCD) $(REFERENCE) $(BIN) $(ARGS)
 
 .PHONY: differential-operations
-differential-operations: build setup-differential ## Compare flags, bootstrap objects, metrics and warnings with REFERENCE; docs/testing.md
+differential-operations: build setup-differential ## Compare flags, bootstrap objects, metrics and warnings with REFERENCE; tests/differential/README.md
 	python3 -B -m tests.differential.operations --etcd $(ETCD) --promtool $(PROMTOOL) $(REFERENCE) $(BIN) $(ARGS)
 
 .PHONY: compare-x509
@@ -147,7 +147,7 @@ compare-x509: setup-build ## Compare certificate verification with Go and OpenSS
 
 # Differences do not fail this target.
 .PHONY: coverage
-coverage: setup-build setup-coverage ## List the rules of validation that no generated request reaches; docs/testing.md
+coverage: setup-build setup-coverage ## List the rules of validation that no generated request reaches; tests/differential/README.md
 	RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/deploy/scripts/rustc-coverage cargo build --release --workspace --bin kuorum
 	rm -rf $(COVERAGE) && mkdir $(COVERAGE)
 	-LLVM_PROFILE_FILE=$(COVERAGE)/%p.profraw $(DIFFERENTIAL) --shrink 0 --report $(COVERAGE)/report.md \
@@ -159,7 +159,7 @@ soak: setup-build setup-test ## Crash loop under load for SOAK_SECONDS (600)
 	KUORUM_SOAK_SECONDS=$${SOAK_SECONDS:-600} deploy/scripts/test --test e2e cluster::crash_loop -- --nocapture
 
 .PHONY: torture
-torture: setup-build setup-test ## Inject faults into a cluster under load for DURATION seconds (300), chosen by SEED; docs/testing.md
+torture: setup-build setup-test ## Inject faults into a cluster under load for DURATION seconds (300), chosen by SEED; tests/src/torture/README.md
 	cargo build --release --workspace --bin kuorum --bin torture
 	KUORUM_BIN=$(BIN) $(dir $(BIN))torture $(ARGS)
 
@@ -184,12 +184,12 @@ upgrade-test: setup-build setup-test ## Upgrade from the previous release and ro
 	  KUORUM_BIN=$(BIN) $(dir $(BIN))torture --upgrade-from "$$previous" $(ARGS)
 
 .PHONY: cluster-test
-cluster-test: $(if $(KUORUM_BIN),,build) ## Move a kubeadm cluster in containers to kuorum and back; needs root, Docker and micromamba; docs/testing.md
+cluster-test: $(if $(KUORUM_BIN),,build) ## Move a kubeadm cluster in containers to kuorum and back; needs root, Docker and micromamba; tests/cluster/README.md
 	@deploy/scripts/setup cluster-test
 	KUORUM_BIN=$(or $(KUORUM_BIN),$(BIN)) python3 -B -m tests.cluster $(ARGS)
 
 .PHONY: memory-test
-memory-test: $(if $(KUORUM_BIN),,build) ## Play generated histories on front-ends under memory limits, for SEEDS (1-50); needs memory cgroups; docs/testing.md
+memory-test: $(if $(KUORUM_BIN),,build) ## Play generated histories on front-ends under memory limits, for SEEDS (1-50); needs memory cgroups; tests/memory/README.md
 	KUORUM_BIN=$(or $(KUORUM_BIN),$(BIN)) tests/memory/run $(if $(SEEDS),--seeds $(SEEDS)) $(ARGS)
 
 .PHONY: s3-test
@@ -200,7 +200,7 @@ s3-test: setup-build setup-test ## Back up to and restore from a real S3 server;
 
 # Built with debug assertions and overflow checks.
 .PHONY: simulate
-simulate: setup-build ## Run SEEDS (100) deterministic simulations from seed FIRST (1), or one SEED; docs/testing.md
+simulate: setup-build ## Run SEEDS (100) deterministic simulations from seed FIRST (1), or one SEED; tests/simulation/README.md
 	cargo build --release --workspace --config .config/checked-profile.toml --bin simulate
 	$(dir $(BIN))simulate $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),100) --first $(or $(FIRST),1)) $(ARGS)
 

@@ -1,1 +1,1 @@
-"""Moves a kubeadm cluster in containers to kuorum and back, with the manual's commands. See docs/testing.md."""
+"""Moves a kubeadm cluster in containers to kuorum and back, with the manual's commands. See README.md."""

@@ -1,4 +1,4 @@
-"""Moves a kubeadm cluster in containers to kuorum and back. See docs/testing.md."""
+"""Moves a kubeadm cluster in containers to kuorum and back. See tests/cluster/README.md."""
 
 import argparse
 import shutil

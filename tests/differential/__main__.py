@@ -1,6 +1,6 @@
 """Sends the same generated requests to kube-apiserver and kuorum, and reports where they disagree.
 
-The exit status is 1 if a difference is not listed in intended.toml. See docs/testing.md.
+The exit status is 1 if a difference is not listed in intended.toml. See tests/differential/README.md.
 """
 
 import argparse

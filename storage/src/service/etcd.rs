@@ -1,4 +1,4 @@
-//! The operational part of etcd's v3 API, for etcdctl and kubeadm (`docs/operations/etcdctl.md`). Calls are translated
+//! The operational part of etcd's v3 API, for etcdctl and kubeadm (`docs/operations/members.md`). Calls are translated
 //! to those of [`ClusterService`], which authorizes them and forwards them to the leader.
 
 mod errors;

@@ -1,6 +1,6 @@
 """Plays the same generated histories under kube-controller-manager and kuorum's controllers, and compares the results.
 
-The exit status is 1 if a difference is not listed in intended.toml. See docs/testing.md.
+The exit status is 1 if a difference is not listed in intended.toml. See tests/differential/README.md.
 """
 
 import argparse

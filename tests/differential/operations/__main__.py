@@ -1,6 +1,6 @@
 """Operates kube-apiserver with etcd, and kuorum under their names, in the same way, and reports where they disagree.
 
-The exit status is 1 if a difference is not listed in intended.toml. See docs/testing.md.
+The exit status is 1 if a difference is not listed in intended.toml. See tests/differential/README.md.
 """
 
 import argparse

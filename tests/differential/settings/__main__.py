@@ -1,7 +1,7 @@
 """Gives kube-apiserver and kuorum the same generated settings, and reports where they disagree.
 
 The exit status is 1 if a difference is not listed in intended.toml, or if `kuorum check` misjudges a start.
-See docs/testing.md.
+See tests/differential/README.md.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-//! A deterministic simulation of members and front-end caches, on turmoil's clock and network: `docs/testing.md`.
+//! A deterministic simulation of members and front-end caches, on turmoil's clock and network: see `README.md`.
 //!
 //! - [`sweep`] runs many seeds, each in a process that [`sandbox`] makes deterministic.
 //! - [`run`] steps the hosts of one [`world`], which a [`scenario`] describes, while [`faults`] hurts them.
