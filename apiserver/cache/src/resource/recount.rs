@@ -79,7 +79,7 @@ mod tests {
         });
         assert_eq!(found, Violation::WrongIndex("node"));
 
-        let found = violation_after(|resource| resource.shared.charge.set(1));
+        let found = violation_after(|resource| resource.shared.subtotal.set(1));
         assert!(matches!(found, Violation::WrongAccount { account: "cached objects", .. }), "{found}");
     }
 
