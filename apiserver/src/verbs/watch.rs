@@ -2,11 +2,11 @@
 
 mod bookmarks;
 mod converting;
+mod encoder;
 mod error;
 mod gzip;
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -17,30 +17,24 @@ use http::header::CONTENT_TYPE;
 use kuorum_apiserver_core::body::Body;
 use kuorum_apiserver_core::body::delivery::SendLimits;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::objects::version;
 use kuorum_apiserver_core::overload::cpu_isolation;
 use kuorum_apiserver_core::overload::fair_queue::Urgency;
 use kuorum_apiserver_core::overload::transfer::{LARGE_BYTES_MIN, Transfer};
-use kuorum_apiserver_core::request::negotiate;
 use kuorum_apiserver_core::request::options::ListOptions;
-use kuorum_apiserver_core::response::protobuf;
-use kuorum_apiserver_core::response::render::{Columns, Renderer};
+use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_apiserver_core::{clock, custom};
-use kuorum_cache::watch::{Chunk, ChunkLimits, EventType, Format, JsonLines, WatchError, WatchStart, Watcher};
-use kuorum_cache::{Object, Store};
-use kuorum_kinds::kind::Kind;
-use kuorum_schema::api::meta_v1::ObjectMeta;
-use kuorum_schema::bug::OrReportBug;
-use kuorum_schema::cbor;
-use kuorum_schema::{json, object};
+use kuorum_cache::Store;
+use kuorum_cache::watch::{Chunk, WatchError, WatchStart, Watcher};
 use rand::RngExt;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::selection::Selection;
 use bookmarks::BookmarkTimer;
 use converting::ConvertingWatch;
-use error::{final_error, stale_error, start_error};
+use encoder::{Bookmark, EventEncoder, error_event};
+use error::{WatchEnd, is_sent_as_event, stale_error, start_error};
 
 /// Upper bound for `timeoutSeconds`.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -58,7 +52,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     }
 
     let start = match starting_point(request, &options).await {
-        Err(error) if ![StatusCode::GATEWAY_TIMEOUT, StatusCode::GONE].contains(&error.code()) => return Err(error),
+        Err(error) if !is_sent_as_event(&error) => return Err(error),
         start => start,
     };
 
@@ -66,65 +60,79 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     let format = renderer.format();
     let content_type = request.accept.stream(request.offer)?;
     let deadline = Instant::now() + START_TIMEOUT;
-    let initial_bookmark = options.allow_watch_bookmarks && options.send_initial_events == Some(true);
     let converting = selection
         .webhook_use(request)
         .map(|webhook_use| ConvertingWatch::new(request, webhook_use));
+
     let Selection { scope, filter, .. } = selection;
     let started = match start {
         Ok(start) => match resource.watch(start, scope, filter, deadline).await {
             Ok(watcher) => Ok(watcher),
             Err(WatchError::Store(error)) => return Err(start_error(error)),
-            Err(error) => Err(final_error(error)),
+            Err(error) => Err(WatchEnd::from(error)),
         },
-        Err(error) => Err(Some(error)),
+        Err(error) => Err(WatchEnd::Failed(error)),
     };
 
-    let mut limits = SendLimits::until(deadline);
     let mut response = match started {
-        Ok(watcher) => {
-            let transfer = admit_initial_events(request, &watcher)?;
-            let encoder = EventEncoder::new(renderer);
-            let end = Instant::now() + watch_timeout(&options, request.app.config.min_request_timeout);
-
-            // A client that is behind gets the events that are already queued. Its progress shows only when a part of
-            // the socket's buffer has drained, which can take many seconds.
-            let idle_timeout = request.app.config.request_timeout / 2;
-            limits = SendLimits {
-                eviction: watcher.eviction(),
-                idle_timeout,
-                ..SendLimits::until(end + GRACE_AFTER_TIMEOUT)
-            };
-
-            let events = EventStream {
-                store: request.app.store.clone(),
-                watcher,
-                transfer,
-                converting,
-                encoder,
-                initial_bookmark,
-                bookmarks: options
-                    .allow_watch_bookmarks
-                    .then(|| BookmarkTimer::new(request.base.connection.address, end)),
-                deadline: end,
-                timed_out_at: None,
-                timeout: Box::pin(sleep_until(end)),
-                drain: drained(request),
-                schema: Box::pin(custom::schema_changed(request.app.clone(), request.kind.clone())),
-                ended: false,
-            };
-            gzip::response(request, events)
-        }
-        // An expired or unreachable `resourceVersion` is reported as an ERROR event, where clients expect it.
-        Err(error) => Response::new(Body::full(error.map(|error| error_event(&error, format)).unwrap_or_default())),
+        Ok(watcher) => event_response(request, &options, watcher, renderer, converting)?,
+        Err(WatchEnd::Failed(error)) => final_response(error_event(&error, format), deadline),
+        Err(WatchEnd::Closed) => final_response(Bytes::new(), deadline),
     };
-
-    response.extensions_mut().insert(limits);
     *response.status_mut() = StatusCode::OK;
     response
         .headers_mut()
         .insert(CONTENT_TYPE, http::HeaderValue::from_static(content_type));
     Ok(response)
+}
+
+/// Returns the response that streams the events of `watcher` until the watch times out.
+fn event_response(
+    request: &ResourceRequest<'_>,
+    options: &ListOptions,
+    watcher: Watcher,
+    renderer: Renderer,
+    converting: Option<ConvertingWatch>,
+) -> Result<Response, ApiError> {
+    let transfer = admit_initial_events(request, &watcher)?;
+    let end = Instant::now() + watch_timeout(options, request.app.config.min_request_timeout);
+
+    // A client that is behind gets the events that are already queued. Its progress shows only when a part of the
+    // socket's buffer has drained, which can take many seconds.
+    let limits = SendLimits {
+        eviction: watcher.eviction(),
+        idle_timeout: request.app.config.request_timeout / 2,
+        ..SendLimits::until(end + GRACE_AFTER_TIMEOUT)
+    };
+
+    let events = EventStream {
+        store: request.app.store.clone(),
+        watcher,
+        transfer,
+        converting,
+        encoder: EventEncoder::new(renderer),
+        initial_bookmark: options.allow_watch_bookmarks && options.send_initial_events == Some(true),
+        bookmarks: options
+            .allow_watch_bookmarks
+            .then(|| BookmarkTimer::new(request.base.connection.address, end)),
+        deadline: end,
+        timed_out_at: None,
+        timeout: Box::pin(sleep_until(end)),
+        drain: drained(request),
+        schema: Box::pin(custom::schema_changed(request.app.clone(), request.kind.clone())),
+        ended: false,
+    };
+
+    let mut response = gzip::response(request, events);
+    response.extensions_mut().insert(limits);
+    Ok(response)
+}
+
+/// Returns the response of a watch that has ended before its first event.
+fn final_response(body: Bytes, deadline: Instant) -> Response {
+    let mut response = Response::new(Body::full(body));
+    response.extensions_mut().insert(SendLimits::until(deadline));
+    response
 }
 
 /// Resolves when the drain of the front-end reaches this watch.
@@ -135,9 +143,11 @@ fn drained(request: &ResourceRequest<'_>) -> Pin<Box<dyn Future<Output = ()> + S
     }
 }
 
+/// Asks to send the initial events like a list. Returns what the watch must hold until they are sent.
 fn admit_initial_events(request: &ResourceRequest<'_>, watcher: &Watcher) -> Result<Option<Transfer>, ApiError> {
     let Some(objects) = watcher.initial() else { return Ok(None) };
-    // The size of what is in the store is unknown. A kubelet watches single objects, each of which has a name.
+    // Objects that must be read from the store have no known size, so they count as a large response. A watch of one
+    // named object does not, because each kubelet has many of those.
     let is_unknown = watcher.reads_initial_from_store() && request.info.name().is_empty();
     let bytes = if is_unknown {
         LARGE_BYTES_MIN
@@ -155,11 +165,14 @@ async fn starting_point(request: &ResourceRequest<'_>, options: &ListOptions) ->
         "" if request.fenced => {}
         "" => drop(fence(request).await?),
         text => match version::parse(text)? {
+            // The client accepts any state of the cache.
             0 => {}
             revision if options.send_initial_events != Some(true) => {
                 check_same_history(request, revision).await?;
                 return Ok(WatchStart::After(revision));
             }
+            // A streamed list must be at least as new as the revision. The fence is here, although the wait has one too,
+            // so that a store that is down causes the error of a watch.
             revision if revision <= request.app.store.revision() || revision <= fence(request).await? => {}
             revision => version::wait_for_revision(request, revision).await?,
         },
@@ -178,6 +191,7 @@ async fn fence(request: &ResourceRequest<'_>) -> Result<u64, ApiError> {
 /// Expires a resourceVersion from a restored history if the store has since been replaced by one with lower revisions.
 /// Like upstream, a watch otherwise waits for a future revision, but this one would never come.
 async fn check_same_history(request: &ResourceRequest<'_>, revision: u64) -> Result<(), ApiError> {
+    // The cache may only lag behind a restore, so a fence must confirm the result.
     let is_unreachable = |current| is_from_later_history(revision, current);
     if is_unreachable(request.app.store.revision()) && is_unreachable(fence(request).await?) {
         return Err(ApiError::expired(format!("resource version {revision} belongs to another history of the store")));
@@ -185,25 +199,32 @@ async fn check_same_history(request: &ResourceRequest<'_>, revision: u64) -> Res
     Ok(())
 }
 
-/// A restored history begins at the wall clock in microseconds; see `docs/decisions/histories.md`. That clock may have
-/// been ahead of this one by any amount.
+/// A restored history begins at the revision that equals the wall clock in microseconds. A revision that looks like such
+/// a time, and is far beyond the `current` one, must be from another history. It is not compared with this front-end's
+/// clock, because the restore's may have been ahead by any amount.
 fn is_from_later_history(revision: u64, current: u64) -> bool {
     const YEAR_2020: u64 = 1_577_836_800_000_000;
     const REVISION_LIMIT: u64 = 1 << 53;
     const LEAD_MAX: u64 = 1_000_000;
-    (YEAR_2020..REVISION_LIMIT).contains(&revision) && revision.saturating_sub(current) > LEAD_MAX
+
+    let is_timestamp = (YEAR_2020..REVISION_LIMIT).contains(&revision);
+    is_timestamp && revision.saturating_sub(current) > LEAD_MAX
 }
 
 /// Returns `timeoutSeconds`, or a random duration between one and two times `--min-request-timeout`, which spreads
 /// reconnects.
 fn watch_timeout(options: &ListOptions, min_seconds: u64) -> Duration {
-    let seconds = match options.timeout_seconds {
-        Some(seconds) if seconds != 0 => {
-            return Duration::from_secs(seconds.try_into().unwrap_or_default()).min(DURATION_MAX);
-        }
-        _ if min_seconds == 0 => return DURATION_MAX,
-        _ => min_seconds as f64 * rand::rng().random_range(1.0..2.0),
-    };
+    if let Some(seconds) = options.timeout_seconds
+        && seconds != 0
+    {
+        // A negative timeout ends the watch at once.
+        return Duration::from_secs(seconds.try_into().unwrap_or_default()).min(DURATION_MAX);
+    }
+    if min_seconds == 0 {
+        return DURATION_MAX;
+    }
+
+    let seconds = min_seconds as f64 * rand::rng().random_range(1.0..2.0);
     Duration::try_from_secs_f64(seconds).map_or(DURATION_MAX, |duration| duration.min(DURATION_MAX))
 }
 
@@ -243,32 +264,39 @@ impl Stream for EventStream {
             let limits = this.encoder.limits();
             let next = match &mut this.converting {
                 Some(converting) => converting.poll_chunk(cx, &mut this.watcher, format, limits),
-                None => this.watcher.poll_chunk(cx, format, limits).map_err(final_error),
+                None => this.watcher.poll_chunk(cx, format, limits).map_err(WatchEnd::from),
             };
 
             match next {
                 Poll::Ready(Ok(chunk)) => {
-                    if let Some(transfer) = this.transfer.take_if(|_| chunk.initial_end.is_some()) {
+                    if chunk.initial_end.is_some()
+                        && let Some(transfer) = this.transfer.take()
+                    {
                         transfer.release();
                     }
 
                     if let Some(bytes) = this.with_bookmark(chunk) {
                         return Poll::Ready(Some(bytes));
                     }
+                    // The selectors have rejected the whole chunk. Many such chunks must not block the worker.
                     if cpu_isolation::should_yield() {
                         cx.waker().wake_by_ref();
                         return Poll::Pending;
                     }
                     continue;
                 }
-                Poll::Ready(Err(error)) => {
+                Poll::Ready(Err(WatchEnd::Failed(error))) => {
                     this.ended = true;
-                    let format = this.encoder.first_format.renderer.format();
-                    return Poll::Ready(error.map(|error| error_event(&error, format)));
+                    return Poll::Ready(Some(this.encoder.error(&error)));
+                }
+                Poll::Ready(Err(WatchEnd::Closed)) => {
+                    this.ended = true;
+                    return Poll::Ready(None);
                 }
                 Poll::Pending => {}
             }
 
+            // The reasons to end the watch are checked only now, so that the pending events are sent first.
             if this.drain.as_mut().poll(cx).is_ready() {
                 this.ended = true;
                 // With a last bookmark, the next front-end need not read up to a minute of past events for this client.
@@ -279,7 +307,8 @@ impl Stream for EventStream {
                 return Poll::Ready(None);
             }
 
-            ready!(this.bookmarks.as_mut().map_or(Poll::Pending, |timer| timer.poll_tick(cx)));
+            let Some(timer) = &mut this.bookmarks else { return Poll::Pending };
+            ready!(timer.poll_tick(cx));
             if let Some(bookmark) = this.bookmark() {
                 return Poll::Ready(Some(bookmark));
             }
@@ -290,10 +319,10 @@ impl Stream for EventStream {
 impl EventStream {
     /// Returns a bookmark, if the client allows them, no event is pending, and the caches are not stale.
     fn bookmark(&mut self) -> Option<Bytes> {
-        let revision = self
-            .watcher
-            .synced_revision()
-            .filter(|_| self.bookmarks.is_some() && !self.store.is_stale())?;
+        let revision = self.watcher.synced_revision()?;
+        if self.bookmarks.is_none() || self.store.is_stale() {
+            return None;
+        }
         Some(self.encoder.bookmark(revision, Bookmark::Progress))
     }
 
@@ -301,143 +330,32 @@ impl EventStream {
     /// is never polled.
     fn is_overdue(&mut self) -> bool {
         let now = Instant::now();
-        self.deadline <= now && *self.timed_out_at.get_or_insert(now) + GRACE_AFTER_TIMEOUT <= now
+        if now < self.deadline {
+            return false;
+        }
+
+        let timed_out_at = *self.timed_out_at.get_or_insert(now);
+        timed_out_at + GRACE_AFTER_TIMEOUT <= now
     }
 
     /// Returns the chunk's bytes, plus the bookmark if it ends the initial events. Returns `None` if there is nothing
     /// to send.
     fn with_bookmark(&mut self, chunk: Chunk) -> Option<Bytes> {
-        self.encoder.first &= chunk.bytes.is_empty();
-        let Some(revision) = chunk.initial_end.filter(|_| self.initial_bookmark) else {
-            return Some(chunk.bytes).filter(|bytes| !bytes.is_empty());
-        };
-
-        self.initial_bookmark = false;
-        let mut bytes = Vec::from(chunk.bytes);
-        bytes.extend_from_slice(&self.encoder.bookmark(revision, Bookmark::InitialEventsEnd));
-        Some(Bytes::from(bytes))
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Bookmark {
-    /// Tells the client where it can resume.
-    Progress,
-    /// Also tells it that it has all objects of a streamed list.
-    InitialEventsEnd,
-}
-
-/// Encodes events for one client.
-struct EventEncoder {
-    first_format: RenderedFormat,
-    later_format: RenderedFormat,
-    /// Whether the events carry the stored JSON, and need neither of those formats.
-    verbatim: bool,
-    /// Nothing has been written yet.
-    first: bool,
-}
-
-impl EventEncoder {
-    fn new(renderer: Renderer) -> Self {
-        let renderer = Arc::new(renderer);
-        let format = |columns| RenderedFormat { renderer: renderer.clone(), columns };
-        let verbatim = renderer.is_verbatim() && renderer.format() != negotiate::Format::Cbor;
-        EventEncoder {
-            verbatim,
-            first_format: format(Columns::Included),
-            later_format: format(Columns::Omitted),
-            first: true,
+        if !chunk.bytes.is_empty() {
+            self.encoder.record_event();
         }
-    }
 
-    fn format(&self) -> &dyn Format {
-        if self.verbatim { &JsonLines } else { self.rendered_format() }
-    }
-
-    fn rendered_format(&self) -> &RenderedFormat {
-        if self.first { &self.first_format } else { &self.later_format }
-    }
-
-    /// A chunk has one format, so a rendered first event gets a chunk of its own.
-    fn limits(&self) -> ChunkLimits {
-        match !self.verbatim && self.first {
-            true => ChunkLimits { events: 1, ..ChunkLimits::default() },
-            false => ChunkLimits::default(),
+        if self.initial_bookmark
+            && let Some(revision) = chunk.initial_end
+        {
+            self.initial_bookmark = false;
+            let mut bytes = Vec::from(chunk.bytes);
+            bytes.extend_from_slice(&self.encoder.bookmark(revision, Bookmark::InitialEventsEnd));
+            return Some(Bytes::from(bytes));
         }
+
+        if chunk.bytes.is_empty() { None } else { Some(chunk.bytes) }
     }
-
-    /// Encodes a BOOKMARK event, whose object only has a `resourceVersion`.
-    fn bookmark(&mut self, revision: u64, bookmark: Bookmark) -> Bytes {
-        let renderer = &*self.first_format.renderer;
-        // In a Table, the annotation that ends the initial events is in the row's object.
-        let renderer = if bookmark == Bookmark::InitialEventsEnd {
-            &renderer.with_row_metadata()
-        } else {
-            renderer
-        };
-        let object = bookmark_object(renderer.kind(), revision, bookmark);
-        let mut out = Vec::with_capacity(object.len() + 64);
-        write_event("BOOKMARK", renderer.format(), &mut out, |out| {
-            renderer.write_single_json(&object, self.rendered_format().columns, clock::unix_now(), out);
-        });
-        self.first = false;
-        Bytes::from(out)
-    }
-}
-
-fn bookmark_object(kind: &Kind, revision: u64, bookmark: Bookmark) -> Vec<u8> {
-    let mut metadata = object!(ObjectMeta { RESOURCE_VERSION: revision.to_string() });
-    if bookmark == Bookmark::InitialEventsEnd {
-        metadata["annotations"] = json!({ "k8s.io/initial-events-end": "true" });
-    }
-    kind.encode_blank(metadata)
-}
-
-/// An event format that differs from the stored JSON.
-struct RenderedFormat {
-    renderer: Arc<Renderer>,
-    columns: Columns,
-}
-
-impl Format for RenderedFormat {
-    fn id(&self) -> u64 {
-        self.renderer.id().rotate_left(1) ^ u64::from(self.columns == Columns::Included) | 2
-    }
-
-    fn line(&self, kind: EventType, object: &Object, out: &mut Vec<u8>) {
-        write_event(kind.as_str(), self.renderer.format(), out, |out| {
-            self.renderer.write_single(object, self.columns, clock::unix_now(), out);
-        });
-    }
-}
-
-/// Appends one event around the object that `write` appends, as a JSON line, a protobuf frame or a CBOR item.
-fn write_event(kind: &str, format: negotiate::Format, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
-    match format {
-        negotiate::Format::Json | negotiate::Format::Yaml => {}
-        negotiate::Format::Protobuf => return protobuf::encode_frame(kind, out, write),
-        negotiate::Format::Cbor => {
-            let mut json = Vec::new();
-            write_event(kind, negotiate::Format::Json, &mut json, write);
-            return cbor::encode(&kuorum_schema::codec::parse(&json).or_report_bug(), out);
-        }
-    }
-
-    for part in ["{\"type\":\"", kind, "\",\"object\":"] {
-        out.extend_from_slice(part.as_bytes());
-    }
-    write(out);
-    out.extend_from_slice(b"}\n");
-}
-
-fn error_event(error: &ApiError, format: negotiate::Format) -> Bytes {
-    let mut out = Vec::new();
-    let status = error.status().to_json();
-    write_event("ERROR", format, &mut out, |out| match format {
-        negotiate::Format::Protobuf => drop(protobuf::encode_body(&status, out)),
-        _ => out.extend_from_slice(&status),
-    });
-    Bytes::from(out)
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ pub(super) struct BookmarkTimer {
 impl BookmarkTimer {
     /// Creates the timer of a watch that times out at `end`.
     pub fn new(client_address: SocketAddr, end: Instant) -> Self {
+        // The address gives all watches of a connection the same phase, and spreads the connections over the interval.
         let mut hasher = DefaultHasher::new();
         client_address.hash(&mut hasher);
         let first_turn = *ORIGIN + Duration::from_millis(hasher.finish() % INTERVAL.as_millis() as u64);
@@ -52,9 +53,11 @@ fn next_due(first_turn: Instant, end: Instant) -> Instant {
         .as_nanos()
         .div_ceil(INTERVAL.as_nanos());
     let turn = first_turn + INTERVAL * intervals as u32;
-    end.checked_sub(LAST_BEFORE_END)
-        .filter(|last| *last > now)
-        .map_or(turn, |last| turn.min(last))
+
+    match end.checked_sub(LAST_BEFORE_END) {
+        Some(last) if last > now => turn.min(last),
+        _ => turn,
+    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use kuorum_cache::{Object, Variant};
 use kuorum_kinds::kind::Kind;
 use tokio::time::Instant;
 
-use super::error::final_error;
+use super::error::WatchEnd;
 
 /// Delivered conversions up to this size are kept until the next events. Other watchers of the same events then find
 /// them even if the cache's budget is used up.
@@ -44,32 +44,34 @@ impl ConvertingWatch {
         }
     }
 
-    /// Fails when the watch ends, with its ERROR event if it has one.
+    /// Like [`Watcher::poll_chunk`], but has the objects of each batch of events converted first.
     pub fn poll_chunk(
         &mut self,
         cx: &mut Context<'_>,
         watcher: &mut Watcher,
         format: &dyn Format,
         limits: ChunkLimits,
-    ) -> Poll<Result<Chunk, Option<ApiError>>> {
+    ) -> Poll<Result<Chunk, WatchEnd>> {
         loop {
             self.phase = match &mut self.phase {
                 Phase::WaitingForEvents => {
-                    let objects = ready!(watcher.poll_stage(cx)).map_err(final_error)?;
+                    let objects = ready!(watcher.poll_stage(cx)).map_err(WatchEnd::from)?;
                     Phase::WaitingForWebhook(self.convert(objects))
                 }
                 Phase::WaitingForWebhook(converted) => {
-                    self.converted = ready!(converted.as_mut().poll(cx))?;
+                    self.converted = ready!(converted.as_mut().poll(cx)).map_err(WatchEnd::Failed)?;
                     Phase::Delivering
                 }
                 Phase::Delivering => match watcher.poll_chunk(cx, format, limits) {
+                    // The staged events are delivered. This registers no waker, but the next phase does.
                     Poll::Pending => {
-                        if self.converted.iter().map(|json| json.len()).sum::<usize>() > KEPT_BYTES_MAX {
+                        let converted_bytes: usize = self.converted.iter().map(|json| json.len()).sum();
+                        if converted_bytes > KEPT_BYTES_MAX {
                             self.converted = Vec::new();
                         }
                         Phase::WaitingForEvents
                     }
-                    chunk => return chunk.map_err(final_error),
+                    chunk => return chunk.map_err(WatchEnd::from),
                 },
             };
         }

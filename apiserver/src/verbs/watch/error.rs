@@ -1,20 +1,36 @@
 //! How a watch fails. client-go resumes after 429 or a stream that just ends. After any other error, it lists again.
 
+use http::StatusCode;
 use kuorum_apiserver_core::objects::store_error;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::StoreError;
 use kuorum_cache::watch::WatchError;
 
-/// Returns the ERROR event that ends a stream, or `None` if the client can resume.
-pub(super) fn final_error(error: WatchError) -> Option<ApiError> {
-    match error {
-        WatchError::Expired { requested, oldest } => {
-            Some(ApiError::expired(format!("too old resource version: {requested} ({oldest})")))
+/// Why the events of a watch end early.
+pub enum WatchEnd {
+    /// The stream just ends, and the client resumes it from its last revision.
+    Closed,
+    /// The stream ends with this ERROR event.
+    Failed(ApiError),
+}
+
+impl From<WatchError> for WatchEnd {
+    fn from(error: WatchError) -> Self {
+        match error {
+            WatchError::Expired { requested, oldest } => {
+                WatchEnd::Failed(ApiError::expired(format!("too old resource version: {requested} ({oldest})")))
+            }
+            WatchError::HistoryLost => WatchEnd::Failed(ApiError::expired(error.to_string())),
+            WatchError::Closed => WatchEnd::Closed,
+            WatchError::Store(error) => WatchEnd::Failed(store_error(error)),
         }
-        WatchError::HistoryLost => Some(ApiError::expired(error.to_string())),
-        WatchError::Closed => None,
-        WatchError::Store(error) => Some(store_error(error)),
     }
+}
+
+/// Whether the error is about an expired or unreachable `resourceVersion`. Clients expect that as an ERROR event in a
+/// successful response.
+pub(super) fn is_sent_as_event(error: &ApiError) -> bool {
+    error.code() == StatusCode::GONE || error.code() == StatusCode::GATEWAY_TIMEOUT
 }
 
 /// Returns the response to a watch that the store has kept from starting.
