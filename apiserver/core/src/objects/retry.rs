@@ -5,6 +5,21 @@
 //!
 //! If all losers of a race retried at once, n writers would need n²/2 attempts. A writer that loses therefore queues
 //! for a [`KeyLockGuard`], and new writers join an existing queue. An uncontended write takes no lock.
+//!
+//! An attempt depends on two things that may be outdated: the object, and the webhooks and policies. A commit checks
+//! both in the store. A result without a commit needs [`Observed::confirm`], whose cost depends on these states:
+//!
+//! | the object is | after | `confirm` |
+//! |---|---|---|
+//! | `Unread` | a look-up in a cache that lacks it | is never reached: [`retry`] first reads the object after a fence |
+//! | `Unconfirmed` | a look-up in the cache without a fence | fences, and conflicts if the revision has changed |
+//! | `Confirmed` | a fence, or a conflict that has returned it; a create needs no object | accepts it |
+//!
+//! | the admission epoch is | when an attempt begins | `confirm` |
+//! |---|---|---|
+//! | `Initial` | and the cache has never seen a configuration change | checks it only if the object needs a fence |
+//! | `Revision` | and the cache has seen one | fences, and conflicts if the epoch has changed |
+//! | `Fenced` | right after a conflict on the epoch | accepts it |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,25 +47,38 @@ pub struct Observed<'a> {
     /// Namespace and name. `None` for a POST, which reads no existing object.
     namespaced_name: Option<(&'a str, &'a str)>,
     pub object: Option<Arc<Object>>,
-    /// Whether `object` is known to have been current at some point during this request.
-    confirmed: bool,
-    /// Whether the cache lacks the resource, so that `object` says nothing until it has been read from the store.
-    is_unknown: bool,
+    certainty: Certainty,
     /// Set when an attempt begins.
     epoch: AdmissionEpoch,
     lock: Option<KeyLockGuard>,
+}
+
+/// How far [`Observed::object`] can be trusted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Certainty {
+    /// The cache lacks the resource or the object's body, so only the store can tell.
+    Unread,
+    /// It comes from the cache, which may lag.
+    Unconfirmed,
+    /// It has been current at some point during this request.
+    Confirmed,
 }
 
 impl<'a> Observed<'a> {
     /// Starts from the cached object.
     pub fn cached(objects: &'a ObjectStorage<'a>, namespace: &'a str, name: &'a str) -> Self {
         let cached = objects.resource.look_up(namespace, name);
+        let certainty = match &cached {
+            Lookup::Unknown => Certainty::Unread,
+            Lookup::Found(_) | Lookup::Absent if objects.request.fenced => Certainty::Confirmed,
+            Lookup::Found(_) | Lookup::Absent => Certainty::Unconfirmed,
+        };
+
         Observed {
             objects,
             namespaced_name: Some((namespace, name)),
-            is_unknown: matches!(cached, Lookup::Unknown),
             object: cached.found(),
-            confirmed: objects.request.fenced,
+            certainty,
             epoch: AdmissionEpoch::default(),
             lock: None,
         }
@@ -62,8 +90,11 @@ impl<'a> Observed<'a> {
             objects,
             namespaced_name: None,
             object: None,
-            is_unknown: !objects.resource.is_loaded(),
-            confirmed: true,
+            certainty: if objects.resource.is_loaded() {
+                Certainty::Confirmed
+            } else {
+                Certainty::Unread
+            },
             epoch: AdmissionEpoch::default(),
             lock: None,
         }
@@ -76,19 +107,20 @@ impl<'a> Observed<'a> {
             Some((namespace, name)) => self.objects.get_in(namespace, name).await?,
             None => None,
         };
-        Ok(Observed { object, confirmed: true, is_unknown: false, ..self.clone() })
+        Ok(Observed { object, certainty: Certainty::Confirmed, ..self.clone() })
     }
 
     /// Confirms a result that was reached without a commit, such as a rejection or a dry run. Fails with a conflict
     /// unless the object and the admission epoch are current.
     pub async fn confirm(&self) -> Result<(), AttemptError> {
-        if self.confirmed && matches!(self.epoch, AdmissionEpoch::Initial | AdmissionEpoch::Fenced) {
+        let is_confirmed = self.certainty == Certainty::Confirmed;
+        if is_confirmed && matches!(self.epoch, AdmissionEpoch::Initial | AdmissionEpoch::Fenced) {
             return Ok(());
         }
 
         let fresh = self.refreshed().await.map_err(AttemptError::Final)?;
         self.check_epoch().await?;
-        if self.confirmed || fresh.revision() == self.revision() {
+        if is_confirmed || fresh.revision() == self.revision() {
             Ok(())
         } else {
             Err(AttemptError::Conflict { reason: PreconditionReason::Object, current: fresh.object })
@@ -132,15 +164,18 @@ impl<'a> Observed<'a> {
 
     /// Waits briefly for the event of this front-end's last write of the object, which is cheaper than a conflict.
     async fn await_own_write(&mut self) {
-        let request = self.objects.request;
-        let unseen = self
-            .namespaced_name
-            .and_then(|_| request.app.store.unseen_write(|| self.key().unwrap_or_default()));
-        if let Some(revision) = unseen {
-            let until = request.deadline.min(tokio::time::Instant::now() + OWN_WRITE_WAIT);
-            Box::pin(request.app.store.wait_for_revision(revision, until)).await;
-            self.catch_up();
+        if self.namespaced_name.is_none() {
+            return;
         }
+
+        let request = self.objects.request;
+        let Some(revision) = request.app.store.unseen_write(|| self.key().unwrap_or_default()) else {
+            return;
+        };
+
+        let until = request.deadline.min(tokio::time::Instant::now() + OWN_WRITE_WAIT);
+        Box::pin(request.app.store.wait_for_revision(revision, until)).await;
+        self.catch_up();
     }
 
     /// Lets queued writers go first, so that new ones cannot starve them. The wait is bounded because they may all be
@@ -155,34 +190,44 @@ impl<'a> Observed<'a> {
     }
 
     async fn acquire_lock(&mut self) {
+        // An expired lock no longer holds other writers back, so its holder queues again.
         self.lock.take_if(|lock| lock.has_expired());
-        if let Some(key) = self.key().filter(|_| self.lock.is_none()) {
+        if self.lock.is_none()
+            && let Some(key) = self.key()
+        {
             self.lock = Some(Box::pin(self.objects.request.app.key_locks.lock(key)).await);
         }
     }
 
     /// Switches to the cached object if it is newer, since writers ahead in the queue may have changed it.
     fn catch_up(&mut self) {
-        let cached = self
-            .namespaced_name
-            .and_then(|(namespace, name)| self.objects.resource.get(namespace, name));
-        if let Some(cached) = cached.filter(|cached| Some(cached.revision()) > self.revision()) {
-            // If the object was observed as absent, the cache may still show it from before its deletion.
-            self.confirmed &= self.object.is_some();
-            self.object = Some(cached);
+        let Some((namespace, name)) = self.namespaced_name else { return };
+        let Some(cached) = self.objects.resource.get(namespace, name) else {
+            return;
+        };
+
+        match self.revision() {
+            Some(revision) if cached.revision() <= revision => return,
+            // A version that is newer than a confirmed one was written during this request, so it is confirmed too.
+            Some(_) => {}
+            // The object was observed as absent, and the cache may still show it from before its deletion.
+            None => self.certainty = Certainty::Unconfirmed,
         }
+        self.object = Some(cached);
     }
 
     /// Prepares the next attempt after a precondition has failed on a key that now holds `current`.
     async fn recover(mut self, reason: PreconditionReason, current: Option<Arc<Object>>) -> Result<Self, ApiError> {
         match reason {
             PreconditionReason::Object => {
+                // The conflict has brought the current object, so no fence is needed.
                 self.object = current;
-                self.confirmed = true;
+                self.certainty = Certainty::Confirmed;
                 self.acquire_lock().await;
                 self.catch_up();
                 Ok(self)
             }
+            // The next attempt reads the other key from the cache, which a fence brings up to date.
             _ => self.refreshed().await,
         }
     }
@@ -201,16 +246,16 @@ pub async fn retry<'a, T, F>(mut observed: Observed<'a>, attempt: impl Fn(Observ
 where
     F: Future<Output = Result<T, AttemptError>>,
 {
-    let mut contended = PreconditionReason::Object;
+    let mut last_conflict = PreconditionReason::Object;
     let mut attempts = 0;
-    if observed.is_unknown {
+    if observed.certainty == Certainty::Unread {
         observed = observed.refreshed().await?;
     }
 
     observed.await_own_write().await;
     observed.yield_to_queue().await;
     while attempts < ATTEMPTS_MAX {
-        observed.epoch = match contended {
+        observed.epoch = match last_conflict {
             // `recover` has just fenced. A later attempt compares again, because its object may come from a conflict,
             // and so from after a raise of the Kubernetes version that this front-end has missed.
             PreconditionReason::Admission => AdmissionEpoch::Fenced,
@@ -223,7 +268,11 @@ where
             Err(AttemptError::Rejected(error)) if error.code().is_server_error() && observed.is_past_deadline() => {
                 return Err(error);
             }
-            Err(rejected @ AttemptError::Rejected(_)) => observed.confirm().await.err().unwrap_or(rejected),
+            // A rejection stands only if what it is based on is current. Otherwise it becomes a conflict.
+            Err(rejected @ AttemptError::Rejected(_)) => match observed.confirm().await {
+                Ok(()) => rejected,
+                Err(failure) => failure,
+            },
             Err(failure) => failure,
         };
 
@@ -231,20 +280,22 @@ where
             AttemptError::Rejected(error) | AttemptError::Final(error) => return Err(error),
             AttemptError::Conflict { reason, current } => (reason, current),
         };
-        let is_overtaken = reason == PreconditionReason::Object
-            && current.as_ref().map(|object| object.revision()) > observed.revision();
+
+        // Losing to another writer of the object does not count, because that writer has made progress.
+        let current_revision = current.as_ref().map(|object| object.revision());
+        let is_overtaken = reason == PreconditionReason::Object && current_revision > observed.revision();
         if !is_overtaken || observed.is_past_deadline() {
             attempts += 1;
         }
 
         tracing::debug!(key = observed.key(), precondition = ?reason, attempts, "a write has conflicted; retrying");
         let _step = Step::Conflicts.begin();
-        contended = reason;
+        last_conflict = reason;
         observed = observed.recover(reason, current).await?;
     }
 
     let descriptor = &observed.objects.request.kind.descriptor;
-    Err(match contended {
+    Err(match last_conflict {
         PreconditionReason::Object => ApiError::modified(descriptor.group, descriptor.plural, observed.name()),
         _ => ApiError::too_many_requests(
             "too many concurrent changes to objects that this write depends on, please try again",
