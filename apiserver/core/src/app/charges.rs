@@ -85,22 +85,31 @@ pub struct ChargeQueues {
     latency_micros: AtomicU64,
 }
 
+/// What has become of a write in its queue.
+pub enum QueueOutcome {
+    /// The store has decided it. A conflict names a precondition of the write's own transaction.
+    Decided(Result<CommitOutcome, StoreError>),
+    /// Nothing was written, because the write seems bound to fail. That may be due to a stale cache or to another write
+    /// that has failed since, so the caller checks it after a fence.
+    Returned,
+}
+
 impl ChargeQueues {
-    /// Commits `txn` together with its charge. A conflict names a precondition of `txn`.
-    ///
-    /// Returns `None` if nothing was written because the write seems bound to fail. That may be due to a stale cache or
-    /// to another write that has failed since, so the caller checks it after a fence.
+    /// Commits `txn` together with its charge.
     pub async fn commit(
         self: &Arc<Self>,
         store: &Store,
         charge: Arc<dyn NamespaceCharge>,
         txn: Txn,
         deadline: Instant,
-    ) -> Option<Result<CommitOutcome, StoreError>> {
+    ) -> QueueOutcome {
         let (compares, ops) = txn.into_parts();
         let (done, outcome) = oneshot::channel();
         self.enqueue(store, Write { charge, compares, ops, deadline, goes_alone: false, done });
-        outcome.await.ok()
+        match outcome.await {
+            Ok(outcome) => QueueOutcome::Decided(outcome),
+            Err(_dropped) => QueueOutcome::Returned,
+        }
     }
 
     /// Records how long a commit has taken, which scales the time that a batch waits for more writes.
@@ -117,36 +126,46 @@ impl ChargeQueues {
     fn enqueue(self: &Arc<Self>, store: &Store, write: Write) {
         let prefix = write.charge.prefix();
         let mut queues = self.queues.lock();
-        let unsent = match queues.get(&prefix) {
-            Some(queue) => queue.send(write).err().map(|error| error.0),
-            None => Some(write),
+        let first = match queues.get(&prefix) {
+            Some(queue) => match queue.send(write) {
+                Ok(()) => return,
+                // The queue's task has ended without removing its entry, so a new one replaces it.
+                Err(mpsc::error::SendError(write)) => write,
+            },
+            None => write,
         };
-        if let Some(first) = unsent {
-            let (sender, arrivals) = mpsc::unbounded_channel();
-            queues.insert(prefix.clone(), sender);
-            // A task of its own, so that a request that is cancelled does not cancel its batch.
-            tokio::spawn(Queue::new(self.clone(), store.clone(), prefix, first, arrivals).run());
-        }
+
+        let (sender, arrivals) = mpsc::unbounded_channel();
+        queues.insert(prefix.clone(), sender);
+        // The queue has a task of its own, so that a request that is cancelled does not cancel its batch.
+        tokio::spawn(Queue::new(self.clone(), store.clone(), prefix, first, arrivals).run());
     }
 }
 
 /// Whether the caches show that one of these preconditions does not hold.
 pub fn is_outdated(store: &Store, compares: &[v1::Compare]) -> bool {
     let reached = store.revision();
-    compares.iter().any(|compare| {
-        let Some(resource) = store.resource_for_key(&compare.key) else {
-            return false;
-        };
+    compares.iter().any(|compare| is_contradicted(store, compare, reached))
+}
 
-        let key = str::from_utf8(&compare.key)
-            .ok()
-            .and_then(|key| key.strip_prefix(&resource.spec().prefix));
-        match resource.if_cached(|resource| resource.peek_key(key?)) {
-            Some(Some(object)) => object.revision() > compare.mod_revision,
-            // The cache has passed the expected revision, so the object was deleted since.
-            Some(None) => (1..=reached).contains(&compare.mod_revision),
-            // The resource is not cached.
-            None => false,
-        }
-    })
+/// Whether the caches, which have `reached` a revision, contradict a precondition. In doubt, they do not.
+fn is_contradicted(store: &Store, compare: &v1::Compare, reached: u64) -> bool {
+    let Some(resource) = store.resource_for_key(&compare.key) else {
+        return false;
+    };
+
+    let key = str::from_utf8(&compare.key)
+        .ok()
+        .and_then(|key| key.strip_prefix(&resource.spec().prefix));
+    let Some(cached) = resource.if_cached(|resource| resource.peek_key(key?)) else {
+        return false;
+    };
+
+    // A precondition that the key is absent has the revision 0.
+    let expected = compare.mod_revision;
+    match cached {
+        Some(object) => object.revision() > expected,
+        // The cache has passed the expected revision, so the object was deleted since.
+        None => expected != 0 && expected <= reached,
+    }
 }

@@ -9,7 +9,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 
 use super::{encode_for_store, fence, managed_fields, store_error};
-use crate::app::charges::{Changes, NamespaceCharge, SharedObjects, Version, is_outdated};
+use crate::app::charges::{Changes, NamespaceCharge, QueueOutcome, SharedObjects, Version, is_outdated};
 use crate::context::{Request, ResourceRequest};
 use crate::status::ApiError;
 
@@ -65,14 +65,21 @@ impl StatusCharge {
 
         loop {
             if is_outdated(&app.store, &compares) {
-                // The store confirms the conflict outside the queue, where it would cost a whole batch a round trip.
+                // In the queue, this conflict would cost a whole batch a round trip. The preconditions are sent alone
+                // instead, so that the store confirms it and returns the current object.
                 let outcome = app.store.commit(Txn::from_parts(compares.clone(), Vec::new()), deadline).await;
                 if !matches!(outcome, Ok(CommitOutcome::Committed(_))) {
                     return Ok(outcome);
                 }
-            } else if let Some(outcome) = app.charges.commit(&app.store, self.clone(), txn.clone(), deadline).await {
-                return Ok(outcome);
+            } else {
+                match app.charges.commit(&app.store, self.clone(), txn.clone(), deadline).await {
+                    QueueOutcome::Decided(outcome) => return Ok(outcome),
+                    QueueOutcome::Returned => {}
+                }
             }
+
+            // The write seemed bound to fail, but the store has not said so. Either a current cache rejects the charge,
+            // or the write is tried again.
             self.check_after_fence().await?;
         }
     }
@@ -92,7 +99,7 @@ impl NamespaceCharge for StatusCharge {
         self.resource.check_all_readable(self.namespace()).map_err(store_error)?;
         let mut shared = SharedObjects::default();
         let mut cursor = self.resource.snapshot().cursor(self.namespace(), "");
-        // A charge is read again while it waits for its batch.
+        // The queue also calls this, long after admission. An unload since then would have left the snapshot empty.
         self.request.check_no_unload()?;
 
         while let Some(object) = cursor.next_object() {

@@ -95,6 +95,7 @@ impl Batch {
     /// objects. Each of those makes a change, so their revisions can be counted back from the last one.
     pub fn transaction(&mut self) -> Option<Txn> {
         let charge = &self.writes.first()?.charge;
+        // A write's last operation changes its object. The earlier ones claim something for it, such as a node port.
         let parts = || self.writes.iter().filter_map(|write| write.ops.split_last());
         let claims = parts().flat_map(|(_, claims)| claims).cloned().collect();
         let mut txn = Txn::from_parts(self.compares.clone(), claims);
@@ -111,6 +112,7 @@ impl Batch {
     /// Answers the writes of a transaction whose last change has `revision`, and returns the shared objects that it has
     /// written, by key. `step` is the distance between the revisions of two changes.
     pub(super) fn complete(mut self, revision: u64, step: u64) -> Vec<(String, Known)> {
+        // The store reports only the last revision, so the changes are visited in reverse order.
         let mut revisions = (0..).map(|later: u64| revision.saturating_sub(later * step));
         for (write, revision) in self.writes.into_iter().rev().zip(&mut revisions) {
             let _ = write.done.send(Ok(CommitOutcome::Committed(revision)));

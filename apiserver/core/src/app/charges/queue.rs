@@ -32,11 +32,22 @@ pub struct Queue {
     prefix: String,
     arrivals: UnboundedReceiver<Write>,
     waiting: VecDeque<Write>,
-    /// How many writes the next batch has if the clients of the last one return. `None` sends it at once.
-    expected: Option<usize>,
+    next_batch: NextBatch,
     /// The shared objects from the store's responses, by key. They can be newer than those in the cache.
     latest: HashMap<String, Known>,
     last_commit: LastCommit,
+}
+
+/// How long the next batch is worth waiting for.
+#[derive(Clone, Copy)]
+enum NextBatch {
+    /// Its predicted size, assuming that each client of the last batch writes again. Until that is reached, the queue
+    /// waits longer.
+    Predicted(usize),
+    /// The queue is new or was idle, so it waits only for writes that follow each other closely.
+    Unpredicted,
+    /// The last batch has failed or was full, so waiting would only delay the writes that are left.
+    Due,
 }
 
 #[derive(Default)]
@@ -60,7 +71,7 @@ impl Queue {
             prefix,
             arrivals,
             waiting: VecDeque::from([first]),
-            expected: Some(0),
+            next_batch: NextBatch::Unpredicted,
             latest: HashMap::new(),
             last_commit: LastCommit::default(),
         }
@@ -74,12 +85,13 @@ impl Queue {
                 continue;
             }
 
-            // The next queue will know only what the caches show.
+            // A later queue of this namespace will know only what the caches show, so this one stays until they have its
+            // last commit.
             tokio::select! {
                 Some(write) = self.arrivals.recv() => self.waiting.push_back(write),
                 _ = self.store.wait_for_revision(self.last_commit.revision, Instant::now() + CACHE_WAIT_MAX) => {}
             }
-            self.expected = Some(0);
+            self.next_batch = NextBatch::Unpredicted;
 
             // Writes are sent under this lock, so none can arrive between the check and the removal.
             let mut queues = self.queues.queues.lock();
@@ -97,13 +109,18 @@ impl Queue {
         let end = Instant::now() + latency / 2;
         loop {
             self.waiting.extend(std::iter::from_fn(|| self.arrivals.try_recv().ok()));
-            let pause = match (self.expected, self.waiting.len()) {
-                // A sequential client has returned.
-                (Some(1), 1) => return,
-                (None, _) | (_, TXN_OPS_MAX..) => return,
-                // Some clients of the last batch have not returned yet, which is worth a longer pause.
-                (Some(expected), waiting) if waiting < expected => latency / 8,
-                _ => latency / 64,
+            let waiting = self.waiting.len();
+            if waiting >= TXN_OPS_MAX {
+                return;
+            }
+
+            let pause = match self.next_batch {
+                NextBatch::Due => return,
+                // A single sequential client has written again, and must not wait for others.
+                NextBatch::Predicted(1) if waiting == 1 => return,
+                // Some clients of the last batch have not written again yet, which is worth a longer pause.
+                NextBatch::Predicted(size) if waiting < size => latency / 8,
+                NextBatch::Predicted(_) | NextBatch::Unpredicted => latency / 64,
             };
             if pause < PAUSE_MIN {
                 return;
@@ -123,20 +140,22 @@ impl Queue {
 
         // A refusal may rest on the batch's charges. So the refused writes are dropped, which returns them to their
         // requests, only when the batch's outcome is known.
-        let (mut batch, _refused) = self.next_batch(writes_max);
-        self.expected = None;
+        let (mut batch, _refused) = self.take_batch(writes_max);
+        self.next_batch = NextBatch::Due;
 
-        let deadline = batch.writes.iter().map(|write| write.deadline).max();
-        let Some((txn, deadline)) = batch.transaction().zip(deadline) else {
+        let Some(deadline) = batch.writes.iter().map(|write| write.deadline).max() else {
             return;
         };
+        let Some(txn) = batch.transaction() else { return };
 
         let started = Instant::now();
         let was_full = !self.waiting.is_empty();
         match self.store.commit(txn, deadline).await {
             Ok(CommitOutcome::Committed(revision)) => {
                 self.queues.record_latency(started.elapsed());
-                self.expected = (has_own_revisions && !was_full).then(|| batch.writes.len() + self.arrivals.len());
+                if has_own_revisions && !was_full {
+                    self.next_batch = NextBatch::Predicted(batch.writes.len() + self.arrivals.len());
+                }
                 self.last_commit = LastCommit { revision, unseen_keys: std::mem::take(&mut batch.keys) };
                 self.latest.extend(batch.complete(revision, u64::from(has_own_revisions)));
             }
@@ -148,7 +167,7 @@ impl Queue {
     }
 
     /// Returns a batch of the first waiting writes, and those among them that would make it fail.
-    fn next_batch(&mut self, writes_max: usize) -> (Batch, Vec<Write>) {
+    fn take_batch(&mut self, writes_max: usize) -> (Batch, Vec<Write>) {
         let Some(shared) = self.read_shared() else {
             return (Batch::new(SharedObjects::default()), self.waiting.drain(..).collect());
         };
@@ -212,7 +231,10 @@ impl Queue {
             }
         }
 
-        if let Some((key, current)) = shared_key.zip(current) {
+        if let Some(key) = shared_key
+            && let Some(current) = current
+        {
+            // Someone else has changed a shared object. The next batch starts from the version in the conflict.
             self.latest
                 .insert(key, Known { revision: current.revision(), value: current.value() });
         } else if !self.waiting.is_empty() {
@@ -223,7 +245,7 @@ impl Queue {
 
     fn fail(&mut self, mut writes: Vec<Write>, error: &StoreError) {
         match error {
-            // The waiting writes would each take as long to find that out.
+            // The store has given up before the deadline. The waiting writes fail too, or each batch would wait as long.
             StoreError::Unavailable(_) if writes.iter().any(|write| write.deadline > Instant::now()) => {
                 writes.extend(self.waiting.drain(..));
             }
