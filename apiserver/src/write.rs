@@ -164,10 +164,13 @@ impl<'a> Write<'a> {
         objects: &ObjectStorage<'_>,
         observed: &Observed<'_>,
     ) -> Result<Option<CurrentObject>, AttemptError> {
-        let creates = observed.object.is_none() && self.intent != WriteIntent::Update && self.subresource.is_empty();
+        let may_create = self.intent != WriteIntent::Update && self.subresource.is_empty();
+        let creates = may_create && observed.object.is_none();
         let old = if creates { None } else { Some(observed.existing().await?) };
         let actual = old.as_ref().map_or("", |old| object_meta(&old.value).uid());
-        if let Some(expected) = self.uid.filter(|expected| *expected != actual) {
+        if let Some(expected) = self.uid
+            && expected != actual
+        {
             return Err(objects
                 .precondition_failed("UID", expected, actual, self.options.dry_run)
                 .into());

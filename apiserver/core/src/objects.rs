@@ -162,7 +162,8 @@ impl<'a> ObjectStorage<'a> {
             return Err(unreadable(object, &"invalid JSON"));
         }
 
-        // An object may have outlived an earlier CRD of the same name.
+        // An object that is older than its CRD may have outlived an earlier CRD of the same name, with another schema.
+        // If the kind is revised, the conversion above has already pruned it.
         let predates_crd = self.request.crd_revision.is_some_and(|revision| object.revision() < revision);
         let is_stale = predates_crd && !self.request.kind.is_revised();
         Ok(if is_stale {

@@ -92,9 +92,10 @@ impl ApplyConfiguration {
     ) -> Result<Value, ApiError> {
         let field_manager = FieldManager::new(request, subresource);
         let live = current.map(|current| &current.value);
-        let service = live
-            .filter(|_| request.kind.descriptor.allocates)
-            .and_then(|live| with_unused_traffic_policy(live, &self.object));
+        let service = match live {
+            Some(live) if request.kind.descriptor.allocates => with_unused_traffic_policy(live, &self.object),
+            _ => None,
+        };
         let mut object = self.apply(request, &field_manager, service.as_ref().or(live), options)?;
 
         if request.kind.is_unstructured() {

@@ -60,7 +60,7 @@ pub async fn delete_one(
 ) -> Result<DeleteResult, ApiError> {
     let request = objects.request;
     let by_default = options.propagation_policy.is_none() && options.orphan_dependents.is_none();
-    if let Some(warning) = request.kind.descriptor.default_delete_warning.filter(|_| by_default) {
+    if by_default && let Some(warning) = request.kind.descriptor.default_delete_warning {
         request.warnings.add(warning);
     }
 
@@ -70,10 +70,11 @@ pub async fn delete_one(
         let decision = decide(request.kind, &current.value, options, unix_now());
 
         // Admission sees the effective grace period, except in a deletecollection.
-        let effective = decision
-            .grace_period(request.kind)
-            .filter(|_| request.info.verb != Verb::DeleteCollection);
-        let grace_period_seconds = effective.or(options.grace_period_seconds);
+        let grace_period_seconds = if request.info.verb == Verb::DeleteCollection {
+            options.grace_period_seconds
+        } else {
+            decision.grace_period(request.kind).or(options.grace_period_seconds)
+        };
         let options = &DeleteOptions { grace_period_seconds, ..options.clone() };
         if decision != DeleteDecision::Pending {
             run_admission(request, admission, &current.value, options).await?;
@@ -171,6 +172,7 @@ impl DeleteAttempt<'_> {
         transaction.commit(self.objects.request).await
     }
 
+    /// Deletes the pod that this attempt has marked at `revision`. Webhooks and policies admit that as another deletion.
     async fn delete_marked(&self, marked: &Value, revision: u64) -> Result<u64, AttemptError> {
         // The built-in plugins have admitted this deletion already, and the mark does not change their decision.
         let is_matched = |admission: &&Chain| {

@@ -183,10 +183,15 @@ pub fn apply(
 ) -> Result<Value, ApiError> {
     let schema = &kind.schema;
     let object = codec::serialized(old, schema);
-    let (mut patched, mut strict_errors) = match patch {
-        Patch::Json(p, _) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
-        Patch::Merge(p) => (p.apply(object.clone()).map_err(patch_error)?, p.strict_errors.clone()),
-        Patch::Strategic(p) => (p.apply(object.clone(), schema).map_err(patch_error)?, p.strict_errors.clone()),
+    let mut strict_errors = match patch {
+        Patch::Json(p, _) => p.strict_errors.clone(),
+        Patch::Merge(p) => p.strict_errors.clone(),
+        Patch::Strategic(p) => p.strict_errors.clone(),
+    };
+    let mut patched = match patch {
+        Patch::Json(p, _) => p.apply(object.clone()).map_err(patch_error)?,
+        Patch::Merge(p) => p.apply(object.clone()).map_err(patch_error)?,
+        Patch::Strategic(p) => p.apply(object.clone(), schema).map_err(patch_error)?,
     };
 
     let decode_json = |patched: &Value, json: Vec<u8>| {

@@ -42,10 +42,12 @@ pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: P
 
 /// Returns the object that the request probably replaces, or `Null`. It only saves decoding, so it may be stale.
 fn cached_object(request: &ResourceRequest<'_>) -> Value {
-    let read = |objects: ObjectStorage<'_>| objects.decode(objects.cached(request.info.name())?).ok();
-    let current = ObjectStorage::new(request)
-        .ok()
-        .filter(ObjectStorage::reads_as_stored)
-        .and_then(read);
-    current.map(|current| current.value).unwrap_or_default()
+    if let Ok(objects) = ObjectStorage::new(request)
+        && objects.reads_as_stored()
+        && let Some(cached) = objects.cached(request.info.name())
+        && let Ok(current) = objects.decode(cached)
+    {
+        return current.value;
+    }
+    Value::Null
 }

@@ -97,16 +97,16 @@ impl<'a> Draft<'a> {
 
         let mut encoded = self.encode().await?;
         // A no-op update is not written, so the `resourceVersion` does not change.
-        let unchanged = self
+        let is_unchanged = self
             .old
             .is_some_and(|old| self.objects.is_unchanged(&encoded, &old.object) && !self.is_new_claim(&old.object));
-        let revision = if self.write.options.dry_run || unchanged {
+        let outcome = if self.write.options.dry_run || is_unchanged {
             self.check_without_commit(observed).await
         } else {
             self.store(observed, &mut encoded, transaction).await
         };
 
-        match revision {
+        match outcome {
             // Another request generated the same name. The next attempt generates a new one.
             Err(AttemptError::Conflict { reason: PreconditionReason::Object, .. }) if self.generated_name => {
                 Err(AttemptError::Conflict { reason: PreconditionReason::Object, current: None })
@@ -116,7 +116,8 @@ impl<'a> Draft<'a> {
             {
                 Err(already_exists(self.write.request, &self.object, current.as_deref()).into())
             }
-            revision => self.to_result(&encoded, revision?).await,
+            Err(error) => Err(error),
+            Ok(revision) => self.to_result(&encoded, revision).await,
         }
     }
 
@@ -131,7 +132,9 @@ impl<'a> Draft<'a> {
         for name in empty_metadata_maps(&self.object) {
             object_meta_mut(&mut self.object).set_member(name, Value::Null);
         }
-        if self.mutated || self.write.manager.is_none() && has_new_null(&self.object) {
+
+        let is_apply = self.write.manager.is_none();
+        if self.mutated || (is_apply && has_new_null(&self.object)) {
             self.object = prune(&self.object, &kind.schema).map_err(ApiError::internal)?;
         }
         Ok(())
@@ -144,6 +147,8 @@ impl<'a> Draft<'a> {
             && old.create_revision() == old.revision()
     }
 
+    /// Commits the object, and returns its revision. Conflicts on the object itself and on the admission epoch go to the
+    /// caller, because they need a whole new attempt.
     async fn store(
         &mut self,
         observed: &Observed<'_>,
@@ -161,7 +166,7 @@ impl<'a> Draft<'a> {
                 .enforce_size_limit(&mut self.object, encoded, old, keep_managed_fields)
                 .await?;
             self.objects.check_growth(old, encoded)?;
-            // The transaction has read further caches since admission, for quotas and addresses.
+            // Quotas and addresses were read from their caches after admission. An unload since would have emptied them.
             request.base.check_no_unload()?;
             transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
 
@@ -178,9 +183,8 @@ impl<'a> Draft<'a> {
         };
 
         let descriptor = &request.kind.descriptor;
-        if let Some(old) = self
-            .old
-            .filter(|_| (descriptor.group, descriptor.plural) == csr_metrics::RESOURCE)
+        if (descriptor.group, descriptor.plural) == csr_metrics::RESOURCE
+            && let Some(old) = self.old
         {
             csr_metrics::record(&old.value, &self.object);
         }
@@ -197,9 +201,15 @@ impl<'a> Draft<'a> {
     ) -> Result<Transaction, ApiError> {
         let request = self.write.request;
         let old = self.old_value();
-        match current {
-            Some(current) if request.app.store.wait_for_revision(current.revision(), request.deadline).await => {}
-            _ => _ = self.objects.fence().await?,
+
+        // The new transaction is built from the caches, so they must show the change that has caused the conflict. A
+        // deleted key has no revision to wait for.
+        let has_caught_up = match current {
+            Some(current) => request.app.store.wait_for_revision(current.revision(), request.deadline).await,
+            None => false,
+        };
+        if !has_caught_up {
+            self.objects.fence().await?;
         }
 
         let mut transaction = observed.transaction(self.key());
@@ -221,11 +231,13 @@ impl<'a> Draft<'a> {
         } else {
             self.objects.fence().await?;
             observed.check_epoch().await?;
-            if let current @ Some(_) = self.objects.get(self.name()).await? {
+            let current = self.objects.get(self.name()).await?;
+            if current.is_some() {
                 return Err(AttemptError::Conflict { reason: PreconditionReason::Object, current });
             }
         }
 
+        // Only the check for a changed CRD matters here, so the precondition is thrown away.
         custom::add_crd_precondition(self.write.request, &mut Transaction::default()).await?;
         Ok(observed.revision().unwrap_or(0))
     }
@@ -236,6 +248,7 @@ impl<'a> Draft<'a> {
             return self.objects.encode(&self.object).await;
         };
 
+        // With the old timestamps, an object that has not changed otherwise is encoded to the stored bytes.
         let new_times = managed_fields::keep_old_timestamps(&mut self.object, &old.value);
         let part = if self.write.subresource == "status" { STATUS } else { SPEC };
         let written = self.undefaulted.as_ref().map(|undefaulted| Written { part, undefaulted });
@@ -244,6 +257,7 @@ impl<'a> Draft<'a> {
             return Ok(encoded);
         }
 
+        // The object has changed, so it gets the new timestamps after all.
         take_managed_fields(&mut self.object);
         set_managed_fields(&mut self.object, new_times);
         self.objects.encode_update(&self.object, &old.object, written).await

@@ -94,6 +94,7 @@ impl<'a> Draft<'a> {
         }
 
         admission.admit(&mut review, Some(&mut self.object), old).await?;
+        // The chain runs a second time exactly if a webhook or a policy has changed the object.
         self.mutated = review.is_reinvocation();
         if self.mutated {
             // A webhook or policy may not change the namespace or name.
@@ -177,7 +178,7 @@ impl<'a> Draft<'a> {
         let time = now();
         let context = self.context(&time);
         if let Some(old) = self.old_value() {
-            // Keep the new `managedFields`.
+            // The hook restores what this request may not change, but the new `managedFields` must survive that.
             let managed_fields = take_managed_fields(&mut self.object);
             request.kind.prepare_update(&mut self.object, old, &context);
             take_managed_fields(&mut self.object);
@@ -268,10 +269,9 @@ impl<'a> Draft<'a> {
     pub fn review(&self) -> Review<'a> {
         let operation = if self.old.is_some() { Operation::Update } else { Operation::Create };
         let mut review = Review::new(self.write.request, operation, self.write.options.dry_run);
-        review.object_kind = self
-            .write
-            .subresource_view
-            .map_or(review.object_kind, |subresource_view| subresource_view.kind);
+        if let Some(view) = self.write.subresource_view {
+            review.object_kind = view.kind;
+        }
         review
     }
 

@@ -120,6 +120,7 @@ impl Transaction {
             if outcome.is_ok() {
                 base.record.written_bytes.add(bytes);
             }
+            // After a final error, the outcome may be unknown, so the request counts as possibly committed.
             if matches!(outcome, Ok(_) | Err(AttemptError::Final(_))) {
                 base.record.created_bytes.add(if is_create { bytes } else { 0 });
                 base.mark_possible_commit();
@@ -158,6 +159,7 @@ impl Transaction {
                 store.wait_for_revision(revision, deadline).await;
             }
 
+            // The response need not wait for the caches, but the next writer of the object must.
             if !locks.is_empty() {
                 let store = store.clone();
                 tokio::spawn(async move {
@@ -184,7 +186,7 @@ fn committed_revision(
         Ok(CommitOutcome::Conflict { index, current, .. }) => {
             span.set_text("outcome", "conflict");
             Err(match reasons.get(index) {
-                // Only the controller can decide anew.
+                // Another attempt would have the same precondition. Only the controller can decide anew.
                 Some(PreconditionReason::Controller) => {
                     let message = "the controller's term or the basis of its decision has changed";
                     AttemptError::Final(ApiError::new(StatusCode::CONFLICT, "Conflict", message))

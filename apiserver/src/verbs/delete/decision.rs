@@ -28,9 +28,10 @@ impl DeleteDecision {
         let (DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked))) = self else {
             return None;
         };
-        object_meta(marked)
-            .deletion_grace_period_seconds()
-            .filter(|_| kind.descriptor.deletion == Deletion::Graceful)
+        if kind.descriptor.deletion != Deletion::Graceful {
+            return None;
+        }
+        object_meta(marked).deletion_grace_period_seconds()
     }
 }
 
@@ -124,19 +125,7 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
         }
 
         return match requested {
-            Some(period) if period < remaining => {
-                // A timestamp that has saturated does not tell when the deletion began.
-                let ends = Timestamp::parse(meta.deletion_timestamp().unwrap_or_default()).ok();
-                let ends = ends.filter(|ends| ends.seconds < *Timestamp::SECONDS.end());
-                let ends = ends
-                    .map_or(now, |ends| ends.seconds.saturating_sub(remaining))
-                    .saturating_add(period);
-                // The new deadline has already passed. Move it to now, and keep a grace period so that the kubelet
-                // still sees it.
-                let (ends, period) = if ends < now { (now, period.min(1)) } else { (ends, period) };
-                set_deletion(object, ends, period);
-                Grace::Seconds(period)
-            }
+            Some(period) if period < remaining => shorten_grace_period(object, remaining, period, now),
             _ => Grace::Pending,
         };
     }
@@ -152,6 +141,26 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
     let period = at_least_one_if_negative(period);
     set_deletion(object, now.saturating_add(period), period);
     increment_generation(object);
+    Grace::Seconds(period)
+}
+
+/// Replaces the grace period of a terminating object. The new one also counts from the start of the deletion.
+fn shorten_grace_period(object: &mut Value, old_period: i64, mut period: i64, now: i64) -> Grace {
+    let old_end = Timestamp::parse(object_meta(object).deletion_timestamp().unwrap_or_default()).ok();
+    let start = match old_end {
+        Some(end) if end.seconds < *Timestamp::SECONDS.end() => end.seconds.saturating_sub(old_period),
+        // A timestamp that has saturated does not tell when the deletion began.
+        _ => now,
+    };
+
+    let mut end = start.saturating_add(period);
+    if end < now {
+        // The new deadline has already passed. It moves to now, and a grace period stays so that the kubelet sees it.
+        end = now;
+        period = period.min(1);
+    }
+
+    set_deletion(object, end, period);
     Grace::Seconds(period)
 }
 

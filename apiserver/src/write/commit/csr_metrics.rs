@@ -22,7 +22,10 @@ pub fn record(old: &Value, new: &Value) {
     let old = CertificateSigningRequest::of(old);
     let issued = CertificateSigningRequest::of(new).status().certificate();
     let is_issued = old.status().certificate().is_empty() && !issued.is_empty();
-    let Some(requested) = old.spec().expiration_seconds().filter(|_| is_issued) else {
+    if !is_issued {
+        return;
+    }
+    let Some(requested) = old.spec().expiration_seconds() else {
         return;
     };
 

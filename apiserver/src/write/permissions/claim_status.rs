@@ -111,13 +111,17 @@ fn driver_verbs(attributes: &Attributes<'_>, allocation: &AllocationResult) -> V
 /// The node of an allocation whose selector names exactly one.
 fn allocated_node(allocation: &AllocationResult) -> Option<&str> {
     let term = only(allocation.node_selector().node_selector_terms())?;
-    let field = only(term.match_fields()).filter(|_| term.match_expressions().is_empty())?;
+    if !term.match_expressions().is_empty() {
+        return None;
+    }
+
+    let field = only(term.match_fields())?;
     only(field.values()).filter(|node| !node.is_empty() && field.key() == "metadata.name" && field.operator() == "In")
 }
 
 /// Returns the item of a list that has exactly one.
 fn only<'a, T: FromValue<'a>>(list: Items<'a, T>) -> Option<T> {
-    list.first().filter(|_| list.len() == 1)
+    if list.len() == 1 { list.first() } else { None }
 }
 
 /// Whether the user is a service account whose token is bound to a pod on the node.
