@@ -29,7 +29,7 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Server-side apply converts the object, prunes it and converts it back, once for each version that has a field
 /// manager.
 const CONVERSION_ROUNDS_MAX: usize = 32;
-/// Optional conversions are given up once so many of them take longer than [`OPTIONAL_BATCH_TIMEOUT`].
+/// Optional conversions are made in batches of this size, and given up if one exceeds [`OPTIONAL_BATCH_TIMEOUT`].
 const OPTIONAL_BATCH_OBJECTS: usize = 500;
 const OPTIONAL_BATCH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -114,7 +114,7 @@ pub async fn convert_if_possible(
     }
 
     for batch in objects.chunks(OPTIONAL_BATCH_OBJECTS) {
-        // The request needs time of its own after a webhook that hangs.
+        // A webhook that hangs gets only half of the remaining time, so that the response can still be sent.
         let now = Instant::now();
         let timeout = OPTIONAL_BATCH_TIMEOUT.min(deadline.saturating_duration_since(now) / 2);
         match convert_all(request, kind, batch, now + timeout).await {

@@ -52,54 +52,37 @@ impl Selection {
         }
 
         let mut scope = Scope::default();
-        let namespaced = resource.spec().namespaced;
-        if namespaced && !request.info.namespace.is_empty() {
+        if resource.spec().namespaced && !request.info.namespace.is_empty() {
             scope.namespace = Some(request.info.namespace.to_owned());
         }
         if !name.is_empty() {
             scope.name = Some(name.to_owned());
         }
 
-        let mut rest: BTreeMap<&str, FieldCondition> = BTreeMap::new();
-        for term in fields.terms() {
-            let indexed = term.equal && index_term(&mut scope, resource, namespaced, &term.field, &term.value);
-            if !indexed {
-                let condition = rest.entry(&term.field).or_insert_with(|| FieldCondition {
-                    field: FieldSource::find(request.kind, resource, &term.field),
-                    equal: HashSet::new(),
-                    unequal: HashSet::new(),
-                });
-                let values = if term.equal { &mut condition.equal } else { &mut condition.unequal };
-                values.insert(term.value.clone());
-            }
-        }
-
-        let rest: Vec<FieldCondition> = rest.into_values().collect();
+        let conditions = index_fields(&mut scope, request.kind, resource, &fields);
         let everything = labels.is_everything() && fields.is_everything();
+
         // A conversion webhook may change labels, and the cache's indexes know only the stored ones.
         let reads_served_labels = !labels.is_everything() && request.kind.conversion_webhook().is_some();
-        let reads_served_fields =
-            reads_served_labels || rest.iter().any(|condition| matches!(condition.field, FieldSource::Served(_)));
+        let reads_served_fields = reads_served_labels
+            || conditions
+                .iter()
+                .any(|condition| matches!(condition.field, FieldSource::Served(_)));
         let exact = if reads_served_labels { Vec::new() } else { exact_labels(&labels) };
         let required_labels = exact.iter().copied().collect();
 
         // A long value, such as the name of a node or an instance, tends to select the fewest objects.
         let rarest = exact.into_iter().max_by_key(|(_, value)| value.len());
         let required_label = rarest.map(|(key, value)| Box::new((key.to_owned(), value.to_owned())));
-        let filter = (!labels.is_everything() || !rest.is_empty()).then(|| {
-            let labels = (!labels.is_everything()).then_some(labels);
-            let kind = request.kind.clone();
-            let accepts = Arc::new(move |object: &Object| {
-                let served = LazyCell::new(|| conversion::in_served_version(&kind, object).unwrap_or_default());
-                let has_labels = match &labels {
-                    None => true,
-                    Some(labels) if needs_webhook(&kind, object) => labels.matches(object_meta(&served).labels().raw()),
-                    Some(labels) => labels.matches(&LabelView(object.labels())),
-                };
-                has_labels && rest.iter().all(|condition| condition.matches(object, &served))
-            });
-            Filter { accepts, reads_bodies: reads_served_fields, required_label }
-        });
+
+        let labels = if labels.is_everything() { None } else { Some(labels) };
+        let filter = if labels.is_none() && conditions.is_empty() {
+            None
+        } else {
+            let predicate = Predicate { kind: request.kind.clone(), labels, fields: conditions };
+            let accepts = Arc::new(move |object: &Object| predicate.accepts(object));
+            Some(Filter { accepts, reads_bodies: reads_served_fields, required_label })
+        };
 
         Ok(Selection {
             scope,
@@ -135,6 +118,25 @@ impl Selection {
     }
 }
 
+/// The part of a selection that no index can evaluate.
+struct Predicate {
+    kind: Arc<Kind>,
+    labels: Option<Selector>,
+    fields: Vec<FieldCondition>,
+}
+
+impl Predicate {
+    fn accepts(&self, object: &Object) -> bool {
+        let served = LazyCell::new(|| conversion::in_served_version(&self.kind, object).unwrap_or_default());
+        let has_labels = match &self.labels {
+            None => true,
+            Some(labels) if needs_webhook(&self.kind, object) => labels.matches(object_meta(&served).labels().raw()),
+            Some(labels) => labels.matches(&LabelView(object.labels())),
+        };
+        has_labels && self.fields.iter().all(|condition| condition.matches(object, &served))
+    }
+}
+
 /// Returns the first labels that `selector` requires to have one value.
 fn exact_labels(selector: &Selector) -> Vec<(&str, &str)> {
     let keys = selector.requirements().iter().map(|requirement| requirement.key());
@@ -143,13 +145,35 @@ fn exact_labels(selector: &Selector) -> Vec<(&str, &str)> {
         .collect()
 }
 
-/// Moves an equality term into the scope, if it has an index and does not conflict with another term.
-fn index_term(scope: &mut Scope, resource: &Resource, namespaced: bool, field: &str, value: &str) -> bool {
+/// Moves the terms that an index can evaluate into `scope`, and returns the conditions that remain.
+fn index_fields(scope: &mut Scope, kind: &Kind, resource: &Resource, fields: &FieldSelector) -> Vec<FieldCondition> {
+    let mut conditions: BTreeMap<&str, FieldCondition> = BTreeMap::new();
+    for term in fields.terms() {
+        if term.equal && index_term(scope, resource, &term.field, &term.value) {
+            continue;
+        }
+
+        let condition = conditions.entry(&term.field).or_insert_with(|| FieldCondition {
+            field: FieldSource::find(kind, resource, &term.field),
+            equal: HashSet::new(),
+            unequal: HashSet::new(),
+        });
+        let values = if term.equal { &mut condition.equal } else { &mut condition.unequal };
+        values.insert(term.value.clone());
+    }
+    conditions.into_values().collect()
+}
+
+/// Moves an equality term into the scope, if it has an index and does not conflict with another term. Returns whether
+/// the scope now implies the term.
+fn index_term(scope: &mut Scope, resource: &Resource, field: &str, value: &str) -> bool {
     let slot = match field {
         "metadata.name" => &mut scope.name,
-        "metadata.namespace" if namespaced => &mut scope.namespace,
+        "metadata.namespace" if resource.spec().namespaced => &mut scope.namespace,
+        // A scope has room for only one other field.
+        _ if scope.field.is_some() => return false,
         _ => {
-            let Some(index) = resource.field_index(field).filter(|_| scope.field.is_none()) else {
+            let Some(index) = resource.field_index(field) else {
                 return false;
             };
             scope.field = Some((index, value.to_owned()));

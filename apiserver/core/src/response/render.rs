@@ -123,7 +123,7 @@ impl Renderer {
     }
 
     fn changed_json(&self, object: &Object) -> Option<Variant> {
-        self.convert.then(|| changed_json(&self.kind, object)).flatten()
+        if self.convert { changed_json(&self.kind, object) } else { None }
     }
 
     /// Whether the object is known to need no pruning or defaulting.

@@ -34,7 +34,9 @@ pub struct ListEncoder {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EncoderState {
+    /// Nothing has been written.
     Begin,
+    /// The header has been written, but no item.
     First,
     Later,
     Done,
@@ -172,7 +174,9 @@ impl ListEncoder {
                     && (*is_for_all || renderer.is_complete(object))
                     && object.json_starts_with(stored_prefix.as_bytes())
                 {
-                    out.copied().extend_from_slice(&head.as_bytes()[usize::from(first)..]);
+                    // The head begins with a comma, which the first item must not have.
+                    let head = if first { &head.as_bytes()[1..] } else { head.as_bytes() };
+                    out.copied().extend_from_slice(head);
                     return object.for_each_json_piece(stored_prefix.len(), |piece| out.push(piece));
                 }
 

@@ -111,6 +111,7 @@ impl ProtobufList {
             });
             if !has_item {
                 out.copied().extend_from_slice(wire::ENVELOPE_END);
+                // This part is the last one, so nothing remains after the subtraction below.
                 self.bytes = out.bytes();
                 break;
             }

@@ -39,7 +39,8 @@ impl Query {
             return Ok(());
         }
 
-        // An administrator must find what to delete. But every node lists the Pods of all namespaces by a field.
+        // An unloaded resource returns only after deletions, so an administrator must be able to list it. A field
+        // selector across all namespaces is still refused, because every kubelet lists its Pods that way.
         let scope = &self.selection.scope;
         let is_narrow = scope.namespace.is_some() || scope.name.is_some();
         if (is_narrow || self.options.field_selector.is_empty()) && self.resource.is_unloaded() {
@@ -134,12 +135,18 @@ impl Query {
         // A list of a single object has one page.
         let paginates = options.limit > 0 && self.selection.scope.key(self.resource.spec().namespaced).is_none();
         let is_exact = match options.resource_version_match.as_str() {
-            _ if token.is_some() => true,
             "Exact" => true,
+            // Without `resourceVersionMatch`, a limit makes the version exact, as upstream.
             "" => paginates,
             _ => false,
         };
-        Ok((is_exact && revision > 0).then_some(revision))
+
+        // All pages of a list have the revision of the first. The revision 0 stands for any.
+        if (is_exact || token.is_some()) && revision > 0 {
+            Ok(Some(revision))
+        } else {
+            Ok(None)
+        }
     }
 
     /// Returns the part of the keys that continue tokens omit.
@@ -190,10 +197,10 @@ async fn try_convert_page(request: &ResourceRequest<'_>, page: &Page) {
 fn page_limit(resource: &Resource, options: &ListOptions) -> usize {
     let is_ignored =
         options.resource_version == "0" && !resource.is_evicted() && resource.spec().prefix != "/registry/core/events/";
-    usize::try_from(options.limit)
-        .ok()
-        .filter(|limit| *limit > 0 && !is_ignored)
-        .unwrap_or(usize::MAX)
+    match usize::try_from(options.limit) {
+        Ok(limit) if limit > 0 && !is_ignored => limit,
+        _ => usize::MAX,
+    }
 }
 
 /// Adds a token for an inconsistent continuation to the 410 for a token whose revision has been compacted.

@@ -54,10 +54,12 @@ impl Scan<'_> {
         let is_everything =
             self.limit == usize::MAX && selection.scope.namespace.is_none() && selection.scope.name.is_none();
         let snapshot = match revision {
-            // The read waits for a key that is on its way, or else fails.
+            // The cache omits a value that it cannot decrypt. A read of the store waits for the encryption key if that is
+            // on its way, and otherwise reports the error.
             _ if self.has_unreadable() => None,
             None => resource.if_cached(Resource::snapshot),
             Some(revision) => match resource.snapshot_in_memory(revision).map_err(snapshot_error)? {
+                // A whole past revision is read into a snapshot, which concurrent lists share.
                 None if is_everything && !self.reads_in_pages() => {
                     Some(resource.snapshot_at(revision, request.deadline).await.map_err(snapshot_error)?)
                 }
@@ -67,6 +69,7 @@ impl Scan<'_> {
 
         match snapshot {
             Some(snapshot) if self.may_pin(&snapshot) => self.in_snapshot(snapshot).await,
+            // Labels and indexed fields stay in memory when bodies are evicted, so the snapshot can still select.
             Some(snapshot) if !selection.reads_served_fields => Box::pin(self.in_metadata(snapshot)).await,
             _ => Box::pin(self.in_store(revision.unwrap_or_else(|| resource.current_revision()))).await,
         }
@@ -105,8 +108,10 @@ impl Scan<'_> {
         let Scan { request, resource, selection, limit, .. } = *self;
         let mut cursor = self.candidates(&snapshot);
 
-        let is_exact = selection.scope.name.is_none() || self.single_key().is_some();
-        if is_exact && selection.is_key_range() {
+        // If all candidates are selected, the response is sent from the cursor without looking at them. That is not so
+        // for a name in any namespace.
+        let has_applied_name = selection.scope.name.is_none() || self.single_key().is_some();
+        if has_applied_name && selection.is_key_range() {
             let rest = self.end_page(&mut cursor, limit);
             if let Some(pinned) = resource.pin_cursor(&mut cursor) {
                 self.holds.pin(pinned);
@@ -145,11 +150,12 @@ impl Scan<'_> {
         Ok(Scanned { revision: snapshot.revision(), items, rest })
     }
 
+    /// Returns the key of the only object that can be selected. A later page has none, because it begins at `start`.
     fn single_key(&self) -> Option<String> {
-        self.selection
-            .scope
-            .key(self.resource.spec().namespaced)
-            .filter(|_| self.start.is_empty())
+        if !self.start.is_empty() {
+            return None;
+        }
+        self.selection.scope.key(self.resource.spec().namespaced)
     }
 
     /// Returns the objects that the best index leaves.
@@ -158,19 +164,23 @@ impl Scan<'_> {
             return snapshot.cursor_for_key(&key);
         }
 
-        // A page that may be full is scanned, because its continue token depends on all remaining objects.
+        // The node's index serves only a page that cannot become full. Whether a full one has a continue token depends
+        // on the objects of all nodes.
         let scope = &self.selection.scope;
-        let on_node = self.resource.node_cursor(snapshot, scope, &self.start);
-        let in_namespace = || snapshot.cursor(scope.namespace.as_deref().unwrap_or(""), &self.start);
-        on_node
-            .filter(|cursor| cursor.remaining() < self.limit)
-            .unwrap_or_else(in_namespace)
+        match self.resource.node_cursor(snapshot, scope, &self.start) {
+            Some(on_node) if on_node.remaining() < self.limit => on_node,
+            _ => snapshot.cursor(scope.namespace.as_deref().unwrap_or(""), &self.start),
+        }
     }
 
     /// Limits `cursor` to its first `count` objects, and returns [`Scanned::rest`].
     fn end_page(&self, cursor: &mut SnapshotCursor, count: usize) -> Option<Rest> {
         let remaining = cursor.truncate(count);
-        let last = cursor.last().filter(|_| remaining > 0)?;
+        if remaining == 0 {
+            return None;
+        }
+
+        let last = cursor.last()?;
         // Later pages read the same snapshot.
         self.resource.retain(cursor.snapshot());
         Some(Rest { after: last.clone(), count: Some(remaining) })
@@ -184,6 +194,7 @@ impl Scan<'_> {
         } else {
             usize::MAX
         };
+        // The size is unknown before the read, so a whole page is reserved now, and corrected at the end.
         self.holds.reserve(request, PAGE_BYTES).await?;
 
         let mut range = resource.range_at(revision, &selection.scope, &self.start);
@@ -220,7 +231,7 @@ impl Scan<'_> {
     }
 }
 
-/// A past version that is still current is the cache's own.
+/// Returns the memory that a page adds by holding `object`. A past version that is still current is the cache's own.
 fn unshared_bytes(resource: &Resource, object: &Arc<Object>) -> usize {
     let is_shared = resource
         .get_key(object.key())
@@ -247,7 +258,7 @@ async fn select(
 ) -> Result<Selected, ApiError> {
     let converts = selection.reads_served_fields && request.kind.conversion_webhook().is_some();
     let mut selected = Selected::default();
-    let mut bytes = 0;
+    let mut bytes_since_checkpoint = 0;
     // This keeps the conversions of the current batch alive while its objects are matched.
     let mut _batch = Vec::new();
 
@@ -268,9 +279,10 @@ async fn select(
             selected.bytes += object.json_len();
         }
 
-        bytes += object.json_len();
-        if selection.reads_served_fields || bytes >= MATCHED_BYTES_PER_CHECKPOINT {
-            bytes = 0;
+        // A selector that reads the served version converts each object, which is slow enough for a checkpoint.
+        bytes_since_checkpoint += object.json_len();
+        if selection.reads_served_fields || bytes_since_checkpoint >= MATCHED_BYTES_PER_CHECKPOINT {
+            bytes_since_checkpoint = 0;
             cpu_isolation::checkpoint().await;
         }
     }

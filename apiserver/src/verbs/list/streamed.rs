@@ -2,6 +2,8 @@
 
 use std::io;
 
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, TryStreamExt, stream};
 use kuorum_apiserver_core::body::Body;
 use kuorum_apiserver_core::context::ResourceRequest;
@@ -23,21 +25,42 @@ pub struct LaterPage {
 /// clean end would make the list look complete.
 pub fn body(mut list: ListEncoder, pages: impl Stream<Item = Result<LaterPage, ApiError>> + Send + 'static) -> Body {
     list.expect_pages();
-    let state = (list, Box::pin(pages), Vec::new());
-    Body::relayed(stream::try_unfold(state, async |(mut list, mut pages, mut converted)| {
+    let unsent = Unsent { list, pages: Box::pin(pages), conversions: Vec::new() };
+    Body::relayed(stream::try_unfold(unsent, Unsent::next_part))
+}
+
+/// The rest of a streamed list.
+struct Unsent {
+    list: ListEncoder,
+    pages: BoxStream<'static, Result<LaterPage, ApiError>>,
+    /// The conversions of the page that is being encoded.
+    conversions: Vec<Variant>,
+}
+
+impl Unsent {
+    async fn next_part(mut self) -> io::Result<Option<(Bytes, Self)>> {
         loop {
-            match list.next_bytes() {
-                Some(part) if part.is_empty() => converted.clear(),
-                part => return Ok(part.map(|part| (part, (list, pages, converted)))),
+            let Some(part) = self.list.next_bytes() else { return Ok(None) };
+            if !part.is_empty() {
+                return Ok(Some((part, self)));
             }
 
-            let page = pages.try_next().await.map_err(|error| io::Error::other(error.to_string()))?;
-            list.continue_with(page.map(|LaterPage { items, conversions }| {
-                converted = conversions;
-                items
-            }));
+            // The page is encoded, so its conversions are released before the next one is read.
+            self.conversions.clear();
+            let page = self
+                .pages
+                .try_next()
+                .await
+                .map_err(|error| io::Error::other(error.to_string()))?;
+            match page {
+                Some(LaterPage { items, conversions }) => {
+                    self.conversions = conversions;
+                    self.list.continue_with(Some(items));
+                }
+                None => self.list.continue_with(None),
+            }
         }
-    }))
+    }
 }
 
 /// Returns the format of a list whose length is unknown, if the client accepts one. Protobuf and CBOR begin with it.
