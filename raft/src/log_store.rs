@@ -140,7 +140,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.state().read().check_commit(committed)?;
 
         self.state().write().committed = committed;
-        committed.iter().for_each(|id| self.peers.record_commit(id.index));
+        if let Some(id) = &committed {
+            self.peers.record_commit(id.index);
+        }
         self.peers.commit_guard.record(committed);
         self.io.save_committed(committed.map(Into::into));
         Ok(())
@@ -163,7 +165,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
         let bytes: usize = entries.iter().map(entry_size).sum();
         {
-            // The count changes under the lock, because readers tell from it that entries may have been replaced.
+            // `appended_bytes` changes under the lock, because `limited_get_log_entries` tells from it that entries may
+            // have been replaced during its read.
             let mut state = self.state().write();
             state.append(&entries)?;
             self.reader.shared.appended_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -203,7 +206,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        // An installed snapshot is followed by a purge, and not by `save_committed`.
+        // Only committed entries are purged. After it has installed a snapshot, openraft purges without calling
+        // `save_committed`, so the guard would otherwise not learn of that commit.
         self.peers.commit_guard.record(Some(upto));
         {
             let mut state = self.state().write();
@@ -254,7 +258,7 @@ impl LogReader {
     /// Reads contiguous entries in `start..end`, skipping purged ones. Returns at least one entry if any exists, and
     /// stops once `bytes_max` is exceeded.
     fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        let (start, end, in_memory) = {
+        let (start, end, tail_start) = {
             let state = self.shared.state.read();
             let start = start.max(state.purged.map_or(0, |id| id.index + 1));
             let end = end.min(state.last.map_or(0, |id| id.index + 1));
@@ -267,12 +271,13 @@ impl LogReader {
             (start, end, state.tail.first_index().unwrap_or(end))
         };
 
-        let entries = crate::threads::blocking(|| self.disk.read(start, end.min(in_memory), bytes_max))
+        // The read ends where the tail begins, because the entries of the tail may not be on the disk yet.
+        let entries = crate::threads::blocking(|| self.disk.read(start, end.min(tail_start), bytes_max))
             .inspect_err(|error| self.shared.damage.observe(error))?;
         let Some(first) = entries.first().map(|entry| entry.id.index) else {
             // A purge has removed the entries before the tail meanwhile.
             let state = self.shared.state.read();
-            return Ok(state.tail.read(in_memory, end, bytes_max).unwrap_or_default());
+            return Ok(state.tail.read(tail_start, end, bytes_max).unwrap_or_default());
         };
 
         let contiguous = entries

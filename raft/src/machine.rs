@@ -103,6 +103,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let mut responders: Vec<Option<ApplyResponder<TypeConfig>>> = Vec::new();
 
         while let Some(first) = entries.next().await {
+            // A batch takes the entries that are ready now. Waiting for more would delay the first.
             let mut bytes = 0;
             let mut next = Some(first);
             let mut last = None;
@@ -132,6 +133,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 self.peers.record_removals(&self.machine.get_mut().applied()?.removed);
             }
 
+            // The index is published first, so that a proposer that has its response finds its entry applied.
             self.publish_applied(last);
             send_responses(batch.drain(..), responders.drain(..), responses)?;
         }
@@ -252,7 +254,9 @@ impl PendingSnapshot {
 
 /// Finishes one snapshot concurrently with the apply worker.
 pub struct Builder {
+    /// The started snapshot, or why it could not be started. `None` once it has been taken to be finished.
     build: Mutex<Option<io::Result<PendingSnapshot>>>,
+    /// Whether openraft cannot go on without this snapshot, so that a failure is fatal.
     force: bool,
     snapshots: Arc<SnapshotStore>,
     damage: Damage,

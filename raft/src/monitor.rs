@@ -65,20 +65,11 @@ impl Monitor {
             let server = changes.borrow_and_update().clone();
             let (status, running) = {
                 let metrics = metrics.borrow_and_update();
-                if vote.replace(metrics.vote) != Some(metrics.vote) {
+                if vote != Some(metrics.vote) {
+                    vote = Some(metrics.vote);
                     voted_at = Instant::now();
                 }
-
-                let mut status = status_from_metrics(&metrics, &self.status.borrow());
-                if let Some(leader) = self.peers.leader.announced(metrics.vote.into()) {
-                    status.leader = Some(leader.node_id);
-                    status.term = status.term.max(leader.term);
-                }
-
-                status.leader = status
-                    .leader
-                    .filter(|leader| self.is_leader_active(*leader, &metrics, voted_at));
-                (status, metrics.running_state.clone())
+                (self.current_status(&metrics, voted_at), metrics.running_state.clone())
             };
 
             if let Err(reason) = running {
@@ -94,35 +85,30 @@ impl Monitor {
                 .observe(&status, |leader| self.peers.last_leader_contact(leader));
 
             let appended_bytes = self.log.appended_bytes();
-            let due = snapshots.due(&self.policy, &status, appended_bytes, self.peers.disk.get(), Instant::now());
-            let purge = purges.due(&self.policy, &status, self.needed_from(&status), appended_bytes);
-            let lag = lag_tracker.update(&status, &self.peers, Instant::now());
-            self.lag.send_if_modified(|current| {
-                let changed = *current != lag;
-                *current = lag;
-                changed
-            });
+            let disk_space = self.peers.disk.get();
+            let takes_snapshot = snapshots.due(&self.policy, &status, appended_bytes, disk_space, Instant::now());
+            let purges_up_to = purges.due(&self.policy, &status, self.needed_from(&status), appended_bytes);
 
             let has_leader = status.leader.is_some();
-            self.status.send_if_modified(|current| {
-                let changed = *current != status;
-                *current = status;
-                changed
-            });
+            publish(&self.lag, lag_tracker.update(&status, &self.peers, Instant::now()));
+            publish(&self.status, status);
 
-            if due || purge.is_some() {
-                tracing::debug!(takes_snapshot = due, purges_up_to = purge, "compacting the raft log");
+            if takes_snapshot || purges_up_to.is_some() {
+                tracing::debug!(takes_snapshot, purges_up_to, "compacting the raft log");
             }
-            if due && self.raft.trigger().snapshot().await.is_err() {
+
+            // A trigger fails only if the Raft core has stopped. The next iteration finds the reason in the metrics.
+            if takes_snapshot && self.raft.trigger().snapshot().await.is_err() {
                 continue;
             }
-            if let Some(upto) = purge
+            if let Some(upto) = purges_up_to
                 && self.raft.trigger().purge_log(upto).await.is_err()
             {
                 continue;
             }
 
-            // The other metrics change with every entry, so they are polled.
+            // A change of term, leader or membership ends the wait at once. The log positions change with every entry,
+            // so they are polled.
             let has_exited = tokio::select! {
                 biased;
                 diverged = self.peers.commit_guard.diverged() => return self.fail(diverged.to_string()),
@@ -136,6 +122,24 @@ impl Monitor {
                 tokio::time::sleep(INTERVAL).await;
             }
         }
+    }
+
+    /// Returns openraft's view of this member, with the leader corrected by what the transport has seen.
+    fn current_status(&self, metrics: &RaftMetrics<TypeConfig>, voted_at: Instant) -> Status {
+        let mut status = status_from_metrics(metrics, &self.status.borrow());
+
+        // The transport hears of a new leader even while the Raft core is blocked on the disk.
+        if let Some(leader) = self.peers.leader.announced(metrics.vote.into()) {
+            status.leader = Some(leader.node_id);
+            status.term = status.term.max(leader.term);
+        }
+
+        if let Some(leader) = status.leader
+            && !self.is_leader_active(leader, metrics, voted_at)
+        {
+            status.leader = None;
+        }
+        status
     }
 
     /// Returns the lowest index after which a follower still needs the log, if there is disk space to retain it.
@@ -187,11 +191,22 @@ impl Monitor {
     fn fail(&self, reason: String) {
         tracing::error!("this member is shutting down: {reason}");
         self.fatal.send_if_modified(|fatal| {
-            let first = fatal.is_none();
-            fatal.get_or_insert(reason);
-            first
+            let is_first = fatal.is_none();
+            if is_first {
+                *fatal = Some(reason);
+            }
+            is_first
         });
     }
+}
+
+/// Stores `value`, and wakes the receivers only if it differs from the previous one.
+fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    sender.send_if_modified(|current| {
+        let changed = *current != value;
+        *current = value;
+        changed
+    });
 }
 
 /// Waits until the server metrics differ from `seen`. Returns false if the Raft core has exited.
@@ -219,9 +234,10 @@ async fn next_change(
 fn status_from_metrics(metrics: &RaftMetrics<TypeConfig>, previous: &Status) -> Status {
     let log_id = |id: crate::types::LogId| ports::LogId::from(id);
     let stored = &metrics.membership_config;
-    let membership = match previous.membership.log_id == stored.log_id().map(log_id) {
-        true => previous.membership.clone(),
-        false => Arc::new(ports::StoredMembership::from((**stored).clone())),
+    let membership = if previous.membership.log_id == stored.log_id().map(log_id) {
+        previous.membership.clone()
+    } else {
+        Arc::new(ports::StoredMembership::from((**stored).clone()))
     };
 
     let replication = metrics

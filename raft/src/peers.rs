@@ -4,7 +4,7 @@
 pub(crate) mod announcements;
 mod apply_backlog;
 pub(crate) mod byte_counters;
-mod commit_guard;
+pub(crate) mod commit_guard;
 pub(crate) mod elections;
 pub(crate) mod latency;
 pub(crate) mod leader_link;
@@ -90,14 +90,16 @@ impl Peers {
         self.committed_below.load(Ordering::Relaxed)
     }
 
-    /// Returns the signal that a read on the peer waits for the entries that are committed.
+    /// Returns the signal with which the peer's append stream is told to send the committed entries at once, because a
+    /// read on the peer waits for them.
     pub(crate) fn reads(&self, id: NodeId) -> Arc<Notify> {
         self.states.lock().entry(id).or_default().reads.clone()
     }
 
-    /// Records the removed members after a change of membership, and forgets those that were removed before it. The
-    /// latest may be a leader that is still handing over.
+    /// Records the removed members after a change of membership.
     pub(crate) fn record_removals(&self, removed: &[NodeId]) {
+        // Only the members that an earlier change has removed are forgotten. The one that this change removes may be a
+        // leader that is still handing over.
         for id in removed.iter().filter(|id| self.removals.contains(**id)) {
             self.states.lock().remove(id);
             self.announcements.withdraw(*id);
@@ -173,16 +175,18 @@ impl Peers {
     /// Returns the follower that can take over soonest, given the last entry of each: reachable, then most up to date.
     pub(crate) fn best_successor(&self, followers: impl Iterator<Item = (NodeId, Option<LogId>)>) -> Option<NodeId> {
         let best = followers.max_by_key(|(id, last)| {
-            (self.error(*id).is_none() && !self.has_reverted(*id), *last, self.last_response_at(*id))
+            let is_reachable = self.error(*id).is_none() && !self.has_reverted(*id);
+            (is_reachable, *last, self.last_response_at(*id))
         });
         best.map(|(id, _)| id)
     }
 
     /// Returns whether member `id` is low on disk space. `local_id` is this member's id.
     pub(crate) fn is_short_of_disk(&self, id: NodeId, local_id: NodeId) -> bool {
-        match id == local_id {
-            true => self.disk.get() != DiskSpace::Sufficient,
-            false => self.states.lock().get(&id).is_some_and(|peer| peer.short_of_disk),
+        if id == local_id {
+            self.disk.get() != DiskSpace::Sufficient
+        } else {
+            self.states.lock().get(&id).is_some_and(|peer| peer.short_of_disk)
         }
     }
 }

@@ -94,7 +94,8 @@ impl Member {
 
 /// Returns whether both directory ids are known and different.
 pub(crate) fn directories_differ(one: u64, other: u64) -> bool {
-    one != other && ![one, other].iter().any(|id| [0, NO_DIRECTORY].contains(id))
+    let is_known = |id: u64| id != 0 && id != NO_DIRECTORY;
+    is_known(one) && is_known(other) && one != other
 }
 
 /// The voters and learners. There are two voter sets during joint consensus, and one otherwise.
@@ -280,13 +281,15 @@ impl Default for DiskStatus {
 }
 
 impl DiskStatus {
+    /// The free bytes or inodes of a disk that has not been measured yet, or has no limit on them.
+    pub const UNLIMITED: u64 = u64::MAX;
+
     /// For `log_blocked`, see [`LogDisk::blocked_flag`].
     pub(crate) fn new(log_blocked: Arc<AtomicBool>) -> Self {
-        let [free_bytes, free_inodes] = [u64::MAX; 2].map(AtomicU64::new);
         Self {
             short: AtomicBool::new(false),
-            free_bytes,
-            free_inodes,
+            free_bytes: AtomicU64::new(Self::UNLIMITED),
+            free_inodes: AtomicU64::new(Self::UNLIMITED),
             reserve_bytes: AtomicU64::new(0),
             log_blocked,
         }
@@ -301,24 +304,29 @@ impl DiskStatus {
 
     /// Records the free inodes, or `None` if the file system has no limit.
     pub fn set_free_inodes(&self, free: Option<u64>) {
-        self.free_inodes.store(free.unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.free_inodes.store(free.unwrap_or(Self::UNLIMITED), Ordering::Relaxed);
     }
 
     /// Returns the free inodes, if they are limited.
     pub fn free_inodes(&self) -> Option<u64> {
-        Some(self.free_inodes.load(Ordering::Relaxed)).filter(|free| *free != u64::MAX)
+        match self.free_inodes.load(Ordering::Relaxed) {
+            Self::UNLIMITED => None,
+            free => Some(free),
+        }
     }
 
     /// Returns the current level of free space.
     pub fn get(&self) -> DiskSpace {
-        match self.log_blocked.load(Ordering::Relaxed) {
-            true => DiskSpace::Full,
-            false if self.short.load(Ordering::Relaxed) => DiskSpace::Low,
-            false => DiskSpace::Sufficient,
+        if self.log_blocked.load(Ordering::Relaxed) {
+            DiskSpace::Full
+        } else if self.short.load(Ordering::Relaxed) {
+            DiskSpace::Low
+        } else {
+            DiskSpace::Sufficient
         }
     }
 
-    /// Returns the free and reserved bytes. Free bytes are `u64::MAX` until the first update.
+    /// Returns the free and reserved bytes. Free bytes are [`Self::UNLIMITED`] until the first update.
     pub fn bytes(&self) -> (u64, u64) {
         (self.free_bytes.load(Ordering::Relaxed), self.reserve_bytes.load(Ordering::Relaxed))
     }
@@ -343,6 +351,7 @@ const REMOVED_MAX: usize = 64;
 impl Applied {
     /// Records the membership of the entry `log_id`.
     pub fn set_membership(&mut self, log_id: LogId, membership: Membership) {
+        // Every previous member counts as removed, unless the new membership still has it.
         self.removed.extend(self.membership.membership.members.keys());
         self.removed.retain(|id| !membership.members.contains_key(id));
         self.removed.drain(..self.removed.len().saturating_sub(REMOVED_MAX));

@@ -45,17 +45,14 @@ impl ReadIndex {
     /// Starts the two tasks that run the rounds; they end when the last handle is dropped. For `lease`, see
     /// [`ReadRound::lease`].
     pub(crate) fn spawn(raft: Raft, transport: Arc<Transport>, lease: Duration) -> Self {
-        let [any, local] = [true, false].map(|forwards| {
-            let (queue, waiting) = mpsc::channel(WAITING_MAX);
-            let round = ReadRound {
-                raft: raft.clone(),
-                transport: transport.clone(),
-                lease,
-                forwards,
-            };
-            crate::threads::spawn(run_rounds(round, waiting));
-            queue
-        });
+        let round = |forwarding| ReadRound {
+            raft: raft.clone(),
+            transport: transport.clone(),
+            lease,
+            forwarding,
+        };
+        let any = spawn_rounds(round(Forwarding::Allowed));
+        let local = spawn_rounds(round(Forwarding::Never));
         Self { any, local }
     }
 
@@ -76,7 +73,15 @@ async fn wait(queue: &mpsc::Sender<Waiter>) -> Result<u64, ReadError> {
     rx.await.unwrap_or(Err(ReadError::Stopped))
 }
 
-/// Runs rounds sequentially. Each round serves all readers that were queued when it started.
+/// Starts the task that runs the rounds, and returns its queue.
+fn spawn_rounds(round: ReadRound) -> mpsc::Sender<Waiter> {
+    let (queue, waiting) = mpsc::channel(WAITING_MAX);
+    crate::threads::spawn(run_rounds(round, waiting));
+    queue
+}
+
+/// Runs rounds sequentially. Each round serves all readers that were queued when it started. A later reader waits for
+/// the next round, because this one's index may lack a write that was acknowledged in between.
 async fn run_rounds(round: ReadRound, mut queue: mpsc::Receiver<Waiter>) {
     let mut waiters = Vec::new();
     let mut confirmer = None;
@@ -94,8 +99,16 @@ struct ReadRound {
     /// A leader that no quorum has acknowledged for this long asks nobody. No read relies on this, but a member of an
     /// earlier release takes the question for a heartbeat, and would never help to elect another leader.
     lease: Duration,
-    /// Whether a follower forwards to the leader, or fails.
-    forwards: bool,
+    forwarding: Forwarding,
+}
+
+/// What a follower does with a read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Forwarding {
+    /// It asks the leader.
+    Allowed,
+    /// It fails, because another member has already forwarded the read to it.
+    Never,
 }
 
 /// What a member can do for a read.
@@ -120,11 +133,13 @@ impl ReadRound {
                 Err(error) => Err(error),
             };
 
-            let retries = matches!(outcome, Err(ReadError::NoLeader(_))) && (self.forwards || is_unready);
+            // A forwarded read waits only for this member to become ready. Its sender looks for any other leader.
+            let may_wait = self.forwarding == Forwarding::Allowed || is_unready;
+            let retries = may_wait && matches!(outcome, Err(ReadError::NoLeader(_)));
             if !retries || Instant::now() >= deadline {
                 return outcome;
             }
-            if let Ok(Err(_)) = tokio::time::timeout(RETRY_INTERVAL, metrics.changed()).await {
+            if let Ok(Err(_core_has_exited)) = tokio::time::timeout(RETRY_INTERVAL, metrics.changed()).await {
                 return Err(ReadError::Stopped);
             }
         }
@@ -143,17 +158,17 @@ impl ReadRound {
         }
 
         if self.is_ready_leader(metrics) {
-            metrics
-                .local_committed
-                .iter()
-                .for_each(|id| self.transport.peers.record_commit(id.index));
+            // The read index is taken from the recorded commit index, which must cover the entry of this leader's term.
+            if let Some(committed) = &metrics.local_committed {
+                self.transport.peers.record_commit(committed.index);
+            }
             let connect = || Confirmer::new(self.transport.clone(), vote, stored.clone());
             return Ok(Role::Leader(confirmer.get_or_insert_with(connect)));
         }
 
         match self.leader(metrics).and_then(|id| Some((id, stored.get_node(&id)?))) {
             Some((id, _)) if id == self.transport.id => Ok(Role::Unready),
-            Some((id, leader)) if self.forwards => Ok(Role::Follower(id, leader.clone())),
+            Some((id, leader)) if self.forwarding == Forwarding::Allowed => Ok(Role::Follower(id, leader.clone())),
             Some((_, leader)) => Err(ReadError::NoLeader(format!("{} is the leader", leader.name))),
             None => Err(ReadError::NoLeader("no leader is known".to_owned())),
         }
@@ -167,19 +182,29 @@ impl ReadRound {
     /// Returns whether this member leads, and its commit index covers everything that earlier leaders have committed.
     fn is_ready_leader(&self, metrics: &RaftMetrics<TypeConfig>) -> bool {
         let id = self.transport.id;
-        let is_alone = || metrics.membership_config.voter_ids().all(|voter| voter == id);
-        metrics.state == ServerState::Leader
-            && self.leader(metrics) == Some(id)
-            && metrics
-                .local_committed
-                .is_some_and(|committed| committed.leader_id == metrics.vote.leader_id)
-            && (metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() < self.lease) || is_alone())
+        if metrics.state != ServerState::Leader || self.leader(metrics) != Some(id) {
+            return false;
+        }
+
+        // A new leader knows how far its predecessors have committed only once it has committed an entry of its own.
+        let has_committed = metrics
+            .local_committed
+            .is_some_and(|entry| entry.leader_id == metrics.vote.leader_id);
+        if !has_committed {
+            return false;
+        }
+
+        let has_lease = metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() < self.lease);
+        has_lease || metrics.membership_config.voter_ids().all(|voter| voter == id)
     }
 
     async fn read_as_leader(&self, confirmer: &mut Confirmer, deadline: Instant) -> Result<u64, ReadError> {
+        // The commit index covers every write that this leader has acknowledged. The confirmation then shows that no
+        // newer leader had acknowledged any when the read began.
         let index = self.transport.peers.committed_below().saturating_sub(1);
         let keep_waiting = || Instant::now() < deadline && self.is_ready_leader(&self.raft.metrics().borrow_watched());
-        confirmer.confirm(keep_waiting).await.then_some(index).ok_or_else(no_quorum)
+        let is_confirmed = confirmer.confirm(keep_waiting).await;
+        if is_confirmed { Ok(index) } else { Err(no_quorum()) }
     }
 
     async fn forward(&self, id: NodeId, leader: &Member) -> Result<u64, ReadError> {
@@ -209,6 +234,8 @@ fn no_quorum() -> ReadError {
 async fn forward_to_leader(transport: &Transport, id: NodeId, leader: &Member) -> Result<u64, ReadError> {
     let no_response = |reason: String| ReadError::NoLeader(format!("{} is not responding: {reason}", leader.name));
     let mut client = transport.control(id, leader).map_err(|e| no_response(e.to_string()))?;
+
+    // The commit index is read before the request, because a later one may be above a correct response.
     let committed = transport.peers.commit_guard.committed();
     let response = client.read_index(transport.request(id, leader, v1::ReadIndexRequest {}));
     let response = with_timeout(FORWARD_TIMEOUT, response)

@@ -160,10 +160,10 @@ fn metadata_u64(metadata: &MetadataMap, key: &str) -> Result<u64, Status> {
 /// Decodes a vote and checks that it is for the sender itself.
 fn sender_vote(vote: Option<v1::VoteState>, from: NodeId) -> Result<Vote, Status> {
     let vote = vote_from_wire(vote).map_err(invalid)?;
-    match vote.leader_id.node_id == from {
-        true => Ok(vote),
-        false => Err(Status::permission_denied("the vote does not belong to the sender")),
+    if vote.leader_id.node_id != from {
+        return Err(Status::permission_denied("the vote does not belong to the sender"));
     }
+    Ok(vote)
 }
 
 /// Rejects entries that the disk cannot take; the leader resends them. On a full disk a failed log write would be
@@ -224,6 +224,19 @@ fn confirm_reads(
     })
 }
 
+/// Builds the response to an append, with what else the leader needs to know about this member.
+fn respond_to_append(peers: &Peers, result: AppendResult) -> v1::AppendResponse {
+    if matches!(result, AppendResult::Conflict(_)) {
+        peers.leader.linger_after_conflict();
+    }
+
+    v1::AppendResponse {
+        result: Some(result),
+        short_of_disk: peers.disk.get() != DiskSpace::Sufficient,
+        has_no_subscribers: peers.subscribers.is_empty(),
+    }
+}
+
 /// The requests of one append stream.
 struct IncomingAppends {
     input: AppendRequests,
@@ -249,11 +262,15 @@ impl IncomingAppends {
         checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
         self.peers.record_leader_contact(self.from, Instant::now());
         self.open.get_or_insert_with(|| self.peers.leader.open(request.vote.into()));
+
+        // The disk is checked after the contact is recorded, so that a member that refuses entries knows its leader.
         if !request.entries.is_empty() {
             check_disk(&self.peers)?;
         }
 
-        request.leader_commit.iter().for_each(|id| self.peers.record_commit(id.index));
+        if let Some(committed) = &request.leader_commit {
+            self.peers.record_commit(committed.index);
+        }
         Ok(Some(request))
     }
 
@@ -295,7 +312,8 @@ impl v1::raft_server::Raft for RaftService {
         let appends = IncomingAppends { input, from, peers: self.peers.clone(), open: None };
         let requests = futures_util::stream::unfold((appends, rejected_tx), |(mut appends, rejected)| async move {
             match appends.next().await {
-                Ok(request) => Some((request?, (appends, rejected))),
+                Ok(Some(request)) => Some((request, (appends, rejected))),
+                Ok(None) => None,
                 Err(rejection) => {
                     let _ = rejected.send(rejection);
                     None
@@ -311,14 +329,7 @@ impl v1::raft_server::Raft for RaftService {
         });
 
         let peers = self.peers.clone();
-        let responses = responses.map(move |response| {
-            if matches!(response, Ok(AppendResult::Conflict(_))) {
-                peers.leader.linger_after_conflict();
-            }
-            let short_of_disk = peers.disk.get() != DiskSpace::Sufficient;
-            let has_no_subscribers = peers.subscribers.is_empty();
-            response.map(|result| v1::AppendResponse { result: Some(result), short_of_disk, has_no_subscribers })
-        });
+        let responses = responses.map(move |response| response.map(|result| respond_to_append(&peers, result)));
 
         let rejection =
             futures_util::stream::poll_fn(move |_| std::task::Poll::Ready(rejected.try_recv().ok().map(Err)));

@@ -130,6 +130,7 @@ impl SnapshotStore {
                 continue; // not ours
             };
 
+            // Of this directory and the newest so far, the older is removed. An unfinished one is never the newest.
             let newer = |meta: &SnapshotMeta| newest.as_ref().is_none_or(|(old, _)| meta.last_log_id > old.last_log_id);
             let superseded = match meta.filter(newer) {
                 Some(meta) => newest.replace((meta, path)).map(|(_, old)| old),
@@ -220,14 +221,13 @@ pub(crate) fn check_files(files: &[v1::SnapshotFile]) -> Result<(), String> {
         }
     }
 
-    let slash_offsets = |name: &'_ str| name.match_indices('/').map(|(offset, _)| offset).collect::<Vec<_>>();
-    match names
-        .iter()
-        .find(|name| slash_offsets(name).into_iter().any(|offset| names.contains(&name[..offset])))
-    {
-        Some(name) => Err(format!("file {name:?} is below another file")),
-        None => Ok(()),
+    for name in &names {
+        let mut parents = name.match_indices('/').map(|(slash, _)| &name[..slash]);
+        if parents.any(|parent| names.contains(parent)) {
+            return Err(format!("file {name:?} is below another file"));
+        }
     }
+    Ok(())
 }
 
 /// Returns whether `name` is a single, safe path component.

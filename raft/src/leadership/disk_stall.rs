@@ -39,6 +39,7 @@ struct Wait {
 }
 
 impl Wait {
+    /// Records the work that is pending at this check, and returns at how many checks in a row it was pending before.
     fn observe(&mut self, pending: Option<u64>) -> u32 {
         self.checks = if pending.is_some() && pending == self.pending {
             self.checks.saturating_add(1)
@@ -55,6 +56,9 @@ impl DiskWatchdog {
     pub(crate) async fn run(self) {
         let mut checks = tokio::time::interval(self.election_timeout / CHECKS_PER_TIMEOUT);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+        // `write` decides whether the disk is reported as stalled. The other two decide whether this member hands
+        // over, and count only while it is alone in being slow.
         let mut write = Wait::default();
         let mut write_alone = Wait::default();
         let mut apply_alone = Wait::default();
@@ -66,17 +70,23 @@ impl DiskWatchdog {
             let oldest = self.oldest_pending_write();
             self.report(write.observe(oldest) >= STALL_CHECKS);
 
-            // Only the time counts in which the other voters have kept up.
+            // The other voters keep up if they have synced what the log held one election timeout ago. While they do
+            // not, there is no successor, and both waits start again.
             log_ends.push_back(self.status.borrow().last_log_index);
-            let successor = self.successor(log_ends.pop_front().flatten());
+            let earlier_log_end = log_ends.pop_front().flatten();
+            let successor = self.successor(earlier_log_end);
             let write_checks = write_alone.observe(successor.and(oldest));
             let apply_checks = apply_alone.observe(successor.and(self.next_to_apply()));
-            let reason = match write_checks >= STALL_CHECKS {
-                true => Some("its disk is stalled"),
-                false => (apply_checks >= APPLY_STALL_CHECKS).then_some("its state machine is stalled"),
+
+            let reason = if write_checks >= STALL_CHECKS {
+                "its disk is stalled"
+            } else if apply_checks >= APPLY_STALL_CHECKS {
+                "its state machine is stalled"
+            } else {
+                continue;
             };
 
-            if let Some((to, reason)) = successor.zip(reason) {
+            if let Some(to) = successor {
                 write_alone.checks = 0;
                 apply_alone.checks = 0;
                 tracing::warn!("this member is transferring leadership: {reason}");
@@ -98,12 +108,17 @@ impl DiskWatchdog {
         }
     }
 
-    /// Returns the committed entry that the state machine has to apply next. A member that is short of space hands over
-    /// for that reason, and only to one that is not.
+    /// Returns the index of the committed entry that the state machine has to apply next.
     fn next_to_apply(&self) -> Option<u64> {
+        // A leader that is short of space hands over for that reason, and only to a member that has space. Treating it
+        // as stalled here could choose one that has none.
+        if self.peers.disk.get() != DiskSpace::Sufficient {
+            return None;
+        }
+
         let next = *self.applied_below.borrow();
-        let is_due = self.status.borrow().committed.is_some_and(|committed| committed.index >= next);
-        (is_due && self.peers.disk.get() == DiskSpace::Sufficient).then_some(next)
+        let is_committed = self.status.borrow().committed.is_some_and(|committed| committed.index >= next);
+        is_committed.then_some(next)
     }
 
     fn report(&self, stalled: bool) {

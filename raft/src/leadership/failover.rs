@@ -53,6 +53,7 @@ impl Failover {
         }
     }
 
+    /// Takes the next step of a failover. [`Self::run`] cancels it, and calls it again, whenever the link changes.
     async fn react(&self, link: LinkState) {
         let Some(leader) = link.leader else { return };
         if matches!(link.streams, Streams::Open(_)) {
@@ -66,6 +67,8 @@ impl Failover {
             };
 
             if link.streams == Streams::Closed {
+                // A live leader closes streams too, so this member first needs evidence of its own. Marking the leader
+                // as lost changes the link, and the next call takes the other branch.
                 if self.refuses_connections(leader, member).await {
                     tracing::debug!("leader {} refuses connections: asking the other voters", member.name);
                     self.transport.peers.elections.expect_failover();

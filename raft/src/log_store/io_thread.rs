@@ -106,7 +106,8 @@ impl LogWriter {
         let mut ops = Vec::new();
         let mut callbacks: Vec<Callback> = Vec::new();
         while let Some(first) = queue.recv().await {
-            // Read before draining the queue, so that all entries up to this index are in this batch or on disk.
+            // The commit index is taken before the queue is drained, so that every entry up to it is in this batch or
+            // on the disk.
             let committed = self.committed.lock().take();
             let mut next = Some(first);
             let mut bytes = 0;
@@ -148,9 +149,11 @@ impl LogWriter {
             let reason = format!("cannot write the raft log: {error}");
             tracing::error!("{reason}; this member is shutting down");
             self.fatal.send_if_modified(|fatal| {
-                let first = fatal.is_none();
-                fatal.get_or_insert_with(|| reason.clone());
-                first
+                let is_first = fatal.is_none();
+                if is_first {
+                    *fatal = Some(reason.clone());
+                }
+                is_first
             });
             self.failed = Some(reason);
         }

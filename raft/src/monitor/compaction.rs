@@ -58,6 +58,7 @@ pub(super) struct SnapshotTrigger {
 }
 
 impl SnapshotTrigger {
+    /// Returns whether to request a snapshot now, and records the request if so.
     pub(super) fn due(
         &mut self,
         policy: &SnapshotPolicy,
@@ -72,27 +73,37 @@ impl SnapshotTrigger {
             self.requested = None;
             self.built_at = Some(now);
         }
+
+        if disk_space == DiskSpace::Sufficient {
+            self.low_disk_since = None;
+        } else if self.low_disk_since.is_none() {
+            self.low_disk_since = Some(now);
+        }
+
         let entries = next_index(status.applied).saturating_sub(next_index(status.snapshot));
+        let has_many_entries = entries >= policy.entries;
+        let has_many_bytes = appended_bytes - self.bytes_at_last >= policy.bytes;
+        let is_needed = has_many_entries || (entries > 0 && (has_many_bytes || self.would_free_space(now)));
+        let is_pending = self
+            .requested
+            .is_some_and(|requested| now.duration_since(requested) < SNAPSHOT_RETRY);
 
-        // An old snapshot pins files that were compacted since, so a new snapshot frees space on a full disk.
-        let old = self
-            .built_at
-            .is_none_or(|built_at| now.duration_since(built_at) >= SNAPSHOT_RETRY);
-        self.low_disk_since = (disk_space != DiskSpace::Sufficient).then(|| self.low_disk_since.unwrap_or(now));
+        let is_due = is_needed && !is_pending;
+        if is_due {
+            self.requested = Some(now);
+        }
+        is_due
+    }
 
+    /// An old snapshot pins files that were compacted since, so a new snapshot frees space on a full disk.
+    fn would_free_space(&self, now: Instant) -> bool {
         let is_disk_low = self
             .low_disk_since
             .is_some_and(|since| now.duration_since(since) >= LOW_DISK_DELAY);
-        let enough = appended_bytes - self.bytes_at_last >= policy.bytes || (is_disk_low && old);
-        let needed = entries >= policy.entries || (entries > 0 && enough);
-        let waiting = self
-            .requested
-            .is_some_and(|requested| now.duration_since(requested) < SNAPSHOT_RETRY);
-        let due = needed && !waiting;
-        if due {
-            self.requested = Some(now);
-        }
-        due
+        let is_old = self
+            .built_at
+            .is_none_or(|built_at| now.duration_since(built_at) >= SNAPSHOT_RETRY);
+        is_disk_low && is_old
     }
 }
 
@@ -102,9 +113,10 @@ impl SnapshotTrigger {
 pub(super) struct PurgeTrigger {
     /// The last purge index passed to openraft.
     requested: Option<u64>,
-    /// The first entry retained for a follower, as of when retention began.
+    /// The first entry that is retained for a lagging follower. Its age counts from when the retention began.
     retained: Option<LogMark>,
-    /// The end of each snapshot since the last that is [`KEPT_BYTES_MAX`] old.
+    /// Where the recent snapshots end, the oldest first. The sizes of single entries are not known here, so these marks
+    /// are the places at which [`KEPT_BYTES_MAX`] can cut the log.
     snapshots: VecDeque<LogMark>,
 }
 
@@ -123,16 +135,17 @@ impl PurgeTrigger {
             self.snapshots.push_back(LogMark { index: snapshot_end, appended_bytes });
         }
 
+        // The log is cut at the newest mark that is past either limit, unless the limit on entries cuts it later.
         let by_count = snapshot_end.saturating_sub(policy.keep);
         let is_past = |end: &LogMark| end.index <= by_count || appended_bytes - end.appended_bytes >= KEPT_BYTES_MAX;
         while self.snapshots.get(1).is_some_and(is_past) {
             self.snapshots.pop_front();
         }
 
-        self.snapshots
-            .front()
-            .filter(|first| is_past(first))
-            .map_or(by_count, |end| by_count.max(end.index))
+        match self.snapshots.front() {
+            Some(oldest) if is_past(oldest) => by_count.max(oldest.index),
+            _ => by_count,
+        }
     }
 
     /// Returns the index to purge up to, if it has advanced.
@@ -143,22 +156,29 @@ impl PurgeTrigger {
         needed_from: Option<u64>,
         appended_bytes: u64,
     ) -> Option<u64> {
-        let end = self.first_kept(policy, next_index(status.snapshot), appended_bytes);
-        let since = self.retained.map_or(appended_bytes, |first| first.appended_bytes);
-        self.retained = needed_from
-            .map(|index| LogMark { index: index + 1, appended_bytes: since })
-            .filter(|first| first.index < end);
+        let mut first_kept = self.first_kept(policy, next_index(status.snapshot), appended_bytes);
 
-        let end = match self.retained {
-            Some(first) if appended_bytes - since < RETAINED_BYTES_MAX => first.index,
-            _ => end,
-        };
-        let upto = end.checked_sub(1)?;
-        let advanced = end > next_index(status.purged) && self.requested.is_none_or(|requested| requested < upto);
-        advanced.then(|| {
-            self.requested = Some(upto);
-            upto
-        })
+        // A follower that needs older entries holds the purge back, until the log has grown by `RETAINED_BYTES_MAX`.
+        // Its progress does not renew that allowance, or a slow follower could fill the disk.
+        let bytes_at_start = self.retained.map_or(appended_bytes, |first| first.appended_bytes);
+        self.retained = needed_from
+            .map(|index| LogMark { index: index + 1, appended_bytes: bytes_at_start })
+            .filter(|first| first.index < first_kept);
+        if let Some(first) = self.retained
+            && appended_bytes - bytes_at_start < RETAINED_BYTES_MAX
+        {
+            first_kept = first.index;
+        }
+
+        let upto = first_kept.checked_sub(1)?;
+        let is_purged = first_kept <= next_index(status.purged);
+        let is_requested = self.requested.is_some_and(|requested| requested >= upto);
+        if is_purged || is_requested {
+            return None;
+        }
+
+        self.requested = Some(upto);
+        Some(upto)
     }
 }
 

@@ -59,12 +59,12 @@ pub(crate) struct LagTracker {
 
 /// What a member has received so far. A change of either number is progress.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Position {
+struct Received {
     entries: u64,
     snapshot_bytes: u64,
 }
 
-impl Position {
+impl Received {
     fn new(entries: u64, transfer: Option<&Transfer>) -> Self {
         Self {
             entries,
@@ -75,8 +75,8 @@ impl Position {
 
 #[derive(Debug, Default)]
 struct MemberProgress {
-    position: Position,
-    /// When `position` last changed or no entries were missing.
+    received: Received,
+    /// When `received` last changed or no entries were missing.
     progressed_at: Option<Instant>,
     /// When this member was first observed.
     first_seen: Option<Instant>,
@@ -86,9 +86,9 @@ struct MemberProgress {
 
 impl MemberProgress {
     /// Returns how long the member has been missing entries without progress.
-    fn idle_time(&mut self, position: Position, missing: u64, now: Instant) -> Duration {
-        if self.position != position || missing == 0 {
-            self.position = position;
+    fn idle_time(&mut self, received: Received, missing: u64, now: Instant) -> Duration {
+        if self.received != received || missing == 0 {
+            self.received = received;
             self.progressed_at = Some(now);
         }
         now.saturating_duration_since(*self.progressed_at.get_or_insert(now))
@@ -104,13 +104,12 @@ impl LagTracker {
     /// Computes the current lag, and logs stalls and recoveries.
     pub(crate) fn update(&mut self, status: &Status, peers: &Peers, now: Instant) -> Lag {
         let transfers = peers.transfers.list();
-        let is_leader = status.leader == Some(status.id);
         let applied = next_index(status.applied.map(|id| id.index));
         let committed = peers.committed_below().max(next_index(status.committed.map(|id| id.index)));
         let entries = committed.saturating_sub(applied);
 
         let receiving = transfers.iter().find(|transfer| transfer.direction == Direction::Receiving);
-        let idle = self.local.idle_time(Position::new(applied, receiving), entries, now);
+        let idle = self.local.idle_time(Received::new(applied, receiving), entries, now);
 
         // No member can catch up without a leader, which is reported separately.
         let stalled = entries > 0 && status.leader.is_some() && is_stalled(idle, receiving);
@@ -122,28 +121,41 @@ impl LagTracker {
         }
         self.local.stall_logged = error.is_some();
 
-        let others = status
-            .membership
-            .membership
-            .members
-            .iter()
-            .filter(|(id, _)| is_leader && **id != status.id);
-
-        let followers: Vec<Follower> = others
-            .map(|(id, member)| {
-                let matched = next_index(status.replication.get(id).copied().flatten().map(|id| id.index));
-                let sending = transfers.iter().find(|t| t.direction == Direction::Sending && t.peer == *id);
-                let entries = next_index(status.last_log_index).saturating_sub(matched);
-                let progress = self.followers.entry(*id).or_default();
-                let error = progress.stall_reason(matched, entries, sending, peers, *id, now);
-                progress.log_transition(&member.name, error.as_deref());
-                Follower { id: *id, name: member.name.clone(), entries, error }
-            })
-            .collect();
-
+        let is_leader = status.leader == Some(status.id);
+        let followers = if is_leader {
+            self.update_followers(status, &transfers, peers, now)
+        } else {
+            Vec::new()
+        };
         self.followers
             .retain(|id, _| followers.iter().any(|follower| follower.id == *id));
         Lag { entries, error, followers }
+    }
+
+    /// Computes the leader's view of each other member.
+    fn update_followers(
+        &mut self,
+        status: &Status,
+        transfers: &[Transfer],
+        peers: &Peers,
+        now: Instant,
+    ) -> Vec<Follower> {
+        let mut followers = Vec::new();
+        for (&id, member) in &status.membership.membership.members {
+            if id == status.id {
+                continue;
+            }
+
+            let matched = next_index(status.replication.get(&id).copied().flatten().map(|entry| entry.index));
+            let entries = next_index(status.last_log_index).saturating_sub(matched);
+            let sending = transfers.iter().find(|t| t.direction == Direction::Sending && t.peer == id);
+
+            let progress = self.followers.entry(id).or_default();
+            let error = progress.stall_reason(matched, entries, sending, peers, id, now);
+            progress.log_transition(&member.name, error.as_deref());
+            followers.push(Follower { id, name: member.name.clone(), entries, error });
+        }
+        followers
     }
 }
 
@@ -158,8 +170,9 @@ impl MemberProgress {
         id: NodeId,
         now: Instant,
     ) -> Option<String> {
-        let idle = self.idle_time(Position::new(matched, sending), entries, now);
-        // Ignore responses from an earlier term of leadership.
+        let idle = self.idle_time(Received::new(matched, sending), entries, now);
+
+        // A follower's silence counts only from when this member became its leader, because it was not asked before.
         let first_seen = *self.first_seen.get_or_insert(now);
         let last_contact = peers
             .last_response_at(id)

@@ -35,18 +35,12 @@ impl Addresses {
 
     /// Returns the directory to address `member` with, which may have been bound after a replication task started.
     pub(super) fn directory_id(&self, id: NodeId, member: &Member) -> u64 {
-        match member.directory_id {
-            NO_DIRECTORY => {
-                self.status
-                    .borrow()
-                    .membership
-                    .membership
-                    .members
-                    .get(&id)
-                    .unwrap_or(member)
-                    .directory_id
-            }
-            bound => bound,
+        if member.directory_id != NO_DIRECTORY {
+            return member.directory_id;
         }
+
+        let status = self.status.borrow();
+        let current = status.membership.membership.members.get(&id).unwrap_or(member);
+        current.directory_id
     }
 }

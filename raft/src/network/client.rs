@@ -201,8 +201,11 @@ impl Peer {
         }
 
         let opened = self.take_or_open_stream().await;
-        self.reopen_at = opened.is_err().then(|| Instant::now() + REOPEN_PAUSE);
-        let Ok(mut stream) = opened else { return false };
+        let Ok(mut stream) = opened else {
+            self.reopen_at = Some(Instant::now() + REOPEN_PAUSE);
+            return false;
+        };
+        self.reopen_at = None;
 
         let request = v1::AppendRequest {
             vote: Some(vote_to_wire(vote)),
@@ -210,6 +213,8 @@ impl Peer {
         };
         let response = stream.call(request).await.map(|response| response.result);
         let confirms = matches!(response, Ok(Some(v1::append_response::Result::Matched(_))));
+
+        // After a failure, a late response could be taken for the answer to the next request, so the stream is closed.
         self.stream = confirms.then_some(stream);
         confirms
     }
@@ -260,13 +265,16 @@ impl Peer {
             .map_err(StreamError::Status)
     }
 
-    /// Resolves when the peer has been silent for as long as a ping would allow. Heartbeats do not wait behind a
-    /// snapshot.
+    /// Resolves when the peer has not answered a heartbeat for as long as a keepalive ping would allow. A snapshot's
+    /// connection has no pings, which would wait behind its data, whereas heartbeats have another connection.
     async fn heartbeats_stop(&self) {
-        let mut heard_at = Some(Instant::now());
-        while let Some(last) = heard_at {
-            tokio::time::sleep_until(last + 2 * KEEPALIVE).await;
-            heard_at = self.transport.peers.last_response_at(self.id).filter(|at| *at > last);
+        let mut heard_at = Instant::now();
+        loop {
+            tokio::time::sleep_until(heard_at + 2 * KEEPALIVE).await;
+            match self.transport.peers.last_response_at(self.id) {
+                Some(responded_at) if responded_at > heard_at => heard_at = responded_at,
+                _ => return,
+            }
         }
     }
 
@@ -292,7 +300,8 @@ impl Peer {
         let vote = vote_from_wire(response.vote).map_err(unreachable)?;
         let last = response.last.map(id_from_wire);
 
-        // Neither member knows which log the majority has. The leader that it elects will stop the other one.
+        // If the two logs differ, a majority was rolled back, and neither member knows which log that majority has. So
+        // neither stops here. Whichever leader is elected will stop the member whose log contradicts its own.
         if peers.commit_guard.differs(last, response.last_digest) {
             tracing::warn!(
                 "the vote of {} does not count: its log has other entries under the same ids",
@@ -414,7 +423,11 @@ impl NetSnapshot<TypeConfig> for Peer {
             Err(status) => {
                 attempt.fail(status.message());
                 self.reporter().record_failure(status.message());
-                if let (tonic::Code::DataLoss, Some(verifier)) = (status.code(), self.transport.verifier.clone()) {
+
+                // If the peer has found the snapshot corrupt, the cause may be this member's own disk.
+                if status.code() == tonic::Code::DataLoss
+                    && let Some(verifier) = self.transport.verifier.clone()
+                {
                     let verify = move || verifier.verify_rejected(dir.path(), last.map(Into::into), &|| dir.discard());
                     let _ = crate::threads::spawn_blocking(verify).await;
                 }

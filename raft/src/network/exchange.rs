@@ -161,8 +161,12 @@ impl AppendStream {
 
     /// Adds the digest where the peer has to compare its log, and counts and compresses the request.
     fn complete(&mut self, mut request: v1::AppendRequest, reporter: &PeerReporter) -> v1::AppendRequest {
-        // A heartbeat names an entry that the peer has acknowledged, so only its first one after a restart matters.
-        if request.prev != self.continues_at && (reporter.carries_entries || self.continues_at.is_none()) {
+        // The peer need not compare its log again for a request that continues the previous one. A heartbeat names an
+        // entry that the peer has acknowledged, which can only have changed if it has restarted. That opens a new
+        // stream, so only a stream's first heartbeat needs a digest.
+        let continues = request.prev == self.continues_at;
+        let is_later_heartbeat = !reporter.carries_entries && self.continues_at.is_some();
+        if !continues && !is_later_heartbeat {
             request.prev_digest = reporter.peers.commit_guard.digest(request.prev.map(id_from_wire));
         }
         self.continues_at = request.entries.last().map_or(request.prev, |entry| entry.id);
@@ -267,7 +271,9 @@ impl<'p, S> AppendSession<'p, S> {
                 // No further request follows a heartbeat or a probe.
                 Poll::Ready(None) => {
                     self.input = None;
-                    self.pacer.take(now).into_iter().for_each(|last| self.transmit(last, now));
+                    if let Some(last) = self.pacer.take(now) {
+                        self.transmit(last, now);
+                    }
                 }
                 Poll::Pending => return self.wake_when_due(cx),
             }
@@ -296,7 +302,9 @@ impl<'p, S> AppendSession<'p, S> {
         let Some(stream) = &mut self.stream else { return };
 
         // The follower may apply up to this index before the leader does, so the leader's reads must cover it.
-        request.commit.iter().for_each(|id| self.reporter.peers.record_commit(id.index));
+        if let Some(committed) = &request.commit {
+            self.reporter.peers.record_commit(committed.index);
+        }
         if self.inflight.is_empty() {
             stream.deadline.as_mut().reset(now + APPEND_TIMEOUT);
         }
@@ -311,6 +319,20 @@ impl<'p, S> AppendSession<'p, S> {
         // If this fails, the request gets no response, which ends the session.
         let _ = stream.requests.try_send(request);
     }
+
+    /// Retires the oldest request in flight, and tells the pacer what its response shows about the follower.
+    fn acknowledge(&mut self, response: &v1::AppendResponse) {
+        self.reporter.record_response(response);
+        self.pacer.set_no_subscribers(response.has_no_subscribers);
+
+        if let Some(request) = self.inflight.pop_front()
+            && let Some(last_entry) = request.last_entry
+        {
+            // If the entries are committed before this response is counted, a quorum has formed without the follower.
+            let is_committed = last_entry < self.reporter.peers.committed_below();
+            self.pacer.set_role(if is_committed { Role::Redundant } else { Role::Needed });
+        }
+    }
 }
 
 type AppendOutcome = Result<openraft::raft::AppendResult<TypeConfig>, RPCError<TypeConfig>>;
@@ -323,11 +345,10 @@ where
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<AppendOutcome>> {
         let this = self.get_mut();
-        // Checked before every send, because the cluster's level can rise while the stream is open.
-        if let Some(Err(reason)) = this
-            .stream
-            .as_ref()
-            .map(|s| this.reporter.peers.announcements.admit(&s.release))
+
+        // The peer's release is checked before every send, because the cluster's level can rise at any time.
+        if let Some(stream) = &this.stream
+            && let Err(reason) = this.reporter.peers.announcements.admit(&stream.release)
         {
             this.reporter.record_failure(&reason);
             this.stream = None;
@@ -361,15 +382,7 @@ where
         let item = match response {
             Ok(response) => {
                 this.reporter.peers.announcements.record(this.reporter.id, &stream.release);
-                this.reporter.record_response(&response);
-                this.pacer.set_no_subscribers(response.has_no_subscribers);
-                if let Some(index) = this.inflight.pop_front().and_then(|request| request.last_entry) {
-                    this.pacer.set_role(if index < this.reporter.peers.committed_below() {
-                        Role::Redundant
-                    } else {
-                        Role::Needed
-                    });
-                }
+                this.acknowledge(&response);
                 response_from_wire(response)
             }
             Err(failure) => {
@@ -378,8 +391,10 @@ where
             }
         };
 
-        if !matches!(item, Ok(Ok(_))) {
-            this.stream = None; // the peer ends the stream after a rejection
+        // The peer ends the stream after a rejection, and a stream that has failed must not be used again.
+        let is_accepted = matches!(item, Ok(Ok(_)));
+        if !is_accepted {
+            this.stream = None;
         }
         Poll::Ready(Some(item))
     }

@@ -115,9 +115,12 @@ impl Pacer {
             return has_subscribers.then(|| held.progress_at + SUBSCRIBED_INTERVAL);
         }
 
-        let (Role::Redundant, Some(sent_at)) = (self.role, self.entries_sent_at) else {
+        if self.role == Role::Needed {
             return at_once;
-        };
+        }
+        let Some(sent_at) = self.entries_sent_at else { return at_once };
+
+        // Entries that stay uncommitted show that a follower of the usual majority has stalled, so they are sent early.
         let batch_at = sent_at + self.interval();
         if held.is_committed() {
             Some(batch_at)
@@ -138,7 +141,8 @@ impl Pacer {
             self.entries_sent_at = Some(now);
         }
 
-        // No commit update follows entries that are committed already.
+        // The Raft core sends no commit update after entries that are committed already. Their request must therefore
+        // keep its commit index, even if no announcement is due.
         if held.is_committed() || self.is_announcement_due(now) {
             self.announced_at = Some(now);
             self.unannounced_bytes = held.bytes;

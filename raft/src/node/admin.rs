@@ -82,22 +82,26 @@ impl Node {
                 return Err(AdminError::Exists(format!("{name} is already a voter")));
             }
 
-            let objection = match self.entries_behind(id) {
-                None => "has not replicated any entries; is it running?".into(),
-                Some(lag) if lag > PROMOTE_LAG_MAX => format!("is {lag} entries behind; wait until it has caught up"),
-                Some(_) => {
-                    membership.voters.iter_mut().for_each(|voters| voters.extend([id]));
-                    return Ok(());
-                }
+            let Some(lag) = self.entries_behind(id) else {
+                return Err(AdminError::Rejected(format!("{name} has not replicated any entries; is it running?")));
             };
-            Err(AdminError::Rejected(format!("{name} {objection}")))
+            if lag > PROMOTE_LAG_MAX {
+                let message = format!("{name} is {lag} entries behind; wait until it has caught up");
+                return Err(AdminError::Rejected(message));
+            }
+
+            for voters in &mut membership.voters {
+                voters.insert(id);
+            }
+            Ok(())
         }))
     }
 
     fn entries_behind(&self, id: NodeId) -> Option<u64> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        let matched = (*metrics.replication.as_ref()?.get(&id)?)?;
+        let replication = metrics.replication.as_ref()?;
+        let matched = replication.get(&id).copied().flatten()?;
         Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched.index))
     }
 
@@ -114,7 +118,8 @@ impl Node {
     /// # Errors
     /// If `id` is not a member, another member has the name, or another call changes the member first.
     pub fn update_member(&self, id: NodeId, member: Member) -> BoxFuture<'_, Result<(), AdminError>> {
-        // The caller derived `member` from this, and must not undo a change that it has not seen.
+        // The caller has derived `member` from the attributes that it sees now. If another change commits first,
+        // storing `member` would undo that change.
         let seen = self.status().borrow().membership.membership.members.get(&id).cloned();
         self.change_membership(Box::new(move |membership| {
             let stored = membership.members.remove(&id).ok_or(AdminError::NotAMember(id))?;
@@ -155,7 +160,10 @@ impl Node {
         let followers = voters.iter().map(|id| (*id, replication.get(id).copied().flatten()));
         let to = match to {
             Some(to) if to == self.id() => return Ok(()),
-            Some(to) if voters.contains(&to) => self.require_successor(to).await.map(|()| Some(to))?,
+            Some(to) if voters.contains(&to) => {
+                self.require_successor(to).await?;
+                Some(to)
+            }
             Some(_) => None,
             None => self.peers().best_successor(followers),
         };
@@ -178,10 +186,11 @@ impl Node {
         };
 
         let timeout: Duration = self.config().election_timeout_max * 2;
-        let failure = match tokio::time::timeout(timeout, elected).await.ok().transpose()? {
-            Some(leader) if leader != Some(self.id()) => return Ok(()),
-            Some(_) => "failed, and the old leader was elected again".to_owned(),
-            None => format!("timed out after {timeout:?}"),
+        let failure = match tokio::time::timeout(timeout, elected).await {
+            Ok(Ok(leader)) if leader != Some(self.id()) => return Ok(()),
+            Ok(Ok(_)) => "failed, and the old leader was elected again".to_owned(),
+            Ok(Err(stopped)) => return Err(stopped),
+            Err(_) => format!("timed out after {timeout:?}"),
         };
         Err(AdminError::Rejected(format!("leadership transfer to {to:016x} {failure}")))
     }

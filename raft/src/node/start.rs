@@ -69,9 +69,12 @@ async fn assemble(
     let transport = Arc::new(Transport::new(&config, connector, status.clone(), verifier, peers.clone()));
     let raft = Raft::new(config.id, raft_config, Network(transport.clone()), store, machine)
         .await
-        .map_err(|error| match peers.damage.is_found() {
-            true => StartError::Damaged(error.to_string()),
-            false => StartError::Recovery(error.to_string()),
+        .map_err(|error| {
+            if peers.damage.is_found() {
+                StartError::Damaged(error.to_string())
+            } else {
+                StartError::Recovery(error.to_string())
+            }
         })?;
 
     let inner = NodeInner {

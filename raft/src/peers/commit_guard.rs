@@ -31,6 +31,8 @@ use crate::{
 const COMPARED_BYTES_MAX: usize = 4 << 20;
 /// How far a digest looks back for a command, past the entries of elections and membership changes.
 const DIGEST_ENTRIES_MAX: usize = 256;
+/// Stands for a digest that a member has not sent or cannot compute. It contradicts no other.
+pub(crate) const NO_DIGEST: u64 = 0;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommitGuard {
@@ -88,8 +90,10 @@ impl CommitGuard {
         let conflicts = committed.is_some_and(|committed| ids.any(|id| contradicts(id, committed)))
             || self.differs(request.prev_log_id, prev_digest)
             || self.reuses_an_id(&request.entries)?;
-        // A deposed leader may have any entries. Its successor's vote is saved before anything is committed under it.
-        if conflicts && vote.newer_than(request.vote) == Ok(None) {
+
+        // A deposed leader may hold entries that were never committed, so a conflict with its log proves nothing. The
+        // saved vote shows such a leader, because it is saved before anything is committed under the successor.
+        if conflicts && vote.allows_leader(request.vote) {
             self.diverge();
         }
 
@@ -114,33 +118,27 @@ impl CommitGuard {
         let _ = self.diverged.set(Diverged { index: self.committed().map_or(0, |id| id.index) });
     }
 
-    /// Returns a hash of the last command up to the entry `id`, or 0 if the log does not have both. Commands hold the
-    /// leader's clock and the clients' sequence numbers, so two logs with the same one have not diverged before it.
+    /// Returns a hash of the last command up to the entry `id`, or [`NO_DIGEST`] if the log does not have both.
+    /// Commands hold the leader's clock and the clients' sequence numbers, so two logs with the same one have not
+    /// diverged before it.
     pub(crate) fn digest(&self, id: Option<LogId>) -> u64 {
-        let find = |id: LogId, log: Arc<dyn LogRead>| {
-            let mut entries = (0..=id.index)
-                .rev()
-                .take(DIGEST_ENTRIES_MAX)
-                .map_while(|index| log.read(index, index.saturating_add(1), 0).ok()?.pop());
-            let last = entries.next().filter(|entry| LogId::from(entry.id) == id)?;
-            [last].into_iter().chain(entries).find_map(|entry| match entry.payload {
-                Payload::Command(command) => Some(xxh3_64_with_seed(&command, entry.id.index)),
-                Payload::Blank | Payload::Membership(_) => None,
-            })
-        };
-
-        id.zip(self.log())
-            .and_then(|(id, log)| may_block(|| find(id, log)))
-            .unwrap_or_default()
+        let Some(id) = id else { return NO_DIGEST };
+        let Some(log) = self.log() else { return NO_DIGEST };
+        may_block(|| hash_last_command(&*log, id)).unwrap_or(NO_DIGEST)
     }
 
     /// Returns whether this member has an entry `id` too, but another log up to it than the peer with that `digest`.
     pub(crate) fn differs(&self, id: Option<LogId>, digest: u64) -> bool {
-        digest != 0 && ![0, digest].contains(&self.digest(id))
+        if digest == NO_DIGEST {
+            return false;
+        }
+        let own = self.digest(id);
+        own != NO_DIGEST && own != digest
     }
 
-    /// Only probes and retries carry entries that this member has, so steady replication reads nothing.
+    /// Returns whether one of `entries` has the id of a stored entry, but another content.
     fn reuses_an_id(&self, entries: &[Entry]) -> io::Result<bool> {
+        // Only probes and retries carry entries that this member has, so steady replication reads nothing.
         let end = self.log_end.load(Ordering::Relaxed);
         let resent = &entries[..entries.partition_point(|entry| entry.log_id.index < end)];
         let (Some(first), Some(last)) = (resent.first(), resent.last()) else {
@@ -163,6 +161,20 @@ impl CommitGuard {
     pub(crate) async fn diverged(&self) -> Diverged {
         *self.diverged.wait().await
     }
+}
+
+/// Hashes the last command up to the entry `id`, if the log has that entry.
+fn hash_last_command(log: &dyn LogRead, id: LogId) -> Option<u64> {
+    for index in (0..=id.index).rev().take(DIGEST_ENTRIES_MAX) {
+        let entry = log.read(index, index.saturating_add(1), 0).ok()?.pop()?;
+        if index == id.index && LogId::from(entry.id) != id {
+            return None;
+        }
+        if let Payload::Command(command) = &entry.payload {
+            return Some(xxh3_64_with_seed(command, entry.id.index));
+        }
+    }
+    None
 }
 
 /// Returns whether no log can hold both entries. Within one log, ids ascend with the index.

@@ -106,8 +106,12 @@ impl LeaderLink {
 impl Drop for OpenStream {
     fn drop(&mut self) {
         self.link.send_if_modified(|link| {
+            // The count has started again with a newer leader, and does not include this stream.
+            if link.leader != Some(self.leader) {
+                return false;
+            }
+
             link.streams = match link.streams {
-                _ if link.leader != Some(self.leader) => return false,
                 Streams::Open(count @ 2..) => Streams::Open(count - 1),
                 _ => Streams::Closed,
             };

@@ -28,6 +28,11 @@ impl SavedVote {
         Ok(Some(saved).filter(|saved| saved.leader_id > leader.leader_id))
     }
 
+    /// Returns whether the log is open, and this member has voted for nobody later than `leader`.
+    pub(crate) fn allows_leader(&self, leader: Vote) -> bool {
+        self.newer_than(leader) == Ok(None)
+    }
+
     /// Resolves when the log is closed.
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut vote = self.0.subscribe();

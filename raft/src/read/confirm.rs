@@ -70,7 +70,8 @@ impl Confirmer {
     /// Returns true once a quorum has confirmed, in response to requests sent during this call. While that takes long,
     /// it calls `keep_waiting` regularly, and gives up if that returns false.
     pub(super) async fn confirm(&mut self, keep_waiting: impl Fn() -> bool) -> bool {
-        if self.transport.peers.saved_vote.newer_than(self.vote) != Ok(None) {
+        // The leader counts toward the quorum, so it answers the same question as the others.
+        if !self.transport.peers.saved_vote.allows_leader(self.vote) {
             return false;
         }
 
@@ -82,16 +83,24 @@ impl Confirmer {
         let mut asks_all = false;
 
         while !self.is_quorum(&confirmed) {
-            while (asks_all || !self.is_quorum(&asked)) && self.ask_one_more(&mut asked) {}
+            // At first only a quorum is asked. After a refusal, a failure or a delay, every voter is.
+            while asks_all || !self.is_quorum(&asked) {
+                if !self.ask_one_more(&mut asked) {
+                    break;
+                }
+            }
+
             tokio::select! {
                 biased;
                 Some(Answer { voter, round, confirms }) = self.requests.next() => {
-                    // The answer to an earlier round may be older than this read.
-                    if confirms && round == self.round {
+                    if round != self.round {
+                        // The answer to an earlier round may be older than this read, so it proves nothing.
+                        self.idle.push_back(voter);
+                    } else if confirms {
                         confirmed.insert(voter.id());
                         self.idle.push_front(voter);
                     } else {
-                        asks_all |= round == self.round;
+                        asks_all = true;
                         self.idle.push_back(voter);
                     }
                 }
@@ -101,6 +110,7 @@ impl Confirmer {
                     }
                     hedge.as_mut().reset(Instant::now() + HEDGE_DELAY);
                     asks_all = true;
+                    // The voters that have failed in this round may now be asked again.
                     asked.clone_from(&confirmed);
                 }
             }

@@ -16,6 +16,7 @@ use crate::{
     network::snapshot,
     peers::{
         Peers,
+        commit_guard::NO_DIGEST,
         transfer::{Attempt, Direction},
     },
     ports::{LogId, NodeId, SnapshotVerifier},
@@ -74,7 +75,7 @@ impl SnapshotReceiver {
 
         // openraft would panic at a snapshot that contradicts a committed entry, as a rolled-back majority's may.
         let peers = &self.0.peers;
-        let checked = peers.commit_guard.check(&heartbeat, 0, &peers.saved_vote);
+        let checked = peers.commit_guard.check(&heartbeat, NO_DIGEST, &peers.saved_vote);
         checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
 
         let local_vote = self.install_if_needed(from, name, vote, header, stream).await?;
@@ -170,12 +171,11 @@ impl SnapshotReceiver {
     fn check_disk_space(&self, bytes: u64) -> Result<(), Status> {
         let (free, reserve) = self.0.peers.disk.bytes();
         let spare = free.saturating_sub(reserve);
-        match bytes > spare {
-            true => Err(Status::resource_exhausted(format!(
-                "not enough disk space: {bytes} bytes needed, {spare} available above the reserve"
-            ))),
-            false => Ok(()),
+        if bytes > spare {
+            let message = format!("not enough disk space: {bytes} bytes needed, {spare} available above the reserve");
+            return Err(Status::resource_exhausted(message));
         }
+        Ok(())
     }
 
     async fn receive(

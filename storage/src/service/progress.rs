@@ -1,7 +1,7 @@
 //! Adds replication lag, snapshot transfers, elections and disk space to a member's status.
 
 use kuorum_proto::v1::{self, Follower, SnapshotTransfer, StatusResponse};
-use kuorum_raft::ports::DiskSpace;
+use kuorum_raft::ports::{DiskSpace, DiskStatus};
 use kuorum_raft::{Direction, Election, Node, Transfer};
 
 use crate::mvcc::Alarm;
@@ -63,8 +63,8 @@ pub(super) fn fill_status(node: &Node, status: &mut StatusResponse) {
     status.followers = lag.followers.into_iter().map(follower).collect();
 
     let (free, reserve) = node.disk().bytes();
-    // `u64::MAX` means that the disk has not been measured yet.
-    if free != u64::MAX {
+    let is_measured = free != DiskStatus::UNLIMITED;
+    if is_measured {
         status.disk_free_bytes = free;
         status.disk_reserve_bytes = reserve;
     }

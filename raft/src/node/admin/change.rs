@@ -92,13 +92,15 @@ impl Node {
     async fn uniform_base(&self) -> Result<Base, AdminError> {
         loop {
             let base = self.wait_for_metrics(committed_base).await??;
-            let [_, .., voters] = base.membership.voters.as_slice() else {
+
+            // A joint membership has the old voters first and the new ones last. One with a single set is uniform.
+            let [_old_voters, .., new_voters] = base.membership.voters.as_slice() else {
                 return Ok(base);
             };
 
             tracing::info!("completing an interrupted membership change");
             let target = Membership {
-                voters: vec![voters.clone()],
+                voters: vec![new_voters.clone()],
                 members: base.membership.members.clone(),
             };
             self.propose_membership(&base, target).await?;
@@ -127,8 +129,10 @@ impl Node {
         Ok(())
     }
 
-    /// A removed leader that steps down before it has applied its last entry never hears of that entry again. Unless
-    /// it has seen the entry committed, only the next leader knows the outcome.
+    /// Resolves when this member has removed itself and has stepped down, with the outcome of that removal.
+    ///
+    /// Nobody replicates to a removed member, so if it steps down before it has applied the change, openraft never
+    /// responds. Unless it has seen the entry committed, only the next leader knows the outcome.
     async fn removed_and_deposed(&self) -> Result<(), AdminError> {
         let mut status = self.status();
         let is_gone = |status: &Status| {
@@ -176,12 +180,13 @@ fn committed_base(metrics: &RaftMetrics<TypeConfig>) -> Option<Result<Base, Admi
     let membership_log_id = *stored.log_id();
     // Several leaders can share a term, so the whole leader id must match.
     let is_ready = committed.leader_id == leader && membership_log_id <= Some(committed);
-    is_ready.then(|| {
-        Ok(Base {
-            membership: stored.membership().clone().into(),
-            membership_log_id,
-        })
-    })
+    if !is_ready {
+        return None;
+    }
+    Some(Ok(Base {
+        membership: stored.membership().clone().into(),
+        membership_log_id,
+    }))
 }
 
 fn transition(current: &Membership, mut target: Membership) -> ChangeMembers<NodeId, Member> {

@@ -78,7 +78,8 @@ impl Node {
         Ok(())
     }
 
-    /// Checks that a voter can take over the leadership. openraft would stop serving without asking.
+    /// Checks that a voter can take over the leadership. openraft does not check that, and stops serving as soon as a
+    /// transfer begins.
     pub(super) async fn require_successor(&self, id: NodeId) -> Result<(), AdminError> {
         let stored = self.status().borrow().membership.clone();
         let checked = self.check_voter(id, &stored.membership, &stored.membership).await;
@@ -93,13 +94,16 @@ impl Node {
 
         let moves = current.members.get(&id).is_some_and(|old| old.peer_urls != member.peer_urls);
         let is_alone = target.voters.iter().flatten().all(|voter| *voter == id);
+
+        // This member probes itself only at a new address, and only if other voters will have to reach it there.
         if id == self.id() && (!moves || is_alone) {
             return self.check_replication(id, member).await;
         }
 
-        let client = match moves {
-            true => self.transport().connector.channel(id, member).map(RaftClient::new),
-            false => self.transport().control(id, member),
+        let client = if moves {
+            self.transport().connector.channel(id, member).map(RaftClient::new)
+        } else {
+            self.transport().control(id, member)
         };
         self.probe(id, member, client).await?;
         // A member that moves cannot have received entries at its new address yet.
