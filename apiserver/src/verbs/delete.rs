@@ -172,7 +172,8 @@ impl DeleteAttempt<'_> {
         transaction.commit(self.objects.request).await
     }
 
-    /// Deletes the pod that this attempt has marked at `revision`. Webhooks and policies admit that as another deletion.
+    /// Deletes the pod that this attempt has marked at `revision`. Webhooks and policies admit that as another
+    /// deletion.
     async fn delete_marked(&self, marked: &Value, revision: u64) -> Result<u64, AttemptError> {
         // The built-in plugins have admitted this deletion already, and the mark does not change their decision.
         let is_matched = |admission: &&Chain| {

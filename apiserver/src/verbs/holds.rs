@@ -87,8 +87,8 @@ impl Holds {
 
     /// Hands the holds, and the conversions that the request holds, over to `response`.
     pub fn attach(self, request: &ResourceRequest<'_>, mut response: Response) -> Response {
-        // A body that is already encoded needs neither pins nor conversions. It keeps only the reservation, because it is
-        // about as large as the objects that were read from the store for it.
+        // A body that is already encoded needs neither pins nor conversions. It keeps only the reservation, because it
+        // is about as large as the objects that were read from the store for it.
         if let Some(bytes) = response.body().as_full() {
             if let Reservation::Held(permit) = self.reservation {
                 let reserved = ReservedBytes { bytes: bytes.clone(), _permit: permit };

@@ -171,8 +171,8 @@ async fn starting_point(request: &ResourceRequest<'_>, options: &ListOptions) ->
                 check_same_history(request, revision).await?;
                 return Ok(WatchStart::After(revision));
             }
-            // A streamed list must be at least as new as the revision. The fence is here, although the wait has one too,
-            // so that a store that is down causes the error of a watch.
+            // A streamed list must be at least as new as the revision. The fence is here, although the wait has one
+            // too, so that a store that is down causes the error of a watch.
             revision if revision <= request.app.store.revision() || revision <= fence(request).await? => {}
             revision => version::wait_for_revision(request, revision).await?,
         },
@@ -199,9 +199,9 @@ async fn check_same_history(request: &ResourceRequest<'_>, revision: u64) -> Res
     Ok(())
 }
 
-/// A restored history begins at the revision that equals the wall clock in microseconds. A revision that looks like such
-/// a time, and is far beyond the `current` one, must be from another history. It is not compared with this front-end's
-/// clock, because the restore's may have been ahead by any amount.
+/// A restored history begins at the revision that equals the wall clock in microseconds. A revision that looks like
+/// such a time, and is far beyond the `current` one, must be from another history. It is not compared with this
+/// front-end's clock, because the restore's may have been ahead by any amount.
 fn is_from_later_history(revision: u64, current: u64) -> bool {
     const YEAR_2020: u64 = 1_577_836_800_000_000;
     const REVISION_LIMIT: u64 = 1 << 53;

@@ -147,8 +147,8 @@ impl<'a> Draft<'a> {
             && old.create_revision() == old.revision()
     }
 
-    /// Commits the object, and returns its revision. Conflicts on the object itself and on the admission epoch go to the
-    /// caller, because they need a whole new attempt.
+    /// Commits the object, and returns its revision. Conflicts on the object itself and on the admission epoch go to
+    /// the caller, because they need a whole new attempt.
     async fn store(
         &mut self,
         observed: &Observed<'_>,
@@ -166,7 +166,8 @@ impl<'a> Draft<'a> {
                 .enforce_size_limit(&mut self.object, encoded, old, keep_managed_fields)
                 .await?;
             self.objects.check_growth(old, encoded)?;
-            // Quotas and addresses were read from their caches after admission. An unload since would have emptied them.
+            // Quotas and addresses were read from their caches after admission. An unload since would have emptied
+            // them.
             request.base.check_no_unload()?;
             transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
 

@@ -54,8 +54,8 @@ impl Scan<'_> {
         let is_everything =
             self.limit == usize::MAX && selection.scope.namespace.is_none() && selection.scope.name.is_none();
         let snapshot = match revision {
-            // The cache omits a value that it cannot decrypt. A read of the store waits for the encryption key if that is
-            // on its way, and otherwise reports the error.
+            // The cache omits a value that it cannot decrypt. A read of the store waits for the encryption key if that
+            // is on its way, and otherwise reports the error.
             _ if self.has_unreadable() => None,
             None => resource.if_cached(Resource::snapshot),
             Some(revision) => match resource.snapshot_in_memory(revision).map_err(snapshot_error)? {

@@ -85,8 +85,8 @@ impl Queue {
                 continue;
             }
 
-            // A later queue of this namespace will know only what the caches show, so this one stays until they have its
-            // last commit.
+            // A later queue of this namespace will know only what the caches show, so this one stays until they have
+            // its last commit.
             tokio::select! {
                 Some(write) = self.arrivals.recv() => self.waiting.push_back(write),
                 _ = self.store.wait_for_revision(self.last_commit.revision, Instant::now() + CACHE_WAIT_MAX) => {}
@@ -245,7 +245,8 @@ impl Queue {
 
     fn fail(&mut self, mut writes: Vec<Write>, error: &StoreError) {
         match error {
-            // The store has given up before the deadline. The waiting writes fail too, or each batch would wait as long.
+            // The store has given up before the deadline. The waiting writes fail too, or each batch would wait as
+            // long.
             StoreError::Unavailable(_) if writes.iter().any(|write| write.deadline > Instant::now()) => {
                 writes.extend(self.waiting.drain(..));
             }
