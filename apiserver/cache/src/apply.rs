@@ -87,10 +87,10 @@ impl Resource {
         let mut state = ResourceState::clone(&current);
         let mut changes = Vec::with_capacity(events.len());
 
-        // Set if a change cannot be delivered because its value is unreadable.
-        let mut gap = false;
+        // A change whose value is unreadable cannot be delivered. Watchers would miss it, so their watches must end.
+        let mut has_gap = false;
         for event in events {
-            // A load may have been ahead of the session.
+            // A load reads at the member's revision, which can be ahead of the session. It then has this event already.
             if event.revision <= current.changed {
                 continue;
             }
@@ -103,7 +103,7 @@ impl Resource {
                         DecodedValue::Object(object) => Some(object),
                         DecodedValue::Unreadable(unreadable) => {
                             self.shared.unreadable.insert(*unreadable);
-                            gap = true;
+                            has_gap = true;
                             None
                         }
                         DecodedValue::Foreign => continue,
@@ -117,7 +117,8 @@ impl Resource {
                 self.shared.unreadable.remove(name);
             }
 
-            let whole = after.clone().filter(|_| self.drops_bodies());
+            // Watchers need the body even if the cache does not keep it, so the change then carries the whole object.
+            let whole = if self.drops_bodies() { after.clone() } else { None };
             let after = after.map(|object| self.kept_part(object));
             let before = match &after {
                 Some(object) => state.insert(object.clone()),
@@ -129,7 +130,7 @@ impl Resource {
             }
         }
 
-        if gap {
+        if has_gap {
             self.publish_gap(state, &changes);
         } else {
             self.publish(state, changes);

@@ -47,7 +47,8 @@ impl Resource {
     }
 
     async fn join_read(&self, run: Run, revision: u64) -> Result<Run, SnapshotError> {
-        // The same versions have the same bodies at any revision. `run` keeps their addresses from being reused.
+        // The same versions have the same bodies at any revision, so callers share a read by the objects' addresses.
+        // The read holds the objects, which keeps those addresses from being reused.
         let versions = run.iter().map(|object| Arc::as_ptr(object).addr()).collect();
         let read = self.clone().read_run(run.clone(), revision);
         let shared = self.shared.body_reads.join(versions, read);
@@ -57,19 +58,26 @@ impl Resource {
     async fn read_run(self, run: Run, revision: u64) -> Result<Run, SnapshotError> {
         let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
         let bytes: usize = run.iter().map(|object| object.json_len()).sum();
+        // A large run takes several permits, so that the semaphore bounds the bytes in transit as well as the reads.
         let turns = (1 + bytes / RUN_BYTES_MAX).min(BODY_READS_MAX);
         let _turns = store.reads.for_bodies.acquire_many(turns as u32).await;
         let prefix = &self.spec().prefix;
 
         let mut loaded = Vec::with_capacity(run.len());
-        while let missing @ ([first, .., last] | [first @ last]) = &run[loaded.len()..] {
+        // The store cuts a large response short, so a run can take several reads.
+        while loaded.len() < run.len() {
+            let loaded_before = loaded.len();
+            let missing = &run[loaded_before..];
+            let first = &missing[0];
+            let last = &missing[missing.len() - 1];
+
             let start = Bytes::from(format!("{prefix}{}", first.key()));
             let end = Bytes::from(format!("{prefix}{}\0", last.key()));
             let deadline = Instant::now() + BATCH_TIMEOUT;
             let past = store.range_at(start..end, revision, missing.len(), deadline).await?;
             SlowPath::StoreRead.count_all(past.kvs.len());
 
-            // The range also has the keys of unreadable values.
+            // The range also has the keys of unreadable values, which the cache omits. They are skipped.
             for kv in &past.kvs {
                 if let Some(next) = run.get(loaded.len())
                     && self.relative_key(&kv.key) == Some(next.key())
@@ -79,8 +87,7 @@ impl Resource {
                 }
             }
 
-            let has_found_none = loaded.len() + missing.len() == run.len();
-            if has_found_none {
+            if loaded.len() == loaded_before {
                 return Err(StoreError::Unavailable(format!("it no longer has {prefix}{first:?}")).into());
             }
         }

@@ -16,7 +16,7 @@ use crate::negotiation::Negotiation;
 use crate::pinned::Budget;
 use crate::snapshot::SnapshotError;
 use crate::transform::{ENCRYPTED_PREFIX, ValueTransformer};
-use crate::txn::{CommitOutcome, Txn};
+use crate::txn::{CommitOutcome, Expect, Txn};
 use crate::unloads::Unloads;
 
 /// A read of a range ends with the value at which it reaches this size.
@@ -147,7 +147,11 @@ impl Context {
         if self.transformer.get().is_none() {
             return Vec::new();
         }
-        let absent = txn.compares.iter().enumerate().filter(|(_, compare)| compare.mod_revision == 0);
+        let absent = txn
+            .compares
+            .iter()
+            .enumerate()
+            .filter(|(_, compare)| compare.mod_revision == Expect::Absent.to_wire());
         absent.map(|(index, compare)| (index, compare.key.clone())).collect()
     }
 
@@ -183,8 +187,10 @@ impl Context {
         };
 
         let fetch = |(key, stored): (&Bytes, &Bytes)| {
-            let prefix = resource_prefix(key).filter(|_| stored.starts_with(ENCRYPTED_PREFIX))?;
-            transformer.prepare(prefix, stored, timeout)
+            if !stored.starts_with(ENCRYPTED_PREFIX) {
+                return None;
+            }
+            transformer.prepare(resource_prefix(key)?, stored, timeout)
         };
         values.filter_map(fetch).collect()
     }

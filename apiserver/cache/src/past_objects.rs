@@ -41,7 +41,7 @@ impl Resource {
         let mut objects = Vec::new();
         while let Some(batch) = range.next_batch(usize::MAX, deadline).await? {
             objects.extend(batch.iter().cloned());
-            // The resource may have been much larger then.
+            // The resource may have been much larger at that revision than it is now.
             if self.shared.store.upgrade().is_some_and(|store| store.memory.is_exhausted()) {
                 return Err(StoreError::Overloaded("the list does not fit into memory; use a limit".to_owned()).into());
             }
@@ -89,11 +89,20 @@ impl Resource {
 
     /// Undoes the events after `revision` in a copy of the current state, if the ring has all of them.
     fn rewind(&self, revision: u64) -> Option<Snapshot> {
+        // The state and the events are taken under the hub's lock, so that they belong together.
         let (mut state, events) = self.shared.hub.recent(|recent| {
-            let is_complete = revision >= recent.horizon() && !self.shared.had_unreadable.load(Ordering::Relaxed);
-            let events = recent.in_ring(Revisions { after: revision, up_to: u64::MAX });
-            is_complete.then(|| (ResourceState::clone(&self.shared.state.load()), events.cloned().collect::<Vec<_>>()))
+            if revision < recent.horizon() || self.shared.had_unreadable.load(Ordering::Relaxed) {
+                return None;
+            }
+
+            let state = ResourceState::clone(&self.shared.state.load());
+            let events: Vec<_> = recent
+                .in_ring(Revisions { after: revision, up_to: u64::MAX })
+                .cloned()
+                .collect();
+            Some((state, events))
         })?;
+
         for event in events.iter().rev() {
             match event.before() {
                 Some(before) => state.insert(before.clone()),
@@ -133,8 +142,11 @@ impl PastRange {
         let PastKeys { kvs, is_cut } = store
             .range_at(self.next.clone()..self.end.clone(), self.revision, count, deadline)
             .await?;
-        let after_last = kvs.last().filter(|_| is_cut).map(|kv| [&kv.key, &b"\0"[..]].concat().into());
-        self.next = after_last.unwrap_or_else(|| self.end.clone());
+        self.next = match kvs.last() {
+            // A zero byte gives the smallest key after the last one.
+            Some(last) if is_cut => [&last.key, &b"\0"[..]].concat().into(),
+            _ => self.end.clone(),
+        };
         SlowPath::StoreRead.count_all(kvs.len());
 
         let mut objects = Vec::with_capacity(kvs.len());

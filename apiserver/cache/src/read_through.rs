@@ -40,7 +40,12 @@ impl Resource {
     /// Returns what `read` finds in the cache, unless the cache lacks the resource. That is checked again afterwards,
     /// because the resource can be evicted at any moment.
     pub fn if_cached<T>(&self, read: impl FnOnce(&Self) -> T) -> Option<T> {
-        self.is_cached().then(|| read(self)).filter(|_| self.is_cached())
+        if !self.is_cached() {
+            return None;
+        }
+
+        let found = read(self);
+        if self.is_cached() { Some(found) } else { None }
     }
 
     /// Returns what [`Resource::read`] would, unless that needs the store.
@@ -76,7 +81,7 @@ impl Resource {
     }
 
     async fn read_body(&self, key: &str, deadline: Instant) -> Result<Option<Arc<Object>>, StoreError> {
-        // Only a snapshot tells a revision at which the store has the version.
+        // The object is looked up again in a snapshot, whose revision is one at which the store has that version.
         let snapshot = self.if_cached(Resource::snapshot).ok_or_else(|| self.not_loaded())?;
         let object = Vec::from_iter(snapshot.get(key).cloned());
         Ok(self.load_bodies(&snapshot, object, deadline).await.map_err(transient)?.pop())
@@ -94,7 +99,7 @@ impl Resource {
             Lookup::Absent => Ok(None),
             Lookup::Unknown => match Box::pin(self.read_from_store(namespace, name, deadline)).await? {
                 Some(DecodedValue::Object(object)) => Ok(Some(object)),
-                // If the cache knows of it, `check_readable` reports it.
+                // A cached resource knows its unreadable values, and the caller learns of them from `check_readable`.
                 Some(DecodedValue::Unreadable(value)) if !self.is_cached() => Err(value.error(&self.spec().prefix)),
                 _ => Ok(None),
             },
@@ -137,12 +142,12 @@ impl Resource {
 
         let mut range = self.range_at(self.current_revision(), &Scope::of_namespace(namespace), start);
         let mut count = FIRST_BATCH_OBJECTS;
-        while let Some(batch) = range
-            .next_batch(count, Instant::now() + BATCH_TIMEOUT)
-            .await
-            .map_err(transient)?
-            && visit_all(batch).is_continue()
-        {
+        loop {
+            let batch = range.next_batch(count, Instant::now() + BATCH_TIMEOUT).await;
+            let Some(batch) = batch.map_err(transient)? else { break };
+            if visit_all(batch).is_break() {
+                break;
+            }
             count = count.saturating_mul(2);
         }
         Ok(())
@@ -158,7 +163,9 @@ impl Resource {
     ) -> Result<Vec<Arc<Object>>, StoreError> {
         let mut found = Vec::new();
         let collect = |object: &Arc<Object>| {
-            found.extend(is_wanted(object).then(|| object.clone()));
+            if is_wanted(object) {
+                found.push(object.clone());
+            }
             if found.len() < limit {
                 ControlFlow::Continue(())
             } else {
@@ -183,7 +190,9 @@ impl Resource {
         let mut cursor = snapshot.cursor(namespace, "");
         let mut wanted = Vec::new();
         while let Some(object) = cursor.next_object() {
-            wanted.extend(is_wanted(object).then(|| object.clone()));
+            if is_wanted(object) {
+                wanted.push(object.clone());
+            }
         }
 
         self.check_room(wanted.iter().map(|object| object.evicted_bytes()).sum())?;

@@ -32,11 +32,14 @@ impl Resource {
     pub(crate) async fn replay(self, bucket: BucketKey, range: Revisions) -> Result<Batch, WatchError> {
         let store = self.shared.store.upgrade().ok_or(WatchError::Closed)?;
         let is_long = range.up_to - range.after > 1;
-        let read_ahead = is_long
-            .then(|| store.reads.read_ahead.clone().try_acquire_owned().ok())
-            .flatten();
+        let read_ahead = if is_long {
+            store.reads.read_ahead.clone().try_acquire_owned().ok()
+        } else {
+            None
+        };
         let bytes = if read_ahead.is_some() { READ_AHEAD_BYTES } else { BATCH_BYTES };
 
+        // The read is of the whole resource, so that late watchers of different buckets can share it.
         let read = self.clone().read_batch(store, range, bytes);
         let shared = self.shared.event_reads.join((range, bytes), read);
         let batch = shared.await.ok_or(WatchError::Closed)??;
@@ -81,7 +84,10 @@ impl Resource {
         while range.after < range.up_to {
             let _turn = store.reads.for_indexes.acquire().await;
             let past = self.read_events(&store, range, INDEXING_BATCH_BYTES).await?;
-            failures += usize::from(past.reached == range.after);
+            // A read that makes no progress has found the store unavailable.
+            if past.reached == range.after {
+                failures += 1;
+            }
             if failures == INDEXING_FAILURES_MAX {
                 return Ok(());
             }

@@ -244,6 +244,7 @@ impl Resource {
 
     fn register(&self, observer: Arc<dyn Observer>, list: &Observers) {
         let mut outcome = Ok(());
+        // The hub's lock keeps changes out, so that the observer misses none between these objects and its first event.
         self.shared.hub.publish(&[], || {
             let objects: Vec<Arc<Object>> = self.shared.state.load().objects.iter().cloned().collect();
             outcome = replace_in_steps(&*observer, &objects, |bytes| self.has_room_for(bytes));
@@ -268,9 +269,10 @@ impl Resource {
     /// The store key of an object. `namespace` is empty for cluster-scoped resources.
     pub fn key(&self, namespace: &str, name: &str) -> String {
         let prefix = &self.shared.spec.prefix;
-        match self.shared.spec.namespaced {
-            true => [prefix, namespace, "/", name].concat(),
-            false => [prefix, name].concat(),
+        if self.shared.spec.namespaced {
+            [prefix, namespace, "/", name].concat()
+        } else {
+            [prefix, name].concat()
         }
     }
 
@@ -304,7 +306,8 @@ impl Resource {
 
     /// Returns all current objects in O(1), also those without a body. Linearizable after a fence.
     pub fn snapshot(&self) -> Snapshot {
-        // Read the revision first. A newer state carries its own revision.
+        // The revision is read first, so that the state has all changes up to it. If the state is newer, its last
+        // change is the snapshot's revision.
         let revision = self.current_revision();
         let state = self.shared.state.load_full();
         Snapshot { revision: revision.max(state.changed), state }
@@ -315,9 +318,12 @@ impl Resource {
     pub fn node_cursor(&self, snapshot: &Snapshot, scope: &Scope, start: &str) -> Option<SnapshotCursor> {
         let (field, node) = scope.field.as_ref()?;
         let nodes = self.shared.nodes.read();
-        let objects = nodes
-            .get(*field, node)
-            .filter(|_| Arc::ptr_eq(&snapshot.state, &self.shared.state.load()))?;
+        let objects = nodes.get(*field, node)?;
+
+        // The index changes together with the state, under the lock that is held here. It fits only that state.
+        if !Arc::ptr_eq(&snapshot.state, &self.shared.state.load()) {
+            return None;
+        }
         Some(snapshot.cursor_in(&objects, scope.namespace.as_deref().unwrap_or(""), start))
     }
 

@@ -57,7 +57,7 @@ impl Resource {
 
     /// Passes `events` on to the watchers and the event handlers.
     pub(crate) fn relay(&self, events: &[&v1::Event]) {
-        // A load may have been ahead of the session.
+        // A load reads at the member's revision, which can be ahead of the session. Earlier events are skipped.
         let newest = self.shared.hub.recent(|recent| recent.newest());
         let new_events = events.iter().filter(|event| event.revision > newest);
         let changes: Vec<Change> = new_events.filter_map(|event| self.change_of(event)).collect();

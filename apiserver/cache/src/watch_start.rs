@@ -48,7 +48,8 @@ impl Resource {
             (WatchStart::State, None) => (current, self.initial_from_store(current, &selection.scope)),
         };
 
-        // A watch from a future revision skips events that others get, and so may one that starts during a load.
+        // Encoded chunks are shared only among watchers that send all events of their bucket. A watch from a future
+        // revision skips some, and so may one that starts while the resource is not cached.
         selection.shareable &= after <= current && is_cached;
         Ok(Watcher::new(Box::new(self.clone()), subscription, selection, initial, after))
     }
@@ -72,6 +73,7 @@ impl Resource {
             (WatchStart::State, Some(name)) => self.check_readable(namespace, name)?,
             (WatchStart::State, None) => self.check_all_readable(namespace)?,
             (WatchStart::After(requested), _) => {
+                // A compacted revision can still be served if the ring has all events since.
                 let oldest = self.compact_revision();
                 if requested < oldest && requested < self.shared.hub.recent(|recent| recent.horizon()) {
                     return Err(WatchError::Expired { requested, oldest });

@@ -98,7 +98,8 @@ impl Resource {
         outcome
     }
 
-    /// The indexes of a loaded resource are in use, and must never look incomplete.
+    /// Passes all objects to `observers`. A first load does so in steps, and gives up if memory runs out. A reload
+    /// cannot, because the observers' indexes are in use and must never look incomplete.
     fn show_all(&self, observers: &Observers, objects: &[Arc<Object>]) -> Result<(), TooLarge> {
         if self.is_loaded() {
             observers.replaced(objects);

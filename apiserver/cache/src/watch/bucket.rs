@@ -97,7 +97,8 @@ struct BucketState {
     first: u64,
     /// How many of the last events watchers cannot see yet, because their revision may be incomplete.
     unpublished: usize,
-    /// All watchers have had the events up to this revision. Their own last event may be older than the compaction.
+    /// All watchers have had the events up to this revision. One that falls behind resumes from here, because the
+    /// revision of its own last event may be compacted by then.
     caught_up: u64,
     /// Boxed, because most buckets have a single watcher and should stay small.
     ended: Option<Box<WatchError>>,
@@ -165,9 +166,13 @@ impl Bucket {
     /// Appends an event. Returns true if it is the first since [`Bucket::publish`].
     pub fn push(&self, event: Arc<Event>) -> bool {
         let mut state = self.state.lock();
-        if state.waiting == state.watchers() && state.unpublished == 0 && !state.scheduled {
+
+        // If every watcher waits and no event is held back, all have had everything before this event.
+        let is_holding_events = state.unpublished > 0 || state.scheduled;
+        if state.waiting == state.watchers() && !is_holding_events {
             state.caught_up = event.revision() - 1;
         }
+
         state.events.push_back(event);
         state.unpublished += 1;
         state.unpublished == 1
@@ -257,6 +262,7 @@ impl Bucket {
                 }
             }
 
+            // Once all watchers wait, none needs the encoded chunks any more.
             if state.waiting == state.watchers() {
                 state.shared.clear();
             }
@@ -266,7 +272,9 @@ impl Bucket {
         if let Some(shared) = state.shared.iter().find(|s| Some(s.format) == format && s.from == position) {
             return BucketPoll::Shared(shared.clone());
         }
-        let [from, to] = [position, state.end()].map(|position| (position - state.first) as usize);
+
+        let from = (position - state.first) as usize;
+        let to = (state.end() - state.first) as usize;
         BucketPoll::Events(whole_revisions(state.events.range(from..to), limits))
     }
 

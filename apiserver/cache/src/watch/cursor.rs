@@ -62,9 +62,10 @@ impl EventCursor {
         limits: ChunkLimits,
     ) -> Poll<Result<Next, WatchError>> {
         loop {
+            // The bucket has only the events after `joined`. Earlier ones come from the ring or the store.
             while self.revision < self.subscription.joined {
                 let batch = self.poll_missed(cx);
-                // After a reset, the batch may be of another history.
+                // If the hub was reset meanwhile, the batch may be of another history, and must not be delivered.
                 if let Some(reason) = self.subscription.bucket.ended() {
                     return Poll::Ready(Err(self.explain(reason)));
                 }
@@ -101,7 +102,8 @@ impl EventCursor {
         }
     }
 
-    /// Takes the bucket's present events after the revision `caught_up` as missed.
+    /// Skips to the end of the bucket. The events after `caught_up` are then read like those that a late watcher
+    /// missed.
     fn fall_behind(&mut self, caught_up: u64) {
         self.revision = self.revision.max(caught_up);
         self.source.hub().rejoin(&mut self.subscription);
@@ -122,12 +124,16 @@ impl EventCursor {
         let current = self.source.current_revision();
         let Subscription { bucket, position, joined, .. } = &self.subscription;
         let has_started = current >= start || self.revision > start;
-        (has_started && self.revision >= *joined && bucket.is_end(*position)).then(|| {
-            self.revision = self.revision.max(current);
-            self.revision
-        })
+        let has_missed_events = self.revision < *joined;
+        if !has_started || has_missed_events || !bucket.is_end(*position) {
+            return None;
+        }
+
+        self.revision = self.revision.max(current);
+        Some(self.revision)
     }
 
+    /// Polls for the next events before the watcher joined its bucket. The batch may be empty and make no progress.
     fn poll_missed(&mut self, cx: &mut Context<'_>) -> Poll<Result<Batch, WatchError>> {
         let read = match &mut self.read {
             Some(read) => read,
@@ -140,7 +146,9 @@ impl EventCursor {
                         Some(range) => tokio::spawn(self.source.read(key.clone(), range)),
                         None => return Poll::Ready(Ok(batch)),
                     },
-                    // A watcher that needs every event would gain nothing from the index.
+                    // A pass that extends the index reads the events of the whole resource. It is worth that if the
+                    // index can pick out this bucket's events, or if many watchers will find theirs in the ring
+                    // afterwards.
                     Missed::Unindexed(_) if hub.is_indexed(key) || is_one_of_many(key, bucket) => {
                         let try_again = move |()| Batch { events: Vec::new(), reached: after, read_ahead: None };
                         tokio::spawn(self.source.extend_index(after).map_ok(try_again))

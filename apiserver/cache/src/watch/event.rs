@@ -114,9 +114,12 @@ impl Event {
             .before
             .as_ref()
             .filter(|before| before.has_body() && (filtered || self.after.is_none()));
+
+        // A filter inspects the previous version, and a DELETED event has a copy of it at this event's revision.
+        let inspected = if filtered { leaving } else { None };
         self.after
             .iter()
-            .chain(leaving.filter(|_| filtered))
+            .chain(inspected)
             .chain(leaving.map(|before| self.last_state(before)))
     }
 
@@ -135,10 +138,10 @@ impl Event {
         // A deletion makes a second copy of the object under the new revision.
         let copies = if self.after.is_none() { 2 } else { 1 };
         let before = self.before().map_or(0, |object| object.memory_bytes() * copies);
-        let after = self
-            .after()
-            .filter(|_| self.owns_after)
-            .map_or(0, |object| object.memory_bytes());
+        let after = match self.after() {
+            Some(object) if self.owns_after => object.memory_bytes(),
+            _ => 0,
+        };
         size_of::<Self>() + before + after
     }
 }

@@ -8,6 +8,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 
 use super::bucket::BucketKey;
 use super::event::{Event, Revisions};
+use crate::object::Object;
 
 /// 3 MiB, which at 300 changes a second lasts longer than the store's default retention.
 const ENTRIES_MAX: usize = 128 << 10;
@@ -56,17 +57,27 @@ impl EventIndex {
 
     /// Adds the entry of the newest event, or two if the object has moved to another node.
     pub fn push(&mut self, event: &Event) {
+        // The object may have left any node, so like an unreadable event, this one concerns all watchers.
         if self.node_field.is_some() && event.has_unknown_past() {
             return self.push_unreadable(event.revision());
         }
 
-        let [before, after] = [event.before(), event.after()].map(|object| {
-            let object = object?;
-            Some([object.key(), object.namespace(), self.node_field.map_or("", |field| object.field(field))])
-        });
-        for texts in before.filter(|_| before != after).into_iter().chain(after) {
+        let before = event.before().map(|object| self.columns_of(object));
+        let after = event.after().map(|object| self.columns_of(object));
+        if let Some(texts) = before
+            && before != after
+        {
             self.push_entry(Entry { revision: event.revision(), hashes: Some(texts.map(hash)) });
         }
+        if let Some(texts) = after {
+            self.push_entry(Entry { revision: event.revision(), hashes: Some(texts.map(hash)) });
+        }
+    }
+
+    /// Returns the object's text for each [`Column`].
+    fn columns_of<'o>(&self, object: &'o Object) -> [&'o str; 3] {
+        let node = self.node_field.map_or("", |field| object.field(field));
+        [object.key(), object.namespace(), node]
     }
 
     pub fn push_unreadable(&mut self, revision: u64) {
@@ -121,6 +132,7 @@ impl EventIndex {
             return Revisions { after: end, up_to: end };
         };
 
+        // The run grows for as long as the next matching event is near enough to be read together with the last.
         let mut run = Revisions { after: entry.revision - 1, up_to: entry.revision };
         for (position, entry) in matching {
             if position - last > GAP_ENTRIES_MAX + 1 || entry.revision - run.up_to > GAP_REVISIONS_MAX {

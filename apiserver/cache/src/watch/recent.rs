@@ -97,11 +97,17 @@ impl RecentEvents {
         self.ring.shrink_to(2 * self.ring.len());
     }
 
-    /// The events of one revision go together.
     fn evict_beyond(&mut self, bytes: usize, up_to: u64, mut evicted: impl FnMut(&Event)) {
-        while let Some(event) = self.ring.front().filter(|event| event.revision() <= up_to)
-            && (self.ring.len() > RING_EVENTS_MAX || self.ring_bytes > bytes || event.revision() == self.horizon)
+        while let Some(event) = self.ring.front()
+            && event.revision() <= up_to
         {
+            let is_over_limit = self.ring.len() > RING_EVENTS_MAX || self.ring_bytes > bytes;
+            // A watch cannot resume within a revision, so the events of one revision leave the ring together.
+            let is_rest_of_revision = event.revision() == self.horizon;
+            if !is_over_limit && !is_rest_of_revision {
+                break;
+            }
+
             self.ring_bytes = debit("recent events", self.ring_bytes, event.memory_bytes());
             self.horizon = event.revision();
             evicted(event);

@@ -190,6 +190,7 @@ impl Watcher {
                 Next::Live(batch) if batch.events.len() <= limits.events => {
                     *examined += batch.events.len();
                     let bytes = encode_events(&batch.events, &self.selection, self.after, format);
+                    // If the encoder has hit a bug, the bytes may be wrong, and must not reach other watchers.
                     if let Some(format) = shared_format
                         && bug::check().is_ok()
                     {
@@ -229,6 +230,8 @@ impl Watcher {
     pub fn poll_stage(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Arc<Object>>, WatchError>> {
         let is_first = !std::mem::replace(&mut self.staging, true);
         ready!(self.poll_batch(cx))?;
+
+        // The first call returns only the initial objects, if there are any, and never waits for an event.
         if !is_first
             && self.initial.is_none()
             && let Next::Live(batch) | Next::Missed(batch) =
@@ -266,7 +269,7 @@ impl Watcher {
         let mut initial_end = None;
 
         if let Some(cursor) = &mut self.initial {
-            // One more than there are objects, so that the chunk finds the end.
+            // The loop gets one more round than there are objects, so that this chunk also finds the end.
             remaining = remaining.min(cursor.remaining() + 1);
 
             // Without a filter, passing over an object costs next to nothing.
