@@ -56,6 +56,7 @@ fn shares(limit: Limit, config: &Config) -> MemoryShares {
     } else {
         BASE_BYTES
     };
+    // Even a very small limit leaves half of it for data.
     let base = base.min(limit.bytes / 2);
 
     let data = usize::try_from(limit.bytes - base).unwrap_or(usize::MAX);

@@ -27,9 +27,10 @@ impl Resource {
         let freed_bytes = self.shared.freed_bytes.swap(0, Ordering::Relaxed);
         tracing::debug!(prefix = self.spec().prefix, freed_bytes, "compacting a resource");
         // The ring's events would keep a few old objects alive in each page.
-        self.shared.hub.shrink_ring(0, u64::MAX);
+        self.shared.hub.clear_ring();
 
-        // In any other order, most pages would become free only at the end, and the heap would grow until then.
+        // The objects move in the order of their addresses, so that one page after another becomes free. In any other
+        // order, most pages would become free only at the end, and the heap would grow until then.
         let mut objects: Vec<Weak<Object>> = self.snapshot().iter().map(Arc::downgrade).collect();
         objects.sort_unstable_by_key(|object| std::cmp::Reverse(object.as_ptr()));
 
@@ -56,8 +57,8 @@ impl Resource {
         is_loading || self.shared.pins.has_readers()
     }
 
-    /// A worker makes the copies, because the gaps are in the workers' arenas. The caller frees the old objects, because
-    /// a thread's next allocations take the places that it has just freed.
+    /// A worker makes the copies, because the gaps are in the workers' arenas. The caller frees the old objects,
+    /// because a thread's next allocations take the places that it has just freed.
     async fn reallocate(&self, old: Vec<Arc<Object>>) {
         let resource = self.clone();
         let replace = async move {

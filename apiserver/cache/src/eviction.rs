@@ -39,7 +39,7 @@ impl Resource {
     pub async fn evict(&self) {
         tracing::debug!(prefix = self.spec().prefix, bytes = self.cached_bytes(), "evicting a resource");
         match self.policy().evictable() {
-            // In a task of its own, it does not stop halfway if the caller is cancelled.
+            // The eviction has a task of its own, so that it does not stop halfway if the caller is cancelled.
             Some(Evictable::Bodies) => drop(tokio::spawn(self.clone().evict_bodies()).await),
             Some(Evictable::Everything) => self.uncache(),
             None => {}
@@ -82,11 +82,14 @@ impl Resource {
     async fn evict_bodies(self) {
         let _evicting = self.shared.evicting.lock().await;
         self.stop_keeping_bodies();
-        self.shared.hub.shrink_ring(0, u64::MAX);
+        self.shared.hub.clear_ring();
         self.drop_unreadable_values();
 
         let mut start = Some(String::new());
-        while let Some(from) = start.filter(|_| self.drops_bodies()) {
+        // A restore of the bodies may begin between two steps, and then ends the eviction.
+        while self.drops_bodies()
+            && let Some(from) = start
+        {
             let step = self.next_step(&from, Object::has_body);
             let evicted = step.objects.iter().map(|object| Arc::new(object.without_body())).collect();
             self.exchange(step.objects, evicted);
@@ -108,7 +111,9 @@ impl Resource {
         }
 
         let mut start = Some(String::new());
-        while let Some(from) = start.filter(|_| !self.drops_bodies()) {
+        while !self.drops_bodies()
+            && let Some(from) = start
+        {
             let step = self.next_step(&from, |object| !object.has_body());
             let whole = self
                 .load_bodies(&step.snapshot, step.objects.clone(), Instant::now() + BATCH_TIMEOUT)
@@ -144,7 +149,9 @@ impl Resource {
         let mut changes = Vec::new();
         for (old, new) in old.into_iter().zip(new) {
             let is_current = state.objects.get(old.key()).is_some_and(|current| Arc::ptr_eq(current, &old));
-            if is_current && !Arc::ptr_eq(&old, &new) && new.has_body() != self.drops_bodies() {
+            // An eviction or a restore may have begun since `new` was made, and must not be undone.
+            let is_in_wanted_form = new.has_body() != self.drops_bodies();
+            if is_current && !Arc::ptr_eq(&old, &new) && is_in_wanted_form {
                 state.insert(new.clone());
                 changes.push(Change::new(new.revision(), Some(old), Some(new)));
             }

@@ -62,6 +62,7 @@ impl MemoryShares {
         self.heap_at(28)
     }
 
+    /// Returns the size of the heap when so many 32nds of the memory for data are in use.
     fn heap_at(self, thirty_seconds: usize) -> usize {
         self.base + self.data / 32 * thirty_seconds
     }
@@ -165,7 +166,7 @@ impl MemoryBudget {
         *self.shares.write() = shares;
     }
 
-    /// Returns the size of the heap. That takes too long to do it for each request.
+    /// Measures the heap. That is too slow for each request, so requests use [`MemoryBudget::heap`].
     pub fn measure(&self) -> usize {
         let bytes = match self.meter.get() {
             Some(meter) => meter(),

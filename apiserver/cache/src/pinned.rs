@@ -149,6 +149,7 @@ impl Budget {
 
     /// Charges memory that one reader holds outside any snapshot.
     pub fn pin_bytes(&self, bytes: usize) -> Pinned {
+        // An account of its own gives the pin a unique key, to which no replaced version is ever charged.
         let key = PinKey { account: self.open_account().id, ..PinKey::default() };
         let mut ledger = self.0.lock();
         let pinned = self.add_reader(key, ledger.insert(key, None, bytes));
@@ -222,8 +223,15 @@ impl Account {
             changed: state.changed,
             address: Arc::as_ptr(state).addr(),
         };
-        let is_free = std::ptr::eq(&**state, current) || self.budget.0.lock().entries.contains_key(&key);
-        let bytes = if is_free { 0 } else { state.objects.bytes_not_in(&current.objects) };
+
+        // A new entry starts with the versions that the cache no longer has. Comparing the trees is slow, so it is done
+        // outside the lock, and not at all for the current state or an existing entry.
+        let is_current = std::ptr::eq(&**state, current);
+        let bytes = if is_current || self.budget.0.lock().entries.contains_key(&key) {
+            0
+        } else {
+            state.objects.bytes_not_in(&current.objects)
+        };
 
         let mut ledger = self.budget.0.lock();
         let entry = ledger.insert(key, Some(snapshot), bytes);
@@ -271,8 +279,11 @@ impl Account {
         let mut retained: Vec<_> = entries.filter_map(|(key, entry)| Some((entry.retained_since?, *key))).collect();
         retained.sort_unstable();
 
+        // The oldest come first. Those that have expired are released, and further ones until `count` are left.
         let expired = retained.partition_point(|(since, _)| since.elapsed() >= RETAINED_AGE_MAX);
-        retained.truncate(expired.max(retained.len().saturating_sub(count)));
+        let surplus = retained.len().saturating_sub(count);
+        retained.truncate(expired.max(surplus));
+
         let release = |(_, key)| ledger.release(key, |entry| entry.retained_since = None);
         let released: Vec<PinEntry> = retained.into_iter().filter_map(release).collect();
         drop(ledger);
@@ -365,6 +376,7 @@ impl Ledger {
     fn remove(&mut self, key: PinKey) -> Option<PinEntry> {
         let entry = self.entries.remove(&key)?;
         self.pinned_bytes = debit("pinned versions", self.pinned_bytes, entry.bytes);
+        // An older snapshot may contain the same replaced versions, and now pays for them.
         self.charge_newest(*account_keys(key.account).start()..=key, entry.replaced.iter().copied());
         Some(entry)
     }
@@ -376,7 +388,8 @@ impl Ledger {
             return None;
         }
 
-        // Of equal entries, `max_by_key` returns the last, which is the oldest here.
+        // Snapshots without a reader go first, and among them the largest. Of equal entries, `max_by_key` returns the
+        // last, which is the oldest here.
         let charged = self.entries.iter().rev().filter(|(_, entry)| entry.bytes > 0);
         charged
             .max_by_key(|(_, entry)| (entry.readers == 0, entry.bytes))

@@ -17,20 +17,22 @@ impl StoreInner {
     pub fn limit_recent_events(&self) {
         let memory = &self.context.memory;
         while memory.recent_events.bytes() > memory.shares().recent_events() {
-            let hubs = self
-                .resources()
-                .into_iter()
-                .map(|resource| (resource.shared.hub.ring_bytes(), resource));
-            let Some((bytes, resource)) = hubs.filter(|(bytes, _)| *bytes > 0).max_by_key(|(bytes, _)| *bytes) else {
+            let resources = self.resources();
+            let Some(largest) = resources.iter().max_by_key(|resource| resource.shared.hub.ring_bytes()) else {
                 break;
             };
+            let bytes = largest.shared.hub.ring_bytes();
+            if bytes == 0 {
+                break;
+            }
+
             // Halving the largest ring leaves the events of quiet resources alone.
-            resource.shared.hub.shrink_ring(bytes / 2, u64::MAX);
+            largest.shared.hub.shrink_ring(bytes / 2);
         }
     }
 
-    /// Evicts resources, the largest first, until the heap is small enough. A reload makes its own room, because it
-    /// shares their bodies.
+    /// Evicts resources, the largest first, until the heap is small enough. During a reload this would free nothing,
+    /// because the reload shares the cached bodies. It evicts them itself if it needs room.
     pub async fn evict_until_there_is_room(&self) {
         let memory = &self.context.memory;
         let mut candidates = self.evictable();
@@ -38,7 +40,7 @@ impl StoreInner {
 
         for resource in candidates {
             let heap = memory.measure();
-            if heap <= memory.shares().heap_for_eviction() || self.reloading.try_lock().is_err() {
+            if heap <= memory.shares().heap_for_eviction() || self.is_reloading() {
                 return;
             }
 
@@ -46,9 +48,14 @@ impl StoreInner {
             if !resource.shared.pins.has_readers() || heap > memory.shares().heap_for(Growth::Essential) {
                 resource.evict().await;
             } else if !memory.is_full() {
+                // There is time to wait for those lists, instead of evicting a smaller resource.
                 return;
             }
         }
+    }
+
+    fn is_reloading(&self) -> bool {
+        self.reloading.try_lock().is_err()
     }
 
     pub async fn evict_all(&self) {
@@ -90,10 +97,11 @@ impl StoreInner {
     pub fn unload_if_exhausted(&self) -> bool {
         let memory = &self.context.memory;
         let shares = memory.shares();
-        if memory.heap_without_loads() <= shares.heap_max() || self.reloading.try_lock().is_err() {
+        if memory.heap_without_loads() <= shares.heap_max() || self.is_reloading() {
             return false;
         }
-        // Something else fills the heap, such as connections. Without its data, the front-end would only be useless.
+        // If the objects are this small, something else fills the heap, such as connections. An unload would then take
+        // the front-end out of service, and free little.
         if memory.objects.bytes() < shares.transient() / 2 {
             return false;
         }
@@ -103,6 +111,7 @@ impl StoreInner {
         let Some(largest) = largest.filter(Resource::may_be_unloaded) else {
             return false;
         };
+        // An eviction, which keeps the resource in service, gets its chance first.
         if largest.is_evictable() || largest.is_being_evicted() {
             return false;
         }
@@ -118,7 +127,7 @@ impl StoreInner {
         evicted.sort_by_cached_key(Resource::evicted_bytes);
 
         for resource in evicted {
-            if self.reloading.try_lock().is_err() || resource.evicted_bytes() >= self.room_for_return() {
+            if self.is_reloading() || resource.evicted_bytes() >= self.room_for_return() {
                 return;
             }
             if let Err(error) = resource.restore_bodies().await {
@@ -127,19 +136,20 @@ impl StoreInner {
         }
     }
 
-    /// Returns the size below which an evicted resource can return without soon being evicted again. The room that an
-    /// unloaded resource has left is not free.
+    /// Returns the size below which an evicted resource can return without soon being evicted again.
     pub fn room_for_return(&self) -> usize {
         let heap = self.context.memory.measure();
         let shares = self.context.memory.shares();
 
-        // The allocator rounds sizes up, and an object has an index of its JSON.
-        let room = shares.heap_for_return().saturating_sub(heap) / 4 * 3;
-        if heap <= shares.heap_for_eviction() && !self.context.unloads.any() {
-            room.max(shares.significant_resource() / 2)
-        } else {
-            0
+        // The room that an unloaded resource has left is not free, because that resource must return first.
+        if heap > shares.heap_for_eviction() || self.context.unloads.any() {
+            return 0;
         }
+
+        // Objects take more than their JSON: the allocator rounds sizes up, and each has an index of its JSON.
+        let room = shares.heap_for_return().saturating_sub(heap) / 4 * 3;
+        // A small resource may always return, because it is not worth evicting.
+        room.max(shares.significant_resource() / 2)
     }
 
     /// Returns whether a load that has read `bytes` of `resource` may go on.
@@ -165,7 +175,7 @@ impl StoreInner {
         let aged = self.aged_revision.swap(self.context.progress.revision(), Ordering::Relaxed);
         for resource in self.resources() {
             resource.shared.pins.release_expired();
-            resource.shared.hub.shrink_ring(AGELESS_RING_BYTES, aged);
+            resource.shared.hub.shrink_ring_through(AGELESS_RING_BYTES, aged);
             resource.shared.hub.release_compacted(self.context.progress.compacted());
             resource.shrink_index();
         }
@@ -176,6 +186,7 @@ impl StoreInner {
         let memory = &self.context.memory;
         let shares = memory.shares();
         let heap = memory.heap_without_loads();
+        // After an unload the heap is small, but only because it lacks data that belongs there.
         let is_full = heap > shares.heap_for(Growth::Large) || self.context.unloads.any();
         if !is_full || resource.may_be_uncached() {
             return Ok(());
@@ -193,7 +204,8 @@ impl StoreInner {
         Ok(())
     }
 
-    /// A small resource is not what fills the heap, and an eviction that is due is about to make room.
+    /// Whether large writes to `resource` are refused as soon as memory is full. They are not if the resource is small,
+    /// and so is not what fills the heap, or if an eviction is about to make room.
     fn is_first_to_stop(&self, resource: &Resource) -> bool {
         let is_large = self.context.memory.is_significant(resource.cached_bytes());
         is_large && (self.context.unloads.any() || self.evictable().is_empty())

@@ -18,7 +18,7 @@ impl Resource {
             self.log_eviction();
             self.set_residence(Residence::Uncached);
             self.clear();
-            self.shared.hub.shrink_ring(0, u64::MAX);
+            self.shared.hub.clear_ring();
         }
     }
 

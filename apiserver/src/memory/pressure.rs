@@ -19,7 +19,8 @@ const RESTORE_INTERVAL: Duration = Duration::from_secs(10);
 /// Between two releases of schemas, unless the heap grows.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// An eviction or a compaction can take seconds, during which the heap must still be watched.
+/// Runs three loops side by side, because the heap must still be watched during an eviction or a compaction, which can
+/// take seconds. Each loop wakes the next if memory stays short.
 pub async fn relieve_pressure(app: Arc<App>) {
     let shortage = Notify::new();
     let lasting_shortage = Notify::new();
@@ -39,7 +40,7 @@ async fn watch_heap(app: &App, shortage: &Notify) {
             shortage.notify_waiters();
         }
 
-        // The room that an unloaded resource has left is not free.
+        // The room that an unloaded resource has left is not free, because that resource must return first.
         let has_room = heap < shares.heap_for_return() && !app.store.has_unloaded();
         if has_room && kuorum_cache::resume_encodings() {
             tracing::info!("memory is no longer short; caching protobuf and conversions again");
@@ -64,6 +65,7 @@ async fn free_memory(app: &App, shortage: &Notify, lasting_shortage: &Notify) {
         let shares = app.store.memory_shares();
         let heap = app.store.memory_usage().heap;
 
+        // The compiled schemas of custom resources go first, because they can be rebuilt without the store.
         if last_release.as_mut().is_none_or(|release| release.is_due_again(heap, shares)) {
             custom::release_schemas(app);
             last_release = Some(Release { heap: app.store.measure_heap(), at: Instant::now() });

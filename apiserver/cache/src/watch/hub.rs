@@ -117,8 +117,17 @@ impl Hub {
         self.subtotal.bytes()
     }
 
-    /// Drops the oldest events until the ring has at most `bytes`, but none after the revision `up_to`.
-    pub fn shrink_ring(&self, bytes: usize, up_to: u64) {
+    pub fn clear_ring(&self) {
+        self.shrink_ring(0);
+    }
+
+    /// Drops the oldest events until the ring has at most `bytes`.
+    pub fn shrink_ring(&self, bytes: usize) {
+        self.shrink_ring_through(bytes, u64::MAX);
+    }
+
+    /// Like [`Hub::shrink_ring`], but keeps all events after the revision `up_to`.
+    pub fn shrink_ring_through(&self, bytes: usize, up_to: u64) {
         let HubState { recent, buckets } = &mut *self.state.lock();
         recent.shrink(bytes, up_to, |event| buckets.evict(event));
         self.subtotal.set(recent.ring_bytes());
