@@ -93,11 +93,10 @@ struct Avoidance {
 
 impl Report {
     fn distance(&self) -> Option<Duration> {
-        self.round_trips
-            .iter()
-            .min()
-            .copied()
-            .filter(|_| self.round_trips.len() >= SAMPLES_MIN)
+        if self.round_trips.len() < SAMPLES_MIN {
+            return None;
+        }
+        self.round_trips.iter().min().copied()
     }
 
     fn is_being_measured(&self) -> bool {

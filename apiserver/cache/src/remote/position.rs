@@ -56,11 +56,10 @@ impl Position {
 
         // A load from a member that reports no id must not erase the id that is known.
         let mut loaded = self.0.lock();
-        let known = loaded
-            .as_ref()
-            .map(|loaded| loaded.history)
-            .filter(|known| !known.conflicts_with(&history));
-        let history = known.filter(|known| known.id != 0).unwrap_or(history);
+        let history = match loaded.as_ref() {
+            Some(known) if known.history.id != 0 && !known.history.conflicts_with(&history) => known.history,
+            _ => history,
+        };
         *loaded = Some(Loaded { history, revision, fingerprints });
     }
 

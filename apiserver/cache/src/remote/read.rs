@@ -153,7 +153,10 @@ async fn read_events(mut client: ReadClient, request: v1::HistoryRequest) -> Res
 
     check_past_events(&events, requested).map_err(reject)?;
 
-    let cut_after = events.last().filter(|_| room == 0);
-    let reached = cut_after.map_or(requested.up_to, |event| event.revision);
+    // If the limit was reached, later events may be missing.
+    let reached = match events.last() {
+        Some(last) if room == 0 => last.revision,
+        _ => requested.up_to,
+    };
     Ok(PastEvents { events, reached })
 }

@@ -157,7 +157,7 @@ pub(crate) async fn run(
                 members.discard(&url);
                 members.clear_leader_hint(&url);
                 members.reports().avoid(&url);
-                chosen = has_worked.then(|| members.choose(None)).flatten();
+                chosen = if has_worked { members.choose(None) } else { None };
             }
         }
         tracing::warn!(%url, reason = %end, "store session lost; reconnecting");
@@ -185,6 +185,12 @@ struct Current<'a> {
     /// The leader that the member follows, and since when.
     leader_id: u64,
     leader_since: Instant,
+}
+
+impl Current<'_> {
+    fn has_accepted(&self) -> bool {
+        self.id != 0
+    }
 }
 
 struct Session {
@@ -271,14 +277,15 @@ impl Session {
         let reader = self.reader(&client);
 
         loop {
+            // While a background load has too many events waiting, no further ones are received.
             let has_room = self.background.has_room();
             let message = tokio::select! {
                 biased;
-                () = self.background.finish_next(), if member.id != 0 => {
+                () = self.background.finish_next(), if member.has_accepted() => {
                     registered.notify_one();
                     continue;
                 }
-                message = responses.message(), if has_room || member.id == 0 => message?.ok_or(SessionEnd::Closed)?,
+                message = responses.message(), if has_room || !member.has_accepted() => message?.ok_or(SessionEnd::Closed)?,
                 _ = checks.tick() => {
                     self.check_member(&member)?;
                     let store = self.store()?;
@@ -289,7 +296,7 @@ impl Session {
                     }
                     continue;
                 }
-                () = registered.notified(), if member.id != 0 => {
+                () = registered.notified(), if member.has_accepted() => {
                     let store = self.store()?;
                     store.resources().iter().for_each(Resource::retry_unreadable);
                     self.background.start(&store, &reader, self.position.history_only());
@@ -332,7 +339,7 @@ impl Session {
             Some(Response::Leader(reported)) => {
                 member.leader_id = reported.member_id;
                 member.leader_since = Instant::now();
-                if reported.member_id == member.id && member.id != 0 {
+                if reported.member_id == member.id && member.has_accepted() {
                     self.members.confirm_leader(member.id, reported.term, member.url);
                 } else {
                     self.members.set_leader_hint(&reported);

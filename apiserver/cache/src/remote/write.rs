@@ -128,8 +128,8 @@ struct PendingTxn {
     done: oneshot::Sender<Outcome>,
     /// Set before the transaction is handed to a stream; shared with the caller.
     maybe_applied: Arc<AtomicBool>,
-    /// An earlier stream broke with this transaction on it.
-    unknown: bool,
+    /// An earlier attempt has ended without a result, so no later rejection proves that nothing was written.
+    has_undecided_attempt: bool,
     /// The caller has timed out, and only waits for the result of the current attempt.
     is_last_attempt: bool,
 }
@@ -181,20 +181,21 @@ impl TxnWriter {
             received = tokio::time::timeout_at(grace_end, &mut receiver).await.ok();
         }
 
-        match received {
-            Some(Ok(outcome)) => to_commit_outcome(outcome, &self.keyspace, store).await,
-            _ => {
-                receiver.close();
-                if let Ok(outcome) = receiver.try_recv() {
-                    return to_commit_outcome(outcome, &self.keyspace, store).await;
-                }
+        if let Some(Ok(outcome)) = received {
+            return to_commit_outcome(outcome, &self.keyspace, store).await;
+        }
 
-                let last_error = self.last_error();
-                match maybe_applied.load(Ordering::SeqCst) {
-                    true => Err(StoreError::OutcomeUnknown(last_error)),
-                    false => Err(StoreError::Unavailable(last_error)),
-                }
-            }
+        // Once the receiver is closed, the transaction is not sent any more. A result may have arrived just before.
+        receiver.close();
+        if let Ok(outcome) = receiver.try_recv() {
+            return to_commit_outcome(outcome, &self.keyspace, store).await;
+        }
+
+        let last_error = self.last_error();
+        if maybe_applied.load(Ordering::SeqCst) {
+            Err(StoreError::OutcomeUnknown(last_error))
+        } else {
+            Err(StoreError::Unavailable(last_error))
         }
     }
 
@@ -228,7 +229,7 @@ impl TxnWriter {
                 bytes,
                 done,
                 maybe_applied,
-                unknown: false,
+                has_undecided_attempt: false,
                 is_last_attempt: false,
             },
         );
@@ -261,7 +262,11 @@ impl TxnWriter {
     /// Returns for how long transactions have waited without any being decided.
     pub fn silence(&self) -> Duration {
         let state = self.state.lock();
-        let since = state.busy_since.max(state.decided).filter(|_| !state.pending.is_empty());
+        if state.pending.is_empty() {
+            return Duration::ZERO;
+        }
+
+        let since = state.busy_since.max(state.decided);
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
@@ -321,8 +326,11 @@ impl TxnWriter {
 
         let sent_through = std::mem::take(&mut state.sent_through);
         for (_, pending) in state.pending.range_mut(..=sent_through) {
-            pending.unknown |= unanswered == Unanswered::MaybeProposed && pending.maybe_applied.load(Ordering::SeqCst);
-            pending.maybe_applied.store(pending.unknown, Ordering::SeqCst);
+            if unanswered == Unanswered::MaybeProposed && pending.maybe_applied.load(Ordering::SeqCst) {
+                pending.has_undecided_attempt = true;
+            }
+            // A transaction that no member can have proposed counts as unsent again.
+            pending.maybe_applied.store(pending.has_undecided_attempt, Ordering::SeqCst);
         }
 
         state.pending.retain(|_, pending| !pending.is_last_attempt);
@@ -372,7 +380,7 @@ impl TxnWriter {
                 // The store ends the stream after an unknown outcome. Resending on the next stream is safe and returns
                 // the actual outcome.
                 if let Some(pending) = state.pending.get_mut(&result.seq) {
-                    pending.unknown = true;
+                    pending.has_undecided_attempt = true;
                 }
                 continue;
             }
@@ -380,7 +388,7 @@ impl TxnWriter {
             decided = true;
             if let Some(pending) = state.pending.remove(&result.seq) {
                 // A leader checks the quota before it looks for an earlier attempt, which may have been applied.
-                if pending.unknown
+                if pending.has_undecided_attempt
                     && let Outcome::Rejected(rejected) = &mut outcome
                 {
                     rejected.set_code(RejectedCode::OutcomeUnknown);
@@ -452,9 +460,9 @@ impl Stream for WriteRequests {
         }
 
         let state = &mut *state;
-        if state.unsent() == 0
-            || (!state.has_complete_batch() && state.batcher.poll_elapsed(cx, BATCH_INTERVAL).is_pending())
-        {
+        let is_due = state.unsent() > 0
+            && (state.has_complete_batch() || state.batcher.poll_elapsed(cx, BATCH_INTERVAL).is_ready());
+        if !is_due {
             state.waker = Some(cx.waker().clone());
             return Poll::Pending;
         }
@@ -466,10 +474,12 @@ impl Stream for WriteRequests {
             return Poll::Pending;
         }
 
+        // No transaction below this number will be sent again, so the store can forget their results.
         let acked_below = state.pending.first_key_value().map_or(state.last_seq + 1, |(seq, _)| *seq);
-        let position = match std::mem::take(&mut this.is_first) {
-            true => this.writer.position.with_fingerprints(),
-            false => this.writer.position.history_only(),
+        let position = if std::mem::take(&mut this.is_first) {
+            this.writer.position.with_fingerprints()
+        } else {
+            this.writer.position.history_only()
         };
         Poll::Ready(Some(v1::WriteRequest {
             client_id: this.writer.client_id.clone(),

@@ -43,7 +43,8 @@ impl Session {
     /// A front-end that has served keeps trying, because its certificate may have been replaced by mistake.
     fn report_wrong_prefix(&self, denied: &Status) -> SessionEnd {
         let reason = format!("{}, but --etcd-prefix is {}", denied.message(), self.keyspace.prefix);
-        if let Some(store) = self.store.upgrade().filter(|_| self.position.history().is_none()) {
+        let has_served = self.position.history().is_some();
+        if !has_served && let Some(store) = self.store.upgrade() {
             store.wrong_prefix.send_replace(Some(reason.clone()));
         }
         SessionEnd::WrongPrefix(reason)
