@@ -183,7 +183,9 @@ impl App {
 
         // A copy of a cluster cannot reach extension API servers, and clients fail on groups that are unavailable.
         let api_services = registry.known_resource("apiregistration.k8s.io", "v1", "apiservices");
-        if let Some(kind) = api_services.filter(|_| !config.is_read_only()) {
+        if !config.is_read_only()
+            && let Some(kind) = api_services
+        {
             store.register(resource_spec(kind)).observe(extensions.clone());
         }
 

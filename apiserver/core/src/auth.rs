@@ -187,7 +187,7 @@ impl Anonymous {
 
     fn user(&self, path: &str) -> Option<Arc<Authenticated>> {
         let allowed = self.paths.is_empty() || self.paths.iter().any(|p| p == path);
-        self.user.clone().filter(|_| allowed)
+        if allowed { self.user.clone() } else { None }
     }
 }
 

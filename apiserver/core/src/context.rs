@@ -197,12 +197,13 @@ impl Request {
     /// its seats and its snapshot, and runs again when its turn comes.
     pub fn admit_response(&self, bytes: usize, urgency: Urgency) -> Result<(), ApiError> {
         let queue = &self.app.overload.large_responses;
-        match self.transfer.get().filter(|_| bytes >= LARGE_BYTES_MIN) {
-            Some(transfer) if !transfer.admit(queue, &self.owner(), bytes, urgency) => {
-                Err(ApiError::too_many_requests("too many large responses are being sent", 1))
-            }
-            _ => Ok(()),
+        if bytes >= LARGE_BYTES_MIN
+            && let Some(transfer) = self.transfer.get()
+            && !transfer.admit(queue, &self.owner(), bytes, urgency)
+        {
+            return Err(ApiError::too_many_requests("too many large responses are being sent", 1));
         }
+        Ok(())
     }
 
     /// Reads the whole body. A large one first waits for the memory to receive it, and then for that to decode it.

@@ -167,7 +167,9 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
         let compile = move || kind.custom.iter().for_each(|version| version.compile());
         tokio::task::spawn_blocking(compile).await.map_err(ApiError::internal)?;
     }
-    Ok(ResolvedKind { kind, fenced, crd_revision: crd_revision.filter(|_| writes) })
+
+    let crd_revision = if writes { crd_revision } else { None };
+    Ok(ResolvedKind { kind, fenced, crd_revision })
 }
 
 /// Adds the precondition that the CRD still defines the kind which validated this write. Fails if the cached CRD no

@@ -101,9 +101,10 @@ impl Overload {
     pub fn new(config: &Config, cores: usize) -> Self {
         let read_only = config.max_requests_inflight;
         let mutating = config.max_mutating_requests_inflight;
-        let seats = match config.enable_priority_and_fairness {
-            true => Seats::Fairness(Fairness::new(read_only.saturating_add(mutating))),
-            false => Seats::InFlight(InFlight::new(read_only, mutating)),
+        let seats = if config.enable_priority_and_fairness {
+            Seats::Fairness(Fairness::new(read_only.saturating_add(mutating)))
+        } else {
+            Seats::InFlight(InFlight::new(read_only, mutating))
         };
         Overload {
             seats,

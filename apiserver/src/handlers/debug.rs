@@ -41,7 +41,10 @@ pub async fn dump_fairness(Path(table): Path<String>, request: Request) -> Handl
 /// `PUT /debug/flags/v`: sets the log level from the klog verbosity in the body.
 pub async fn set_verbosity(request: Request, payload: Payload) -> Result<HandlerResponse, ApiError> {
     let options = &request.app.config.observability;
-    let Some(set) = options.process.set_verbosity.filter(|_| options.profiling) else {
+    if !options.profiling {
+        return Ok(HandlerResponse(respond::page_not_found()));
+    }
+    let Some(set) = options.process.set_verbosity else {
         return Ok(HandlerResponse(respond::page_not_found()));
     };
 
@@ -79,7 +82,10 @@ pub async fn evict_caches(request: Request) -> HandlerResponse {
 /// `/debug/pprof/`: lists or takes profiles.
 pub async fn profile(request: Request) -> HandlerResponse {
     let options = &request.app.config.observability;
-    let (true, Some(profiler)) = (options.profiling, options.process.profiler) else {
+    if !options.profiling {
+        return HandlerResponse(respond::page_not_found());
+    }
+    let Some(profiler) = options.process.profiler else {
         return HandlerResponse(respond::page_not_found());
     };
 

@@ -102,7 +102,11 @@ pub async fn root(request: Request) -> Result<HandlerResponse, ApiError> {
 
     let served = request.app.kinds.load_full();
     let documents = &served.documents;
-    let merged = request.app.extensions.merged(&served).filter(|_| path == "/apis");
+    let merged = if path == "/apis" {
+        request.app.extensions.merged(&served)
+    } else {
+        None
+    };
     let merged = merged.as_ref().map(|merged| merged.discovery(documents));
     let aggregated = Offer { views: Views::Discovery, ..Offer::DOCUMENT };
     if let Ok(accept) = Accept::negotiate(headers, pretty, aggregated) {

@@ -63,7 +63,11 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
         return Ok(HandlerResponse(empty(StatusCode::NOT_FOUND)));
     };
 
-    let requested_hash = request.query().get("hash").filter(|_| path.starts_with("/openapi/v3/"));
+    let requested_hash = if path.starts_with("/openapi/v3/") {
+        request.query().get("hash")
+    } else {
+        None
+    };
     if requested_hash.is_some_and(|requested_hash| *requested_hash != *hash) {
         return Ok(HandlerResponse(redirect(path, &hash)));
     }

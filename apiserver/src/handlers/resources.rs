@@ -145,8 +145,11 @@ fn negotiate(request: &Request, route: Route, offer: Offer) -> Result<Accept, Ap
     let parts = request.parts();
     if offer.views != Views::Custom {
         let reads_collection = route.is_collection() && parts.method == Method::GET;
-        let streams = offer.stream_types().filter(|_| reads_collection);
-        Accept::check_routable(&parts.headers, offer.media_types().chain(streams))?;
+        if reads_collection {
+            Accept::check_routable(&parts.headers, offer.media_types().chain(offer.stream_types()))?;
+        } else {
+            Accept::check_routable(&parts.headers, offer.media_types())?;
+        }
     }
     Accept::negotiate(&parts.headers, request.query().get("pretty"), offer)
 }

@@ -152,9 +152,8 @@ async fn record_response(record: Arc<Record>, info: &RequestInfo<'_>, mut respon
         record.set_response_object(json);
     }
 
-    record
-        .emit_completed(ResponseStatus::from_response(code, json.as_deref().filter(|_| is_status)))
-        .await;
+    let status_json = if is_status { json.as_deref() } else { None };
+    record.emit_completed(ResponseStatus::from_response(code, status_json)).await;
     response
 }
 
@@ -202,9 +201,10 @@ fn protobuf_as_json(message: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn response_status(error: &ApiError, record: &Record, info: &RequestInfo<'_>) -> ResponseStatus {
-    let json = match record.wants_response_object() {
-        true => error.status().to_json(),
-        false => audit::redact::status_without_values(error, info).to_json(),
+    let json = if record.wants_response_object() {
+        error.status().to_json()
+    } else {
+        audit::redact::status_without_values(error, info).to_json()
     };
     ResponseStatus::from_response(error.code().as_u16(), Some(&json))
 }

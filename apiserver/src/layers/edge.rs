@@ -154,7 +154,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             edge.add_headers(&request.headers, &mut headers);
             let returned = headers.get(ACCESS_CONTROL_ALLOW_ORIGIN).and_then(|v| v.to_str().ok());
-            assert_eq!(returned, origin.filter(|_| allowed));
+            assert_eq!(returned, if allowed { origin } else { None });
         }
 
         assert!(

@@ -73,11 +73,14 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
         let mut response = self.next.run(request, payload).await;
         let info = request.info();
         let served = request.app.kinds.load();
-        let kind = served
-            .registry
-            .resource(info.group, info.version, info.resource)
-            .filter(|_| info.is_resource())
-            .map(|kind| &**kind);
+        let kind = if info.is_resource() {
+            served
+                .registry
+                .resource(info.group, info.version, info.resource)
+                .map(|kind| &**kind)
+        } else {
+            None
+        };
 
         let completed = CompletedRequest {
             parts: request.parts(),
@@ -139,7 +142,9 @@ impl<N> RequestMetrics<N> {
         let id = hasher.finish();
         let generation = monitoring::generation();
         let handles = self.series.read();
-        if let Some(series) = handles.by_labels.get(&id).filter(|_| handles.generation == generation) {
+        if handles.generation == generation
+            && let Some(series) = handles.by_labels.get(&id)
+        {
             return Some(series.clone());
         }
 

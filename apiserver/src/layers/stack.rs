@@ -81,9 +81,12 @@ impl<S: Stage<Arc<ReceivedRequest>, Response> + 'static> HandlerChain for Stack<
             let stages = async move { stages.run(&handled, payload).await };
             let (mut response, executor_account) = executor.run(stages, &request).await;
             let client_account = observation.respond(&mut response);
-            let Some(executor_account) = executor_account.filter(|_| needs_scheduling(&response)) else {
+            let Some(executor_account) = executor_account else {
                 return response;
             };
+            if !needs_scheduling(&response) {
+                return response;
+            }
 
             response.map(|body| {
                 let parts = body.into_data_stream().map_ok(BodyPart::into_bytes);

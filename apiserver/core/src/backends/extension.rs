@@ -194,10 +194,12 @@ fn unavailable(request: &Request) -> Response {
 
 /// Proxies an authorized request to the extension API server.
 pub async fn forward(request: &Request, extension: &Extension, payload: Payload) -> Result<Response, ApiError> {
-    let resolved = resolve(&request.app, extension).ok().filter(|_| extension.is_available());
-    let Some(ExtensionEndpoint { client, address }) = resolved else {
+    let Ok(ExtensionEndpoint { client, address }) = resolve(&request.app, extension) else {
         return Ok(unavailable(request));
     };
+    if !extension.is_available() {
+        return Ok(unavailable(request));
+    }
     let Ok(_waiting) = extension.waiting.try_acquire() else {
         return Ok(unavailable(request));
     };

@@ -61,7 +61,9 @@ pub fn forwarded_request(request: &Request, url: &str, payload: Payload) -> Resu
     strip_hop_by_hop(headers);
     headers.extend(parts.headers.get(TE).filter(|te| *te == "trailers").map(|te| (TE, te.clone())));
 
-    if let Some(protocol) = parts.headers.get(UPGRADE).filter(|_| is_upgrade(&parts.headers)) {
+    if let Some(protocol) = parts.headers.get(UPGRADE)
+        && is_upgrade(&parts.headers)
+    {
         set_upgrade(headers, protocol.clone());
         // Firefox sends this value. Other tokens could make the next hop drop headers that are set here.
         if parts
@@ -240,12 +242,10 @@ pub fn relay_rejected_upgrade(request: &Request, backend_response: http::Respons
 /// Returns a future for the client's connection, which resolves once the 101 has been sent.
 pub fn client_upgrade(request: &Request) -> Result<OnUpgrade, ApiError> {
     let parts = request.parts();
-    parts
-        .extensions
-        .get()
-        .filter(|_| is_upgrade(&parts.headers))
-        .cloned()
-        .ok_or_else(|| ApiError::bad_request("Upgrade request required"))
+    match parts.extensions.get::<OnUpgrade>() {
+        Some(upgrade) if is_upgrade(&parts.headers) => Ok(upgrade.clone()),
+        _ => Err(ApiError::bad_request("Upgrade request required")),
+    }
 }
 
 pub async fn upgraded(backend_response: &mut http::Response<Incoming>) -> Result<TokioIo<Upgraded>, ApiError> {

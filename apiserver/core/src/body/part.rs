@@ -143,9 +143,12 @@ impl PartBuilder {
     /// Appends a piece of a cached object.
     #[inline]
     pub fn push(&mut self, piece: Piece<'_>) {
-        match piece.origin.filter(|_| piece.bytes.len() >= SHARED_BYTES_MIN) {
-            Some((source, start)) => self.share(source, start..start + piece.bytes.len()),
-            None => self.copied().extend_from_slice(piece.bytes),
+        if piece.bytes.len() >= SHARED_BYTES_MIN
+            && let Some((source, start)) = piece.origin
+        {
+            self.share(source, start..start + piece.bytes.len());
+        } else {
+            self.copied().extend_from_slice(piece.bytes);
         }
     }
 

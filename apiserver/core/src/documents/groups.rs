@@ -155,7 +155,7 @@ fn main_resource(kind: &Kind, features: Features) -> ApiResource<'_> {
         verbs: kind.discovered_verbs(),
         short_names: descriptor.short_names,
         categories: descriptor.categories,
-        storage_version_hash: kind.storage_version_hash().filter(|_| has_hash),
+        storage_version_hash: if has_hash { kind.storage_version_hash() } else { None },
     }
 }
 

@@ -86,12 +86,10 @@ impl Mode {
         let name_only = requested.uid.is_empty() && requested.groups.is_empty() && requested.extra.is_empty();
         match self {
             Mode::AssociatedNode => {
-                let caller_nodes = caller
-                    .extra
-                    .get(NODE_NAME_KEY)
-                    .filter(|_| split_username(&caller.name).is_some());
+                let is_service_account = split_username(&caller.name).is_some();
+                let caller_nodes = caller.extra.get(NODE_NAME_KEY);
                 let is_callers_node = |node: &str| caller_nodes.is_some_and(|nodes| *nodes == [node]);
-                name_only && node_name(requested).is_some_and(is_callers_node)
+                name_only && is_service_account && node_name(requested).is_some_and(is_callers_node)
             }
             Mode::ArbitraryNode => name_only && node_name(requested).is_some(),
             Mode::ServiceAccount => name_only && split_username(&requested.name).is_some(),
@@ -275,13 +273,13 @@ impl ModeCheck<'_> {
                 .await;
         }
 
-        match node_name(self.requested).filter(|_| self.mode != Mode::Legacy) {
-            Some(node) => {
+        match node_name(self.requested) {
+            Some(node) if self.mode != Mode::Legacy => {
                 user.groups = vec![NODES_GROUP.to_owned()];
                 let name = if self.mode == Mode::AssociatedNode { "*" } else { node };
                 self.authorize(&Attributes { name, ..attributes_for("nodes") }).await
             }
-            None => {
+            _ => {
                 self.authorize(&Attributes { name: &self.requested.name, ..attributes_for("users") })
                     .await
             }

@@ -303,7 +303,7 @@ impl<'a> Clause<'a> {
                 let is_requested = (group, version, kind) == ("apidiscovery.k8s.io", "v2", "APIGroupDiscoveryList");
                 return is_requested.then_some(accept);
             }
-            (Views::Custom, true) => return Some(accept).filter(|_| format != Format::Protobuf),
+            (Views::Custom, true) if format == Format::Protobuf => return None,
             (_, true) => return Some(accept),
             (Views::None, false) => return None,
             (Views::All | Views::Custom | Views::NoTable, false) => {}

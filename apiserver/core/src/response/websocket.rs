@@ -83,8 +83,14 @@ fn over_websocket(
     let deliveries = &request.app.deliveries;
     let request = request.parts();
     // HTTP/2 has no upgrades.
-    let upgrade = request.extensions.get::<OnUpgrade>().filter(|_| is_websocket(&request.headers));
-    let Some(upgrade) = upgrade.cloned() else { return response };
+    let Some(upgrade) = request.extensions.get::<OnUpgrade>() else {
+        return response;
+    };
+    if !is_websocket(&request.headers) {
+        return response;
+    }
+
+    let upgrade = upgrade.clone();
     let mut switching = match handshake(&request.headers) {
         Ok(switching) => switching,
         Err(code) => return reject_handshake(code),

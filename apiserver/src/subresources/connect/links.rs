@@ -146,7 +146,11 @@ impl LinkRewriter {
             let key = str::from_utf8(&attribute[1]).ok()?.to_lowercase();
             let value =
                 str::from_utf8(attribute.iter().skip(2).flatten().next().map_or(&[], |value| value.as_bytes())).ok()?;
-            let rewritten = links.contains(&key.as_str()).then(|| self.rewrite_url(value)).flatten();
+            let rewritten = if links.contains(&key.as_str()) {
+                self.rewrite_url(value)
+            } else {
+                None
+            };
             tag += &format!(" {key}=\"{}\"", rewritten.as_deref().unwrap_or(value).replace('"', "&#34;"));
             end = attribute.get(0)?.end();
         }

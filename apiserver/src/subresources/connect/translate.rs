@@ -266,7 +266,8 @@ impl TranslatedSession {
         while !open.is_empty() {
             match spdy::read_frame(&mut from_kubelet).await {
                 Ok(Frame::Data { stream, bytes, last }) => {
-                    match open.get(&stream).filter(|_| !bytes.is_empty()) {
+                    match open.get(&stream) {
+                        _ if bytes.is_empty() => {}
                         Some(&ERROR) => status.extend(bytes.iter().take(STATUS_BYTES_MAX - status.len())),
                         Some(&channel) => {
                             let send = throttle

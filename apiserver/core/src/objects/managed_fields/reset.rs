@@ -55,8 +55,8 @@ pub fn reset_fields(kind: &Kind, subresource: &str, features: Features) -> Reset
         return ResetFields::Fields(&[SPEC, METADATA]);
     }
 
-    let earlier = EARLIER_EXCEPTIONS.iter().filter(|_| !resets_metadata);
-    let exception = earlier.chain(EXCEPTIONS).find(|(group, plural, sub, _)| {
+    let earlier: &[_] = if resets_metadata { &[] } else { EARLIER_EXCEPTIONS };
+    let exception = earlier.iter().chain(EXCEPTIONS).find(|(group, plural, sub, _)| {
         *group == descriptor.group && *plural == descriptor.plural && *sub == subresource
     });
     match (exception, subresource) {
