@@ -45,12 +45,22 @@ pub(crate) fn decompress(mut received: Bytes) -> Result<Bytes, Status> {
 
     received.advance(FIELD_KEY.len());
     let is_whole = prost::decode_length_delimiter(&mut received).is_ok_and(|length| length == received.len());
-    let length = received.try_get_u32_le().ok().map(|length| length as usize);
-    let length = length.filter(|length| is_whole && *length <= MESSAGE_BYTES_MAX);
-    let message = length.and_then(|length| lz4_flex::block::decompress(&received, length).ok());
-    message
-        .map(Bytes::from)
-        .ok_or_else(|| Status::invalid_argument("the compressed message is malformed or too large"))
+    if !is_whole {
+        return Err(malformed());
+    }
+
+    // The sender states the decompressed length, which is checked before that much is allocated.
+    let length = received.try_get_u32_le().map_err(|_| malformed())? as usize;
+    if length > MESSAGE_BYTES_MAX {
+        return Err(malformed());
+    }
+
+    let message = lz4_flex::block::decompress(&received, length).map_err(|_| malformed())?;
+    Ok(Bytes::from(message))
+}
+
+fn malformed() -> Status {
+    Status::invalid_argument("the compressed message is malformed or too large")
 }
 
 #[cfg(test)]

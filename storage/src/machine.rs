@@ -108,8 +108,11 @@ impl Machine {
     fn apply_entries(&mut self, entries: &[LogEntry]) -> engine::Result<Vec<CommandResult>> {
         let mut responses = Vec::with_capacity(entries.len());
         let mut applier = Applier::new(self.engine.as_ref().as_ref(), &mut self.state, &mut self.cache);
-        applier.charges = self.store.prefix_quotas().map(|_| Vec::new());
+        if self.store.prefix_quotas().is_some() {
+            applier.charges = Some(Vec::new());
+        }
 
+        // The entries before an unsupported one are still written, so that the member stops exactly in front of it.
         let mut unsupported = None;
         for entry in entries {
             match &entry.payload {
@@ -145,13 +148,17 @@ impl Machine {
 
         self.store.hub().publish(events, progress(&self.state, &self.applied));
         self.store.set_milestones(&self.state);
-        unsupported.map_or(Ok(responses), Err)
+        match unsupported {
+            Some(error) => Err(error),
+            None => Ok(responses),
+        }
     }
 
     fn install_files(&mut self, directory: &Path) -> engine::Result<()> {
         let files = directory.join(STATE_FILES);
         if let StateLocation::Disk(_) = self.location {
-            // A member also installs its own snapshot, when it starts with an older state. Nothing has verified that.
+            // A received snapshot has been verified. But a member that starts with an older state installs its own
+            // snapshot, whose files have not been checked yet.
             RocksEngine::read_checkpoint(&files)?;
         }
 

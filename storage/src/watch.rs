@@ -18,6 +18,11 @@ const RING_BYTES_MIN: usize = 128 << 10;
 /// Maximum transactions in the ring. Small events reach this limit before [`RING_BYTES_MAX`].
 const RING_TXNS_MAX: usize = 8_192;
 
+/// The `first_unread` of a subscriber that may have missed any transaction.
+const ALL_UNREAD: u64 = 0;
+/// The `first_unread` of a subscriber that has read every event under its prefix.
+const NONE_UNREAD: u64 = u64::MAX;
+
 /// The state machine's position. Values only increase, except when a snapshot is installed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
@@ -73,7 +78,7 @@ impl Ring {
         let first_unread = subscriptions
             .map(|s| s.first_unread.load(Ordering::Relaxed))
             .min()
-            .unwrap_or(u64::MAX);
+            .unwrap_or(NONE_UNREAD);
 
         while let Some(oldest) = self.txns.front() {
             let bytes_max = if oldest.revision < first_unread {
@@ -96,6 +101,11 @@ fn txn_bytes(txn: &TxnEvents) -> usize {
     txn.events.iter().map(|e| e.key.len() + e.value.len() + size_of_val(e)).sum()
 }
 
+/// Returns how many revisions a transaction has taken.
+fn revision_count(txn: &TxnEvents) -> u64 {
+    txn.events.first().map_or(0, |first| txn.revision - first.revision + 1)
+}
+
 impl Hub {
     pub fn new(progress: Progress) -> Self {
         let ring = Ring {
@@ -113,7 +123,8 @@ impl Hub {
 
     /// Subscribes to the events under `prefix`, until the result is dropped.
     pub fn subscribe(&self, prefix: Bytes) -> Arc<Subscription> {
-        let subscription = Arc::new(Subscription { prefix, first_unread: AtomicU64::new(0), wake: Notify::new() });
+        let first_unread = AtomicU64::new(ALL_UNREAD);
+        let subscription = Arc::new(Subscription { prefix, first_unread, wake: Notify::new() });
         let mut ring = self.ring.write();
         ring.subscriptions.retain(|other| other.strong_count() > 0);
         ring.subscriptions.push(Arc::downgrade(&subscription));
@@ -122,9 +133,10 @@ impl Hub {
 
     /// Adds committed and written transactions, then notifies subscribers.
     pub fn publish(&self, txns: Vec<TxnEvents>, progress: Progress) {
-        let used = |txn: &TxnEvents| txn.events.first().map_or(0, |first| txn.revision - first.revision + 1);
-        // Revisions were skipped. Only the disk tells whether a new history has begun, which ends all sessions.
-        if progress.revision > self.current_progress().revision + txns.iter().map(used).sum::<u64>() {
+        // If the revision has grown by more than the transactions explain, revisions were skipped. That may be the
+        // start of a new history, which must end all sessions. Only the disk tells, so subscribers are sent there.
+        let expected_revision = self.current_progress().revision + txns.iter().map(revision_count).sum::<u64>();
+        if progress.revision > expected_revision {
             return self.reset(progress);
         }
 
@@ -159,7 +171,7 @@ impl Hub {
         ring.subscriptions
             .iter()
             .filter_map(Weak::upgrade)
-            .for_each(|subscription| subscription.notify(0));
+            .for_each(|subscription| subscription.notify(ALL_UNREAD));
         drop(ring);
         self.progress.send_replace(progress);
     }
@@ -168,6 +180,9 @@ impl Hub {
     /// ones that have nothing for the subscription may be left out. `after` must not decrease between calls.
     pub fn read_after(&self, subscription: &Subscription, after: u64, bytes_max: usize) -> RingRead {
         let ring = self.ring.read();
+
+        // The subscriber skips what has no event under its prefix. A quiet prefix thus never falls behind the ring,
+        // however much the others write.
         let first_unread = subscription.first_unread.load(Ordering::Relaxed);
         let skippable_up_to = first_unread.saturating_sub(1).min(ring.newest);
         let after = after.max(skippable_up_to);
@@ -187,7 +202,7 @@ impl Hub {
         }
 
         let up_to = txns.last().map_or(ring.newest.max(after), |last| last.revision);
-        let first_unread = if up_to < ring.newest { up_to + 1 } else { u64::MAX };
+        let first_unread = if up_to < ring.newest { up_to + 1 } else { NONE_UNREAD };
         subscription.first_unread.store(first_unread, Ordering::Relaxed);
         RingRead::Events { txns, up_to }
     }

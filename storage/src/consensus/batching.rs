@@ -21,7 +21,7 @@ const SMALL_ENTRY_BYTES: usize = 64 << 10;
 #[derive(Default)]
 pub(super) struct Batching(FuturesUnordered<BoxFuture<'static, ()>>);
 
-/// Is dropped when an entry has its outcome.
+/// Dropping it tells [`Batching`] that an entry has its outcome.
 pub(super) struct Undecided {
     _sender: oneshot::Sender<()>,
 }

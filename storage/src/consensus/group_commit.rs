@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::Quota;
-use super::batching::Batching;
+use super::batching::{Batching, Undecided};
 use super::command::encode;
 use super::event_room::{self, EventRoom};
 use super::fair_queue::FairQueue;
@@ -67,11 +67,11 @@ pub struct Submission {
 /// The limits on space that apply to the puts of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Limits {
-    /// The store's, and the quotas of prefixes.
+    /// The store's quota, the disk's reserve and the quotas of prefixes apply.
     All,
-    /// The store's quota and the disk's reserve, for an operator's restore.
+    /// Only the store's quota and the disk's reserve apply, so that an operator can restore a prefix beyond its quota.
     Store,
-    /// For the mark with which a drop begins, because a drop makes room.
+    /// No limit applies. `ctl prefix drop` first writes a marker key, and must work in a full store.
     None,
 }
 
@@ -101,7 +101,8 @@ impl Submission {
         Self { flow, cost, size: cost, ..self }
     }
 
-    /// An operator's restore may bring back Events up to the quota itself.
+    /// Returns whether it writes an Event that must leave room for other objects. An operator's restore may bring back
+    /// Events up to the quota itself.
     fn is_limited_event(&self) -> bool {
         self.limits == Limits::All && self.txn.puts_event()
     }
@@ -111,6 +112,10 @@ impl Submission {
         let needs_room = self.limits != Limits::None && self.txn.puts().next().is_some();
         if needs_room { self.txn.encoded_len() as u64 } else { 0 }
     }
+}
+
+fn enqueue(waiting: &mut FairQueue<Submission>, submission: Submission) {
+    waiting.push(submission.flow.clone(), submission.cost, submission);
 }
 
 fn next_entry(waiting: &mut FairQueue<Submission>) -> Vec<Submission> {
@@ -126,7 +131,7 @@ fn reject_no_space(group: &mut Vec<Submission>, message: &str, mut is_full: impl
 
 fn reject_event(Submission { txn, reply, .. }: Submission, reason: String) {
     event_room::report_rejection(&reason);
-    // With this kind of rejection, front-ends of every release pass the reason on to the client.
+    // A front-end passes the reason on to its client only for this kind of rejection. Any other means a full store.
     reply.reject_over_prefix_quota(txn.seq, reason);
 }
 
@@ -175,44 +180,60 @@ struct ProposeWorker {
 /// The right to have an entry in flight.
 type Slot = OwnedSemaphorePermit;
 
-impl ProposeWorker {
-    async fn slot(&mut self) -> Option<Slot> {
-        self.batching.wait_for_turn().await;
-        self.in_flight.clone().acquire_owned().await.ok()
-    }
+/// How the wait for a [`Slot`] has ended.
+enum Wait {
+    Free(Slot),
+    /// No slot will ever be free again.
+    Stopped,
+    /// The entries in flight make no progress.
+    Stalled,
+}
 
+impl ProposeWorker {
     async fn run(mut self, mut arrivals: mpsc::UnboundedReceiver<Submission>) {
-        let node = self.node.clone();
         let mut waiting = FairQueue::default();
-        // How long to wait for an in-flight slot. After one timeout, fail fast until a slot is free again.
         let mut slot_timeout = STALLED_AFTER;
 
         loop {
-            let first = if waiting.is_empty() { arrivals.recv().await } else { None };
-            if first.is_none() && waiting.is_empty() {
-                return;
+            if waiting.is_empty() {
+                let Some(first) = arrivals.recv().await else { return };
+                enqueue(&mut waiting, first);
             }
 
-            let slot = unless_stalled(&node, slot_timeout, self.slot()).await;
-            for submission in first.into_iter().chain(std::iter::from_fn(|| arrivals.try_recv().ok())) {
-                waiting.push(submission.flow.clone(), submission.cost, submission);
+            // The transactions that arrive during this wait share the next entry. That is how batches form.
+            let wait = self.wait_for_slot(slot_timeout).await;
+            while let Ok(submission) = arrivals.try_recv() {
+                enqueue(&mut waiting, submission);
             }
 
-            match slot {
-                Some(Some(slot)) => {
+            match wait {
+                Wait::Free(slot) => {
                     slot_timeout = STALLED_AFTER;
                     self.admit_and_propose(next_entry(&mut waiting), slot).await;
                 }
-                Some(None) => return,
-                None => {
+                Wait::Stopped => return,
+                Wait::Stalled => {
                     tracing::debug!("earlier entries are stalled; refusing the waiting transactions");
+                    // Until a slot is free again, later transactions fail at once, and can try another member.
                     slot_timeout = Duration::ZERO;
-                    waiting
-                        .pop_batch(usize::MAX, usize::MAX, |_| 0)
-                        .into_iter()
-                        .for_each(reply_not_leader);
+                    let all = waiting.pop_batch(usize::MAX, usize::MAX, |_| 0);
+                    all.into_iter().for_each(reply_not_leader);
                 }
             }
+        }
+    }
+
+    async fn wait_for_slot(&mut self, timeout: Duration) -> Wait {
+        let Self { node, batching, in_flight, .. } = self;
+        let slot = async {
+            batching.wait_for_turn().await;
+            Arc::clone(in_flight).acquire_owned().await
+        };
+
+        match unless_stalled(node, timeout, slot).await {
+            Ok(Ok(slot)) => Wait::Free(slot),
+            Ok(Err(_closed)) => Wait::Stopped,
+            Err(Stalled) => Wait::Stalled,
         }
     }
 
@@ -220,13 +241,18 @@ impl ProposeWorker {
         self.node.status().borrow().leader == Some(self.member_id)
     }
 
+    /// Rejects the transactions for which there is no room, and proposes the others as one entry.
+    ///
+    /// Each check passes everything on a member that is not the leader. Its counters may be outdated, and the proposal
+    /// will fail with an error that sends the client to the leader.
     async fn admit_and_propose(&mut self, mut group: Vec<Submission>, slot: Slot) {
         self.reject_if_disk_low(&mut group);
         self.reject_events_without_room(&mut group);
         let reservation = self.reject_over_prefix_quotas(&mut group);
         self.reject_over_quota(&mut group).await;
 
-        // Under the alarm, members reject every put. It is lifted for this one entry, which has no other puts.
+        // Under the alarm NOSPACE, members reject every put, even one without limits. The alarm is therefore cleared
+        // for this one entry, and the entry's other puts are rejected here instead.
         let lifts_alarm = group.iter().any(|submission| submission.limits == Limits::None) && self.quota.is_alarmed();
         if lifts_alarm {
             reject_no_space(&mut group, SPACE_EXCEEDED, |bytes| bytes > 0);
@@ -243,13 +269,18 @@ impl ProposeWorker {
         }
     }
 
+    /// Returns the bytes of the puts in flight. Call it before reading the store's counters: an entry that is applied
+    /// in between then counts twice, whereas in the other order it would not count at all.
+    fn unapplied_bytes(&self) -> u64 {
+        self.unapplied.load(Ordering::Acquire)
+    }
+
     fn reject_events_without_room(&self, group: &mut Vec<Submission>) {
         if !group.iter().any(Submission::is_limited_event) || !self.is_leader() {
             return;
         }
 
-        // Read before the counters, so that an entry that is applied in between is not missed.
-        let unapplied = self.unapplied.load(Ordering::Acquire);
+        let unapplied = self.unapplied_bytes();
         let quota_bytes = self.quota.free_bytes_for_events().saturating_sub(unapplied);
         let (disk_free_bytes, disk_reserve_bytes) = self.node.disk().bytes();
         let mut room = EventRoom::new(quota_bytes, disk_free_bytes, disk_reserve_bytes);
@@ -301,19 +332,18 @@ impl ProposeWorker {
     /// Rejects the puts for which the quota has no room, even after [`Quota::make_room`].
     async fn reject_over_quota(&mut self, group: &mut Vec<Submission>) {
         let bytes: u64 = group.iter().map(Submission::put_bytes).sum();
-        // Read before the counters, so that an entry that is applied in between is not missed.
-        let unapplied = self.unapplied.load(Ordering::Acquire);
+        let unapplied = self.unapplied_bytes();
         let fits = bytes + unapplied <= self.quota.free_bytes() && !self.quota.is_alarmed();
         if bytes == 0 || fits || !self.is_leader() {
             return;
         }
 
         let make_room = async {
-            // The counters are exact only when no other entry is in flight.
+            // The counters are exact only when no other entry is in flight, so this takes all the other slots.
             let _others = self.in_flight.acquire_many(ENTRIES_IN_FLIGHT_MAX as u32 - 1).await;
             self.quota.make_room(bytes).await
         };
-        let Some(Ok(mut free)) = unless_stalled(&self.node, STALLED_AFTER, make_room).await else {
+        let Ok(Ok(mut free)) = unless_stalled(&self.node, STALLED_AFTER, make_room).await else {
             return group.drain(..).for_each(reply_not_leader);
         };
         reject_no_space(group, SPACE_EXCEEDED, |bytes| {
@@ -327,57 +357,96 @@ impl ProposeWorker {
 
     async fn propose(&mut self, group: Vec<Submission>, slot: Slot, reservation: Option<Reservation>) {
         metrics::histogram!("kuorum_group_commit_transactions").record(group.len() as f64);
-        let bytes: u64 = group.iter().map(Submission::put_bytes).sum();
+        let put_bytes: u64 = group.iter().map(Submission::put_bytes).sum();
         let size: usize = group.iter().map(|submission| submission.size).sum();
         tracing::debug!(transactions = group.len(), bytes = size, "proposing an entry");
-        let split = |Submission { client_id, acked_below, txn, reply, .. }| {
-            let seq = txn.seq;
-            (command::ClientTxn { client_id, acked_below, txn: Some(txn) }, (seq, reply))
-        };
 
-        let (txns, replies): (Vec<_>, Vec<_>) = group.into_iter().map(split).unzip();
+        let mut txns = Vec::with_capacity(group.len());
+        let mut replies = Vec::with_capacity(group.len());
+        for Submission { client_id, acked_below, txn, reply, .. } in group {
+            replies.push((txn.seq, reply));
+            txns.push(command::ClientTxn { client_id, acked_below, txn: Some(txn) });
+        }
+
         let time_ms = self.store.clock().now_ms();
         let command = encode(&self.node, time_ms, command::Body::Batch(command::Batch { txns }));
         let proposal = match self.node.propose(command.clone()).await {
             Ok(proposal) => proposal,
             Err(error) => return send_replies(replies, Err(error)),
         };
-        self.unapplied.fetch_add(bytes, Ordering::Relaxed);
+        self.unapplied.fetch_add(put_bytes, Ordering::Relaxed);
 
-        let node = self.node.clone();
-        let unapplied = self.unapplied.clone();
-        let undecided = self.batching.record_proposal(size);
-        tokio::spawn(async move {
-            let mut applied = std::pin::pin!(await_with_lease_retry(&node, command, proposal));
-            match unless_stalled(&node, STALLED_AFTER, &mut applied).await {
-                Some(outcome) => {
-                    // Before the replies, so that a client's next put is not rejected for its last one.
-                    drop(reservation);
-                    send_replies(replies, outcome.map(|(_, response)| response));
-                }
-                None => {
-                    tracing::debug!("an entry is not applied after {STALLED_AFTER:?}; its outcome is unknown");
-                    send_replies(replies, Err(ProposeError::OutcomeUnknown));
-                    // Keep the slot, because more entries would only lengthen the wait.
-                    let _ = applied.await;
-                }
-            }
-
-            unapplied.fetch_sub(bytes, Ordering::Release);
-            drop(slot);
-            drop(undecided);
-        });
+        let entry = EntryInFlight {
+            command,
+            proposal,
+            replies,
+            reservation,
+            put_bytes,
+            slot,
+            undecided: self.batching.record_proposal(size),
+        };
+        tokio::spawn(entry.finish(self.node.clone(), self.unapplied.clone()));
     }
 }
 
-/// Awaits `future`, or returns `None` after `timeout` unless an entry is still on its way over a slow link.
-async fn unless_stalled<T>(node: &Node, mut timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+/// A proposed entry, with everything that it holds until it has an outcome.
+struct EntryInFlight {
+    command: Bytes,
+    proposal: Proposal,
+    /// The sequence number and the reply of each transaction, in the entry's order.
+    replies: Vec<(u64, Reply)>,
+    reservation: Option<Reservation>,
+    /// Its part of [`ProposeWorker::unapplied`].
+    put_bytes: u64,
+    slot: Slot,
+    undecided: Undecided,
+}
+
+impl EntryInFlight {
+    /// Waits for the outcome, replies to the submitters, and frees what the entry holds.
+    async fn finish(self, node: Arc<Node>, unapplied: Arc<AtomicU64>) {
+        let Self {
+            command,
+            proposal,
+            replies,
+            reservation,
+            put_bytes,
+            slot,
+            undecided,
+        } = self;
+        let mut applied = std::pin::pin!(await_with_lease_retry(&node, command, proposal));
+        match unless_stalled(&node, STALLED_AFTER, &mut applied).await {
+            Ok(outcome) => {
+                // The prefix's account now has the puts. The reservation is freed before the replies, or a client's
+                // next put could be rejected because its last one still counts twice.
+                drop(reservation);
+                send_replies(replies, outcome.map(|(_, response)| response));
+            }
+            Err(Stalled) => {
+                tracing::debug!("an entry is not applied after {STALLED_AFTER:?}; its outcome is unknown");
+                send_replies(replies, Err(ProposeError::OutcomeUnknown));
+                // The entry keeps its slot until it is decided, because more entries would only lengthen the wait.
+                let _ = applied.await;
+            }
+        }
+
+        unapplied.fetch_sub(put_bytes, Ordering::Release);
+        drop(slot);
+        drop(undecided);
+    }
+}
+
+/// A wait has timed out, and no slow link explains that.
+struct Stalled;
+
+/// Awaits `future` for `timeout`, and for longer while an entry is still on its way over a slow link.
+async fn unless_stalled<T>(node: &Node, mut timeout: Duration, future: impl Future<Output = T>) -> Result<T, Stalled> {
     let mut future = std::pin::pin!(future);
     loop {
         match tokio::time::timeout(timeout, &mut future).await {
-            Ok(output) => return Some(output),
+            Ok(output) => return Ok(output),
             Err(_) if node.is_transmitting(STALLED_AFTER) => timeout = STALLED_AFTER,
-            Err(_) => return None,
+            Err(_) => return Err(Stalled),
         }
     }
 }
@@ -423,7 +492,7 @@ mod tests {
             for _ in 0..2 * BATCH_TXNS_MAX {
                 let reply = Reply::new(mpsc::unbounded_channel().0, None);
                 let submission = adjust(Submission::new(Bytes::new(), 0, txn.clone(), Limits::All, reply));
-                waiting.push(submission.flow.clone(), submission.cost, submission);
+                enqueue(&mut waiting, submission);
             }
             next_entry(&mut waiting).len()
         };

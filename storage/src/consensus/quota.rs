@@ -91,7 +91,8 @@ impl Quota {
             self.compact_for(bytes).await?;
         }
 
-        // With headroom the alarm would be cleared again at once, so a huge put is rejected on its own.
+        // A store that has headroom would clear the alarm again at once. A put that is too large even for the headroom
+        // is therefore rejected without an alarm.
         if bytes > self.free_bytes() && !self.has_headroom() {
             self.raise_alarm().await?;
             let used = self.store.counters().used_bytes;
@@ -129,7 +130,7 @@ impl Quota {
 
     /// Clears the alarm whenever this member is the leader and there is room. Never returns.
     pub async fn keep_clearing_alarm(self: Arc<Self>) {
-        // A rate needs a first sample.
+        // The counters are exported from the start, because Prometheus sees no increase in a series' first sample.
         metrics::counter!("kuorum_quota_compactions_total").increment(0);
         metrics::counter!("kuorum_events_rejected_total").increment(0);
         let mut ticks = ticks(CLEAR_INTERVAL);

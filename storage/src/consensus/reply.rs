@@ -26,7 +26,8 @@ pub struct Reply {
     permit: Option<OwnedSemaphorePermit>,
     /// Whether the permit counts bytes, and must cover the result.
     counts_bytes: bool,
-    /// Freed by the reply, and not only once the client has read it.
+    /// The tenant's share of the log. Unlike `permit`, it is freed when the reply is queued, so a client that does not
+    /// read its results cannot keep it.
     _unapplied: Option<OwnedSemaphorePermit>,
 }
 
@@ -66,8 +67,8 @@ impl Reply {
 
     /// Sends the reply, unless the submitter has disconnected.
     pub(super) fn send(mut self, reply: TxnReply) {
-        // A failed compare returns a value, which may have grown since the transaction was measured. The transaction
-        // had no effect, so a rejection is as true.
+        // A failed compare returns a value, which may have grown since the transaction was measured. If the budget has
+        // no room for it, the transaction is reported as rejected. That is also true, because it had no effect.
         if let TxnReply::Result(TxnResult { seq, outcome: Some(Outcome::Failed(failed)) }) = &reply
             && !self.make_room(failed.encoded_len())
         {

@@ -39,7 +39,7 @@ impl History {
         let mut status = self.node.status();
         let mut done_in_term = None;
         let mut retries = RetryLog::default();
-        // An attempt that has failed may still be committed, so all propose the same.
+        // An attempt that has failed may still be committed, so every attempt proposes the same id.
         let new_id = random_id();
 
         loop {

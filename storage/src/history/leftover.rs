@@ -56,8 +56,10 @@ struct Origin {
 }
 
 impl Origin {
+    /// Returns whether `other` has another history, which began before this restore.
     fn supersedes(self, other: Self) -> bool {
-        other.history_began != self.history_began && (1..self.restored_at).contains(&other.history_began)
+        let has_other_history = other.history_began != 0 && other.history_began != self.history_began;
+        has_other_history && other.history_began < self.restored_at
     }
 }
 
@@ -192,7 +194,9 @@ async fn is_awaited(node: &Node, connector: &PeerConnector, own: Origin) -> bool
         }
     }
 
-    let mut members = join_all(queries).await.into_iter().flatten().flatten().flatten();
+    let responses = join_all(queries).await.into_iter().filter_map(Result::ok);
+    let lists = responses.flatten();
+    let mut members = lists.flatten();
     members.any(|member| member.id == node.id() && member.client_urls.is_empty())
 }
 

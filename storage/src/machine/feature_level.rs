@@ -33,10 +33,10 @@ pub fn decode_command(index: u64, encoded: &Bytes) -> Result<Command> {
 /// # Errors
 /// [`Error::Unsupported`] if it is above this member's.
 pub fn check_state(source: &str, level: u64) -> Result<()> {
-    match level > SUPPORTED_LEVEL {
-        true => Err(unsupported(&format!("{source} is at feature level {level}"))),
-        false => Ok(()),
+    if level > SUPPORTED_LEVEL {
+        return Err(unsupported(&format!("{source} is at feature level {level}")));
     }
+    Ok(())
 }
 
 fn unsupported(what: &str) -> Error {

@@ -66,12 +66,12 @@ impl PrefixQuotas {
         let mut parent = &key[..0];
         memchr::memchr_iter(b'/', key).take(self.slashes_max).filter_map(move |slash| {
             let prefix = &key[..=slash];
-            let inherited = self.wildcards.get(std::mem::replace(&mut parent, prefix));
-            self.limits
-                .get(prefix)
-                .or(inherited)
-                .filter(|limit| **limit != 0)
-                .map(|limit| (prefix, *limit))
+            let inherited = self.wildcards.get(parent);
+            parent = prefix;
+
+            // A limit of 0 exempts a prefix from its parent's wildcard.
+            let limit = *self.limits.get(prefix).or(inherited)?;
+            (limit != 0).then_some((prefix, limit))
         })
     }
 
@@ -88,12 +88,14 @@ impl PrefixQuotas {
             }
         })?;
 
+        // The scan is in key order, and an account needs the change log in the order in which compaction frees it.
         for (prefix, mut charges) in change_log {
             charges.sort_unstable_by_key(|charge| charge.revision);
             let account = counted.account(&prefix);
             charges.into_iter().for_each(|charge| account.add(charge));
         }
 
+        // Entries in flight will still give back their reservations, so those are carried over.
         let mut ledger = self.ledger.lock();
         for (prefix, account) in &ledger.accounts {
             counted.account(prefix).reserved = account.reserved;
@@ -147,7 +149,8 @@ impl Reservation {
         Self { quotas, reserved: ByPrefix::new() }
     }
 
-    /// Reserves room for all puts of a transaction, or for none. What they replace is not known here.
+    /// Reserves room for all puts of a transaction, or for none. Each counts as a new object, because the value that it
+    /// replaces is known only when it is applied.
     pub fn add(&mut self, txn: &Txn) -> Result<(), Exceeded> {
         let mut needs = BTreeMap::<(&[u8], u64), u64>::new();
         for put in txn.puts() {

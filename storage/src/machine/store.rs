@@ -160,8 +160,11 @@ impl Store {
             feature_level: state.feature_level,
             history: state.history,
         };
-        self.milestones
-            .send_if_modified(|current| std::mem::replace(current, reached) != reached);
+        self.milestones.send_if_modified(|current| {
+            let changed = *current != reached;
+            *current = reached;
+            changed
+        });
     }
 
     /// Takes the member out of service if `error` shows that its own data is corrupt.
@@ -272,7 +275,11 @@ impl Store {
         mut visit: impl FnMut(u64, &[u8], mvcc::row::Meta, &[u8]) -> bool,
     ) -> mvcc::Result<u64> {
         self.walk(bounds, |revision, cursor| {
-            Ok(cursor.current()?.map(|(key, meta, value)| visit(revision, key, meta, value)))
+            let Some((key, meta, value)) = cursor.current()? else {
+                return Ok(Walk::PastEnd);
+            };
+            let continues = visit(revision, key, meta, value);
+            Ok(if continues { Walk::Continue } else { Walk::Stop })
         })
     }
 
@@ -281,24 +288,31 @@ impl Store {
     /// # Errors
     /// As [`Store::scan`].
     pub fn scan_keys(&self, bounds: &Bounds, mut visit: impl FnMut(&[u8], usize) -> bool) -> mvcc::Result<u64> {
-        self.walk(bounds, |_, cursor| Ok(cursor.current_stat()?.map(|stat| visit(stat.key, stat.value_bytes))))
+        self.walk(bounds, |_, cursor| {
+            let Some(stat) = cursor.current_stat()? else {
+                return Ok(Walk::PastEnd);
+            };
+            let continues = visit(stat.key, stat.value_bytes);
+            Ok(if continues { Walk::Continue } else { Walk::Stop })
+        })
     }
 
-    /// `visit` returns whether to continue, or `None` if the cursor is past the end.
+    /// Calls `visit` with the revision and a cursor at each current key in `bounds`, and once past the last.
     fn walk(
         &self,
         bounds: &Bounds,
-        mut visit: impl FnMut(u64, &mut ObjectCursor<'_>) -> engine::Result<Option<bool>>,
+        mut visit: impl FnMut(u64, &mut ObjectCursor<'_>) -> engine::Result<Walk>,
     ) -> mvcc::Result<u64> {
         self.read(|view| {
             let state = MvccState::load_counters(view)?;
             let mut cursor = ObjectCursor::new(view, bounds)?;
             let mut keys = 0;
-            while let Some(continues) = visit(state.revision, &mut cursor)? {
-                if !continues {
-                    return Ok(state.revision);
+            loop {
+                match visit(state.revision, &mut cursor)? {
+                    Walk::Continue => keys += 1,
+                    Walk::Stop => return Ok(state.revision),
+                    Walk::PastEnd => break,
                 }
-                keys += 1;
                 cursor.advance()?;
             }
 
@@ -419,6 +433,15 @@ impl Store {
         mvcc::clean(engine.as_ref().as_ref(), self.hub.current_progress().compact_revision)
             .inspect_err(|error| self.stop_if_corrupt(error))
     }
+}
+
+/// What a visit of one cursor position has decided.
+enum Walk {
+    Continue,
+    /// The caller needs no more keys.
+    Stop,
+    /// The cursor has passed the last key.
+    PastEnd,
 }
 
 /// Newest and compact revision of a view.

@@ -13,7 +13,7 @@ use kuorum_raft::invariant::debit;
 use super::charge::Charge;
 use super::clients::{CLIENT_ID_BYTES, RecordedOutcome, SeqStatus};
 use super::invariants::Baseline;
-use super::key_cache::KeyCache;
+use super::key_cache::{KeyCache, Lookup};
 use super::row::{EventRow, Meta, Object, Value};
 use super::state::{Alarm, MvccState, encode_alarms};
 use super::{KEY_BYTES_MAX, TXN_OPS_MAX, VALUE_BYTES_MAX, blob, key};
@@ -21,6 +21,11 @@ use crate::engine::{Batch, Engine, Error, Result};
 
 /// Quota cost of a row of the change log in addition to its key and value.
 pub(super) const ROW_OVERHEAD_BYTES: u64 = 48;
+
+/// As the mod revision of a compare, it requires that the key does not exist.
+const MOD_REVISION_ABSENT: u64 = 0;
+/// As the mod revision of a compare, it requires that the key exists, at any revision.
+const MOD_REVISION_EXISTS: u64 = u64::MAX;
 
 /// The events of one transaction, shared by all subscribers.
 #[derive(Debug, Clone, PartialEq)]
@@ -36,7 +41,7 @@ pub struct Applier<'a> {
     state: &'a mut MvccState,
     cache: &'a mut KeyCache,
     batch: Batch,
-    /// Keys read or changed in this batch, whose changes the engine does not have yet.
+    /// Keys read or changed in this batch, whose changes the engine does not have yet. `None` is an absent key.
     overlay: HashMap<Bytes, Option<Object>>,
     /// The last blob that this batch has read or written for each key.
     blobs: HashMap<Bytes, Bytes>,
@@ -68,6 +73,20 @@ pub enum Space {
 enum Change {
     Put { key: Bytes, value: Bytes, expires_ms: u64 },
     Delete { key: Bytes },
+}
+
+impl Change {
+    /// Returns the change that `operation` makes at the store time `time_ms`.
+    fn of(operation: op::Op, time_ms: u64) -> Self {
+        match operation {
+            op::Op::Put(put) => {
+                let ttl_ms = put.ttl_seconds.saturating_mul(1000);
+                let expires_ms = if ttl_ms == 0 { 0 } else { time_ms.saturating_add(ttl_ms) };
+                Self::Put { key: detach(&put.key), value: detach(&put.value), expires_ms }
+            }
+            op::Op::Delete(key) => Self::Delete { key: detach(&key) },
+        }
+    }
 }
 
 impl<'a> Applier<'a> {
@@ -181,14 +200,7 @@ impl<'a> Applier<'a> {
         }
 
         for (index, compare) in txn.compares.iter().enumerate() {
-            let mod_revision = self.meta(&compare.key)?.map_or(0, |m| m.mod_revision);
-            let holds = if compare.mod_revision == u64::MAX {
-                mod_revision != 0
-            } else {
-                mod_revision == compare.mod_revision
-            };
-
-            if !holds {
+            if !holds(compare, self.meta(&compare.key)?) {
                 let index = index as u32;
                 let revision = self.state.revision;
                 self.state
@@ -199,14 +211,7 @@ impl<'a> Applier<'a> {
         }
 
         let time_ms = self.state.time_ms;
-        let changes = txn.ops.into_iter().filter_map(|op| match op.op? {
-            op::Op::Put(put) => {
-                let ttl_ms = put.ttl_seconds.saturating_mul(1000);
-                let expires_ms = if ttl_ms == 0 { 0 } else { time_ms.saturating_add(ttl_ms) };
-                Some(Change::Put { key: detach(&put.key), value: detach(&put.value), expires_ms })
-            }
-            op::Op::Delete(key) => Some(Change::Delete { key: detach(&key) }),
-        });
+        let changes = txn.ops.into_iter().filter_map(|op| op.op).map(|op| Change::of(op, time_ms));
         let revision = self.commit(changes.collect())?;
         self.state.clients.record(&id, seq, RecordedOutcome::Committed { revision });
         Ok(v1::TxnResult { seq, outcome: Some(txn_result::Outcome::Committed(revision)) })
@@ -234,8 +239,10 @@ impl<'a> Applier<'a> {
     }
 
     /// Applies the changes under new revisions, and returns the last one. If they change nothing, that is the current
-    /// revision. See `docs/decisions/storage.md`.
+    /// revision.
     fn commit(&mut self, changes: Vec<Change>) -> Result<u64> {
+        // Each change gets a revision of its own, so that a watch can resume between any two. Below that feature level
+        // they share one, and old entries must be applied as they were then.
         let first_revision = self.state.revision + 1;
         let is_consecutive = self.state.feature_level >= REVISION_PER_CHANGE_LEVEL;
         let mut events = Vec::with_capacity(changes.len());
@@ -264,7 +271,8 @@ impl<'a> Applier<'a> {
             return Ok(self.state.revision);
         };
 
-        // The deletes of absent keys have left room that the watch ring would keep, and not count.
+        // The delete of an absent key has no event. The watch ring counts only events against its limit, so it must
+        // not be given spare capacity.
         events.shrink_to_fit();
         self.state.revision = revision;
         self.events.push(TxnEvents { revision, events });
@@ -397,6 +405,7 @@ impl<'a> Applier<'a> {
         self.commit(changes).map(|_| ())
     }
 
+    /// Returns the content of [`CommandResult::Compacted`]. The rows are deleted later, by [`super::clean`].
     fn compact(&mut self, revision: u64) -> Result<Result<u64, u64>> {
         if revision > self.state.revision {
             return Ok(Err(self.state.revision));
@@ -420,7 +429,8 @@ impl<'a> Applier<'a> {
 
         let revision = self.last_change_up_to(revision)?;
         let mut bytes = self.state.change_log_floor;
-        // Each member deletes the rows of the compact revision at its own time.
+        // The rows of the compact revision must not be read. Each member deletes them at its own time, so members
+        // would get different results.
         if revision == self.state.compact_revision {
             return Ok(bytes);
         }
@@ -438,6 +448,7 @@ impl<'a> Applier<'a> {
     /// Returns the last revision up to `revision` that has events, or else the compact revision. That is `revision`
     /// itself, unless it was skipped.
     fn last_change_up_to(&self, revision: u64) -> Result<u64> {
+        // A cursor only moves forward, so the last row is found by a binary search.
         let mut low = self.state.compact_revision;
         let mut high = revision;
         while low < high {
@@ -455,11 +466,7 @@ impl<'a> Applier<'a> {
         if set.active {
             self.state.alarms.insert(Alarm { member_id: set.member_id, kind: set.kind });
         } else {
-            // Member id 0 and an empty kind are wildcards.
-            self.state.alarms.retain(|alarm| {
-                (set.member_id != 0 && alarm.member_id != set.member_id)
-                    || (!set.kind.is_empty() && alarm.kind != set.kind)
-            });
+            self.state.alarms.retain(|alarm| !clears(&set, alarm));
         }
 
         self.alarms_changed |= before != self.state.alarms.len();
@@ -471,7 +478,7 @@ impl<'a> Applier<'a> {
         if let Some(object) = self.overlay.get(key) {
             return Ok(object.as_ref().map(|o| o.meta));
         }
-        if let Some(meta) = self.cache.get(key) {
+        if let Lookup::Hit(meta) = self.cache.get(key) {
             return Ok(meta);
         }
 
@@ -508,6 +515,22 @@ impl<'a> Applier<'a> {
         self.overlay.insert(key.clone(), object.clone());
         Ok(object)
     }
+}
+
+/// Returns whether a compare holds for a key with the metadata `current`, which is `None` for an absent key.
+fn holds(compare: &v1::Compare, current: Option<Meta>) -> bool {
+    let mod_revision = current.map_or(MOD_REVISION_ABSENT, |meta| meta.mod_revision);
+    match compare.mod_revision {
+        MOD_REVISION_EXISTS => mod_revision != MOD_REVISION_ABSENT,
+        required => mod_revision == required,
+    }
+}
+
+/// Returns whether a command that clears alarms selects `alarm`. Member id 0 and an empty kind are wildcards.
+fn clears(set: &command::SetAlarm, alarm: &Alarm) -> bool {
+    let matches_member = set.member_id == 0 || set.member_id == alarm.member_id;
+    let matches_kind = set.kind.is_empty() || set.kind == alarm.kind;
+    matches_member && matches_kind
 }
 
 /// Returns the reason to reject a transaction before evaluating it, if any. All members must agree on it, so a new

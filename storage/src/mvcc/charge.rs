@@ -21,8 +21,13 @@ impl Charge {
     /// Returns the charge for a change from a value of `before` bytes to one of `after` bytes.
     pub fn new(key: &[u8], revision: u64, before: Option<usize>, after: Option<usize>) -> Self {
         let row = ROW_OVERHEAD_BYTES + key.len() as u64;
-        let [removed, added] = [before, after].map(|value| value.map_or(0, |bytes| 2 * row + bytes as u64));
-        // A create has only an event row. Any other change has an undo row too.
+
+        // The deletion of an object will write an event row, and an undo row with its value.
+        let object_bytes = |value_bytes: usize| 2 * row + value_bytes as u64;
+        let removed = before.map_or(0, object_bytes);
+        let added = after.map_or(0, object_bytes);
+
+        // A create adds only an event row to the change log. Any other change moves the old object there.
         Self { added, removed, change_log: removed.max(row), revision }
     }
 }
@@ -30,6 +35,9 @@ impl Charge {
 /// Calls `visit` with charges that add up to the objects and the change log in `bounds`, in no particular order.
 pub fn charges(view: &dyn Read, bounds: &Bounds, mut visit: impl FnMut(&[u8], Charge)) -> Result<()> {
     let compacted = MvccState::load_counters(view)?.compact_revision;
+
+    // A create leaves no undo row. Its event row is therefore counted with the first version of the object, wherever
+    // that is now.
     let mut visit_version = |key: &[u8], meta: Meta, charge: Charge| {
         visit(key, charge);
         if meta.version == 1 && meta.mod_revision > compacted {

@@ -51,13 +51,8 @@ pub enum SeqStatus {
 /// Ids of the clients that are idle at `time_ms`.
 pub fn idle_clients(engine: &dyn Read, time_ms: u64) -> Result<Vec<Bytes>> {
     let table = ClientTable::load(engine)?;
-    let idle = |client: &ClientSession| client.last_ms.saturating_add(CLIENT_IDLE_MS) <= time_ms;
-    Ok(table
-        .clients
-        .into_iter()
-        .filter(|(_, client)| idle(client))
-        .map(|(id, _)| id)
-        .collect())
+    let idle = table.clients.into_iter().filter(|(_, client)| client.is_idle(time_ms));
+    Ok(idle.map(|(id, _)| id).collect())
 }
 
 /// All clients' results.
@@ -121,11 +116,7 @@ impl ClientTable {
 
     pub fn evict_if_idle(&mut self, id: &Bytes, time_ms: u64) {
         // Check again, because the client may have become active since the proposal.
-        if self
-            .clients
-            .get(id)
-            .is_some_and(|c| c.last_ms.saturating_add(CLIENT_IDLE_MS) <= time_ms)
-        {
+        if self.clients.get(id).is_some_and(|client| client.is_idle(time_ms)) {
             self.clients.remove(id);
             self.dirty.insert(id.clone());
         }
@@ -146,6 +137,10 @@ impl ClientTable {
 }
 
 impl ClientSession {
+    fn is_idle(&self, time_ms: u64) -> bool {
+        self.last_ms.saturating_add(CLIENT_IDLE_MS) <= time_ms
+    }
+
     /// Varints, sequence numbers relative to `acked_below`: some 9 bytes per result, written once per batch.
     fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
@@ -154,6 +149,8 @@ impl ClientSession {
 
         for (seq, outcome) in &self.results {
             encode_varint(seq - self.acked_below, out);
+
+            // The tag is 0 for a commit, and otherwise one more than the index of the compare that failed.
             let (tag, revision) = match outcome {
                 RecordedOutcome::Committed { revision } => (0, revision),
                 RecordedOutcome::CompareFailed { index, revision } => (u64::from(*index) + 1, revision),

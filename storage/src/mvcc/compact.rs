@@ -32,6 +32,7 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
 
         while let Some((row_key, row)) = cursor.current()? {
             let revision = key::event_revision(row_key).ok_or_else(|| Error::bad_row("event", row_key))?;
+            // A batch ends only between revisions, because the progress is saved as a revision.
             if seen >= CLEAN_EVENTS_MAX && revision != last {
                 reached = last;
                 more = true;
@@ -50,7 +51,7 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
         }
     }
 
-    // Range tombstones that overlap would cost RocksDB's readers quadratic time.
+    // The range starts where the last one ended. Range tombstones that overlap cost RocksDB's readers quadratic time.
     batch.delete_range(&key::event(cleaned + 1, 0), &key::event(reached + 1, 0));
     batch.put(key::CLEANED, &reached.to_le_bytes());
     engine.write(batch)?;

@@ -17,14 +17,24 @@ pub struct KeyCache {
     old: HashMap<Bytes, Option<Meta>>,
 }
 
+/// What the cache knows about a key.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Lookup {
+    /// The key's metadata, or `None` if the key is known not to exist.
+    Hit(Option<Meta>),
+    Miss,
+}
+
 impl KeyCache {
-    pub fn get(&mut self, key: &Bytes) -> Option<Option<Meta>> {
+    pub fn get(&mut self, key: &Bytes) -> Lookup {
         if let Some(meta) = self.young.get(key) {
-            return Some(*meta);
+            return Lookup::Hit(*meta);
         }
-        let meta = self.old.remove(key)?;
+
+        // A key that is still in use moves to the young generation, and so survives the next eviction.
+        let Some(meta) = self.old.remove(key) else { return Lookup::Miss };
         self.insert(key, meta);
-        Some(meta)
+        Lookup::Hit(meta)
     }
 
     /// Caches a key. A new key is copied, because a slice would keep its whole log entry in memory.
@@ -67,12 +77,12 @@ mod tests {
         cache.insert(&key(0), meta(1));
         for i in 1..=2 * GENERATION_KEYS_MAX {
             cache.insert(&key(i), None);
-            assert_eq!(cache.get(&key(0)), Some(meta(1)), "in use");
+            assert_eq!(cache.get(&key(0)), Lookup::Hit(meta(1)), "in use");
         }
-        assert_eq!(cache.get(&key(1)), None, "unused since two generations");
+        assert_eq!(cache.get(&key(1)), Lookup::Miss, "unused since two generations");
 
         cache.insert(&key(0), meta(2));
-        assert_eq!(cache.get(&key(0)), Some(meta(2)));
+        assert_eq!(cache.get(&key(0)), Lookup::Hit(meta(2)));
         assert!(cache.young.len() + cache.old.len() <= 2 * GENERATION_KEYS_MAX);
     }
 }

@@ -98,7 +98,7 @@ impl MvccState {
             state.feature_level = next().max(BASE_LEVEL);
         }
 
-        // No member writes such a row, so it has changed since.
+        // This invariant was checked before the row was written, so a row that breaks it was damaged on the disk.
         state
             .check_compaction()
             .map_err(|violation| Error::Corrupt(violation.to_string()))?;
@@ -143,10 +143,10 @@ impl MvccState {
     /// # Errors
     /// [`Error::Corrupt`] if keys are missing.
     pub fn check_keys_found(&self, found: u64) -> Result<()> {
-        match found < self.live_keys {
-            true => Err(Error::Corrupt(format!("the state machine has only {found} of its {} keys", self.live_keys))),
-            false => Ok(()),
+        if found < self.live_keys {
+            return Err(Error::Corrupt(format!("the state machine has only {found} of its {} keys", self.live_keys)));
         }
+        Ok(())
     }
 
     pub fn has_alarm(&self, kind: &str) -> bool {

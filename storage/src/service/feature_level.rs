@@ -133,12 +133,11 @@ impl ClusterService {
     /// Checks that a member without data supports the cluster's level, before an id is bound to its directory.
     pub(super) fn admit_level(&self, supported: u64) -> Result<(), Status> {
         let level = self.node.feature_level();
-        match supported.max(BASE_LEVEL) < level {
-            true => Err(Status::failed_precondition(format!(
-                "the cluster is at feature level {level}: upgrade this member"
-            ))),
-            false => Ok(()),
+        if supported.max(BASE_LEVEL) < level {
+            let message = format!("the cluster is at feature level {level}: upgrade this member");
+            return Err(Status::failed_precondition(message));
         }
+        Ok(())
     }
 
     /// Fills in the feature levels, and the releases of the followers and front-ends.

@@ -90,9 +90,12 @@ impl Registration {
 
     /// Records the Kubernetes version that a fence names. It changes once, so the other fences take no lock.
     pub(super) fn record_served(&mut self, minor: u32) {
-        if std::mem::replace(&mut self.served_minor, minor) != minor
-            && let Some(session) = self.front_ends.0.lock().get_mut(&self.number)
-        {
+        if self.served_minor == minor {
+            return;
+        }
+
+        self.served_minor = minor;
+        if let Some(session) = self.front_ends.0.lock().get_mut(&self.number) {
             session.front_end.served_kubernetes_minor = minor;
         }
     }

@@ -65,7 +65,8 @@ pub(super) async fn stream<T: Send + 'static>(
         let last = sender.clone();
         let read = spawn_blocking(move || read(&service, &sender)).await;
 
-        // A tenant's turn lasts until the channel is empty, because nothing else counts the chunk in it.
+        // Any other caller's turn ends here. A tenant's lasts until its client has taken the last chunk, because only
+        // the number of turns limits the memory of such chunks. Its channel holds one, so room means that it is empty.
         let tenants_turn = is_confined.then_some(turn);
         if let Err(status) = read.map_err(from_join).flatten() {
             let _ = last.send(Err(status)).await;
@@ -92,6 +93,8 @@ fn read_range(
     let visit = |revision, entry: RangeEntry<'_>| -> mvcc::Result<bool> {
         count += 1;
         total_bytes += entry.data_bytes() as u64;
+
+        // Without `bytes_max`, the read goes on past the limit, because the response counts all keys of the range.
         let is_last = request.bytes_max > 0 && (total_bytes >= request.bytes_max || count == limit);
         if request.count_only || count > limit {
             return Ok(!is_last);

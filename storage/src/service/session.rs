@@ -110,6 +110,14 @@ impl From<Disconnected> for SessionEnd {
     }
 }
 
+/// Where the front-end stands after all available events have been sent.
+#[derive(PartialEq, Eq)]
+enum Delivered {
+    UpToDate,
+    /// Its next events were compacted. It has been told so, and the session ends.
+    Compacted,
+}
+
 /// A fence that is acknowledged once the events up to `revision` have been sent.
 #[derive(Clone, Copy)]
 struct PendingAck {
@@ -194,28 +202,31 @@ impl Session {
         let corruption_detected = service.corruption_detected();
         tokio::pin!(corruption_detected);
 
-        let mut open = true;
+        // Once the front-end has closed its side of the stream, the session ends with the last of its fences.
+        let mut expects_requests = true;
         loop {
             self.report_feature_level(responses).await?;
             self.announce_history(responses).await?;
-            if !self.deliver(responses).await? {
+            if self.deliver(responses).await? == Delivered::Compacted {
                 return Ok(());
             }
-            if !open && fences.is_empty() && self.pending_acks.is_empty() {
+
+            let unanswered_fences = fences.len() + self.pending_acks.len();
+            if !expects_requests && unanswered_fences == 0 {
                 return Ok(());
             }
 
             tokio::select! {
                 () = self.subscriber.changed() => {}
                 Some((id, outcome)) = fences.next() => self.on_fence_result(id, outcome, responses).await?,
-                request = requests.message(), if open && fences.len() + self.pending_acks.len() < FENCES_MAX => match request {
+                request = requests.message(), if expects_requests && unanswered_fences < FENCES_MAX => match request {
                     Ok(Some(SessionRequest { request: Some(RequestKind::Fence(fence)) })) => {
                         self.on_fence(&fence, responses).await?;
                         let reader = self.service.fences.clone();
                         fences.push(async move { (fence.id, reader.read().await) });
                     }
                     Ok(Some(_)) => return Err(SessionEnd::Failed(Status::invalid_argument("only fences may follow"))),
-                    Ok(None) => open = false,
+                    Ok(None) => expects_requests = false,
                     Err(_) => return Err(SessionEnd::Disconnected),
                 },
                 changed = changes.changed() => {
@@ -259,15 +270,16 @@ impl Session {
         }
 
         let current = self.service.history.identity();
-        if current == self.announced || current.first_revision > self.subscriber.position() {
+        let is_new_history = current.first_revision > self.subscriber.position();
+        if current == self.announced || is_new_history {
             return Ok(());
         }
         self.announced = current;
         send(responses, ResponseKind::History(current)).await
     }
 
-    /// Sends all available events. Returns false if the position was compacted, which ends the session.
-    async fn deliver(&mut self, responses: &Sender) -> Result<bool, SessionEnd> {
+    /// Sends all available events, and acknowledges the fences that they cover.
+    async fn deliver(&mut self, responses: &Sender) -> Result<Delivered, SessionEnd> {
         loop {
             match self.subscriber.next().await {
                 Ok(Some(delivery)) => {
@@ -281,11 +293,11 @@ impl Session {
                 }
                 Ok(None) => {
                     self.acknowledge(responses).await?;
-                    return Ok(true);
+                    return Ok(Delivered::UpToDate);
                 }
                 Err(mvcc::Error::Compacted { compacted, .. }) => {
                     send(responses, ResponseKind::Compacted(Compacted { compact_revision: compacted })).await?;
-                    return Ok(false);
+                    return Ok(Delivered::Compacted);
                 }
                 Err(error) => return Err(SessionEnd::Failed(from_mvcc(error))),
             }
@@ -294,10 +306,12 @@ impl Session {
 
     async fn send_events(&mut self, batch: EventBatch, responses: &Sender) -> Result<(), Disconnected> {
         let plain = SessionResponse { response: Some(ResponseKind::Events(batch)) };
-        match self.compresses.then(|| compression::compress(&plain)).flatten() {
-            Some(compressed) => send(responses, ResponseKind::Compressed(compressed)).await,
-            None => responses.send(Ok(plain)).await.map_err(|_| Disconnected),
+        if self.compresses
+            && let Some(compressed) = compression::compress(&plain)
+        {
+            return send(responses, ResponseKind::Compressed(compressed)).await;
         }
+        responses.send(Ok(plain)).await.map_err(|_| Disconnected)
     }
 
     /// Handles what a fence carries besides its id.

@@ -102,10 +102,10 @@ impl StoreService {
     /// PERMISSION_DENIED, or DATA_LOSS while this member has a CORRUPT alarm.
     pub(super) fn check_access<T>(&self, request: &Request<T>, roles: &[Role]) -> Result<PrefixRestriction, Status> {
         require_role(request, roles)?;
-        match Alarm::is_corrupt(&self.store.alarms().borrow(), self.member_id) {
-            true => Err(corrupt_status()),
-            false => Ok(PrefixRestriction::of(request)),
+        if Alarm::is_corrupt(&self.store.alarms().borrow(), self.member_id) {
+            return Err(corrupt_status());
         }
+        Ok(PrefixRestriction::of(request))
     }
 
     /// Resolves when a CORRUPT alarm is raised for this member.

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::stream::BoxStream;
 use kuorum_proto::v1::txn_result::Outcome;
 use kuorum_proto::v1::txn_result::rejected::Code;
-use kuorum_proto::v1::{TxnResult, WriteRequest, WriteResponse};
+use kuorum_proto::v1::{Leader, TxnResult, WriteRequest, WriteResponse};
 use kuorum_raft::ports::NodeId;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -60,8 +60,9 @@ pub(super) fn serve(
         }
     });
 
-    // The submitter has one sender, and so does each pending transaction.
-    arrivals.report_in(receiver, move || senders.strong_count() > 1)
+    // The submitter holds one sender of replies, and each pending transaction holds another.
+    let has_pending_txns = move || senders.strong_count() > 1;
+    arrivals.report_in(receiver, has_pending_txns)
 }
 
 struct WriteStream {
@@ -84,6 +85,9 @@ impl WriteStream {
     ) -> Result<(), Status> {
         let Self { service, not_leader, .. } = self;
         self.check_leader();
+
+        // An error of the submitter is returned only after the results of the transactions that it has submitted. It is
+        // therefore wrapped in `Ok`, whereas an error in responding ends the stream at once.
         let submitting = not_leader.run_until_cancelled(Submitter::new(self, replies).run(requests));
         let (submitted, ()) = tokio::try_join!(submitting.map(Ok), self.respond(decided))?;
         if !not_leader.is_cancelled() {
@@ -91,10 +95,13 @@ impl WriteStream {
         }
 
         // A member that cannot propose must not name itself as the leader.
-        let leader = Some(service.leader()).filter(|leader| leader.member_id != service.member_id);
-        let not_leader = Some(leader.unwrap_or_default());
+        let mut leader = service.leader();
+        if leader.member_id == service.member_id {
+            leader = Leader::default();
+        }
         let history = Some(service.history.identity());
-        self.send(WriteResponse { not_leader, history, ..Default::default() }).await
+        self.send(WriteResponse { not_leader: Some(leader), history, ..Default::default() })
+            .await
     }
 
     fn check_leader(&self) {
@@ -132,19 +139,25 @@ impl WriteStream {
     /// Sends one message with `first` and the results that are ready after it.
     async fn send_results(&self, first: Decided, decided: &mut mpsc::UnboundedReceiver<Decided>) -> Result<(), Status> {
         let mut results = Vec::new();
+        // The transactions keep their budget until the message has been queued.
         let mut permits = Vec::new();
         let mut bytes = 0;
 
         for (reply, permit) in std::iter::once(first).chain(std::iter::from_fn(|| decided.try_recv().ok())) {
             permits.push(permit);
-            if !matches!(&reply, TxnReply::Result(result) if !is_unknown(result)) {
-                self.not_leader.cancel();
+            match reply {
+                TxnReply::Result(result) => {
+                    // An unknown outcome means that this member has lost its quorum or its leadership.
+                    if is_unknown(&result) {
+                        self.not_leader.cancel();
+                    }
+                    bytes += result.encoded_len();
+                    results.push(result);
+                }
+                // The transaction gets no result. The stream's last message says that it was not proposed.
+                TxnReply::NotLeader => self.not_leader.cancel(),
             }
 
-            if let TxnReply::Result(result) = reply {
-                bytes += result.encoded_len();
-                results.push(result);
-            }
             if results.len() == RESULTS_PER_MESSAGE_MAX || bytes >= MESSAGE_BYTES_ENOUGH {
                 break;
             }

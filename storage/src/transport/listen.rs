@@ -194,9 +194,10 @@ async fn accept_loop(listener: Arc<dyn Listener>, tls: Option<Arc<Tls>>, sender:
 /// Logs TLS errors as warnings. A connection that merely closes, such as a TCP probe, is not worth one.
 fn log_failed_handshake(from: SocketAddr, error: &io::Error, rejections: &Throttle) {
     let is_tls_error = error.kind() == io::ErrorKind::InvalidData;
-    match is_tls_error.then(|| rejections.admit()).flatten() {
-        Some(suppressed) => tracing::warn!(%from, %error, suppressed, "TLS handshake failed"),
-        None => tracing::debug!(%from, %error, "TLS handshake failed"),
+    if is_tls_error && let Some(suppressed) = rejections.admit() {
+        tracing::warn!(%from, %error, suppressed, "TLS handshake failed");
+    } else {
+        tracing::debug!(%from, %error, "TLS handshake failed");
     }
 }
 

@@ -49,9 +49,12 @@ pub struct Forwarder {
 impl Forwarder {
     /// Returns `None` unless the front-end allows forwarding, and another member is known to lead.
     pub fn for_request<T>(service: &StoreService, request: &Request<T>) -> Option<Self> {
-        let is_allowed = request.metadata().contains_key(FORWARD_KEY);
+        if !request.metadata().contains_key(FORWARD_KEY) {
+            return None;
+        }
+
         let status = service.node.status().borrow().clone();
-        let id = status.leader.filter(|id| is_allowed && *id != service.member_id)?;
+        let id = status.leader.filter(|id| *id != service.member_id)?;
         let leader = Leader {
             id,
             member: status.membership.membership.members.get(&id)?.clone(),
@@ -154,7 +157,7 @@ impl Forwarder {
         to_leader: mpsc::Sender<ForwardedWrite>,
     ) -> Result<(), Status> {
         while let Some(request) = requests.message().await? {
-            // On its way out, a request is held as often as a response.
+            // A forwarded request is encoded and buffered as a response is, so it counts as one against the tenant.
             self.restriction.reserve_response(&request)?;
             if to_leader.send(ForwardedWrite::new(&request)).await.is_err() {
                 break;
@@ -214,5 +217,10 @@ fn sender<T>(service: &StoreService, request: &Request<T>) -> Option<NodeId> {
     let stored = service.node.status().borrow().membership.clone();
     let member = stored.membership.members.get(&id)?;
     let identity = request.extensions().get::<Identity>()?;
-    (identity.role != Some(Role::Peer) || identity.name == member.name).then_some(id)
+
+    // Only a certificate with the role of a peer names a member. The other callers that get here may act as any.
+    if identity.role == Some(Role::Peer) && identity.name != member.name {
+        return None;
+    }
+    Some(id)
 }

@@ -75,16 +75,23 @@ pub(super) fn measure_some(
         {
             let seq = txn.seq;
             let checked = validate(&mut txn, restriction);
-            let own = cost(&txn) + if measured.is_empty() { CLIENT_ROW_COST } else { 0 };
-            let cost = if checked.is_ok() { add_stored_bytes(view, &txn, own)? } else { own };
-            let txn = checked.and_then(|()| detach(&txn, cost));
-            let cost = cost + txn.as_ref().map_or(0, expiry_cost);
-            spent += cost;
-            measured.push(Measured {
-                seq,
-                cost: if txn.is_ok() { cost } else { REJECTION_COST },
-                txn,
-            });
+            let mut txn_cost = cost(&txn);
+            if measured.is_empty() {
+                txn_cost += CLIENT_ROW_COST;
+            }
+            if checked.is_ok() {
+                txn_cost = add_stored_bytes(view, &txn, txn_cost)?;
+            }
+
+            match checked.and_then(|()| detach(&txn, txn_cost)) {
+                Ok(txn) => {
+                    txn_cost += expiry_cost(&txn);
+                    measured.push(Measured { seq, cost: txn_cost, txn: Ok(txn) });
+                }
+                // Only the result of a rejected transaction stays in memory. Measuring it still uses up the turn.
+                Err(rejection) => measured.push(Measured { seq, cost: REJECTION_COST, txn: Err(rejection) }),
+            }
+            spent += txn_cost;
         }
         Ok(measured)
     })
