@@ -8,16 +8,14 @@ use crate::{engine, mvcc};
 
 /// Metadata key of an error whose request has reached no leader, and is therefore safe to repeat.
 const NO_LEADER_KEY: &str = "kuorum-no-leader";
-/// Members up to release 0.4.0 lack [`NO_LEADER_KEY`] and compare these messages, so they must not change.
 pub const NO_LEADER: &str = "no leader";
-const LEADERSHIP_CHANGING: &str = "leadership is changing";
 
 pub fn no_leader() -> Status {
     leader_not_reached(NO_LEADER)
 }
 
 pub fn leadership_changing() -> Status {
-    leader_not_reached(LEADERSHIP_CHANGING)
+    leader_not_reached("leadership is changing")
 }
 
 fn leader_not_reached(message: &str) -> Status {
@@ -28,12 +26,7 @@ fn leader_not_reached(message: &str) -> Status {
 
 /// Returns whether a request has failed before it reached a leader, here or at the member that it was forwarded to.
 pub fn has_reached_no_leader(status: &Status) -> bool {
-    if status.metadata().contains_key(NO_LEADER_KEY) {
-        return true;
-    }
-
-    // Fallback for members up to release 0.4.0.
-    [NO_LEADER, LEADERSHIP_CHANGING].contains(&status.message())
+    status.metadata().contains_key(NO_LEADER_KEY)
 }
 
 pub fn from_mvcc(error: mvcc::Error) -> Status {
