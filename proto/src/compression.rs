@@ -2,7 +2,7 @@
 //! enough to do between all members, so nothing has to guess which links cross zones.
 //!
 //! A compressed message has one field, `bytes compressed = 2047`, which holds the whole message. [`crate::codec`]
-//! unwraps it for the receiver. Release 0.3 cannot, so a sender first checks [`is_accepted`].
+//! unwraps it for the receiver.
 
 use prost::Message;
 use prost::bytes::{Buf, Bytes};
@@ -17,13 +17,9 @@ const COMPRESSED_BYTES_MIN: usize = 1024;
 const FIELD_KEY: [u8; 2] = [0xfa, 0x7f];
 const ACCEPTS: &str = "kuorum-accepts-lz4";
 
-/// Tells the other end of a call that it may send compressed messages.
+/// Tells a leader of release 0.5 that it may compress its appends. Later leaders do so without being told.
 pub fn accept(metadata: &mut MetadataMap) {
     metadata.insert(ACCEPTS, MetadataValue::from_static("1"));
-}
-
-pub fn is_accepted(metadata: &MetadataMap) -> bool {
-    metadata.contains_key(ACCEPTS)
 }
 
 /// Returns the value of the field `compressed` for `message`, unless that would save little, as with encrypted values.

@@ -101,7 +101,6 @@ pub(super) struct AppendStream {
     counters: ByteCounters,
     /// What the peer announced when it accepted the stream.
     pub(super) release: Release,
-    accepts_compression: bool,
     /// The end of the last request. The peer has compared its log with this member's up to there.
     continues_at: Option<v1::LogId>,
     /// When the peer's silence counts as a failure.
@@ -120,7 +119,6 @@ impl AppendStream {
     ) -> Result<Self, Status> {
         let (requests, outgoing) = mpsc::channel(APPEND_WINDOW);
         let responses = client.append(into_request(ReceiverStream::new(outgoing))).await?;
-        let accepts_compression = compression::is_accepted(responses.metadata());
 
         let release = Release::from_metadata(responses.metadata());
         let responses = responses.into_inner();
@@ -129,7 +127,6 @@ impl AppendStream {
             responses,
             counters: ByteCounters::new(peer),
             release,
-            accepts_compression,
             continues_at: None,
             deadline: Box::pin(tokio::time::sleep(APPEND_TIMEOUT)),
         })
@@ -173,7 +170,7 @@ impl AppendStream {
         // The receiver sees only the decompressed request, and both ends should count alike.
         self.counters.record_sent(request.encoded_len());
 
-        match self.accepts_compression.then(|| compression::compress(&request)).flatten() {
+        match compression::compress(&request) {
             Some(compressed) => v1::AppendRequest { compressed, ..v1::AppendRequest::default() },
             None => request,
         }
