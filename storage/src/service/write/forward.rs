@@ -19,7 +19,7 @@ use kuorum_raft::ports::{Connector, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use super::{Arrivals, disconnected, shutting_down};
 use crate::service::StoreService;
@@ -120,17 +120,11 @@ impl Forwarder {
         Ok(client.forward(request).await?.into_inner())
     }
 
-    /// Names the leader only if it is too old to accept the stream. Otherwise the front-end should try here again.
+    /// Names no leader, so that the front-end tries this member again.
     fn refusal(&self, status: &Status) -> WriteResponse {
-        let leader = if status.code() == Code::Unimplemented {
-            self.service.leader()
-        } else {
-            v1::Leader::default()
-        };
-
         let history = Some(self.service.history.identity());
         WriteResponse {
-            not_leader: Some(leader),
+            not_leader: Some(v1::Leader::default()),
             history,
             reason: self.explain(status),
             ..WriteResponse::default()
