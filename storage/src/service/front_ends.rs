@@ -28,7 +28,6 @@ struct Session {
 pub(super) struct Registration {
     front_ends: FrontEnds,
     number: u64,
-    pub(super) release: Release,
     served_minor: u32,
 }
 
@@ -49,7 +48,7 @@ impl FrontEnds {
         let mut sessions = self.0.lock();
         let number = sessions.last_key_value().map_or(0, |(last, _)| last + 1);
         sessions.insert(number, Session { front_end, is_confined, is_opened: false });
-        Registration { front_ends: self.clone(), number, release, served_minor: 0 }
+        Registration { front_ends: self.clone(), number, served_minor: 0 }
     }
 
     pub(super) fn list(&self) -> Vec<FrontEnd> {

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt};
 use kuorum_proto::compression;
-use kuorum_proto::release::BASE_LEVEL;
 use kuorum_proto::v1::session_request::{Fence, Open, Request as RequestKind};
 use kuorum_proto::v1::session_response::{Compacted, FenceAck, FenceFailed, Opened, Response as ResponseKind};
 use kuorum_proto::v1::{EventBatch, HistoryIdentity, SessionRequest, SessionResponse};
@@ -253,10 +252,10 @@ impl Session {
         }
     }
 
-    /// Sends the cluster's feature level if it has changed. Release 0.1 does not know the message.
+    /// Sends the cluster's feature level if it has changed.
     async fn report_feature_level(&mut self, responses: &Sender) -> Result<(), Disconnected> {
         let level = self.service.node.feature_level();
-        if level == self.reported_level || self.front_end.release.level == BASE_LEVEL {
+        if level == self.reported_level {
             return Ok(());
         }
         self.reported_level = level;
