@@ -13,7 +13,7 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::WatchStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use super::{Event, Writer};
 use crate::catalog::Listing;
@@ -112,12 +112,8 @@ impl<'a> Session<'a> {
         let requests = tokio_stream::once(open)
             .chain(reports)
             .map(|step| FollowRequest { request: Some(step) });
-        match within(SILENCE_MAX, self.client.follow(requests)).await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                Err(Status::unimplemented("the leader's release has no continuous backups: upgrade the members"))
-            }
-            response => response.map(tonic::Response::into_inner),
-        }
+        let response = within(SILENCE_MAX, self.client.follow(requests)).await?;
+        Ok(response.into_inner())
     }
 
     /// Cleans before anything is written, because the disk may be full.
