@@ -66,8 +66,7 @@ pub mod header {
     pub const FROM_DIRECTORY: &str = "kuorum-from-directory";
     /// The id of the recipient's data directory.
     pub const TO_DIRECTORY: &str = "kuorum-to-directory";
-    /// Marks an append stream whose requests only ask whether the recipient has voted for a newer leader. Release 0.1
-    /// ignores it and takes the requests for heartbeats, whose responses answer the same question.
+    /// Marks an append stream whose requests only ask whether the recipient has voted for a newer leader.
     pub const READS: &str = "kuorum-reads";
     /// Marks an append stream whose sender wants to be told while a request is still arriving.
     pub const PROGRESS: &str = "kuorum-progress";

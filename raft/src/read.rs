@@ -96,8 +96,8 @@ async fn run_rounds(round: ReadRound, mut queue: mpsc::Receiver<Waiter>) {
 struct ReadRound {
     raft: Raft,
     transport: Arc<Transport>,
-    /// A leader that no quorum has acknowledged for this long asks nobody. No read relies on this, but a member of an
-    /// earlier release takes the question for a heartbeat, and would never help to elect another leader.
+    /// A leader that no quorum has acknowledged for this long stops asking the voters, until one does again. The
+    /// correctness of a read does not depend on this.
     lease: Duration,
     forwarding: Forwarding,
 }

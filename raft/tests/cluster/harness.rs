@@ -48,10 +48,7 @@ impl Connector for PlainConnector {
 
 /// Fake TLS layer. Trusts the sender's claimed id unless the test sets [`TEST_IDENTITY`].
 #[derive(Clone)]
-struct FakeTlsLayer {
-    /// Hides the mark of a stream for reads, which release 0.1 does not know.
-    is_earlier_release: bool,
-}
+struct FakeTlsLayer;
 
 impl Interceptor for FakeTlsLayer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
@@ -66,10 +63,6 @@ impl Interceptor for FakeTlsLayer {
         let name = text(TEST_IDENTITY).or_else(claimed).filter(|name| !name.is_empty());
         if let Some(name) = name {
             request.extensions_mut().insert(PeerIdentity { name });
-        }
-
-        if self.is_earlier_release {
-            request.metadata_mut().remove(kuorum_raft::network::header::READS);
         }
         Ok(request)
     }
@@ -143,7 +136,7 @@ impl TestMember {
         let connector = Arc::new(PlainConnector { from: self.index, links: self.links.clone() });
         let node = Node::start(config, Box::new(self.log.clone()), Box::new(self.machine.clone()), connector).await;
         let node = node.expect("the member starts");
-        let tls = FakeTlsLayer { is_earlier_release: self.release != Release::current() };
+        let tls = FakeTlsLayer;
         let service = tonic::service::interceptor::InterceptedService::new(node.service(), tls);
         let incoming = self.links.listen(&self.url);
 

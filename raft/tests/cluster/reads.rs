@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use kuorum_proto::release::Release;
 use kuorum_raft::ReadError;
 use kuorum_test_support::wait::{until_some, until_true};
 
@@ -131,20 +130,5 @@ async fn a_stopped_member_confirms_nothing_on_its_open_stream() {
     read(&cluster, 0).await;
     cluster.member(1).node().halt().await;
     assert!(matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_))));
-    cluster.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_of_an_earlier_release_confirms_reads() {
-    let mut cluster = Cluster::start_without_timeouts(3).await;
-    cluster.kill(1).await;
-    cluster.set_release(1, Release { version: "0.2.0-earlier".into(), ..Release::current() });
-    cluster.restart(1).await;
-    cluster.kill(2).await;
-    for _ in 0..3 {
-        let (index, _) = cluster.member(0).node().propose("a".into()).await.unwrap().await.unwrap();
-        assert!(read(&cluster, 0).await >= index);
-        assert!(read(&cluster, 1).await >= index);
-    }
     cluster.stop().await;
 }
