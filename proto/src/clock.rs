@@ -86,7 +86,7 @@ mod tests {
             (5000, 89_999, 90_000, Some(0), "a slow request"),
             (5000, 2000, 5010, Some(3000), "ahead"),
             (5000, 8010, 5010, Some(-3000), "behind"),
-            (5000, 0, 5010, None, "an earlier release"),
+            (5000, 0, 5010, None, "an unknown time"),
             (5000, 5001, 1000, None, "set back during the call"),
             (5000, u64::MAX, 5010, None, "not a time"),
         ];

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-/// The feature level of release 0.1, which announces nothing, and of a cluster whose level was never raised.
+/// The feature level of a cluster whose level was never raised, and of a process that announces none.
 pub const BASE_LEVEL: u64 = 1;
 /// The highest feature level that this build supports. `docs/operations/upgrades.md` lists what each level adds.
 pub const SUPPORTED_LEVEL: u64 = 3;
@@ -20,7 +20,7 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 const BASE_VERSION: &str = "0.1.0";
 const LEVEL_KEY: &str = "kuorum-feature-level";
 const VERSION_KEY: &str = "kuorum-version";
-/// A peer's version appears in logs and in the status, so its length is limited.
+/// An announced version appears in logs and in the status, so its length is limited.
 const VERSION_BYTES_MAX: usize = 64;
 
 /// What a member or a front-end runs. Cheap to clone.
@@ -37,7 +37,7 @@ impl Release {
         Self::new(SUPPORTED_LEVEL, VERSION)
     }
 
-    /// A release as a message reports it. Release 0.1 leaves the level at 0.
+    /// A release as a message reports it. An unset level counts as [`BASE_LEVEL`].
     pub fn new(level: u64, version: &str) -> Self {
         Self { level: level.max(BASE_LEVEL), version: version.into() }
     }

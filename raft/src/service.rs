@@ -103,7 +103,7 @@ impl RaftService {
             return Err(Status::permission_denied("the message is for another member"));
         }
 
-        // Older versions do not send directory ids.
+        // A directory id that is missing counts as unknown, and so contradicts none.
         let directory = |key| metadata_u64(metadata, key).unwrap_or_default();
         if ports::directories_differ(directory(header::TO_DIRECTORY), self.local.directory_id) {
             return Err(Status::permission_denied("the id of this member belongs to another data directory"));
@@ -345,8 +345,8 @@ impl v1::raft_server::Raft for RaftService {
         let message = request.into_inner();
         let mut rpc = VoteRequest::new(sender_vote(message.vote, from)?, message.last.map(id_from_wire));
         if message.leader_transfer {
-            // The message does not say which leader has asked for the election, and release 0.3 could not. openraft
-            // needs that only to protect reads under a lease, so the transfer overrides the lease of any leader.
+            // The message does not say which leader has asked for the election. openraft needs that only to protect
+            // reads under a lease, which kuorum does not serve, so the transfer overrides the lease of any leader.
             rpc.leadership_transfer_from = core_state::read(&self.raft, |state| *state.vote_ref()).await;
         }
 

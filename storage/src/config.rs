@@ -325,7 +325,7 @@ fn parse_quota(text: &str) -> Result<u64, ParseIntError> {
     })
 }
 
-/// Front-ends up to release 0.4 would ignore a lower limit.
+/// Front-ends enforce the limit, and treat a lower one as the default.
 fn parse_request_limit(text: &str) -> Result<u64, String> {
     let bytes = text.parse::<u64>().map_err(|error| error.to_string())?;
     if bytes < DEFAULT_REQUEST_BYTES_MAX {

@@ -59,14 +59,14 @@ impl Announcements {
         self.cluster_level.store(level, Ordering::Relaxed);
     }
 
-    /// Checks that a member with this release may exchange Raft messages with this one. Release 0.1 would skip the
-    /// entries that it does not understand, so it must not receive any.
+    /// Checks that a member with this release may exchange Raft messages with this one. Below the cluster's level, it
+    /// could not apply the entries that it would acknowledge.
     pub(crate) fn admit(&self, release: &Release) -> Result<(), LevelError> {
         let level = self.cluster_level();
-        match release.level < level {
-            true => Err(LevelError::TooLow { level, release: release.clone() }),
-            false => Ok(()),
+        if release.level < level {
+            return Err(LevelError::TooLow { level, release: release.clone() });
         }
+        Ok(())
     }
 
     /// Like [`Self::admit`], by the member's current announcement. Without one, it may run any release.

@@ -6,13 +6,12 @@ use kuorum_proto::release::BASE_LEVEL;
 use kuorum_proto::v1::command::Body;
 use kuorum_raft::Node;
 
-/// The committed level from which a member can be added without a name. A member of release 0.1 that lacks the entry
-/// with the name would reject it as a leader.
+/// The committed level from which a member can be added without a name.
 pub const NAMELESS_MEMBER_LEVEL: u64 = 2;
 /// The committed level from which commands carry the leader's wall clock, and event rows hold it.
 pub const WALL_TIME_LEVEL: u64 = 2;
 
-/// Release 0.1 skips the command that names a history, which does no harm.
+/// Naming a history changes no key or revision, so a cluster gets its id even if its level is never raised.
 pub const HISTORY_NAMING: Requirement = Requirement::Announced(2);
 /// A new history raises the revision, so no member may skip it.
 pub const HISTORY_RENEWAL: Requirement = Requirement::Committed(2);

@@ -54,9 +54,9 @@ fn undecided(error: impl ToString) -> Refusal {
 }
 
 impl History {
-    /// Returns this member's history if it may serve a caller at `position`. Operators and front-ends of the previous
-    /// release have none. If the store has gone back in time, the leader begins a new history. A confined caller
-    /// cannot cause that, and its fingerprints match only the events under its prefix.
+    /// Returns this member's history if it may serve a caller at `position`, which an operator does not have. If the
+    /// store has gone back in time, the leader begins a new history. A confined caller cannot cause that, and its
+    /// fingerprints match only the events under its prefix.
     ///
     /// # Errors
     /// If the caller has seen another history, or that cannot be ruled out now.

@@ -72,8 +72,8 @@ impl History {
             return Ok(self.renew(0).await?);
         }
 
-        // Until the level is raised, a member may have skipped the command while it ran the previous release. The id is
-        // therefore repeated, and a leader without one asks the others before it draws one.
+        // At feature level 1, a member's stored state may lack the id, because release 0.1 has skipped the command.
+        // Each leader therefore repeats the id, and a leader without one asks the others before it draws one.
         let id = match own.id {
             0 => {
                 let known = self.id_known_to_peers(connector).await?;

@@ -46,8 +46,8 @@ impl HistoryRow {
 }
 
 impl MvccState {
-    /// Applies the command. The outcome must not depend on the current id, which a member lacks if it ran the previous
-    /// release when the id was assigned.
+    /// Applies the command. The outcome must not depend on the current id, which a member's state lacks if it ran
+    /// release 0.1 when the id was assigned.
     pub(super) fn set_history(&mut self, SetHistory { id, first_revision }: SetHistory, batch: &mut Batch) {
         if first_revision > self.revision {
             self.revision = first_revision;

@@ -2,7 +2,7 @@
 
 use kuorum_proto::Prefix;
 
-/// A confined front-end's organization is this, followed by its prefix. Release 0.1 sees no role in it.
+/// A confined front-end's organization is this, followed by its prefix.
 pub const PREFIX_ORGANIZATION: &str = "kuorum:front-end:";
 const UNCONFINED: [&str; 4] = ["kuorum:front-end", "kuorum:peer", "kuorum:operator", "kuorum:backup"];
 
