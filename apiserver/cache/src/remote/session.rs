@@ -277,15 +277,15 @@ impl Session {
         let reader = self.reader(&client);
 
         loop {
-            // While a background load has too many events waiting, no further ones are received.
-            let has_room = self.background.has_room();
+            // While a background load has too many events waiting, an accepted session receives no further ones.
+            let may_receive = self.background.has_room() || !member.has_accepted();
             let message = tokio::select! {
                 biased;
                 () = self.background.finish_next(), if member.has_accepted() => {
                     registered.notify_one();
                     continue;
                 }
-                message = responses.message(), if has_room || !member.has_accepted() => message?.ok_or(SessionEnd::Closed)?,
+                message = responses.message(), if may_receive => message?.ok_or(SessionEnd::Closed)?,
                 _ = checks.tick() => {
                     self.check_member(&member)?;
                     let store = self.store()?;

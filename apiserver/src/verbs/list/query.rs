@@ -39,7 +39,7 @@ impl Query {
             return Ok(());
         }
 
-        // An unloaded resource returns only after deletions, so an administrator must be able to list it. A field
+        // An administrator must be able to list an unloaded resource, to find out what to delete from it. A field
         // selector across all namespaces is still refused, because every kubelet lists its Pods that way.
         let scope = &self.selection.scope;
         let is_narrow = scope.namespace.is_some() || scope.name.is_some();
