@@ -22,9 +22,6 @@ pub const VERSION_GUARD_KEY: &str = "kuorum/cluster/guard";
 const SERVICE_KEY: &str = "core/services/default/kubernetes";
 const NAMESPACE_KEY: &str = "core/namespaces/kube-system";
 
-/// Starts the message with which the leader rejects a put for the quota of its prefix.
-pub const QUOTA_EXCEEDED: &str = "prefix quota exceeded";
-
 /// Leaves room for the longest key of an object within the store's limit of 4 KiB.
 const BYTES_MAX: usize = 1024;
 

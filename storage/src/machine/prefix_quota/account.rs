@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use kuorum_proto::prefix::QUOTA_EXCEEDED;
 use kuorum_proto::v1::PrefixQuota;
 use kuorum_raft::invariant::{Violation, debit};
 
@@ -15,6 +14,8 @@ const UPDATES_PART: u64 = 10;
 const OTHER_OBJECTS_PART: u64 = 5;
 /// Changes are added up to this size. A compaction in the middle of them frees none.
 const STEP_BYTES: u64 = 16 << 10;
+
+const QUOTA_EXCEEDED: &str = "prefix quota exceeded";
 
 /// Why a put does not fit.
 #[derive(Debug, thiserror::Error)]
