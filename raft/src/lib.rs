@@ -25,7 +25,7 @@ pub mod wire;
 // The errors, and the state that the later modules share.
 mod core_state;
 mod error;
-mod peers;
+mod observed;
 mod snapshot;
 
 // The log, and the client side of the transport, which openraft calls.
@@ -52,10 +52,10 @@ pub use error::{AdminError, ProposeError, ReadError, StartError};
 pub use ids::{cluster_id, member_id};
 pub use monitor::lag::{Follower, Lag};
 pub use node::{Node, PROPOSAL_BYTES_MAX, Proposal, Unavailable};
-pub use peers::elections::Election;
-pub use peers::latency::Latency;
-pub use peers::subscribers::CommitSubscription;
-pub use peers::transfer::{Direction, Transfer, TransferCount};
+pub use observed::elections::Election;
+pub use observed::latency::Latency;
+pub use observed::subscribers::CommitSubscription;
+pub use observed::transfer::{Direction, Transfer, TransferCount};
 pub use service::{RaftService, WithProgress};
 pub use shutdown_log::is_shutdown_noise;
 pub use snapshot::last_snapshot_entry;

@@ -27,7 +27,7 @@ use self::{
 };
 use crate::{
     damage::Damage,
-    peers::Peers,
+    observed::Observed,
     ports::{LogDisk, LogEntry, LogOp, LogRead},
     types::{Entry, IoFlushed, LogId, TypeConfig, Vote},
 };
@@ -42,12 +42,12 @@ const PROBE_BYTES_MAX: usize = 64 << 10;
 pub struct LogStore {
     io: LogIo,
     reader: LogReader,
-    peers: Arc<Peers>,
+    observed: Arc<Observed>,
 }
 
 impl Drop for LogStore {
     fn drop(&mut self) {
-        self.peers.saved_vote.close();
+        self.observed.saved_vote.close();
     }
 }
 
@@ -75,7 +75,7 @@ impl LogStore {
     pub(crate) async fn open(
         mut disk: Box<dyn LogDisk>,
         tail_bytes: usize,
-        peers: Arc<Peers>,
+        observed: Arc<Observed>,
         fatal: watch::Sender<Option<String>>,
     ) -> io::Result<(Self, LogIoThread)> {
         let load = move || disk.load().map(|loaded| (disk, loaded));
@@ -90,18 +90,18 @@ impl LogStore {
                     tail: Tail::new(tail_bytes),
                 }),
                 appended_bytes: AtomicU64::new(0),
-                damage: peers.damage.clone(),
+                damage: observed.damage.clone(),
             }),
             disk: disk.reader(),
             replicated_below: None,
         };
 
         let (io, thread) = LogIo::spawn(disk, fatal)?;
-        peers.saved_vote.set(loaded.vote.unwrap_or_default().into());
-        peers.commit_guard.record(loaded.committed.map(Into::into));
-        peers.commit_guard.set_log(&reader.disk);
-        peers.commit_guard.set_log_end(reader.end());
-        Ok((Self { io, reader, peers }, thread))
+        observed.saved_vote.set(loaded.vote.unwrap_or_default().into());
+        observed.commit_guard.record(loaded.committed.map(Into::into));
+        observed.commit_guard.set_log(&reader.disk);
+        observed.commit_guard.set_log_end(reader.end());
+        Ok((Self { io, reader, observed }, thread))
     }
 
     /// A reader for parts outside of the consensus core.
@@ -129,10 +129,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.state().read().check_vote(vote)?;
 
-        let _pending = self.peers.log_writes.begin();
+        let _pending = self.observed.log_writes.begin();
         self.io.write(LogOp::SaveVote((*vote).into())).await?;
         self.state().write().vote = Some(*vote);
-        self.peers.saved_vote.set(*vote);
+        self.observed.saved_vote.set(*vote);
         Ok(())
     }
 
@@ -141,9 +141,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
         self.state().write().committed = committed;
         if let Some(id) = &committed {
-            self.peers.record_commit(id.index);
+            self.observed.record_commit(id.index);
         }
-        self.peers.commit_guard.record(committed);
+        self.observed.commit_guard.record(committed);
         self.io.save_committed(committed.map(Into::into));
         Ok(())
     }
@@ -171,13 +171,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             state.append(&entries)?;
             self.reader.shared.appended_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
-        self.peers.commit_guard.set_log_end(last + 1);
+        self.observed.commit_guard.set_log_end(last + 1);
 
         let first = entries[0].log_id.index;
-        self.peers.apply_backlog.record_append(first..=last, bytes as u64);
+        self.observed.apply_backlog.record_append(first..=last, bytes as u64);
 
         let shared = self.reader.shared.clone();
-        let pending = self.peers.log_writes.begin();
+        let pending = self.observed.log_writes.begin();
         let done = move |result: io::Result<()>| {
             drop(pending);
             if result.is_ok() {
@@ -201,14 +201,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             state.last = last.or(state.purged);
         }
 
-        let _pending = self.peers.log_writes.begin();
+        let _pending = self.observed.log_writes.begin();
         self.io.write(LogOp::TruncateAfter(last.map(Into::into))).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         // Only committed entries are purged. After it has installed a snapshot, openraft purges without calling
         // `save_committed`, so the guard would otherwise not learn of that commit.
-        self.peers.commit_guard.record(Some(upto));
+        self.observed.commit_guard.record(Some(upto));
         {
             let mut state = self.state().write();
             state.tail.purge(upto.index);

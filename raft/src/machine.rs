@@ -15,7 +15,7 @@ use crate::{
     damage::Damage,
     invariant::{Violation, check_growth},
     log_store::tail::entry_size,
-    peers::Peers,
+    observed::Observed,
     ports::{self, LogEntry, Payload, SnapshotBuild, StateMachine},
     snapshot::{SnapshotDir, SnapshotStore},
     threads::{blocking, catch_panic},
@@ -41,7 +41,7 @@ pub struct Machine {
     snapshots: Arc<SnapshotStore>,
     /// The last applied index plus one. Invariant: it only grows, and only over committed entries.
     applied_below: watch::Sender<u64>,
-    peers: Arc<Peers>,
+    observed: Arc<Observed>,
 }
 
 impl Machine {
@@ -50,31 +50,31 @@ impl Machine {
         machine: Box<dyn StateMachine>,
         snapshots: Arc<SnapshotStore>,
         applied_below: watch::Sender<u64>,
-        peers: Arc<Peers>,
+        observed: Arc<Observed>,
     ) -> Self {
         Self {
             machine: Mutex::new(machine),
             snapshots,
             applied_below,
-            peers,
+            observed,
         }
     }
 
     fn state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let applied = blocking(|| self.machine.get_mut().applied())?;
-        self.peers.removals.set(&applied.removed);
+        self.observed.removals.set(&applied.removed);
         let SnapshotMeta { last_log_id, last_membership } = snapshot_meta(applied)?;
         Ok((last_log_id, last_membership))
     }
 
     fn publish_applied(&mut self, applied: Option<LogId>) {
-        self.peers
+        self.observed
             .announcements
             .set_cluster_level(self.machine.get_mut().feature_level());
 
         let applied_below = applied.map_or(0, |id| id.index + 1);
         self.applied_below.send_replace(applied_below);
-        self.peers.apply_backlog.record_applied_below(applied_below);
+        self.observed.apply_backlog.record_applied_below(applied_below);
     }
 
     fn start_build(&mut self) -> io::Result<PendingSnapshot> {
@@ -118,7 +118,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 }
             }
 
-            check_batch(&batch, *self.applied_below.borrow(), self.peers.commit_guard.committed())?;
+            check_batch(&batch, *self.applied_below.borrow(), self.observed.commit_guard.committed())?;
 
             let started = tokio::time::Instant::now();
             let apply = || self.machine.get_mut().apply(&batch);
@@ -127,10 +127,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
             } else {
                 blocking(apply)
             };
-            self.peers.applies.record(started.elapsed());
-            let responses = applied.inspect_err(|error| self.peers.damage.observe(error))?;
+            self.observed.applies.record(started.elapsed());
+            let responses = applied.inspect_err(|error| self.observed.damage.observe(error))?;
             if batch.iter().any(|entry| matches!(entry.payload, Payload::Membership(_))) {
-                self.peers.record_removals(&self.machine.get_mut().applied()?.removed);
+                self.observed.record_removals(&self.machine.get_mut().applied()?.removed);
             }
 
             // The index is published first, so that a proposer that has its response finds its entry applied.
@@ -153,7 +153,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             build: Mutex::new(Some(build)),
             force,
             snapshots: self.snapshots.clone(),
-            damage: self.peers.damage.clone(),
+            damage: self.observed.damage.clone(),
         })
     }
 
@@ -162,7 +162,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             build: Mutex::new(Some(self.start_build())),
             force: true,
             snapshots: self.snapshots.clone(),
-            damage: self.peers.damage.clone(),
+            damage: self.observed.damage.clone(),
         }
     }
 
@@ -171,7 +171,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         check_growth("the next index to apply", *self.applied_below.borrow(), snapshot_end)?;
 
         blocking(|| self.machine.get_mut().install(snapshot.path()))
-            .inspect_err(|error| self.peers.damage.observe(error))?;
+            .inspect_err(|error| self.observed.damage.observe(error))?;
         let (applied, _) = self.state()?;
         if applied != meta.last_log_id {
             let found = applied.map(ports::LogId::from);
@@ -183,7 +183,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         // The state machine may have consumed the snapshot's files. Build a local snapshot, because the log before this
         // point is gone.
         let build = self.start_build()?;
-        blocking(|| build.finish(&self.snapshots)).inspect_err(|error| self.peers.damage.observe(error))?;
+        blocking(|| build.finish(&self.snapshots)).inspect_err(|error| self.observed.damage.observe(error))?;
         Ok(())
     }
 

@@ -25,7 +25,7 @@ use self::{
 use crate::{
     log_store::LogReader,
     machine::Raft,
-    peers::Peers,
+    observed::Observed,
     ports::{self, DiskSpace, NodeId},
     status::Status,
     types::TypeConfig,
@@ -39,7 +39,7 @@ pub(crate) struct Monitor {
     pub(crate) raft: Raft,
     pub(crate) log: LogReader,
     pub(crate) policy: SnapshotPolicy,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) observed: Arc<Observed>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) lag: watch::Sender<Lag>,
     pub(crate) fatal: watch::Sender<Option<String>>,
@@ -54,7 +54,7 @@ impl Monitor {
     pub(crate) async fn run(self) {
         let mut metrics = self.raft.metrics();
         let mut changes = self.raft.server_metrics();
-        let mut link = self.peers.leader.subscribe();
+        let mut link = self.observed.leader.subscribe();
         let mut snapshots = SnapshotTrigger::default();
         let mut purges = PurgeTrigger::default();
         let mut lag_tracker = LagTracker::default();
@@ -80,17 +80,17 @@ impl Monitor {
                 return;
             }
 
-            self.peers
+            self.observed
                 .elections
-                .observe(&status, |leader| self.peers.last_leader_contact(leader));
+                .observe(&status, |leader| self.observed.last_leader_contact(leader));
 
             let appended_bytes = self.log.appended_bytes();
-            let disk_space = self.peers.disk.get();
+            let disk_space = self.observed.disk.get();
             let takes_snapshot = snapshots.due(&self.policy, &status, appended_bytes, disk_space, Instant::now());
             let purges_up_to = purges.due(&self.policy, &status, self.needed_from(&status), appended_bytes);
 
             let has_leader = status.leader.is_some();
-            publish(&self.lag, lag_tracker.update(&status, &self.peers, Instant::now()));
+            publish(&self.lag, lag_tracker.update(&status, &self.observed, Instant::now()));
             publish(&self.status, status);
 
             if takes_snapshot || purges_up_to.is_some() {
@@ -111,8 +111,8 @@ impl Monitor {
             // so they are polled.
             let has_exited = tokio::select! {
                 biased;
-                diverged = self.peers.commit_guard.diverged() => return self.fail(diverged.to_string()),
-                reason = self.peers.removals.own() => return self.fail(reason.to_owned()),
+                diverged = self.observed.commit_guard.diverged() => return self.fail(diverged.to_string()),
+                reason = self.observed.removals.own() => return self.fail(reason.to_owned()),
                 is_running = next_change(&mut changes, &server, has_leader) => !is_running,
                 _ = link.changed() => false,
                 () = tokio::time::sleep(INTERVAL) => false,
@@ -129,7 +129,7 @@ impl Monitor {
         let mut status = status_from_metrics(metrics, &self.status.borrow());
 
         // The transport hears of a new leader even while the Raft core is blocked on the disk.
-        if let Some(leader) = self.peers.leader.announced(metrics.vote.into()) {
+        if let Some(leader) = self.observed.leader.announced(metrics.vote.into()) {
             status.leader = Some(leader.node_id);
             status.term = status.term.max(leader.term);
         }
@@ -144,7 +144,7 @@ impl Monitor {
 
     /// Returns the lowest index after which a follower still needs the log, if there is disk space to retain it.
     fn needed_from(&self, status: &Status) -> Option<u64> {
-        if self.peers.disk.get() != DiskSpace::Sufficient {
+        if self.observed.disk.get() != DiskSpace::Sufficient {
             return None;
         }
 
@@ -155,7 +155,7 @@ impl Monitor {
 
         // openraft's metrics show an installed snapshot only after its transfer has ended. The transfers are read
         // first, so that one that ends meanwhile is not missed.
-        let transfers = &self.peers.transfers;
+        let transfers = &self.observed.transfers;
         let sending = transfers.needed_from();
         let stored =
             followers.filter_map(|(id, matched)| matched.map(|at| at.index).max(transfers.installed_index(*id)));
@@ -166,8 +166,8 @@ impl Monitor {
 
     /// Returns whether a follower has responded recently, and its last append has not failed.
     fn is_healthy(&self, follower: NodeId) -> bool {
-        let responded_at = self.peers.last_response_at(follower);
-        responded_at.is_some_and(|at| at.elapsed() < self.contact_timeout) && self.peers.error(follower).is_none()
+        let responded_at = self.observed.last_response_at(follower);
+        responded_at.is_some_and(|at| at.elapsed() < self.contact_timeout) && self.observed.error(follower).is_none()
     }
 
     /// Returns whether the leader that openraft reports is still active. openraft keeps the last known leader, even
@@ -175,7 +175,7 @@ impl Monitor {
     fn is_leader_active(&self, leader: NodeId, metrics: &RaftMetrics<TypeConfig>, voted_at: Instant) -> bool {
         if leader != metrics.id {
             return self
-                .peers
+                .observed
                 .last_leader_contact(leader)
                 .is_some_and(|last_contact| last_contact.elapsed() < self.contact_timeout);
         }

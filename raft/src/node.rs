@@ -31,8 +31,8 @@ use crate::{
     machine::Raft,
     monitor::lag::Lag,
     network::client::Transport,
-    peers::{
-        Peers,
+    observed::{
+        Observed,
         elections::Election,
         latency::Latency,
         subscribers::CommitSubscription,
@@ -62,7 +62,7 @@ struct NodeInner {
     membership_lock: tokio::sync::Mutex<()>,
     reads: ReadIndex,
     snapshots: Arc<SnapshotStore>,
-    peers: Arc<Peers>,
+    observed: Arc<Observed>,
     status: watch::Receiver<Status>,
     lag: watch::Receiver<Lag>,
     fatal: watch::Receiver<Option<String>>,
@@ -77,10 +77,10 @@ struct NodeInner {
 impl Node {
     /// The gRPC service for the other members. Every request must carry a [`crate::ports::PeerIdentity`] extension.
     pub fn service(&self) -> WithProgress<RaftServer<RaftService>> {
-        let NodeInner { config, raft, reads, snapshots, peers, .. } = &*self.inner;
+        let NodeInner { config, raft, reads, snapshots, observed, .. } = &*self.inner;
         let reads = reads.clone();
         let snapshots = snapshots.clone();
-        let peers = peers.clone();
+        let observed = observed.clone();
         let local = LocalIds {
             cluster_id: config.cluster_id,
             id: config.id,
@@ -94,14 +94,19 @@ impl Node {
             reads,
             snapshots,
             self.inner.transport.verifier.clone(),
-            peers,
+            observed,
         )
     }
 
     /// Returns whether enough followers to commit have reported within `interval` that an entry is still arriving. A
     /// proposal then takes long because of its size, and not because of a fault.
     pub fn is_transmitting(&self, interval: std::time::Duration) -> bool {
-        let is_receiving = |id| self.inner.peers.last_receiving_at(id).is_some_and(|at| at.elapsed() < interval);
+        let is_receiving = |id| {
+            self.inner
+                .observed
+                .last_receiving_at(id)
+                .is_some_and(|at| at.elapsed() < interval)
+        };
         let status = self.inner.status.borrow();
         let membership = &status.membership.membership;
         membership.members.keys().any(|id| is_receiving(*id))
@@ -124,13 +129,13 @@ impl Node {
 
     /// Sends `follower` the committed entries and the commit index at once, and not with its next batch.
     pub fn hurry_commit(&self, follower: NodeId) {
-        self.inner.peers.reads(follower).notify_one();
+        self.inner.observed.reads(follower).notify_one();
     }
 
     /// Asks the leader to tell this member of commits within 50 ms, for as long as the result lives. Otherwise that may
     /// take until the next heartbeat.
     pub fn subscribe_to_commits(&self) -> CommitSubscription {
-        self.inner.peers.subscribers.subscribe()
+        self.inner.observed.subscribers.subscribe()
     }
 
     /// Resolves when this member has applied `index`.
@@ -159,53 +164,53 @@ impl Node {
 
     /// Returns the latest elections that this member has seen, the oldest first.
     pub fn elections(&self) -> Vec<Election> {
-        self.inner.peers.elections.list()
+        self.inner.observed.elections.list()
     }
 
     /// Returns how long the synced writes of the log have taken since the last call.
     pub fn take_sync_latency(&self) -> Latency {
-        self.inner.peers.log_writes.latency.take()
+        self.inner.observed.log_writes.latency.take()
     }
 
     /// Returns how long the state machine has taken for its batches of entries since the last call.
     pub fn take_apply_latency(&self) -> Latency {
-        self.inner.peers.applies.take()
+        self.inner.observed.applies.take()
     }
 
     /// Returns the snapshot transfers in progress, in both directions.
     pub fn transfers(&self) -> Vec<Transfer> {
-        self.inner.peers.transfers.list()
+        self.inner.observed.transfers.list()
     }
 
     /// How many snapshots were sent to and received from each peer.
     pub fn transfer_counts(&self) -> BTreeMap<(Direction, NodeId), TransferCount> {
-        self.inner.peers.transfers.counts()
+        self.inner.observed.transfers.counts()
     }
 
     /// Returns the handle through which the disk monitor reports free space.
     pub fn disk(&self) -> &Arc<DiskStatus> {
-        &self.inner.peers.disk
+        &self.inner.observed.disk
     }
 
     /// Returns whether a write to the log has been in progress for several election timeouts.
     pub fn is_disk_stalled(&self) -> bool {
-        self.inner.peers.log_writes.is_stalled()
+        self.inner.observed.log_writes.is_stalled()
     }
 
     /// Returns whether puts can be accepted, which requires disk space on this member and on a majority. A follower has
     /// information only about its own disk.
     pub fn has_disk_space(&self) -> bool {
-        let peers = &self.inner.peers;
+        let observed = &self.inner.observed;
         let local = self.id();
         let membership = self.inner.status.borrow().membership.clone();
-        let has_space = |id| !peers.is_short_of_disk(id, local);
+        let has_space = |id| !observed.is_short_of_disk(id, local);
         has_space(local) && membership.membership.is_quorum(has_space)
     }
 
     /// Returns the most up-to-date other voter that has enough disk space.
     pub fn voter_with_disk_space(&self) -> Option<NodeId> {
         let status = self.inner.status.borrow().clone();
-        let peers = &self.inner.peers;
+        let observed = &self.inner.observed;
         let local = self.id();
         let others = status
             .membership
@@ -217,15 +222,15 @@ impl Node {
             .filter(|id| *id != local);
 
         let candidates =
-            others.filter(|id| peers.last_response_at(*id).is_some() && !peers.is_short_of_disk(*id, local));
-        peers.best_successor(candidates.map(|id| (id, status.replication.get(&id).copied().flatten())))
+            others.filter(|id| observed.last_response_at(*id).is_some() && !observed.is_short_of_disk(*id, local));
+        observed.best_successor(candidates.map(|id| (id, status.replication.get(&id).copied().flatten())))
     }
 
     /// Returns the currently known leader.
     pub fn leader(&self) -> Option<Leader> {
         let metrics = self.inner.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let announced = self.inner.peers.leader.announced(metrics.vote.into());
+        let announced = self.inner.observed.leader.announced(metrics.vote.into());
         let id = announced.map(|leader| leader.node_id).or(metrics.current_leader)?;
         leader_of(Some(id), metrics.membership_config.get_node(&id).cloned())
     }
@@ -234,7 +239,7 @@ impl Node {
     pub fn is_leader(&self) -> bool {
         let metrics = self.inner.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        metrics.current_leader == Some(self.id()) && self.inner.peers.leader.announced(metrics.vote.into()).is_none()
+        metrics.current_leader == Some(self.id()) && self.inner.observed.leader.announced(metrics.vote.into()).is_none()
     }
 
     /// Becomes `Some(reason)` after a fatal error such as a disk failure or a broken invariant. The member no longer
@@ -245,7 +250,7 @@ impl Node {
 
     /// Returns whether the log or the state machine has failed because its data is damaged.
     pub fn has_damaged_data(&self) -> bool {
-        self.inner.peers.damage.is_found()
+        self.inner.observed.damage.is_found()
     }
 
     /// Transfers leadership if this member is the leader and another voter is available, then calls
@@ -282,8 +287,8 @@ impl Node {
         &self.inner.raft
     }
 
-    fn peers(&self) -> &Peers {
-        &self.inner.peers
+    fn observed(&self) -> &Observed {
+        &self.inner.observed
     }
 
     fn transport(&self) -> &Transport {

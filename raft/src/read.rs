@@ -160,7 +160,7 @@ impl ReadRound {
         if self.is_ready_leader(metrics) {
             // The read index is taken from the recorded commit index, which must cover the entry of this leader's term.
             if let Some(committed) = &metrics.local_committed {
-                self.transport.peers.record_commit(committed.index);
+                self.transport.observed.record_commit(committed.index);
             }
             let connect = || Confirmer::new(self.transport.clone(), vote, stored.clone());
             return Ok(Role::Leader(confirmer.get_or_insert_with(connect)));
@@ -175,7 +175,7 @@ impl ReadRound {
     }
 
     fn leader(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<NodeId> {
-        let announced = self.transport.peers.leader.announced(metrics.vote.into());
+        let announced = self.transport.observed.leader.announced(metrics.vote.into());
         announced.map(|leader| leader.node_id).or(metrics.current_leader)
     }
 
@@ -201,7 +201,7 @@ impl ReadRound {
     async fn read_as_leader(&self, confirmer: &mut Confirmer, deadline: Instant) -> Result<u64, ReadError> {
         // The commit index covers every write that this leader has acknowledged. The confirmation then shows that no
         // newer leader had acknowledged any when the read began.
-        let index = self.transport.peers.committed_below().saturating_sub(1);
+        let index = self.transport.observed.committed_below().saturating_sub(1);
         let keep_waiting = || Instant::now() < deadline && self.is_ready_leader(&self.raft.metrics().borrow_watched());
         let is_confirmed = confirmer.confirm(keep_waiting).await;
         if is_confirmed { Ok(index) } else { Err(no_quorum()) }
@@ -209,7 +209,7 @@ impl ReadRound {
 
     async fn forward(&self, id: NodeId, leader: &Member) -> Result<u64, ReadError> {
         // A frozen leader does not respond, so the request is abandoned as soon as there is a new one.
-        let mut link = self.transport.peers.leader.subscribe();
+        let mut link = self.transport.observed.leader.subscribe();
         let replaced = link.wait_for(|link| link.leader.is_some_and(|leader| leader.node_id != id));
         tokio::select! {
             biased;
@@ -236,13 +236,13 @@ async fn forward_to_leader(transport: &Transport, id: NodeId, leader: &Member) -
     let mut client = transport.control(id, leader).map_err(|e| no_response(e.to_string()))?;
 
     // The commit index is read before the request, because a later one may be above a correct response.
-    let committed = transport.peers.commit_guard.committed();
+    let committed = transport.observed.commit_guard.committed();
     let response = client.read_index(transport.request(id, leader, v1::ReadIndexRequest {}));
     let response = with_timeout(FORWARD_TIMEOUT, response)
         .await
         .map_err(|e| no_response(e.message().to_owned()))?;
     transport
-        .peers
+        .observed
         .commit_guard
         .check_read_index(response.index, committed)
         .map_err(|_| ReadError::Stopped)?;

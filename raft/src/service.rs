@@ -24,8 +24,8 @@ use crate::{
     core_state,
     machine::Raft,
     network::{MESSAGE_BYTES_MAX, header, id_from_wire, id_to_wire, snapshot, vote_from_wire, vote_to_wire},
-    peers::{
-        Peers,
+    observed::{
+        Observed,
         byte_counters::ByteCounters,
         leader_link::{OpenStream, Streams},
     },
@@ -56,7 +56,7 @@ pub struct RaftService {
     local: LocalIds,
     release: Release,
     reads: ReadIndex,
-    peers: Arc<Peers>,
+    observed: Arc<Observed>,
     receiver: SnapshotReceiver,
 }
 
@@ -68,10 +68,10 @@ impl RaftService {
         reads: ReadIndex,
         snapshots: Arc<SnapshotStore>,
         verifier: Option<Arc<dyn ports::SnapshotVerifier>>,
-        peers: Arc<Peers>,
+        observed: Arc<Observed>,
     ) -> WithProgress<RaftServer<Self>> {
-        let receiver = SnapshotReceiver::new(raft.clone(), snapshots, verifier, peers.clone());
-        let server = RaftServer::new(Self { raft, local, release, reads, peers, receiver });
+        let receiver = SnapshotReceiver::new(raft.clone(), snapshots, verifier, observed.clone());
+        let server = RaftServer::new(Self { raft, local, release, reads, observed, receiver });
         WithProgress(
             server
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -128,9 +128,9 @@ impl RaftService {
 
         // A leader that has removed itself still hands over.
         if metrics.vote.leader_id.node_id != from {
-            self.peers.removals.admit(from)?;
+            self.observed.removals.admit(from)?;
         }
-        let admitted = self.peers.announcements.admit(&Release::from_metadata(metadata));
+        let admitted = self.observed.announcements.admit(&Release::from_metadata(metadata));
         admitted.map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(from)
     }
@@ -168,10 +168,10 @@ fn sender_vote(vote: Option<v1::VoteState>, from: NodeId) -> Result<Vote, Status
 
 /// Rejects entries that the disk cannot take; the leader resends them. On a full disk a failed log write would be
 /// fatal, and on a stalled one they would pile up in memory.
-fn check_disk(peers: &Peers) -> Result<(), Status> {
-    if peers.disk.get() == DiskSpace::Full {
+fn check_disk(observed: &Observed) -> Result<(), Status> {
+    if observed.disk.get() == DiskSpace::Full {
         Err(Status::resource_exhausted("its disk is full"))
-    } else if peers.log_writes.is_stalled() {
+    } else if observed.log_writes.is_stalled() {
         Err(Status::unavailable("its disk is stalled"))
     } else {
         Ok(())
@@ -212,11 +212,11 @@ fn append_from_wire(request: v1::AppendRequest, from: NodeId) -> Result<AppendEn
 fn confirm_reads(
     requests: AppendRequests,
     from: NodeId,
-    peers: Arc<Peers>,
+    observed: Arc<Observed>,
 ) -> impl Stream<Item = Result<v1::AppendResponse, Status>> {
-    requests.take_until(peers.saved_vote.closed()).map(move |request| {
+    requests.take_until(observed.saved_vote.closed()).map(move |request| {
         let vote = sender_vote(request?.vote, from)?;
-        let result = match peers.saved_vote.newer_than(vote).map_err(stopped)? {
+        let result = match observed.saved_vote.newer_than(vote).map_err(stopped)? {
             Some(newer) => AppendResult::HigherVote(vote_to_wire(newer)),
             None => AppendResult::Matched(v1::append_response::Matched::default()),
         };
@@ -225,15 +225,15 @@ fn confirm_reads(
 }
 
 /// Builds the response to an append, with what else the leader needs to know about this member.
-fn respond_to_append(peers: &Peers, result: AppendResult) -> v1::AppendResponse {
+fn respond_to_append(observed: &Observed, result: AppendResult) -> v1::AppendResponse {
     if matches!(result, AppendResult::Conflict(_)) {
-        peers.leader.linger_after_conflict();
+        observed.leader.linger_after_conflict();
     }
 
     v1::AppendResponse {
         result: Some(result),
-        short_of_disk: peers.disk.get() != DiskSpace::Sufficient,
-        has_no_subscribers: peers.subscribers.is_empty(),
+        short_of_disk: observed.disk.get() != DiskSpace::Sufficient,
+        has_no_subscribers: observed.subscribers.is_empty(),
     }
 }
 
@@ -241,7 +241,7 @@ fn respond_to_append(peers: &Peers, result: AppendResult) -> v1::AppendResponse 
 struct IncomingAppends {
     input: AppendRequests,
     from: NodeId,
-    peers: Arc<Peers>,
+    observed: Arc<Observed>,
     /// Set by the first request, which names the leader's term.
     open: Option<OpenStream>,
 }
@@ -255,33 +255,36 @@ impl IncomingAppends {
         let prev_digest = message.prev_digest;
         let request = append_from_wire(message, self.from)?;
         if !request.entries.is_empty() {
-            Self::wait_for_apply(&self.peers).await;
+            Self::wait_for_apply(&self.observed).await;
         }
 
-        let checked = self.peers.commit_guard.check(&request, prev_digest, &self.peers.saved_vote);
+        let checked = self
+            .observed
+            .commit_guard
+            .check(&request, prev_digest, &self.observed.saved_vote);
         checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
-        self.peers.record_leader_contact(self.from, Instant::now());
-        self.open.get_or_insert_with(|| self.peers.leader.open(request.vote.into()));
+        self.observed.record_leader_contact(self.from, Instant::now());
+        self.open.get_or_insert_with(|| self.observed.leader.open(request.vote.into()));
 
         // The disk is checked after the contact is recorded, so that a member that refuses entries knows its leader.
         if !request.entries.is_empty() {
-            check_disk(&self.peers)?;
+            check_disk(&self.observed)?;
         }
 
         if let Some(committed) = &request.leader_commit {
-            self.peers.record_commit(committed.index);
+            self.observed.record_commit(committed.index);
         }
         Ok(Some(request))
     }
 
     /// Waits while the state machine is far behind, unless the member stops. Heartbeats and reads have another
     /// connection, so they do not wait behind this stream.
-    async fn wait_for_apply(peers: &Peers) {
-        let committed = peers.commit_guard.committed().map_or(0, |id| id.index);
+    async fn wait_for_apply(observed: &Observed) {
+        let committed = observed.commit_guard.committed().map_or(0, |id| id.index);
         tokio::select! {
             biased;
-            () = peers.apply_backlog.wait_for_room(committed) => {}
-            () = peers.saved_vote.closed() => {}
+            () = observed.apply_backlog.wait_for_room(committed) => {}
+            () = observed.saved_vote.closed() => {}
         }
     }
 }
@@ -303,13 +306,13 @@ impl v1::raft_server::Raft for RaftService {
             .inspect_ok(move |request| counters.record_received(request.encoded_len()))
             .boxed();
         if is_for_reads {
-            return Ok(self.announce(from, confirm_reads(input, from, self.peers.clone())));
+            return Ok(self.announce(from, confirm_reads(input, from, self.observed.clone())));
         }
 
         // The core's input stream cannot carry errors. It ends at an invalid message, and the error is sent after the
         // pending responses.
         let (rejected_tx, mut rejected) = tokio::sync::oneshot::channel();
-        let appends = IncomingAppends { input, from, peers: self.peers.clone(), open: None };
+        let appends = IncomingAppends { input, from, observed: self.observed.clone(), open: None };
         let requests = futures_util::stream::unfold((appends, rejected_tx), |(mut appends, rejected)| async move {
             match appends.next().await {
                 Ok(Some(request)) => Some((request, (appends, rejected))),
@@ -328,8 +331,8 @@ impl v1::raft_server::Raft for RaftService {
             Err(fatal) => Err(stopped(fatal)),
         });
 
-        let peers = self.peers.clone();
-        let responses = responses.map(move |response| response.map(|result| respond_to_append(&peers, result)));
+        let observed = self.observed.clone();
+        let responses = responses.map(move |response| response.map(|result| respond_to_append(&observed, result)));
 
         let rejection =
             futures_util::stream::poll_fn(move |_| std::task::Poll::Ready(rejected.try_recv().ok().map(Err)));
@@ -360,7 +363,7 @@ impl v1::raft_server::Raft for RaftService {
             vote: Some(vote_to_wire(response.vote)),
             granted: response.vote_granted,
             last: response.last_log_id.map(id_to_wire),
-            last_digest: self.peers.commit_guard.digest(response.last_log_id),
+            last_digest: self.observed.commit_guard.digest(response.last_log_id),
         }))
     }
 
@@ -392,7 +395,7 @@ impl v1::raft_server::Raft for RaftService {
     ) -> Result<Response<v1::ReadIndexResponse>, Status> {
         let from = self.authenticate(&request)?;
         let index = self.reads.local().await.map_err(|e| Status::unavailable(e.to_string()))?;
-        self.peers.reads(from).notify_one();
+        self.observed.reads(from).notify_one();
         Ok(Response::new(v1::ReadIndexResponse { index }))
     }
 
@@ -403,7 +406,7 @@ impl v1::raft_server::Raft for RaftService {
         let from = self.authenticate(&request)?;
         let message = request.into_inner();
         let leader = sender_vote(message.from, from)?;
-        self.peers.elections.expect_transfer(&message.reason);
+        self.observed.elections.expect_transfer(&message.reason);
         let rpc = TransferLeaderRequest::new(leader, message.to, message.last.map(id_from_wire));
         let outcome = self.raft.handle_transfer_leader(rpc).await.map_err(stopped)?;
         Ok(Response::new(v1::TransferLeaderResponse {
@@ -418,11 +421,11 @@ impl v1::raft_server::Raft for RaftService {
     ) -> Result<Response<v1::LeaderLostResponse>, Status> {
         self.authenticate(&request)?;
         let leader = vote_from_wire(request.into_inner().leader).map_err(invalid)?;
-        let streams = self.peers.leader.wait_lost(leader.into(), LEADER_LOST_WAIT).await;
+        let streams = self.observed.leader.wait_lost(leader.into(), LEADER_LOST_WAIT).await;
 
         // A member that has voted since is in an election already, and one with a stalled disk cannot vote.
         let can_vote =
-            self.raft.server_metrics().borrow_watched().vote == leader && !self.peers.log_writes.is_stalled();
+            self.raft.server_metrics().borrow_watched().vote == leader && !self.observed.log_writes.is_stalled();
         Ok(Response::new(match streams {
             Some(Streams::Lost { last }) if can_vote => {
                 v1::LeaderLostResponse { lost: true, last: last.map(Into::into) }

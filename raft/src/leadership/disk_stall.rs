@@ -7,7 +7,7 @@ use tokio::{sync::watch, time::MissedTickBehavior};
 
 use crate::{
     machine::Raft,
-    peers::Peers,
+    observed::Observed,
     ports::{DiskSpace, NodeId},
     status::Status,
 };
@@ -20,10 +20,10 @@ const STALL_CHECKS: u32 = STALL_TIMEOUTS * CHECKS_PER_TIMEOUT;
 /// The state machine gets longer, because it may wait for a flush, and an entry that is slow here is slow everywhere.
 const APPLY_STALL_CHECKS: u32 = 5 * CHECKS_PER_TIMEOUT;
 
-/// The task that watches [`Peers::log_writes`] and the applied index.
+/// The task that watches [`Observed::log_writes`] and the applied index.
 pub(crate) struct DiskWatchdog {
     pub(crate) raft: Raft,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) observed: Arc<Observed>,
     pub(crate) status: watch::Receiver<Status>,
     /// One more than the index of the last applied entry.
     pub(crate) applied_below: watch::Receiver<u64>,
@@ -90,7 +90,7 @@ impl DiskWatchdog {
                 write_alone.checks = 0;
                 apply_alone.checks = 0;
                 tracing::warn!("this member is transferring leadership: {reason}");
-                self.peers.elections.expect_transfer(reason);
+                self.observed.elections.expect_transfer(reason);
                 // A core that is blocked on the disk sends no heartbeats, which ends its leadership too.
                 let trigger = self.raft.trigger();
                 let _ = tokio::time::timeout(self.election_timeout, trigger.transfer_leader(to)).await;
@@ -100,8 +100,8 @@ impl DiskWatchdog {
 
     /// Returns the number of the oldest write in progress.
     fn oldest_pending_write(&self) -> Option<u64> {
-        let oldest = self.peers.log_writes.oldest_pending()?;
-        match self.peers.disk.get() {
+        let oldest = self.observed.log_writes.oldest_pending()?;
+        match self.observed.disk.get() {
             // A write that waits for free space is reported as a full disk, and not as a stalled one.
             DiskSpace::Full => None,
             DiskSpace::Sufficient | DiskSpace::Low => Some(oldest),
@@ -112,7 +112,7 @@ impl DiskWatchdog {
     fn next_to_apply(&self) -> Option<u64> {
         // A leader that is short of space hands over for that reason, and only to a member that has space. Treating it
         // as stalled here could choose one that has none.
-        if self.peers.disk.get() != DiskSpace::Sufficient {
+        if self.observed.disk.get() != DiskSpace::Sufficient {
             return None;
         }
 
@@ -123,7 +123,7 @@ impl DiskWatchdog {
 
     fn report(&self, stalled: bool) {
         metrics::gauge!("kuorum_disk_stalled").set(f64::from(u8::from(stalled)));
-        match (self.peers.log_writes.set_stalled(stalled), stalled) {
+        match (self.observed.log_writes.set_stalled(stalled), stalled) {
             (false, true) => {
                 let limit = self.election_timeout * STALL_TIMEOUTS;
                 tracing::error!("the disk is stalled: an fsync of the raft log has not returned for {limit:?}");
@@ -144,7 +144,7 @@ impl DiskWatchdog {
         }
 
         let followers = status.replication.iter().map(|(id, matched)| (*id, *matched));
-        self.peers.best_successor(followers.filter(|(id, _)| keeps_up(*id)))
+        self.observed.best_successor(followers.filter(|(id, _)| keeps_up(*id)))
     }
 
     /// Returns whether `id` is another voter that responds, and has synced the entries up to index `due`.
@@ -153,7 +153,7 @@ impl DiskWatchdog {
             return false;
         }
 
-        let responded_at = self.peers.last_response_at(id);
+        let responded_at = self.observed.last_response_at(id);
         let synced = status.replication.get(&id).copied().flatten().map(|entry| entry.index);
         synced >= due && responded_at.is_some_and(|at| at.elapsed() < self.election_timeout)
     }

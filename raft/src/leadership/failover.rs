@@ -16,7 +16,7 @@ use crate::{
     core_state,
     machine::Raft,
     network::client::{Transport, with_timeout},
-    peers::leader_link::{LinkState, Streams},
+    observed::leader_link::{LinkState, Streams},
     ports::{LogId, Member, Membership, NodeId, StoredMembership, Vote},
 };
 
@@ -37,7 +37,7 @@ pub(crate) struct Failover {
 impl Failover {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        let mut link = self.transport.peers.leader.subscribe();
+        let mut link = self.transport.observed.leader.subscribe();
         loop {
             let state = *link.borrow_and_update();
             let react = async {
@@ -71,8 +71,8 @@ impl Failover {
                 // as lost changes the link, and the next call takes the other branch.
                 if self.refuses_connections(leader, member).await {
                     tracing::debug!("leader {} refuses connections: asking the other voters", member.name);
-                    self.transport.peers.elections.expect_failover();
-                    return self.transport.peers.leader.mark_lost(leader, last);
+                    self.transport.observed.elections.expect_failover();
+                    return self.transport.observed.leader.mark_lost(leader, last);
                 }
             } else if wins(self.transport.id, &self.pre_vote(leader, last, &membership).await, &membership) {
                 tracing::info!("leader {} is gone, as a quorum confirms: starting an election", member.name);

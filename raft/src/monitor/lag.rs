@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
 use crate::{
-    peers::{
-        Peers,
+    observed::{
+        Observed,
         transfer::{Direction, Transfer},
     },
     ports::{DiskSpace, NodeId},
@@ -102,10 +102,10 @@ fn next_index(index: Option<u64>) -> u64 {
 
 impl LagTracker {
     /// Computes the current lag, and logs stalls and recoveries.
-    pub(crate) fn update(&mut self, status: &Status, peers: &Peers, now: Instant) -> Lag {
-        let transfers = peers.transfers.list();
+    pub(crate) fn update(&mut self, status: &Status, observed: &Observed, now: Instant) -> Lag {
+        let transfers = observed.transfers.list();
         let applied = next_index(status.applied.map(|id| id.index));
-        let committed = peers.committed_below().max(next_index(status.committed.map(|id| id.index)));
+        let committed = observed.committed_below().max(next_index(status.committed.map(|id| id.index)));
         let entries = committed.saturating_sub(applied);
 
         let receiving = transfers.iter().find(|transfer| transfer.direction == Direction::Receiving);
@@ -113,7 +113,7 @@ impl LagTracker {
 
         // No member can catch up without a leader, which is reported separately.
         let stalled = entries > 0 && status.leader.is_some() && is_stalled(idle, receiving);
-        let error = stalled.then(|| local_stall_reason(status, receiving, peers));
+        let error = stalled.then(|| local_stall_reason(status, receiving, observed));
         match (&error, self.local.stall_logged) {
             (Some(error), false) => tracing::error!(behind = entries, "this member cannot catch up: {error}"),
             (None, true) => tracing::info!(behind = entries, "this member is catching up again"),
@@ -123,7 +123,7 @@ impl LagTracker {
 
         let is_leader = status.leader == Some(status.id);
         let followers = if is_leader {
-            self.update_followers(status, &transfers, peers, now)
+            self.update_followers(status, &transfers, observed, now)
         } else {
             Vec::new()
         };
@@ -137,7 +137,7 @@ impl LagTracker {
         &mut self,
         status: &Status,
         transfers: &[Transfer],
-        peers: &Peers,
+        observed: &Observed,
         now: Instant,
     ) -> Vec<Follower> {
         let mut followers = Vec::new();
@@ -151,7 +151,7 @@ impl LagTracker {
             let sending = transfers.iter().find(|t| t.direction == Direction::Sending && t.peer == id);
 
             let progress = self.followers.entry(id).or_default();
-            let error = progress.stall_reason(matched, entries, sending, peers, id, now);
+            let error = progress.stall_reason(matched, entries, sending, observed, id, now);
             progress.log_transition(&member.name, error.as_deref());
             followers.push(Follower { id, name: member.name.clone(), entries, error });
         }
@@ -166,7 +166,7 @@ impl MemberProgress {
         matched: u64,
         entries: u64,
         sending: Option<&Transfer>,
-        peers: &Peers,
+        observed: &Observed,
         id: NodeId,
         now: Instant,
     ) -> Option<String> {
@@ -174,7 +174,7 @@ impl MemberProgress {
 
         // A follower's silence counts only from when this member became its leader, because it was not asked before.
         let first_seen = *self.first_seen.get_or_insert(now);
-        let last_contact = peers
+        let last_contact = observed
             .last_response_at(id)
             .map_or(first_seen, |responded_at| responded_at.max(first_seen));
 
@@ -182,17 +182,19 @@ impl MemberProgress {
             Some(reason.map_or(message.to_owned(), |reason| format!("{message}: {reason}")))
         };
         if now.saturating_duration_since(last_contact) > STALL_TIMEOUT {
-            return with_cause("peer is not responding", peers.error(id));
+            return with_cause("peer is not responding", observed.error(id));
         }
-        if entries > 0 && sending.is_none() && peers.lacks_entry_below(id, matched) {
+        if entries > 0 && sending.is_none() && observed.lacks_entry_below(id, matched) {
             return with_cause("peer is not accepting entries", Some(REVERTED.to_owned()));
         }
 
-        let is_receiving = peers
+        let is_receiving = observed
             .last_receiving_at(id)
             .is_some_and(|at| now.saturating_duration_since(at) < STALL_TIMEOUT);
         if entries > 0 && is_stalled(idle, sending) && !is_receiving {
-            let reason = sending.and_then(|transfer| transfer.error.clone()).or_else(|| peers.error(id));
+            let reason = sending
+                .and_then(|transfer| transfer.error.clone())
+                .or_else(|| observed.error(id));
             return with_cause("peer is not accepting entries", reason);
         }
         None
@@ -213,14 +215,14 @@ fn is_stalled(idle: Duration, transfer: Option<&Transfer>) -> bool {
 }
 
 /// Returns why this member is stalled.
-fn local_stall_reason(status: &Status, receiving: Option<&Transfer>, peers: &Peers) -> String {
+fn local_stall_reason(status: &Status, receiving: Option<&Transfer>, observed: &Observed) -> String {
     if let Some(error) = receiving.and_then(|transfer| transfer.error.clone()) {
         return format!("failed to receive the required snapshot: {error}");
     }
 
-    if peers.disk.get() != DiskSpace::Sufficient {
+    if observed.disk.get() != DiskSpace::Sufficient {
         "its disk is full".to_owned()
-    } else if peers.log_writes.is_stalled() {
+    } else if observed.log_writes.is_stalled() {
         "its disk is stalled".to_owned()
     } else if status.committed > status.applied || status.leader == Some(status.id) {
         NOT_APPLIED.to_owned()
@@ -259,24 +261,24 @@ mod tests {
     #[test]
     fn stalled_member_reports_itself() {
         let mut tracker = LagTracker::default();
-        let peers = Peers::default();
+        let observed = Observed::default();
         let start = Instant::now();
         let later = |seconds| start + Duration::from_secs(seconds);
-        peers.record_commit(100);
-        assert_eq!(tracker.update(&status(2, 90, 90, 0), &peers, start).entries, 10);
-        assert_eq!(tracker.update(&status(2, 95, 95, 0), &peers, later(8)).error, None);
+        observed.record_commit(100);
+        assert_eq!(tracker.update(&status(2, 90, 90, 0), &observed, start).entries, 10);
+        assert_eq!(tracker.update(&status(2, 95, 95, 0), &observed, later(8)).error, None);
         assert_eq!(
-            tracker.update(&status(2, 95, 95, 0), &peers, later(17)).error,
+            tracker.update(&status(2, 95, 95, 0), &observed, later(17)).error,
             None,
             "the last progress was 9 s ago"
         );
 
-        let stuck = tracker.update(&status(2, 95, 95, 0), &peers, later(30));
+        let stuck = tracker.update(&status(2, 95, 95, 0), &observed, later(30));
         assert_eq!(stuck.error.unwrap(), NOT_RECEIVED);
-        assert_eq!(tracker.update(&status(2, 100, 100, 0), &peers, later(60)), Lag::default());
-        assert_eq!(tracker.update(&status(2, 100, 100, 0), &peers, later(89)), Lag::default());
-        peers.record_commit(101);
-        let lag = tracker.update(&status(2, 100, 100, 0), &peers, later(90));
+        assert_eq!(tracker.update(&status(2, 100, 100, 0), &observed, later(60)), Lag::default());
+        assert_eq!(tracker.update(&status(2, 100, 100, 0), &observed, later(89)), Lag::default());
+        observed.record_commit(101);
+        let lag = tracker.update(&status(2, 100, 100, 0), &observed, later(90));
         assert_eq!((lag.entries, lag.error), (1, None), "nothing was missing for long");
     }
 
@@ -284,20 +286,20 @@ mod tests {
     fn member_that_has_the_entries_is_not_advised_to_be_replaced() {
         for local in [1, 2] {
             let mut tracker = LagTracker::default();
-            let peers = Peers::default();
+            let observed = Observed::default();
             let start = Instant::now();
             let status = Status { committed: Some(id(100)), ..status(local, 100, 90, 100) };
-            tracker.update(&status, &peers, start);
-            assert_eq!(tracker.update(&status, &peers, start + 2 * STALL_TIMEOUT).error.unwrap(), NOT_APPLIED);
+            tracker.update(&status, &observed, start);
+            assert_eq!(tracker.update(&status, &observed, start + 2 * STALL_TIMEOUT).error.unwrap(), NOT_APPLIED);
         }
     }
 
     #[test]
     fn replacement_is_advised_only_for_the_loss_of_an_acknowledged_entry() {
         for (conflict, is_advised) in [(50, true), (51, false)] {
-            let peers = Peers::default();
-            (0..3).for_each(|_| peers.record_append(2, Some(id(conflict))));
-            let lag = LagTracker::default().update(&status(1, 100, 50, 50), &peers, Instant::now());
+            let observed = Observed::default();
+            (0..3).for_each(|_| observed.record_append(2, Some(id(conflict))));
+            let lag = LagTracker::default().update(&status(1, 100, 50, 50), &observed, Instant::now());
             assert_eq!(lag.followers[0].error.is_some(), is_advised, "{lag:?}");
         }
     }
@@ -305,21 +307,21 @@ mod tests {
     #[test]
     fn repeated_snapshot_failures_are_reported_immediately() {
         let mut tracker = LagTracker::default();
-        let peers = Peers::default();
+        let observed = Observed::default();
         let now = Instant::now();
-        peers.record_commit(100);
+        observed.record_commit(100);
 
         for attempt in 0..4 {
-            let lag = tracker.update(&status(2, 9, 9, 0), &peers, now);
+            let lag = tracker.update(&status(2, 9, 9, 0), &observed, now);
             assert_eq!(lag.error.is_some(), attempt > FAILURES_TOLERATED, "{attempt}: {lag:?}");
-            let attempt = peers.transfers.attempt((Direction::Receiving, 1, "a"), 100, 10);
+            let attempt = observed.transfers.attempt((Direction::Receiving, 1, "a"), 100, 10);
             attempt.start();
             attempt.fail("the disk is full");
         }
 
         assert!(
             tracker
-                .update(&status(2, 9, 9, 0), &peers, now)
+                .update(&status(2, 9, 9, 0), &observed, now)
                 .error
                 .unwrap()
                 .ends_with("the disk is full")
@@ -329,24 +331,28 @@ mod tests {
     #[test]
     fn leader_reports_stalled_followers_with_reason() {
         let mut tracker = LagTracker::default();
-        let peers = Peers::default();
+        let observed = Observed::default();
         let start = Instant::now();
         let later = |seconds| start + Duration::from_secs(seconds);
-        let mut update =
-            |last, matched, at| tracker.update(&status(1, last, last, matched), &peers, at).followers.remove(0);
-        peers.record_response(2, false, start);
-        peers.record_append(2, None);
+        let mut update = |last, matched, at| {
+            tracker
+                .update(&status(1, last, last, matched), &observed, at)
+                .followers
+                .remove(0)
+        };
+        observed.record_response(2, false, start);
+        observed.record_append(2, None);
         assert_eq!(update(10, 10, start), Follower { id: 2, name: "b".into(), entries: 0, error: None });
         assert_eq!(update(20, 10, later(5)).error, None);
 
-        peers.record_failure(2, "connection refused");
+        observed.record_failure(2, "connection refused");
         assert_eq!(update(20, 10, later(20)).error.unwrap(), "peer is not responding: connection refused");
 
-        peers.record_response(2, false, later(40));
-        peers.record_append(2, None);
+        observed.record_response(2, false, later(40));
+        observed.record_append(2, None);
         assert_eq!(update(20, 20, later(41)).error, None);
         assert_eq!(update(21, 20, later(49)).error, None, "nothing was missing for long");
-        peers.record_response(2, false, later(59));
+        observed.record_response(2, false, later(59));
         assert_eq!(update(21, 20, later(60)).error.unwrap(), "peer is not accepting entries");
     }
 }

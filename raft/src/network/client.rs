@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     config::NodeConfig,
-    peers::{Peers, transfer::Direction},
+    observed::{Observed, transfer::Direction},
     ports::{Connector, Member, NodeId, RequestMetadata, SnapshotVerifier},
     snapshot::SnapshotDir,
     types::{Snapshot, TypeConfig, Vote},
@@ -54,8 +54,8 @@ pub(crate) struct Transport {
     /// One connection per peer for small messages, so that none of them waits behind entries or a snapshot.
     control: Mutex<HashMap<NodeId, (Member, Channel)>>,
     pub(crate) verifier: Option<Arc<dyn SnapshotVerifier>>,
-    /// Peer state observed from RPCs.
-    pub(crate) peers: Arc<Peers>,
+    /// Where the outcomes of calls are recorded.
+    pub(crate) observed: Arc<Observed>,
 }
 
 impl Transport {
@@ -64,7 +64,7 @@ impl Transport {
         connector: Arc<dyn Connector>,
         status: watch::Receiver<crate::status::Status>,
         verifier: Option<Arc<dyn SnapshotVerifier>>,
-        peers: Arc<Peers>,
+        observed: Arc<Observed>,
     ) -> Self {
         Self {
             connector,
@@ -76,7 +76,7 @@ impl Transport {
             metadata: config.metadata.clone(),
             control: Mutex::default(),
             verifier,
-            peers,
+            observed,
         }
     }
 
@@ -95,7 +95,7 @@ impl Transport {
 
         let channel = self.connector.channel(to, member)?;
         // Otherwise each replaced member would leave a channel and its task behind.
-        control.retain(|id, _| !self.peers.removals.contains(*id));
+        control.retain(|id, _| !self.observed.removals.contains(*id));
         control.insert(to, (member.clone(), channel.clone()));
         Ok(RaftClient::new(channel))
     }
@@ -226,7 +226,7 @@ impl Peer {
     fn reporter(&self) -> PeerReporter {
         let carries_entries = self.traffic == Traffic::Entries;
         PeerReporter {
-            peers: self.transport.peers.clone(),
+            observed: self.transport.observed.clone(),
             id: self.id,
             carries_entries,
         }
@@ -238,7 +238,7 @@ impl Peer {
         }
         // Boxed, because every read would otherwise allocate room for it.
         let stream = Box::pin(self.open_stream()).await?;
-        self.transport.peers.announcements.admit(&stream.release)?;
+        self.transport.observed.announcements.admit(&stream.release)?;
         Ok(stream)
     }
 
@@ -261,7 +261,7 @@ impl Peer {
             .await
             .map_err(|_| StreamError::OpenTimeout)?;
         opened
-            .inspect_err(|status| self.transport.peers.removals.inspect(status))
+            .inspect_err(|status| self.transport.observed.removals.inspect(status))
             .map_err(StreamError::Status)
     }
 
@@ -271,7 +271,7 @@ impl Peer {
         let mut heard_at = Instant::now();
         loop {
             tokio::time::sleep_until(heard_at + 2 * KEEPALIVE).await;
-            match self.transport.peers.last_response_at(self.id) {
+            match self.transport.observed.last_response_at(self.id) {
                 Some(responded_at) if responded_at > heard_at => heard_at = responded_at,
                 _ => return,
             }
@@ -293,16 +293,16 @@ impl Peer {
         let mut client = self.control()?;
         let response = client.vote(self.transport.request(self.id, &self.member, message));
         let response = with_timeout(RPC_TIMEOUT, response).await;
-        let peers = &self.transport.peers;
+        let observed = &self.transport.observed;
         let response = response
-            .inspect_err(|status| peers.removals.inspect(status))
+            .inspect_err(|status| observed.removals.inspect(status))
             .map_err(unreachable)?;
         let vote = vote_from_wire(response.vote).map_err(unreachable)?;
         let last = response.last.map(id_from_wire);
 
         // If the two logs differ, a majority was rolled back, and neither member knows which log that majority has. So
         // neither stops here. Whichever leader is elected will stop the member whose log contradicts its own.
-        if peers.commit_guard.differs(last, response.last_digest) {
+        if observed.commit_guard.differs(last, response.last_digest) {
             tracing::warn!(
                 "the vote of {} does not count: its log has other entries under the same ids",
                 self.member.name
@@ -342,7 +342,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
     {
         Box::pin(async move {
             let reporter = self.reporter();
-            if reporter.carries_entries && reporter.peers.has_reverted(self.id) {
+            if reporter.carries_entries && reporter.observed.has_reverted(self.id) {
                 tokio::time::sleep(REVERTED_PAUSE).await;
             }
 
@@ -386,7 +386,11 @@ impl NetSnapshot<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        self.transport.peers.announcements.admit_by_id(self.id).map_err(unreachable)?;
+        self.transport
+            .observed
+            .announcements
+            .admit_by_id(self.id)
+            .map_err(unreachable)?;
         let member = self.transport.addresses.locate(self.id, &self.member);
         let client = self
             .transport
@@ -401,7 +405,7 @@ impl NetSnapshot<TypeConfig> for Peer {
         let last = snapshot.meta.last_log_id;
         let last_index = last.map_or(0, |id| id.index);
         let bytes = files.iter().map(|file| file.size_bytes).sum();
-        let attempt = self.transport.peers.transfers.attempt(to, last_index, bytes);
+        let attempt = self.transport.observed.transfers.attempt(to, last_index, bytes);
 
         let dir = snapshot.snapshot;
         let outgoing = super::snapshot::OutgoingSnapshot { vote, meta: snapshot.meta, files, dir: dir.clone() };
@@ -447,7 +451,7 @@ impl NetTransferLeader<TypeConfig> for Peer {
             from: Some(vote_to_wire(*req.from_leader())),
             to: *req.to_node_id(),
             last: req.last_log_id().copied().map(id_to_wire),
-            reason: self.transport.peers.elections.transfer_reason(),
+            reason: self.transport.observed.elections.transfer_reason(),
         };
 
         let mut client = self.control()?;

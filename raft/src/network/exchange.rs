@@ -40,7 +40,7 @@ use super::{
     vote_from_wire, vote_to_wire,
 };
 use crate::{
-    peers::{Peers, announcements::LevelError, byte_counters::ByteCounters},
+    observed::{Observed, announcements::LevelError, byte_counters::ByteCounters},
     ports::NodeId,
     types::TypeConfig,
 };
@@ -67,7 +67,7 @@ pub(super) enum StreamError {
 /// Records a peer's responses and failures in the peer state and in metrics.
 #[derive(Clone)]
 pub(super) struct PeerReporter {
-    pub(super) peers: Arc<Peers>,
+    pub(super) observed: Arc<Observed>,
     pub(super) id: NodeId,
     /// Whether the stream may carry entries, and not only heartbeats.
     pub(super) carries_entries: bool,
@@ -76,20 +76,20 @@ pub(super) struct PeerReporter {
 impl PeerReporter {
     pub(super) fn record_failure(&self, reason: impl Display) {
         metrics::counter!("etcd_network_peer_sent_failures_total", "To" => format!("{:x}", self.id)).increment(1);
-        self.peers.announcements.withdraw(self.id);
+        self.observed.announcements.withdraw(self.id);
         if self.carries_entries {
-            self.peers.record_failure(self.id, &reason.to_string());
+            self.observed.record_failure(self.id, &reason.to_string());
         }
     }
 
     fn record_response(&self, response: &v1::AppendResponse) {
-        self.peers.record_response(self.id, response.short_of_disk, Instant::now());
+        self.observed.record_response(self.id, response.short_of_disk, Instant::now());
         if self.carries_entries {
             let conflict = match response.result {
                 Some(AppendResult::Conflict(id)) => Some(id.into()),
                 _ => None,
             };
-            self.peers.record_append(self.id, conflict);
+            self.observed.record_append(self.id, conflict);
         }
     }
 }
@@ -164,7 +164,7 @@ impl AppendStream {
         let continues = request.prev == self.continues_at;
         let is_later_heartbeat = !reporter.carries_entries && self.continues_at.is_some();
         if !continues && !is_later_heartbeat {
-            request.prev_digest = reporter.peers.commit_guard.digest(request.prev.map(id_from_wire));
+            request.prev_digest = reporter.observed.commit_guard.digest(request.prev.map(id_from_wire));
         }
         self.continues_at = request.entries.last().map_or(request.prev, |entry| entry.id);
         // The receiver sees only the decompressed request, and both ends should count alike.
@@ -229,7 +229,7 @@ impl<'p, S> AppendSession<'p, S> {
         input: S,
         reporter: PeerReporter,
     ) -> Self {
-        let reads = stream::unfold(reporter.peers.reads(reporter.id), |reads| async {
+        let reads = stream::unfold(reporter.observed.reads(reporter.id), |reads| async {
             reads.notified().await;
             Some(((), reads))
         });
@@ -300,7 +300,7 @@ impl<'p, S> AppendSession<'p, S> {
 
         // The follower may apply up to this index before the leader does, so the leader's reads must cover it.
         if let Some(committed) = &request.commit {
-            self.reporter.peers.record_commit(committed.index);
+            self.reporter.observed.record_commit(committed.index);
         }
         if self.inflight.is_empty() {
             stream.deadline.as_mut().reset(now + APPEND_TIMEOUT);
@@ -326,7 +326,7 @@ impl<'p, S> AppendSession<'p, S> {
             && let Some(last_entry) = request.last_entry
         {
             // If the entries are committed before this response is counted, a quorum has formed without the follower.
-            let is_committed = last_entry < self.reporter.peers.committed_below();
+            let is_committed = last_entry < self.reporter.observed.committed_below();
             self.pacer.set_role(if is_committed { Role::Redundant } else { Role::Needed });
         }
     }
@@ -345,7 +345,7 @@ where
 
         // The peer's release is checked before every send, because the cluster's level can rise at any time.
         if let Some(stream) = &this.stream
-            && let Err(reason) = this.reporter.peers.announcements.admit(&stream.release)
+            && let Err(reason) = this.reporter.observed.announcements.admit(&stream.release)
         {
             this.reporter.record_failure(&reason);
             this.stream = None;
@@ -365,7 +365,7 @@ where
         let response = loop {
             match ready!(stream.poll_response(cx, !this.inflight.is_empty())) {
                 Ok(report) if is_progress_report(&report) => {
-                    this.reporter.peers.record_receiving(this.reporter.id, Instant::now());
+                    this.reporter.observed.record_receiving(this.reporter.id, Instant::now());
                 }
                 response => break response,
             }
@@ -378,7 +378,7 @@ where
 
         let item = match response {
             Ok(response) => {
-                this.reporter.peers.announcements.record(this.reporter.id, &stream.release);
+                this.reporter.observed.announcements.record(this.reporter.id, &stream.release);
                 this.acknowledge(&response);
                 response_from_wire(response)
             }

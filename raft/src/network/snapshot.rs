@@ -23,7 +23,7 @@ use tonic::{Request, Status, Streaming, transport::Channel};
 
 use super::vote_to_wire;
 use crate::{
-    peers::transfer::Attempt,
+    observed::transfer::Attempt,
     snapshot::{SnapshotDir, check_files, meta_from_wire, meta_to_wire},
     threads::spawn_blocking_future,
     types::{SnapshotMeta, Vote},

@@ -165,11 +165,11 @@ impl Node {
                 Some(to)
             }
             Some(_) => None,
-            None => self.peers().best_successor(followers),
+            None => self.observed().best_successor(followers),
         };
         let to = to.ok_or_else(|| AdminError::Rejected("no eligible voter to transfer leadership to".into()))?;
         tracing::debug!(term, "transferring leadership to {to:016x}, because {reason}");
-        self.peers().elections.expect_transfer(reason);
+        self.observed().elections.expect_transfer(reason);
         self.raft()
             .trigger()
             .transfer_leader(to)

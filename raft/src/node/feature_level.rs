@@ -8,7 +8,7 @@ use crate::ports::{NO_DIRECTORY, NodeId};
 impl Node {
     /// Returns the cluster's feature level, as far as this member has applied the log.
     pub fn feature_level(&self) -> u64 {
-        self.peers().announcements.cluster_level()
+        self.observed().announcements.cluster_level()
     }
 
     /// Returns the release that a member currently announces. Only the leader knows those of the other members.
@@ -16,7 +16,7 @@ impl Node {
         if id == self.id() {
             Some(self.config().release.clone())
         } else {
-            self.peers().announcements.release(id)
+            self.observed().announcements.release(id)
         }
     }
 

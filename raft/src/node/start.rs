@@ -16,7 +16,7 @@ use crate::{
     machine::{Machine, Raft},
     monitor::{Monitor, compaction::SnapshotPolicy, lag::Lag},
     network::client::{Network, Transport},
-    peers::Peers,
+    observed::Observed,
     ports::{Connector, DiskStatus, LogDisk, StateMachine},
     read::ReadIndex,
     snapshot::SnapshotStore,
@@ -54,11 +54,11 @@ async fn assemble(
     let snapshots = Arc::new(SnapshotStore::open(&config.snapshot_dir)?);
     let applied = blocking(|| machine.applied())?.log_id;
     let verifier = machine.snapshot_verifier();
-    let peers = Arc::new(Peers::new(DiskStatus::new(disk.blocked_flag())));
-    peers.commit_guard.record(applied.map(Into::into));
+    let observed = Arc::new(Observed::new(DiskStatus::new(disk.blocked_flag())));
+    observed.commit_guard.record(applied.map(Into::into));
 
-    let machine = Machine::new(machine, snapshots.clone(), applied_tx, peers.clone());
-    let (store, log_thread) = LogStore::open(disk, config.tail_bytes, peers.clone(), fatal_tx.clone()).await?;
+    let machine = Machine::new(machine, snapshots.clone(), applied_tx, observed.clone());
+    let (store, log_thread) = LogStore::open(disk, config.tail_bytes, observed.clone(), fatal_tx.clone()).await?;
     let mut log = store.reader();
     // A vote is persisted before anything is applied and is never removed, so a missing vote means a lost log.
     if applied.is_some() && log.read_vote().await?.is_none() {
@@ -66,11 +66,11 @@ async fn assemble(
         return Err(StartError::Damaged(lost.into()));
     }
 
-    let transport = Arc::new(Transport::new(&config, connector, status.clone(), verifier, peers.clone()));
+    let transport = Arc::new(Transport::new(&config, connector, status.clone(), verifier, observed.clone()));
     let raft = Raft::new(config.id, raft_config, Network(transport.clone()), store, machine)
         .await
         .map_err(|error| {
-            if peers.damage.is_found() {
+            if observed.damage.is_found() {
                 StartError::Damaged(error.to_string())
             } else {
                 StartError::Recovery(error.to_string())
@@ -84,7 +84,7 @@ async fn assemble(
         transport,
         membership_lock: tokio::sync::Mutex::default(),
         snapshots,
-        peers,
+        observed,
         status,
         lag,
         fatal,
@@ -98,7 +98,7 @@ async fn assemble(
         raft: inner.raft.clone(),
         log,
         policy: SnapshotPolicy::of(&inner.config),
-        peers: inner.peers.clone(),
+        observed: inner.observed.clone(),
         status: status_tx,
         lag: lag_tx,
         fatal: fatal_tx,
@@ -113,7 +113,7 @@ async fn assemble(
 
 /// The failover and the watchdog share the monitor's task, so that they end with it.
 fn spawn_tasks(node: &Node, monitor: Monitor) {
-    let NodeInner { config, raft, transport, peers, status, applied_below, .. } = &*node.inner;
+    let NodeInner { config, raft, transport, observed, status, applied_below, .. } = &*node.inner;
     let failover = Failover {
         raft: raft.clone(),
         transport: transport.clone(),
@@ -122,7 +122,7 @@ fn spawn_tasks(node: &Node, monitor: Monitor) {
 
     let watchdog = DiskWatchdog {
         raft: raft.clone(),
-        peers: peers.clone(),
+        observed: observed.clone(),
         status: status.clone(),
         applied_below: applied_below.clone(),
         election_timeout: config.election_timeout_min,

@@ -71,7 +71,7 @@ impl Confirmer {
     /// it calls `keep_waiting` regularly, and gives up if that returns false.
     pub(super) async fn confirm(&mut self, keep_waiting: impl Fn() -> bool) -> bool {
         // The leader counts toward the quorum, so it answers the same question as the others.
-        if !self.transport.peers.saved_vote.allows_leader(self.vote) {
+        if !self.transport.observed.saved_vote.allows_leader(self.vote) {
             return false;
         }
 

@@ -14,8 +14,8 @@ use super::stopped;
 use crate::{
     machine::Raft,
     network::snapshot,
-    peers::{
-        Peers,
+    observed::{
+        Observed,
         commit_guard::NO_DIGEST,
         transfer::{Attempt, Direction},
     },
@@ -32,7 +32,7 @@ struct ReceiverState {
     raft: Raft,
     snapshots: Arc<SnapshotStore>,
     verifier: Option<Arc<dyn SnapshotVerifier>>,
-    peers: Arc<Peers>,
+    observed: Arc<Observed>,
     /// Held while a snapshot is received and installed. Concurrent transfers would be slower and could fill the disk.
     transfer_lock: Mutex<()>,
     /// Sequence number of the newest transfer. The newest wins, because a partitioned sender may appear alive for a
@@ -45,13 +45,13 @@ impl SnapshotReceiver {
         raft: Raft,
         snapshots: Arc<SnapshotStore>,
         verifier: Option<Arc<dyn SnapshotVerifier>>,
-        peers: Arc<Peers>,
+        observed: Arc<Observed>,
     ) -> Self {
         Self(Arc::new(ReceiverState {
             raft,
             snapshots,
             verifier,
-            peers,
+            observed,
             transfer_lock: Mutex::default(),
             newest: watch::Sender::default(),
         }))
@@ -74,8 +74,8 @@ impl SnapshotReceiver {
         let heartbeat = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
 
         // openraft would panic at a snapshot that contradicts a committed entry, as a rolled-back majority's may.
-        let peers = &self.0.peers;
-        let checked = peers.commit_guard.check(&heartbeat, NO_DIGEST, &peers.saved_vote);
+        let observed = &self.0.observed;
+        let checked = observed.commit_guard.check(&heartbeat, NO_DIGEST, &observed.saved_vote);
         checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
 
         let local_vote = self.install_if_needed(from, name, vote, header, stream).await?;
@@ -103,7 +103,7 @@ impl SnapshotReceiver {
         header: snapshot::SnapshotHeader,
         stream: Streaming<RaftSnapshotChunk>,
     ) -> Result<Vote, Status> {
-        let ReceiverState { raft, peers, .. } = &*self.0;
+        let ReceiverState { raft, observed, .. } = &*self.0;
         if let Some(response) = self.vote_if_unneeded(vote, &header) {
             return Ok(response);
         }
@@ -116,7 +116,7 @@ impl SnapshotReceiver {
 
         let last = header.meta.last_log_id.map(LogId::from);
         let route = (Direction::Receiving, from, name.as_str());
-        let attempt = peers.transfers.attempt(route, last.map_or(0, |id| id.index), header.bytes());
+        let attempt = observed.transfers.attempt(route, last.map_or(0, |id| id.index), header.bytes());
         attempt.start();
 
         let received = match self.check_disk_space(header.bytes()) {
@@ -169,7 +169,7 @@ impl SnapshotReceiver {
     }
 
     fn check_disk_space(&self, bytes: u64) -> Result<(), Status> {
-        let (free, reserve) = self.0.peers.disk.bytes();
+        let (free, reserve) = self.0.observed.disk.bytes();
         let spare = free.saturating_sub(reserve);
         if bytes > spare {
             let message = format!("not enough disk space: {bytes} bytes needed, {spare} available above the reserve");

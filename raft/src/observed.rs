@@ -39,9 +39,10 @@ use crate::{
 /// acknowledged. So many repetitions of one conflict therefore mean that it has lost such entries.
 const REVERTED_AFTER_REPEATS: u32 = 2;
 
-/// Written by the transport, and read by the monitor and the node.
+/// Written by the transport, the log and the state machine, and read by the monitor and the node. Each method that
+/// takes an id concerns that peer.
 #[derive(Debug, Default)]
-pub(crate) struct Peers {
+pub(crate) struct Observed {
     pub(crate) transfers: Arc<Transfers>,
     pub(crate) announcements: Arc<Announcements>,
     /// Free space on the local disk.
@@ -77,7 +78,7 @@ struct PeerState {
     reads: Arc<Notify>,
 }
 
-impl Peers {
+impl Observed {
     pub(crate) fn new(disk: DiskStatus) -> Self {
         Self { disk: Arc::new(disk), ..Self::default() }
     }
@@ -147,7 +148,7 @@ impl Peers {
             .is_some_and(|peer| peer.conflict_repeats >= REVERTED_AFTER_REPEATS)
     }
 
-    /// Like [`Peers::has_reverted`], with proof: the peer lacks an entry below the index that it has acknowledged.
+    /// Like [`Observed::has_reverted`], with proof: the peer lacks an entry below the index that it has acknowledged.
     pub(crate) fn lacks_entry_below(&self, id: NodeId, acknowledged_below: u64) -> bool {
         let conflict = self.states.lock().get(&id).and_then(|peer| peer.conflict);
         self.has_reverted(id) && conflict.is_some_and(|conflict| conflict.index < acknowledged_below)
@@ -197,12 +198,12 @@ mod tests {
 
     #[test]
     fn a_removed_member_is_forgotten_at_the_next_change_of_membership() {
-        let peers = Peers::default();
-        peers.record_failure(1, "down");
-        peers.record_removals(&[1]);
-        assert!(peers.error(1).is_some());
+        let observed = Observed::default();
+        observed.record_failure(1, "down");
+        observed.record_removals(&[1]);
+        assert!(observed.error(1).is_some());
 
-        peers.record_removals(&[1, 2]);
-        assert_eq!(peers.error(1), None);
+        observed.record_removals(&[1, 2]);
+        assert_eq!(observed.error(1), None);
     }
 }
