@@ -172,7 +172,7 @@ async fn starting_point(request: &ResourceRequest<'_>, options: &ListOptions) ->
                 return Ok(WatchStart::After(revision));
             }
             // A streamed list must be at least as new as the revision. The fence is here, although the wait has one
-            // too, so that a store that is down causes the error of a watch.
+            // too, so that an unavailable store gives a 429, after which clients resume.
             revision if revision <= request.app.store.revision() || revision <= fence(request).await? => {}
             revision => version::wait_for_revision(request, revision).await?,
         },
@@ -191,7 +191,7 @@ async fn fence(request: &ResourceRequest<'_>) -> Result<u64, ApiError> {
 /// Expires a resourceVersion from a restored history if the store has since been replaced by one with lower revisions.
 /// Like upstream, a watch otherwise waits for a future revision, but this one would never come.
 async fn check_same_history(request: &ResourceRequest<'_>, revision: u64) -> Result<(), ApiError> {
-    // The cache may only lag behind a restore, so a fence must confirm the result.
+    // The revision may be from a restore that the cache has not seen yet, so a fence must confirm the result.
     let is_unreachable = |current| is_from_later_history(revision, current);
     if is_unreachable(request.app.store.revision()) && is_unreachable(fence(request).await?) {
         return Err(ApiError::expired(format!("resource version {revision} belongs to another history of the store")));
