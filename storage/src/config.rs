@@ -163,7 +163,7 @@ pub struct Process {
     pub profiler: Option<kuorum_platform::profile::Profiler>,
 }
 
-/// How much history automatic compaction keeps.
+/// How much of the change log automatic compaction keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Retention {
     Period(Duration),
@@ -177,7 +177,7 @@ impl Retention {
     }
 }
 
-/// The largest quota that etcd recommends. At Kubernetes' official limits, the Pods and five minutes of their history
+/// The largest quota that etcd recommends. At Kubernetes' official limits, the Pods and five minutes of their changes
 /// alone exceed etcd's default of 2 GiB.
 pub const DEFAULT_QUOTA_BYTES: u64 = 8 << 30;
 /// The default of `--data-dir`.

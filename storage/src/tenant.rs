@@ -38,7 +38,7 @@ const WRITE_BYTES_MAX: usize = 32 << 20;
 const UNAPPLIED_BYTES_MAX: usize = 256 << 10;
 /// Maximum pause before a larger transaction, so that a stall of the log is not doubled.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// Maximum concurrent range and history reads. A client that does not read its responses keeps them, so they do
+/// Maximum concurrent `Range` and `History` calls. A client that does not read its responses keeps them, so they do
 /// not count towards the member's.
 const READS_MAX: usize = 2;
 /// Maximum threads for sessions that catch up from disk, which takes long if other prefixes have many events.

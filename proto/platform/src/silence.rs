@@ -1,4 +1,4 @@
-//! Closes a connection whose peer has fallen silent.
+//! Closes a connection whose other end has fallen silent.
 //!
 //! hyper's own ping timeout ends only with the ping's acknowledgement, which on a slow link waits behind all the data
 //! in the socket buffers. So hyper only sends the pings, and any sign of life counts as their answer.
@@ -20,8 +20,8 @@ pub struct SilenceTimeout<S> {
     ping_interval: Duration,
     timeout: Duration,
     heard_at: Instant,
-    /// Whether a ping is due. The timeout begins when that is noticed, so a pause of this process is not the peer's
-    /// fault.
+    /// Whether a ping is due. The timeout begins when that is noticed, so a pause of this process is not the other
+    /// end's fault.
     is_pinged: bool,
     is_write_blocked: bool,
     timer: Pin<Box<Sleep>>,
@@ -66,7 +66,7 @@ impl<S> SilenceTimeout<S> {
         }
     }
 
-    /// A full buffer gets room only if the peer takes data.
+    /// A full buffer gets room only if the other end takes data.
     fn observe_write(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         let was_blocked = std::mem::replace(&mut self.is_write_blocked, written.is_pending());
         if written.is_pending() {
@@ -134,13 +134,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_sender_is_dropped_only_after_its_last_byte() {
-        let (mut stream, mut peer) = connect();
+        let (mut stream, mut remote) = connect();
         let start = Instant::now();
         let mut received = Vec::new();
         let (read, ()) = tokio::join!(stream.read_to_end(&mut received), async {
             for _ in 0..10 {
                 sleep(4 * SECOND).await;
-                peer.write_u8(0).await.unwrap();
+                remote.write_u8(0).await.unwrap();
             }
         });
         assert_eq!((read.unwrap_err().kind(), start.elapsed()), (io::ErrorKind::TimedOut, 45 * SECOND));
@@ -148,20 +148,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_reader_is_dropped_only_when_it_stops() {
-        let (mut stream, mut peer) = connect();
+        let (mut stream, mut remote) = connect();
         let start = Instant::now();
         let (written, ()) = tokio::join!(stream.write_all(&[0; 100]), async {
             for _ in 0..10 {
                 sleep(4 * SECOND).await;
-                peer.read_u8().await.unwrap();
+                remote.read_u8().await.unwrap();
             }
         });
         assert_eq!((written.unwrap_err().kind(), start.elapsed()), (io::ErrorKind::TimedOut, 45 * SECOND));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_peer_has_the_whole_timeout_after_a_pause_of_this_process() {
-        let (mut stream, _peer) = connect();
+    async fn the_other_end_has_the_whole_timeout_after_a_pause_of_this_process() {
+        let (mut stream, _remote) = connect();
         sleep(60 * SECOND).await;
         let resumed = Instant::now();
         assert_eq!(stream.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);

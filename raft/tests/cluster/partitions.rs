@@ -1,5 +1,5 @@
 //! Injects network partitions while clients write and read at every member. Checks that no acknowledged write is lost
-//! or reordered, no read is stale, and every member, even an isolated one, holds a prefix of the same history.
+//! or reordered, no read is stale, and every member, even an isolated one, holds a prefix of the same log.
 //!
 //! A seed determines the fault order and the client actions; set `KUORUM_SEED` to repeat it. Election timeouts are
 //! not seeded, so a rare failure may need several runs.
@@ -79,28 +79,29 @@ async fn partitions_preserve_linearizability() {
 
 async fn run(faults: &[Fault], seed: u64) {
     let cluster = Cluster::start(MEMBERS).await;
-    let history = History::default();
+    let observations = Observations::default();
     let random = |client| StdRng::seed_from_u64(seed.rotate_left(32) + client);
     let writers = join_all(
         (0..WRITERS)
             .zip(1..)
-            .map(|(writer, n)| history.write(&cluster, writer, random(n))),
+            .map(|(writer, n)| observations.write(&cluster, writer, random(n))),
     );
 
-    let clients =
-        async { tokio::join!(writers, history.read(&cluster, random(100)), history.watch(&cluster, random(101))) };
+    let clients = async {
+        tokio::join!(writers, observations.read(&cluster, random(100)), observations.watch(&cluster, random(101)))
+    };
     tokio::select! {
         _ = clients => unreachable!("clients run forever"),
-        () = inject_faults(&cluster, &history, faults, random(0)) => {}
+        () = inject_faults(&cluster, &observations, faults, random(0)) => {}
     }
     cluster.converge().await;
-    history.check(&cluster).await;
+    observations.check(&cluster).await;
     cluster.stop().await;
 }
 
 /// Injects the faults in sequence. Each lasts until the remaining majority has made progress.
-async fn inject_faults(cluster: &Cluster, history: &History, faults: &[Fault], mut random: StdRng) {
-    history.progress("before any fault").await;
+async fn inject_faults(cluster: &Cluster, observations: &Observations, faults: &[Fault], mut random: StdRng) {
+    observations.progress("before any fault").await;
     for fault in faults {
         let leader = cluster.leader().await.index;
         let follower = (leader + random.random_range(1..MEMBERS)) % MEMBERS;
@@ -133,28 +134,28 @@ async fn inject_faults(cluster: &Cluster, history: &History, faults: &[Fault], m
             let reads = cluster.running().map(|member| member.node().read_index());
             assert!(join_all(reads).await.iter().all(Result::is_err), "a read without a majority");
         } else {
-            history.progress(&format!("during {fault:?}")).await;
+            observations.progress(&format!("during {fault:?}")).await;
         }
 
         cluster.links.restore_all();
-        history.progress(&format!("after {fault:?}")).await;
+        observations.progress(&format!("after {fault:?}")).await;
     }
 }
 
 /// The results that clients observed. A position is the state machine's command count after applying a command.
 #[derive(Default)]
-struct History {
+struct Observations {
     /// Every acknowledged command, with its position.
     acknowledged: Mutex<Vec<(Bytes, usize)>>,
     /// Commands that were reported as not proposed.
     rejected: Mutex<Vec<Bytes>>,
     /// The highest acknowledged position. Every later operation must be ordered after it.
     floor: AtomicUsize,
-    /// The history that the watcher has observed across members.
+    /// The commands that the watcher has observed across members.
     seen: Mutex<Vec<Bytes>>,
 }
 
-impl History {
+impl Observations {
     async fn progress(&self, when: &str) {
         let now = self.acknowledged.lock().len();
         until_true(format!("successful writes {when}"), async || self.acknowledged.lock().len() >= now + PROGRESS)
@@ -200,7 +201,7 @@ impl History {
         }
     }
 
-    /// Simulates a watcher that resumes on a random member each time, and checks that the history is consistent.
+    /// Simulates a watcher that resumes on a random member each time, and checks that the members agree.
     async fn watch(&self, cluster: &Cluster, mut random: StdRng) -> Infallible {
         loop {
             let member = cluster.member(random.random_range(0..MEMBERS));
@@ -212,12 +213,12 @@ impl History {
     fn compare(&self, name: &str, commands: Vec<Bytes>) {
         let mut seen = self.seen.lock();
         let differs = seen.iter().zip(&commands).position(|(seen, command)| seen != command);
-        assert_eq!(differs, None, "{name} has another history than was seen before, from this position on");
+        assert_eq!(differs, None, "{name} has other commands than were seen before, from this position on");
         let seen_len = seen.len();
         seen.extend(commands.into_iter().skip(seen_len));
     }
 
-    /// Checks the converged history against all client results.
+    /// Checks the converged log against all client results.
     async fn check(&self, cluster: &Cluster) {
         for member in cluster.running() {
             self.compare(&member.name, member.machine.commands());

@@ -129,7 +129,7 @@ fn read_range(
     Ok(())
 }
 
-pub(super) async fn serve_history(
+pub(super) async fn serve_past_events(
     service: StoreService,
     restriction: &PrefixRestriction,
     request: HistoryRequest,
@@ -143,10 +143,14 @@ pub(super) async fn serve_history(
         let message = format!("revision {} is in the future (current revision is {newest})", request.up_to_revision);
         return Err(Status::unavailable(message));
     }
-    stream(service, restriction, move |service, sender| read_history(service, &request, sender)).await
+    stream(service, restriction, move |service, sender| read_past_events(service, &request, sender)).await
 }
 
-fn read_history(service: &StoreService, request: &HistoryRequest, sender: &Sender<EventBatch>) -> Result<(), Status> {
+fn read_past_events(
+    service: &StoreService,
+    request: &HistoryRequest,
+    sender: &Sender<EventBatch>,
+) -> Result<(), Status> {
     let mut after = request.after_revision;
     let mut room = if request.bytes_max == 0 { u64::MAX } else { request.bytes_max };
     while after < request.up_to_revision && room > 0 {

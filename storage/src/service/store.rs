@@ -30,8 +30,8 @@ use crate::tenant::PrefixRestriction;
 use crate::tls::Role;
 use crate::transport::access::require_role;
 
-/// Maximum concurrent range and history reads of the callers that are not confined. Each holds a thread and an engine
-/// view; further reads wait.
+/// Maximum concurrent reads of ranges and past events by the callers that are not confined. Each holds a thread and an
+/// engine view; further reads wait.
 const READS_MAX: usize = 8;
 
 type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -186,6 +186,6 @@ impl StoreApi for StoreService {
 
     async fn history(&self, request: Request<HistoryRequest>) -> Result<Response<Self::HistoryStream>, Status> {
         let restriction = self.check_access(&request, &[Role::FrontEnd, Role::Confined, Role::Operator])?;
-        Ok(Response::new(range::serve_history(self.clone(), &restriction, request.into_inner()).await?))
+        Ok(Response::new(range::serve_past_events(self.clone(), &restriction, request.into_inner()).await?))
     }
 }

@@ -37,7 +37,7 @@ impl Housekeeping {
         let mut samples: VecDeque<(Instant, u64)> = VecDeque::new();
         loop {
             ticks.tick().await;
-            // Watches end while there is no quorum. They need their history when it is back.
+            // Watches end while there is no quorum. They need the change log when it is back.
             if self.node.read_index().await.is_err() {
                 samples.clear();
                 continue;

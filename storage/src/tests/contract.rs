@@ -95,7 +95,7 @@ async fn on_three_members() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn history_is_compacted_by_time() {
+async fn change_log_is_compacted_by_time() {
     let directory = tempfile::tempdir().unwrap();
     let config = Config {
         data_dir: directory.path().into(),
@@ -121,7 +121,7 @@ async fn history_is_compacted_by_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn history_is_compacted_by_revision() {
+async fn change_log_is_compacted_by_revision() {
     let directory = tempfile::tempdir().unwrap();
     let config = Config {
         data_dir: directory.path().into(),

@@ -141,7 +141,7 @@ async fn a_write_stops_the_member() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_of_history_stops_the_member() {
+async fn a_read_of_the_change_log_stops_the_member() {
     let (mut cluster, _) = damaged_member(true).await;
     let request = v1::HistoryRequest {
         after_revision: 1,
@@ -168,7 +168,7 @@ async fn a_background_compaction_stops_the_member() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damaged_history_is_not_saved_in_a_backup() {
+async fn a_damaged_change_log_is_not_saved_in_a_backup() {
     let (mut cluster, _) = damaged_member(true).await;
     let mut chunks = cluster
         .operator("m1")

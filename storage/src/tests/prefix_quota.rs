@@ -83,7 +83,7 @@ async fn quota_holds_under_a_new_leader_and_after_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn history_of_one_key_is_limited_until_it_is_compacted() {
+async fn change_log_of_one_key_is_limited_until_it_is_compacted() {
     let mut cluster = start(1).await;
     let client = client(&cluster);
     let (written, message) = fill(&client, |_| "/a/one".into()).await;

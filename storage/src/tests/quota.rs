@@ -1,4 +1,4 @@
-//! At the quota, history is compacted before puts are rejected, and the NOSPACE alarm clears itself.
+//! At the quota, the change log is compacted before puts are rejected, and the NOSPACE alarm clears itself.
 
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ impl Fixture {
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[tokio::test(start_paused = true)]
-async fn the_oldest_history_makes_room_for_puts() {
+async fn the_oldest_changes_make_room_for_puts() {
     let fixture = Fixture::start(HOUR).await;
     assert!(fixture.put("/one", VALUE_BYTES).await);
 
@@ -84,14 +84,14 @@ async fn the_oldest_history_makes_room_for_puts() {
         session.fence().await.unwrap();
         let status = fixture.status().await;
         assert!(status.alarms.is_empty() && status.db_in_use_bytes <= QUOTA, "{status:?}");
-        assert!(status.revision - status.compact_revision >= written.min(8), "the newest history stays: {status:?}");
+        assert!(status.revision - status.compact_revision >= written.min(8), "the newest changes stay: {status:?}");
     }
     assert_eq!(session.events.len(), 100);
     fixture.store.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn concurrent_puts_are_not_rejected_for_each_others_history() {
+async fn concurrent_puts_are_not_rejected_for_each_others_changes() {
     let fixture = Fixture::start(HOUR).await;
     let writer = async |key: &str| {
         let client = Client::new(vec![fixture.store.channel()]);
@@ -141,7 +141,7 @@ async fn a_put_larger_than_the_free_space_does_not_block_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_automatic_compaction_only_the_operator_discards_history() {
+async fn without_automatic_compaction_only_the_operator_discards_changes() {
     let fixture = Fixture::start(Duration::ZERO).await;
     assert_eq!(fixture.fill(|_| "/one".into()).await, 20);
     let status = fixture.status().await;

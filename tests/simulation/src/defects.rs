@@ -10,7 +10,7 @@ use kuorum_storage::engine::{self, Batch, Read};
 use kuorum_storage::mvcc::key;
 
 pub use self::proxy::intercept;
-use crate::history::REGISTERS;
+use crate::observations::REGISTERS;
 use crate::scenario::Plan;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -219,10 +219,10 @@ impl Engine for State {
 
         self.disk
             .world
-            .history
+            .observations
             .lock()
             .observe_applied(&self.rows, before)
-            .expect("the history is readable");
+            .expect("the change log is readable");
         if let Some(applied) = self.rows.get(key::CONSENSUS)?.as_deref().and_then(engine::decode_applied) {
             self.disk.world.consensus.lock().observe_applied(applied.membership);
         }

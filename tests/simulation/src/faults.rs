@@ -292,7 +292,7 @@ impl Faults {
                 self.command(Command::MoveLeader(self.id(target)));
             }
             Fault::Compact => {
-                let revision = self.world.history.lock().last_revision();
+                let revision = self.world.observations.lock().last_revision();
                 let kept = self.rng.random_range(0..5);
                 self.command(Command::Compact(revision.saturating_sub(kept)));
             }

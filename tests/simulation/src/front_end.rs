@@ -15,7 +15,7 @@ use turmoil::Sim;
 
 use self::clients::{Client, LEASES};
 use self::watcher::Watcher;
-use crate::history::REGISTERS;
+use crate::observations::REGISTERS;
 use crate::process::Process;
 use crate::scenario::Plan;
 use crate::world::World;
@@ -55,7 +55,7 @@ async fn run(world: Arc<World>, number: usize, position: Arc<AtomicU64>) {
         tokio::spawn(front_end.clone().probe(number));
     }
 
-    // A rollback loses writes by design, so the checked history begins after it.
+    // A rollback loses writes by design, so the observations begin after it.
     if world.scenario.plan == Plan::RepeatedElection {
         world.healed.cancelled().await;
     }
@@ -130,7 +130,7 @@ impl FrontEnd {
         }
     }
 
-    /// Adds a snapshot to the history, and returns whether its bodies could be read.
+    /// Adds a snapshot to the observations, and returns whether its bodies could be read.
     async fn observe_list(&self, snapshot: &Snapshot) -> bool {
         self.check_invariants();
 
@@ -141,7 +141,7 @@ impl FrontEnd {
         objects
             .map(|objects| {
                 self.world
-                    .history
+                    .observations
                     .lock()
                     .observe_list(&self.name, snapshot.revision(), &objects)
             })

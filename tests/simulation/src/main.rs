@@ -3,7 +3,7 @@
 //! - [`sweep`] runs many seeds, each in a process that [`sandbox`] makes deterministic.
 //! - [`run`] steps the hosts of one [`world`], which a [`scenario`] describes, while [`faults`] hurts them.
 //! - [`member`], [`front_end`] and [`operator`] are the hosts' [`process`]es, on a [`network`] and a [`disk`].
-//! - The front-ends' clients, watchers and probes use the store, and [`history`] and [`convergence`] check it.
+//! - The front-ends' clients, watchers and probes use the store, and [`observations`] and [`convergence`] check it.
 //! - [`report`] collects the results, and [`defects`] plants bugs that the checks must find.
 
 mod convergence;
@@ -11,9 +11,9 @@ mod defects;
 mod disk;
 mod faults;
 mod front_end;
-mod history;
 mod member;
 mod network;
+mod observations;
 mod operator;
 mod process;
 mod report;

@@ -67,7 +67,7 @@ pub fn run(seed: u64, Options { plan, defect }: Options) {
 
     let mut faults = Faults::new(world.clone(), rng, members, front_ends, commands);
     let Err(Over) = faults.run(&mut sim);
-    world.history.lock().check();
+    world.observations.lock().check();
     report::count("time, simulated milliseconds", sim.elapsed().as_millis() as u64);
 
     // The hosts' destructors would run outside the simulation.

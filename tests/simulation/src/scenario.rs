@@ -68,7 +68,7 @@ pub enum Change {
 #[derive(Debug)]
 pub struct Scenario {
     pub plan: Plan,
-    /// Multiplies the clients' pauses and deadlines, which keeps the history of a long run small.
+    /// Multiplies the clients' pauses and deadlines, which keeps the observations of a long run few.
     pub slowness: u32,
     /// The number of initial members.
     pub members: usize,
@@ -78,7 +78,7 @@ pub struct Scenario {
     pub election_timeout_ms: u64,
     pub snapshot_entries: u64,
     pub catchup_entries: u64,
-    /// How long members keep history. With zero, only the operator compacts.
+    /// How long members keep the change log. With zero, only the operator compacts.
     pub retention: Duration,
     /// Whether faults begin while the cluster is still being created.
     pub hurt_bootstrap: bool,

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::defects::Defect;
-use crate::history::History;
 use crate::network::Connections;
+use crate::observations::Observations;
 use crate::report::{self, Check};
 use crate::scenario::Scenario;
 
@@ -25,7 +25,7 @@ pub enum Exit {
 pub struct World {
     pub scenario: Scenario,
     pub defect: Option<Defect>,
-    pub history: Mutex<History>,
+    pub observations: Mutex<Observations>,
     pub consensus: Mutex<Consensus>,
     pub connections: Arc<Connections>,
     /// The time and revision of each write that a probe has committed.
@@ -44,7 +44,7 @@ impl World {
             unfinished: Mutex::new((1..=scenario.front_ends).map(|number| (number, "starting")).collect()),
             scenario,
             defect,
-            history: Mutex::new(History::new()),
+            observations: Mutex::new(Observations::new()),
             consensus: Mutex::default(),
             connections: Arc::default(),
             probes: Mutex::default(),

@@ -27,7 +27,7 @@ pub enum Exceeded {
     #[error(
         "{QUOTA_EXCEEDED}: the objects under {prefix} and their history take {used} of {allowed} bytes: write less, and wait for compaction"
     )]
-    History { prefix: String, used: u64, allowed: u64 },
+    ChangeLog { prefix: String, used: u64, allowed: u64 },
     #[error(
         "{QUOTA_EXCEEDED}: Events are rejected to leave room for other objects, because {prefix} has reached 80% of its quota"
     )]
@@ -97,11 +97,11 @@ impl Account {
     pub fn check(&self, prefix: &[u8], limit: u64, needed: u64, kind: WriteKind) -> Result<(), Exceeded> {
         let prefix = || String::from_utf8_lossy(prefix).trim_end_matches('/').to_owned();
         let objects = self.object_bytes + self.reserved;
-        let with_history = objects + self.change_log_bytes;
+        let with_change_log = objects + self.change_log_bytes;
 
         if kind == WriteKind::Event {
             let allowed = limit - limit / OTHER_OBJECTS_PART;
-            if objects + needed > allowed || with_history + needed > allowed.saturating_mul(2) {
+            if objects + needed > allowed || with_change_log + needed > allowed.saturating_mul(2) {
                 return Err(Exceeded::Events { prefix: prefix() });
             }
         }
@@ -116,8 +116,8 @@ impl Account {
         }
 
         let allowed = limit.saturating_mul(2);
-        if with_history + needed > allowed {
-            return Err(Exceeded::History { prefix: prefix(), used: with_history, allowed });
+        if with_change_log + needed > allowed {
+            return Err(Exceeded::ChangeLog { prefix: prefix(), used: with_change_log, allowed });
         }
         Ok(())
     }

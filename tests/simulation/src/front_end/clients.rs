@@ -7,7 +7,7 @@ use kuorum_checker::register::{Call, Outcome, Value};
 use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
 
 use super::FrontEnd;
-use crate::history::encode;
+use crate::observations::encode;
 use crate::report;
 
 /// The key prefix of objects that expire. They make the leader propose commands of its own.
@@ -68,7 +68,7 @@ impl Client {
 
     /// Returns whether the read succeeded.
     async fn read(&mut self, key: &'static str) -> bool {
-        let request = self.front_end.world.history.lock().begin(key, Call::Get);
+        let request = self.front_end.world.observations.lock().begin(key, Call::Get);
         let deadline = self.front_end.deadline();
         let read = async {
             self.front_end.store.fence(deadline).await?;
@@ -77,7 +77,7 @@ impl Client {
         let object = match read.await {
             Ok(object) => object,
             Err(error) => {
-                self.front_end.world.history.lock().fail(request, error);
+                self.front_end.world.observations.lock().fail(request, error);
                 return false;
             }
         };
@@ -85,7 +85,7 @@ impl Client {
         let value = self.learn(key, object.as_deref());
         self.front_end
             .world
-            .history
+            .observations
             .lock()
             .end(request, value.map_or(Outcome::Missing, Outcome::Read));
         true
@@ -95,14 +95,14 @@ impl Client {
     async fn write(&mut self, key: &'static str) -> Option<u64> {
         let (call, txn) = self.choose_write(key);
         let world = self.front_end.world.clone();
-        let request = world.history.lock().begin(key, call);
+        let request = world.observations.lock().begin(key, call);
 
         match self.front_end.store.commit(txn, self.front_end.deadline()).await {
             Ok(CommitOutcome::Committed(revision)) => {
-                world.history.lock().end(request, Outcome::Done);
+                world.observations.lock().end(request, Outcome::Done);
                 self.known.remove(key);
                 if let Some(value) = call.value() {
-                    world.history.lock().observe(revision, key, value, None);
+                    world.observations.lock().observe(revision, key, value, None);
                     self.known.insert(key, (value, revision));
                 }
                 return Some(revision);
@@ -114,16 +114,16 @@ impl Client {
                     Call::Patch(_) => Outcome::Missing,
                     _ => Outcome::Conflict,
                 };
-                world.history.lock().end(request, outcome);
+                world.observations.lock().end(request, outcome);
             }
-            Err(StoreError::OutcomeUnknown(_)) => world.history.lock().end(request, Outcome::Unknown),
-            Err(error) => world.history.lock().fail(request, error),
+            Err(StoreError::OutcomeUnknown(_)) => world.observations.lock().end(request, Outcome::Unknown),
+            Err(error) => world.observations.lock().fail(request, error),
         }
         None
     }
 
     fn choose_write(&self, key: &'static str) -> (Call, Txn) {
-        let to = self.front_end.world.history.lock().new_value();
+        let to = self.front_end.world.observations.lock().new_value();
         let path = self.front_end.registers.key("", key);
         let object = encode(key, to);
         let Some(&(from, revision)) = self.known.get(key) else {
@@ -141,7 +141,7 @@ impl Client {
     fn learn(&mut self, key: &'static str, object: Option<&Object>) -> Option<Value> {
         self.known.remove(key);
         let object = object?;
-        let value = self.front_end.world.history.lock().observe_object(object);
+        let value = self.front_end.world.observations.lock().observe_object(object);
         self.known.insert(key, (value, object.revision()));
         Some(value)
     }
@@ -171,7 +171,7 @@ impl Client {
 
         let change = |txn: Txn, name| match rand::random_ratio(1, 4) {
             true => txn.delete(registers.key("", name)),
-            false => txn.put_with_ttl(registers.key("", name), encode(name, world.history.lock().new_value()), 1),
+            false => txn.put_with_ttl(registers.key("", name), encode(name, world.observations.lock().new_value()), 1),
         };
         let txn = GROUPS[rand::random_range(0..GROUPS.len())].into_iter().fold(Txn::new(), change);
         if let Ok(CommitOutcome::Committed(revision)) = store.commit(txn, self.front_end.deadline()).await {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::FrontEnd;
 use super::clients::LEASES;
-use crate::history::{encode, encode_padded};
+use crate::observations::{encode, encode_padded};
 use crate::report::{self, Check};
 use crate::scenario::Plan;
 

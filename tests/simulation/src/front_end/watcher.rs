@@ -9,7 +9,7 @@ use kuorum_cache::{Object, watch};
 use kuorum_checker::timeline::{Change, WatchLog};
 
 use super::FrontEnd;
-use crate::history::decode;
+use crate::observations::decode;
 use crate::report;
 
 #[derive(Clone)]
@@ -59,16 +59,16 @@ impl Watcher {
     }
 
     async fn follow(&self, mut watch: watch::Watcher, after: u64) {
-        let history = &self.front_end.world.history;
+        let observations = &self.front_end.world.observations;
         let source = format!("a watch on {} at {:?}", self.front_end.name, report::now());
-        let index = history.lock().watches.len();
-        history
+        let index = observations.lock().watches.len();
+        observations
             .lock()
             .watches
             .push(WatchLog { source, revisions: Vec::new(), spans: vec![(after, after)] });
 
         let cover = |revision: u64| {
-            history.lock().watches[index].spans[0].1 = revision;
+            observations.lock().watches[index].spans[0].1 = revision;
             self.position.store(revision, Ordering::Relaxed);
         };
 
@@ -83,8 +83,8 @@ impl Watcher {
                     "MODIFIED" => Change::Modified,
                     _ => Change::Deleted,
                 };
-                history.lock().observe(revision, &name, value, Some(change));
-                history.lock().watches[index].revisions.push(revision);
+                observations.lock().observe(revision, &name, value, Some(change));
+                observations.lock().watches[index].revisions.push(revision);
                 report::event("watch, event", format_args!("{kind} {name} at {revision}"));
 
                 if rand::random_ratio(1, 30) {

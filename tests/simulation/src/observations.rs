@@ -45,7 +45,7 @@ pub fn decode(json: &[u8]) -> Value {
 #[derive(Clone, Copy)]
 pub struct RequestId(u64);
 
-pub struct History {
+pub struct Observations {
     /// The last timestamp, in nanoseconds. Timestamps also order the events within one step.
     clock: u64,
     last_value: Value,
@@ -60,7 +60,7 @@ pub struct History {
     pub watches: Vec<WatchLog>,
 }
 
-impl History {
+impl Observations {
     pub fn new() -> Self {
         Self {
             clock: 0,
