@@ -47,7 +47,7 @@ fn fingerprint(item: impl Hash) -> u64 {
 }
 
 /// The cost of a request up to the head of its response.
-pub struct Charge<'a> {
+pub struct RequestCost<'a> {
     pub outcome: Outcome,
     pub written_bytes: u64,
     /// The size of the objects that it has tried to create, also in a store that is full.
@@ -82,7 +82,7 @@ impl Account {
         self.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub fn add_request(&self, charge: &Charge<'_>) {
+    pub fn add_request(&self, charge: &RequestCost<'_>) {
         let cost = &mut self.state.lock().cost;
         cost.requests += 1;
         cost.failures += u64::from(charge.outcome != Outcome::Success);

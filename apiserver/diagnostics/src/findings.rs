@@ -124,7 +124,7 @@ fn growth(five_minutes: &Table, space: StoreSpace) -> Option<Problem> {
 mod tests {
     use super::*;
     use crate::accounts::tests::{SUCCESS, pods};
-    use crate::{Accounts, Charge, Outcome, Target};
+    use crate::{Accounts, Outcome, RequestCost, Target};
 
     const HALF_FULL: StoreSpace = StoreSpace { used_bytes: 500_000, quota_bytes: 1_000_000 };
 
@@ -140,15 +140,15 @@ mod tests {
         let mut watches = Vec::new();
         for number in 0..5000 {
             let object = format!("/api/v1/namespaces/a/pods/{number}");
-            let update = Charge { target: Some(Target::new(&object, 0)), ..SUCCESS };
+            let update = RequestCost { target: Some(Target::new(&object, 0)), ..SUCCESS };
             accounts.account(pods("controller", "a", "update")).add_request(&update);
             if number % 10 == 0 {
-                let list = Charge { target: Some(Target::new("/api/v1/pods", 0)), ..SUCCESS };
+                let list = RequestCost { target: Some(Target::new("/api/v1/pods", 0)), ..SUCCESS };
                 accounts.account(pods("controller", "a", "list")).add_request(&list);
             }
 
             let of_replica = Target::new("/api/v1/pods", number);
-            let list = Charge { target: Some(of_replica), ..SUCCESS };
+            let list = RequestCost { target: Some(of_replica), ..SUCCESS };
             accounts.account(pods("daemon", "a", "list")).add_request(&list);
             watches.push(accounts.account(pods("daemon", "a", "watch")).open_watch(of_replica));
         }
@@ -164,12 +164,12 @@ mod tests {
         }
 
         let target = Target::new("/p", ());
-        let repeat = |verb, count, charge: Charge<'_>| {
+        let repeat = |verb, count, charge: RequestCost<'_>| {
             (0..count).for_each(|_| accounts.account(pods("alice", "a\n\x1b", verb)).add_request(&charge));
         };
-        repeat("update", 300, Charge { target: Some(target), ..SUCCESS });
-        repeat("list", 200, Charge { target: Some(target), ..SUCCESS });
-        repeat("get", 150, Charge { outcome: Outcome::Denial, ..SUCCESS });
+        repeat("update", 300, RequestCost { target: Some(target), ..SUCCESS });
+        repeat("list", 200, RequestCost { target: Some(target), ..SUCCESS });
+        repeat("get", 150, RequestCost { outcome: Outcome::Denial, ..SUCCESS });
         let watcher = accounts.account(pods("alice", "a\n\x1b", "watch"));
         let _watches: Vec<_> = (0..60).map(|_| watcher.open_watch(target)).collect();
 
@@ -187,7 +187,7 @@ mod tests {
     fn slow_growth_matters_only_in_a_store_that_is_nearly_full() {
         let accounts = Accounts::default();
         let create = |namespace, created_bytes| {
-            let charge = Charge { created_bytes, namespace, ..SUCCESS };
+            let charge = RequestCost { created_bytes, namespace, ..SUCCESS };
             accounts.account(pods("alice", "a", "create")).add_request(&charge);
         };
         create("small", 100);

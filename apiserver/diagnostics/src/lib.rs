@@ -15,7 +15,7 @@ mod webhooks;
 
 use std::time::Duration;
 
-pub use accounts::{Account, Accounts, Charge, LastReceiver, OpenWatch, Outcome, Target, Windows};
+pub use accounts::{Account, Accounts, LastReceiver, OpenWatch, Outcome, RequestCost, Target, Windows};
 pub use cost::Dimension;
 pub use findings::{StoreSpace, client_problems};
 pub use overview::members::{alarms_and_errors, backup_problem, backups, certificate_problem, reload_problem};

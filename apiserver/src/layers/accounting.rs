@@ -9,7 +9,7 @@ use http::header::USER_AGENT;
 use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_core::request::info::RequestInfo;
 use kuorum_auth::authn::CREDENTIAL_ID;
-use kuorum_diagnostics::{Account, Charge, KeyParts, Outcome, Target};
+use kuorum_diagnostics::{Account, KeyParts, Outcome, RequestCost, Target};
 use kuorum_schema::Verb;
 
 use super::traces::without_rest;
@@ -35,7 +35,7 @@ pub fn charge(request: &ReceivedRequest, code: Option<StatusCode>) -> Arc<Accoun
     let outcome = outcome(code);
     let may_be_loop = outcome != Outcome::Denial && is_suspect_if_repeated(request, info);
     account.add_cpu(Duration::from_nanos(record.cpu_nanos.get()));
-    account.add_request(&Charge {
+    account.add_request(&RequestCost {
         outcome,
         written_bytes: record.written_bytes.get(),
         created_bytes: record.created_bytes.get(),

@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 use crate::cost::Dimension;
 
-pub const SUCCESS: Charge<'static> = Charge {
+pub const SUCCESS: RequestCost<'static> = RequestCost {
     outcome: Outcome::Success,
     written_bytes: 0,
     created_bytes: 0,
@@ -70,7 +70,7 @@ fn the_largest_report_fits_its_limit() {
         account.add_cpu(Duration::from_secs(random.random_range(1..1000)));
         account.add_sent(random.random_range(1..1 << 40));
         for item in 0..4 {
-            account.add_request(&Charge {
+            account.add_request(&RequestCost {
                 outcome: if random.random_bool(0.5) {
                     Outcome::Denial
                 } else {

@@ -2,7 +2,7 @@ use kuorum_proto::v1::{FrontEnd, StatusResponse};
 
 use super::*;
 use crate::accounts::tests::{SUCCESS, pods};
-use crate::{Accounts, Charge, Target};
+use crate::{Accounts, RequestCost, Target};
 
 fn member(name: &str, diagnosis: Diagnosis) -> MemberState {
     let status = StatusResponse { diagnosis: Some(diagnosis), ..StatusResponse::default() };
@@ -16,7 +16,7 @@ fn keeping(name: &str, reports: Vec<FrontEndReport>) -> MemberState {
 /// The report of a front-end that has served this many identical lists.
 fn report(address: &str, age_seconds: u64, lists: u32) -> FrontEndReport {
     let accounts = Accounts::default();
-    let list = Charge { target: Some(Target::new("/api/v1/pods", ())), ..SUCCESS };
+    let list = RequestCost { target: Some(Target::new("/api/v1/pods", ())), ..SUCCESS };
     (0..lists).for_each(|_| accounts.account(pods("alice", "a", "list")).add_request(&list));
     FrontEndReport {
         id: address.to_owned(),
