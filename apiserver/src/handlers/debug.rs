@@ -7,7 +7,7 @@ use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::response::{HandlerResponse, respond};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_diagnostics::{Dimension, Window};
-use kuorum_platform::profile::{self, Profile, ProfileError};
+use kuorum_platform::profile::{self, Profile};
 
 use crate::diagnosis;
 
@@ -100,11 +100,7 @@ pub async fn profile(request: Request) -> HandlerResponse {
     };
     HandlerResponse(match taken {
         Some(Ok(bytes)) => respond::with_bytes(StatusCode::OK, bytes, profile::CONTENT_TYPE),
-        Some(Err(error)) => respond::text(profile_status(&error), format!("{error}\n")),
+        Some(Err(error)) => respond::text(error.http_status(), format!("{error}\n")),
         None => respond::text(StatusCode::SERVICE_UNAVAILABLE, "the front-end is shutting down\n"),
     })
-}
-
-fn profile_status(error: &ProfileError) -> StatusCode {
-    StatusCode::from_u16(error.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }

@@ -5,6 +5,8 @@ use std::io;
 use std::pin::Pin;
 use std::time::Duration;
 
+use http::StatusCode;
+
 /// Go's default.
 const CPU_DEFAULT: Duration = Duration::from_secs(30);
 const CPU_MAX: Duration = Duration::from_secs(600);
@@ -36,11 +38,11 @@ pub enum ProfileError {
 }
 
 impl ProfileError {
-    pub fn http_status(&self) -> u16 {
+    pub fn http_status(&self) -> StatusCode {
         match self {
-            ProfileError::Unknown => 404,
-            ProfileError::BadRequest(_) => 400,
-            ProfileError::InUse | ProfileError::Failed(_) => 500,
+            ProfileError::Unknown => StatusCode::NOT_FOUND,
+            ProfileError::BadRequest(_) => StatusCode::BAD_REQUEST,
+            ProfileError::InUse | ProfileError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 }
@@ -89,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_request_names_a_profile_or_gets_the_status_of_its_error() {
-        let parse = |name, seconds| Profile::parse(name, seconds).map_err(|error| error.http_status());
+        let parse = |name, seconds| Profile::parse(name, seconds).map_err(|error| error.http_status().as_u16());
         assert_eq!(parse("profile", Some("3")), Ok(Profile::Cpu(Duration::from_secs(3))));
         assert_eq!(parse("profile", None), Ok(Profile::Cpu(CPU_DEFAULT)));
         assert_eq!(parse("heap", None), Ok(Profile::Heap));

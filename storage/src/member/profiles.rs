@@ -26,10 +26,7 @@ async fn serve(State(profiler): State<Profiler>, Path(name): Path<String>, uri: 
 
     match take(profiler, &name, uri.query().unwrap_or_default()).await {
         Ok(bytes) => ([(CONTENT_TYPE, profile::CONTENT_TYPE)], bytes).into_response(),
-        Err(error) => {
-            let code = StatusCode::from_u16(error.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-            (code, format!("{error}\n")).into_response()
-        }
+        Err(error) => (error.http_status(), format!("{error}\n")).into_response(),
     }
 }
 
