@@ -321,11 +321,21 @@ impl Authenticator {
         certificate: &ClientCertificate,
         credentials: &Credentials,
     ) -> Result<Option<Arc<Authenticated>>, String> {
-        let as_proxy = match self.proxied_user(certificate, credentials) {
-            Ok(Some(user)) => return Ok(Some(user)),
-            result => result.err(),
-        };
-        match (self.certificate_user(certificate), as_proxy) {
+        // A kubelet's certificate fails the verification as a front proxy, and a failure is cached only briefly. So that
+        // verification runs only if its result is needed.
+        if !credentials.proxy_headers().is_empty()
+            && let Ok(Some(user)) = self.proxied_user(certificate, credentials)
+        {
+            return Ok(Some(user));
+        }
+
+        let as_user = self.certificate_user(certificate);
+        if let Ok(Some(user)) = as_user {
+            return Ok(Some(user));
+        }
+
+        let as_proxy = self.proxied_user(certificate, credentials).err();
+        match (as_user, as_proxy) {
             (Err(as_user), Some(as_proxy)) if as_user != as_proxy => {
                 Err(format!("{as_user} (as a front proxy: {as_proxy})"))
             }
