@@ -263,13 +263,10 @@ impl Accounts {
 
     fn open_watches(&self) -> Table {
         let accounts: Vec<_> = self.live.read().by_hash.values().cloned().collect();
-        let mut table = Table::default();
-        for account in accounts {
-            if let Some(watches) = account.open_watches() {
-                table.add(&account.key, &watches);
-            }
-        }
-        table.condense()
+        let rows = accounts
+            .iter()
+            .filter_map(|account| Some((account.key.clone(), account.open_watches()?)));
+        Table::condensed(rows.collect())
     }
 
     /// Moves the costs of the live accounts to the current period.

@@ -92,7 +92,7 @@ impl Loss {
     }
 }
 
-type Row = (Arc<Key>, Cost);
+pub(crate) type Row = (Arc<Key>, Cost);
 
 /// A user with one user agent.
 pub struct Client<'a> {
@@ -124,8 +124,12 @@ impl Table {
 
     /// Keeps the heaviest rows of each dimension, and adds the others up under less detailed keys. No cost is lost.
     pub fn condense(self) -> Table {
+        Table::condensed(self.0.into_iter().collect())
+    }
+
+    /// Condenses rows whose keys all differ. Unlike a table of them, this does not hash each key.
+    pub(crate) fn condensed(mut rows: Vec<Row>) -> Table {
         let mut condensed = Table::default();
-        let mut rows: Vec<Row> = self.0.into_iter().collect();
         for loss in [Loss::VerbAndResource, Loss::UserAgent, Loss::User] {
             for (key, cost) in take_heaviest(&mut rows) {
                 condensed.add(&key, &cost);
