@@ -43,8 +43,10 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     let watchers = watchers::start(&senders, administrator, &fixtures, row, count).await?;
     let clients = try_join_all(clients.iter().map(|_| senders.controller())).await?;
     let mut nodes = Vec::new();
-    for node in (0..NODES).filter(|_| row.is_from_node()) {
-        nodes.extend(senders.node(&fixtures.node(node)).await?);
+    if row.is_from_node() {
+        for node in 0..NODES {
+            nodes.extend(senders.node(&fixtures.node(node)).await?);
+        }
     }
 
     let leases = match row {

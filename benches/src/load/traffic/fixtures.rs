@@ -190,7 +190,11 @@ impl Fixtures {
     pub async fn token_requests(&self, client: &mut Client) -> Result<Vec<Value>> {
         let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
         let mut requests = vec![request; NODES as usize];
-        for (n, request) in (0..).zip(&mut requests).filter(|_| self.is_production) {
+        if !self.is_production {
+            return Ok(requests);
+        }
+
+        for (n, request) in (0..).zip(&mut requests) {
             let pod = find(std::slice::from_ref(client), &self.pod(n))
                 .await?
                 .context("a Pod is missing")?;

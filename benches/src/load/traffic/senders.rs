@@ -19,7 +19,7 @@ pub struct Senders {
 
 impl Senders {
     pub async fn new(args: &Args, row: Row, target: &Target, administrator: &mut Client) -> Result<Self> {
-        let Some((cert, key)) = args.ca_cert.as_ref().zip(args.ca_key.as_ref()).filter(|_| args.production) else {
+        let (true, Some(cert), Some(key)) = (args.production, &args.ca_cert, &args.ca_key) else {
             return Ok(Senders { row, controller: target.clone(), ca: None });
         };
 
