@@ -12,7 +12,7 @@ pub const ETCD: &[FlagGroup] = &[
     FlagGroup {
         names: &["max-wals", "max-snapshots"],
         accepts: Anything,
-        reason: "only the latest snapshot and the log after it are kept",
+        reason: "one snapshot is kept, and the log from --snapshot-catchup-entries before it",
     },
     FlagGroup {
         names: &[
