@@ -54,6 +54,8 @@ pub struct ClientConnection {
     pub watches: Option<WatchDrain>,
     pub last_receiver: LastReceiver,
     pub highest_priority: HighestPriority,
+    /// Notified when a heartbeat has its response while the CPU is short.
+    pub heartbeat_answered: Notify,
 }
 
 enum ConnectionCredentials {
@@ -117,6 +119,7 @@ impl ClientConnection {
             watches: None,
             last_receiver: LastReceiver::default(),
             highest_priority: HighestPriority::default(),
+            heartbeat_answered: Notify::new(),
         }
     }
 }

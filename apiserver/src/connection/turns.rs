@@ -23,7 +23,12 @@ pub async fn take_turns<F: Future>(
 ) -> F::Output {
     loop {
         if cpu.is_short() && !is_exempt(client, drain) {
-            cpu.take_connection_turn(client.address).await;
+            tokio::select! {
+                biased;
+                // The heartbeat has had a turn of its own. A second wait among all connections could time it out.
+                () = client.heartbeat_answered.notified() => {}
+                () = cpu.take_connection_turn(client.address) => {}
+            }
         }
         if let Poll::Ready(output) = poll!(connection.as_mut()) {
             return output;
@@ -59,25 +64,29 @@ mod tests {
 
     const CROWD: u16 = 2000;
 
-    /// Starts a connection that has carried requests of these priorities, and that ends in its second poll.
-    fn connect(cpu: &Arc<CpuQueues>, port: u16, priorities: &[Priority], drain: Drain) -> JoinHandle<()> {
+    /// Returns a connection that has carried requests of these priorities.
+    fn client(port: u16, priorities: &[Priority]) -> ClientConnection {
         let client = ClientConnection::new(([192, 0, 2, 1], port).into(), Vec::new());
         for &priority in priorities {
             client.highest_priority.raise(priority.into());
         }
-
-        let cpu = cpu.clone();
-        tokio::spawn(async move { take_turns(&cpu, &client, &drain, pin!(tokio::task::yield_now())).await })
+        client
     }
 
-    /// Returns whether such a connection ends before most of a crowd that came earlier.
-    async fn overtakes(priorities: &[Priority], drain: Drain) -> bool {
+    /// Starts a connection that ends in its first poll.
+    fn connect(cpu: &Arc<CpuQueues>, client: ClientConnection, drain: Drain) -> JoinHandle<()> {
+        let cpu = cpu.clone();
+        tokio::spawn(async move { take_turns(&cpu, &client, &drain, pin!(async {})).await })
+    }
+
+    /// Returns whether a connection ends before most of a crowd that came earlier.
+    async fn overtakes(latecomer: ClientConnection, drain: Drain) -> bool {
         let cpu = Arc::new(CpuQueues::new(1));
         cpu.record_delay(Duration::from_secs(1));
         let crowd: Vec<_> = (0..CROWD)
-            .map(|port| connect(&cpu, port, &[Priority::System], Drain::default()))
+            .map(|port| connect(&cpu, client(port, &[Priority::System]), Drain::default()))
             .collect();
-        connect(&cpu, CROWD, priorities, drain).await.unwrap();
+        connect(&cpu, latecomer, drain).await.unwrap();
 
         let ended = crowd.iter().filter(|connection| connection.is_finished()).count();
         assert!(join_all(crowd).await.iter().all(Result::is_ok));
@@ -86,17 +95,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn new_connections_and_those_with_a_critical_request_overtake_others() {
-        assert!(overtakes(&[], Drain::default()).await);
-        assert!(overtakes(&[Priority::Critical, Priority::System], Drain::default()).await);
-        assert!(!overtakes(&[Priority::Workload], Drain::default()).await);
-        assert!(!overtakes(&[Priority::Heartbeat, Priority::System], Drain::default()).await);
+        assert!(overtakes(client(CROWD, &[]), Drain::default()).await);
+        assert!(overtakes(client(CROWD, &[Priority::Critical, Priority::System]), Drain::default()).await);
+        assert!(!overtakes(client(CROWD, &[Priority::Workload]), Drain::default()).await);
+        assert!(!overtakes(client(CROWD, &[Priority::Heartbeat, Priority::System]), Drain::default()).await);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_that_is_being_drained_overtakes_others() {
         let drain = Drain::default();
         drain.finish();
-        assert!(overtakes(&[Priority::Workload], drain).await);
+        assert!(overtakes(client(CROWD, &[Priority::Workload]), drain).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_with_the_response_to_a_heartbeat_overtakes_others() {
+        let kubelet = client(CROWD, &[Priority::Heartbeat]);
+        kubelet.heartbeat_answered.notify_one();
+        assert!(overtakes(kubelet, Drain::default()).await);
     }
 
     #[test]

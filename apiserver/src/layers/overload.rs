@@ -32,9 +32,15 @@ impl<N: Stage<Request>> Stage<Request> for Overload<N> {
             flow.emit_headers(|name, value| request.add_response_header(name, value));
         }
 
-        let result = self.admit_and_execute(request, payload, flow).await;
+        let priority = Priority::of(&request.user, request.info(), flow.map(Classification::level));
+        request.connection.highest_priority.raise(priority.into());
+
+        let result = self.admit_and_execute(request, payload, flow, priority).await;
         request.release_body_memory();
-        result.unwrap_or_else(|overloaded| Ok(too_many_requests(request, overloaded, flow)))
+        if priority == Priority::Heartbeat && request.app.overload.cpu.is_short() {
+            request.connection.heartbeat_answered.notify_one();
+        }
+        result.unwrap_or_else(|overloaded| Ok(too_many_requests(request, overloaded, priority)))
     }
 }
 
@@ -44,10 +50,10 @@ impl<N: Stage<Request>> Overload<N> {
         request: &Request,
         mut payload: Payload,
         flow: Option<&Classification>,
+        priority: Priority,
     ) -> Result<StageResult, Overloaded> {
-        request.connection.highest_priority.raise(priority(request, flow).into());
         if request.app.overload.cpu.is_short() || needs_node_graph(request) {
-            Box::pin(wait_for_cpu(request, flow)).await?;
+            Box::pin(wait_for_cpu(request, priority)).await?;
         }
 
         let transfer = begin_transfer(request, flow);
@@ -84,16 +90,12 @@ impl<N: Stage<Request>> Overload<N> {
     }
 }
 
-fn priority(request: &Request, flow: Option<&Classification>) -> Priority {
-    Priority::of(&request.user, request.info(), flow.map(Classification::level))
-}
-
 /// After a restart, a node's request would mostly get 429 until the Pods are loaded. Its retries would slow that load.
 fn needs_node_graph(request: &Request) -> bool {
     request.app.lacks_node_graph(&request.user) && request.priority() < Priority::Heartbeat
 }
 
-async fn wait_for_cpu(request: &Request, flow: Option<&Classification>) -> Result<(), Overloaded> {
+async fn wait_for_cpu(request: &Request, priority: Priority) -> Result<(), Overloaded> {
     let overload = &request.app.overload;
     let owner = request.owner();
     let mut until = queue_deadline(request.deadline);
@@ -109,7 +111,7 @@ async fn wait_for_cpu(request: &Request, flow: Option<&Classification>) -> Resul
     }
 
     let turn = async {
-        let has_turn = overload.cpu.take_turn(&owner, priority(request, flow), until).await;
+        let has_turn = overload.cpu.take_turn(&owner, priority, until).await;
         has_turn.then_some(()).ok_or(Cause::Cpu.into())
     };
     overload.wait(|| owner.clone(), Cause::Cpu, turn).await
@@ -193,10 +195,10 @@ fn hold_while_sending(
 }
 
 /// Builds a 429 in plain text, as kube-apiserver does.
-fn too_many_requests(request: &Request, overloaded: Overloaded, flow: Option<&Classification>) -> Response {
+fn too_many_requests(request: &Request, overloaded: Overloaded, priority: Priority) -> Response {
     request.mark_terminated();
     // A level's backoff reaches 32 s, which is longer than a kubelet or a leader waits.
-    let seconds = if priority(request, flow) > Priority::Workload {
+    let seconds = if priority > Priority::Workload {
         1
     } else {
         overloaded.retry_after_seconds

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
-use super::fair_queue::{FairQueue, Key, Limits, Permit, Urgency};
+use super::fair_queue::{FairQueue, Key, Limits, Urgency};
 use super::owner::Owner;
 use super::priority::Priority;
 
@@ -21,13 +21,36 @@ const DELAY_MAX: Duration = Duration::from_millis(30);
 /// A delay of this much halves the turns, twice as much leaves a third, and so on. The work that a turn admits varies
 /// too much for any fixed number of turns to keep the run queue short.
 const DELAY_FOR_HALF: Duration = Duration::from_millis(10);
-/// The turns of requests for each core without a delay, by [`Priority`].
-const REQUEST_TURNS_PER_CORE: [usize; 5] = [1, 2, 4, 16, 16];
-/// The same for connections. Each request needs two and each event one, and a heartbeat cannot overtake them.
-const CONNECTION_TURNS_PER_CORE: usize = 64;
-/// A heartbeat's connection waits to read it, and again to respond. After 10 s a kubelet dials anew and restarts all
-/// its watches, which would cost far more CPU time than the waits have saved.
-const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The turns of requests, by [`Priority`]. Work that takes no turns, such as TLS handshakes, also causes delay, and
+/// must not leave heartbeats and critical requests with fewer turns than they need.
+const REQUEST_TURNS: [TurnsPerCore; 5] = [
+    TurnsPerCore { max: 1, min: 0 },
+    TurnsPerCore { max: 2, min: 0 },
+    TurnsPerCore { max: 4, min: 0 },
+    TurnsPerCore { max: 16, min: 16 },
+    TurnsPerCore { max: 16, min: 16 },
+];
+/// A connection needs a turn to read each request, so these limit the heartbeats too.
+const CONNECTION_TURNS: TurnsPerCore = TurnsPerCore { max: 64, min: 16 };
+/// Half of a heartbeat's timeout. A heartbeat that has timed out is still executed, and is then sent again.
+const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy)]
+struct TurnsPerCore {
+    /// Without a delay.
+    max: usize,
+    /// At any delay. A queue always keeps one turn, so that it never starves.
+    min: usize,
+}
+
+impl TurnsPerCore {
+    fn limits(self, cores: usize, delay: Duration) -> Limits {
+        let divisor = 1.0 + delay.div_duration_f64(DELAY_FOR_HALF);
+        let remaining = ((self.max * cores) as f64 / divisor).ceil() as usize;
+        let turns = remaining.max(self.min * cores);
+        Limits { total: turns, per_owner: turns }
+    }
+}
 
 pub struct CpuQueues {
     cores: usize,
@@ -40,11 +63,10 @@ pub struct CpuQueues {
 
 impl CpuQueues {
     pub fn new(cores: usize) -> Self {
-        let without_delay = |turns_per_core| limits(turns_per_core * cores, Duration::ZERO);
         CpuQueues {
             cores,
-            by_priority: REQUEST_TURNS_PER_CORE.map(|turns| FairQueue::new(without_delay(turns))),
-            connections: FairQueue::new(without_delay(CONNECTION_TURNS_PER_CORE)),
+            by_priority: REQUEST_TURNS.map(|turns| FairQueue::new(turns.limits(cores, Duration::ZERO))),
+            connections: FairQueue::new(CONNECTION_TURNS.limits(cores, Duration::ZERO)),
             delay_micros: AtomicU64::new(0),
             is_short: AtomicBool::new(false),
         }
@@ -66,10 +88,9 @@ impl CpuQueues {
     }
 
     fn adjust_turns(&self, delay: Duration) {
-        self.connections
-            .set_limits(limits(CONNECTION_TURNS_PER_CORE * self.cores, delay));
-        for (queue, turns_per_core) in self.by_priority.iter().zip(REQUEST_TURNS_PER_CORE) {
-            queue.set_limits(limits(turns_per_core * self.cores, delay));
+        self.connections.set_limits(CONNECTION_TURNS.limits(self.cores, delay));
+        for (queue, turns) in self.by_priority.iter().zip(REQUEST_TURNS) {
+            queue.set_limits(turns.limits(self.cores, delay));
         }
     }
 
@@ -81,27 +102,12 @@ impl CpuQueues {
     /// Waits until a request may start. Returns false if the owner's queue is full, or the turn has not come `until`
     /// then.
     pub async fn take_turn(&self, owner: &Owner, priority: Priority, until: Instant) -> bool {
-        let Some(mut turn) = self.by_priority[priority as usize].enqueue(owner, 1, Urgency::Normal) else {
-            return false;
-        };
-
-        let has_come = timeout_at(until, turn.granted()).await.is_ok();
-        if has_come {
-            release_after_one_pass(turn);
-        }
-        has_come
+        take_turn(&self.by_priority[priority as usize], owner, until).await
     }
 
     /// Waits until the connection of `client` may be polled once, but no longer than [`CONNECTION_WAIT_MAX`].
     pub async fn take_connection_turn(&self, client: SocketAddr) {
-        // A connection waits for one turn at a time, so its queue is never full.
-        let Some(mut turn) = self.connections.enqueue(&client, 1, Urgency::Normal) else {
-            return;
-        };
-
-        if timeout(CONNECTION_WAIT_MAX, turn.granted()).await.is_ok() {
-            release_after_one_pass(turn);
-        }
+        take_turn(&self.connections, &client, Instant::now() + CONNECTION_WAIT_MAX).await;
     }
 
     /// Sets the gauges in the current recorder.
@@ -115,19 +121,21 @@ impl CpuQueues {
     }
 }
 
-/// Returns what `delay` leaves of `turns`. One turn always remains, so that no queue starves.
-fn limits(turns: usize, delay: Duration) -> Limits {
-    let divisor = 1.0 + delay.div_duration_f64(DELAY_FOR_HALF);
-    let remaining = (turns as f64 / divisor).ceil() as usize;
-    Limits { total: remaining, per_owner: remaining }
-}
+/// Returns whether the turn has come. It is released after one pass through the run queue.
+async fn take_turn<K: Key + Send + 'static>(queue: &FairQueue<K>, owner: &K, until: Instant) -> bool {
+    let Some(mut turn) = queue.enqueue(owner, 1, Urgency::Normal) else {
+        return false;
+    };
+    if timeout_at(until, turn.granted()).await.is_err() {
+        return false;
+    }
 
-fn release_after_one_pass<K: Key + Send + 'static>(turn: Permit<K>) {
     // In the holder's own task, any further poll would end the pass early.
     tokio::spawn(async move {
         yield_now().await;
         drop(turn);
     });
+    true
 }
 
 #[cfg(test)]
@@ -189,10 +197,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_turns_get_fewer_as_the_delay_grows_but_one_remains() {
+    async fn the_turns_of_connections_get_fewer_as_the_delay_grows_but_a_quarter_remains() {
         let queues = CpuQueues::new(1);
-        for (milliseconds, turns) in [(0, 64), (10, 32), (30, 16), (3_600_000, 1), (0, 64)] {
+        for (milliseconds, turns) in [(0, 64), (10, 32), (20, 22), (3_600_000, 16), (0, 64)] {
             assert_eq!(connections_per_pass(&queues, Duration::from_millis(milliseconds)).await, turns);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_long_delay_leaves_heartbeats_all_their_turns_and_workloads_one() {
+        let queues = CpuQueues::new(1);
+        queues.record_delay(Duration::from_secs(3600));
+        let owner = Owner::Address([192, 0, 2, 1].into());
+        let until = Instant::now() + Duration::from_secs(600);
+
+        for (priority, expected) in [(Priority::Workload, 1), (Priority::Heartbeat, 16), (Priority::Critical, 16)] {
+            let turns = (0..100).map(|_| queues.take_turn(&owner, priority, until));
+            assert_eq!(turns.filter_map(FutureExt::now_or_never).count(), expected, "{priority:?}");
         }
     }
 
@@ -200,7 +221,7 @@ mod tests {
     async fn a_connection_goes_on_without_a_turn_before_its_heartbeat_times_out() {
         let queues = CpuQueues::new(1);
         let address = |port| SocketAddr::from(([192, 0, 2, 1], port));
-        let ports = 1..=CONNECTION_TURNS_PER_CORE as u16;
+        let ports = 1..=CONNECTION_TURNS.max as u16;
         let _all_turns: Vec<_> = ports
             .map(|port| queues.connections.enqueue(&address(port), 1, Urgency::Normal))
             .collect();
