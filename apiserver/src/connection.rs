@@ -32,7 +32,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::auth::ClientConnection;
-use kuorum_apiserver_core::body::{Body, Payload};
+use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_platform::silence::{NO_PING_TIMEOUT, SilenceTimeout};
 use kuorum_schema::features::Gate;
 use parking_lot::Mutex;

@@ -24,9 +24,9 @@ mod router;
 pub mod stack;
 mod traces;
 
-use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::context::Response;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_http::status::ApiError;
 
 /// A response, or an error that has not been encoded in the client's format yet.
 type StageResult = Result<Response, ApiError>;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::any;
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 
 use crate::handlers::{debug, discovery, health, metrics, openapi, openid, resources, ui, zpages};
 

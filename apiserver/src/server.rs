@@ -16,10 +16,10 @@ use kuorum_apiserver_core::app::background::Background;
 use kuorum_apiserver_core::app::diagnostics::FrontEndIdentity;
 use kuorum_apiserver_core::app::release::{self, ReleaseError};
 use kuorum_apiserver_core::app::{App, AppError, epoch_key, health};
-use kuorum_apiserver_core::audit::setup::AuditError;
+use kuorum_apiserver_core::audit_setup::AuditError;
 use kuorum_apiserver_core::overload::cpu_isolation::watchdog::Watchdog;
 use kuorum_apiserver_core::tls::{Certificates, ClientCa, TlsAcceptors, TlsError};
-use kuorum_apiserver_core::{audit, auth, encryption, monitoring};
+use kuorum_apiserver_core::{audit_setup, auth, encryption, monitoring};
 use kuorum_apiserver_options::{Config, ConfigError, sni};
 use kuorum_cache::{PlainText, Store};
 use kuorum_platform::listener::{Port, Sharing};
@@ -127,7 +127,7 @@ async fn start_and_serve(
     auth::setup::use_signer(&config, &mut authentication.authenticator);
 
     let external = config.external_address(address.port());
-    let auditor = audit::setup::open(&config.audit)?;
+    let auditor = audit_setup::open(&config.audit)?;
     let encryption = encryption::load(&config, &store).await?;
     let app = assemble(config, store, authentication.authenticator, external)?;
     app.shares_port.store(port.has_other_listener(), Ordering::Release);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::{fence, store_error};
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::Resource;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
-use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::custom::{GROUP_PRIORITY, VERSION_PRIORITY};
 use kuorum_kinds::metadata::object_meta;

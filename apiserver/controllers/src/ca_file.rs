@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_certificates::Roots;
 use kuorum_platform::reloading::{Contents, ReloadError, Reloading, SharedValues, WatchedFiles};
 

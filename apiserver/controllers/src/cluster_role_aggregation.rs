@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::objects::omit_empty;
-use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_auth::authz::rbac::GROUP;
 use kuorum_cache::Resource;
 use kuorum_kinds::equality;

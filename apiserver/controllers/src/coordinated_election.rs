@@ -9,8 +9,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError, Term};
-use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_apiserver_core::tasks::supervise;
+use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::Gate;

@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_core::backends::extension::CallError;
 use kuorum_apiserver_core::loopback::LoopbackError;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::StoreError;
 
 /// The cause of a failed reconciliation. The runtime reports it and retries.

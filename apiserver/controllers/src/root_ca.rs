@@ -2,7 +2,7 @@
 //! server.
 
 use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_cache::Resource;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::ConfigMap;

@@ -10,7 +10,7 @@ use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::caching::{ACCOUNT_NAME, ACCOUNT_UID};
 use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_auth::authn::service_account::Reference;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};

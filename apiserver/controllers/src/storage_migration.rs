@@ -15,7 +15,7 @@ use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::objects::conditions::set_condition;
-use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_cache::Resource;
 use kuorum_kinds::builtin::storagemigration_v1::messages::{Running, Succeeded};
 use kuorum_kinds::builtin::storagemigration_v1::migration::{

@@ -19,6 +19,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use kuorum_apiserver_http::connection_priority::HighestPriority;
+use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_http::watch_drain::WatchDrain;
 use kuorum_auth::authn::service_account::Issuer;
 use kuorum_auth::authn::service_account::keys::Keys;
 use kuorum_auth::authn::tokens::TokenChain;
@@ -28,10 +31,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::sync::Notify;
 
 use crate::clock::unix_now;
-use crate::connection_priority::HighestPriority;
-use crate::status::ApiError;
 use crate::tls::ClientCa;
-use crate::watch_drain::WatchDrain;
 use auth_metrics::{Attempt, AuthenticationMetrics};
 use certificate::Subject;
 use configuration::AuthenticationFile;

@@ -11,6 +11,13 @@ use bytes::Bytes;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::request::audit_id::audit_id;
+use kuorum_apiserver_http::request::head::RequestHead;
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::negotiate::{Accept, Offer};
+use kuorum_apiserver_http::request::query::Query;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::UnloadCount;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
@@ -23,7 +30,6 @@ use crate::app::App;
 use crate::auth::authorizer::{Attributes, Decision};
 use crate::auth::credentials::Credentials;
 use crate::auth::{ClientConnection, User};
-use crate::body::{Body, Payload};
 use crate::monitoring::excluded_time::ExcludedTime;
 use crate::overload::bodies::decoded_bytes;
 use crate::overload::cpu_isolation::{LARGE_INPUT_BYTES, Meter};
@@ -34,17 +40,8 @@ use crate::overload::priority::Priority;
 use crate::overload::throttled::Cause;
 use crate::overload::transfer::{LARGE_BYTES_MIN, Transfer};
 use crate::overload::{CAUSE_HEADER, Overloaded};
-use crate::request::audit_id::audit_id;
-use crate::request::head::RequestHead;
-use crate::request::info::RequestInfo;
-use crate::request::negotiate::{Accept, Offer};
-use crate::request::query::Query;
 use crate::request_record::RequestRecord;
-use crate::status::ApiError;
 use crate::traces::RequestSpan;
-
-/// The HTTP response type of handlers and layers.
-pub type Response = http::Response<Body>;
 
 /// A request before authentication, with the warnings, annotations and headers that layers collect for it.
 pub struct ReceivedRequest {

@@ -9,6 +9,7 @@ mod review;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Object, SlowPath, Variant};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
@@ -22,7 +23,6 @@ use tokio::time::Instant;
 
 use crate::context::{Conversion, Request, ResourceRequest};
 use crate::response::served_json::needs_webhook;
-use crate::status::ApiError;
 
 /// Maximum size of one ConversionReview, unless a single object is larger.
 const BATCH_BYTES_MAX: usize = 1 << 20;

@@ -10,6 +10,10 @@ mod serving;
 use std::sync::Arc;
 
 use http::StatusCode;
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::target::Target;
+use kuorum_apiserver_http::response::{Response, respond};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::Resource;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
@@ -17,14 +21,10 @@ use kuorum_schema::Verb;
 use tokio::time::Instant;
 
 use crate::app::App;
-use crate::context::{Request, ResourceRequest, Response};
+use crate::context::{Request, ResourceRequest};
 use crate::loopback::Loopback;
 use crate::objects::transaction::{PreconditionReason, Transaction};
 use crate::objects::{fence, wait_loaded};
-use crate::request::info::RequestInfo;
-use crate::request::target::Target;
-use crate::response::respond;
-use crate::status::ApiError;
 
 pub use serving::is_built_in;
 

@@ -7,19 +7,14 @@
 pub mod clock;
 pub mod last_change;
 pub mod monitoring;
-pub mod status;
 pub mod tasks;
 pub mod traces;
 
 // HTTP and TLS
-pub mod body;
-pub mod connection_priority;
-pub mod request;
 pub mod tls;
-pub mod watch_drain;
 
 // Components of the server state
-pub mod audit;
+pub mod audit_setup;
 pub mod auth;
 pub mod documents;
 pub mod encryption;

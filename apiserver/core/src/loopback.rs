@@ -8,6 +8,8 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use http::{Extensions, Method, Request};
 use http_body_util::BodyExt;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::status::Advice;
 use kuorum_auth::authn::service_account::{group_names, user_name};
 use kuorum_cache::{Object, Resource};
 use kuorum_schema::Value;
@@ -15,8 +17,6 @@ use kuorum_schema::api::meta_v1::Status;
 
 use crate::app::App;
 use crate::auth::{ClientConnection, MASTERS, User};
-use crate::body::Payload;
-use crate::status::Advice;
 
 /// A non-2xx response to a loopback request.
 #[derive(Debug, thiserror::Error)]

@@ -15,6 +15,7 @@ pub mod version;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Object, Resource, StoreError, Txn, value};
 use kuorum_kinds::hooks::Written;
 use kuorum_kinds::kind::Kind;
@@ -26,7 +27,6 @@ use kuorum_schema::codec;
 use crate::app::App;
 use crate::context::{Request, ResourceRequest};
 use crate::conversion;
-use crate::status::ApiError;
 
 /// The storage of a request's kind.
 pub struct ObjectStorage<'a> {

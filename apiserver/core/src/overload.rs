@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::poll;
+use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_options::Config;
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
@@ -35,7 +36,6 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::Instant;
 
 use crate::auth::User;
-use crate::request::info::RequestInfo;
 use bodies::BodyMemory;
 use cpu::CpuQueues;
 use fair_queue::FairQueue;

@@ -4,13 +4,13 @@ pub mod impersonation;
 
 use std::time::Instant;
 
+use kuorum_apiserver_http::audit;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authz::message::forbidden;
 use kuorum_schema::request::Undecided;
 
-use crate::audit;
 use crate::auth::authorizer::{Attributes, Decision, Denial, Reason};
 use crate::context::{Request, ResourceRequest};
-use crate::status::ApiError;
 
 /// Authorizes a request. On success, returns the reason for the audit log.
 pub async fn authorize_request(request: &Request) -> Result<Reason, ApiError> {

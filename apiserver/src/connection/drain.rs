@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kuorum_apiserver_core::watch_drain::WatchDrain;
+use kuorum_apiserver_http::watch_drain::WatchDrain;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};

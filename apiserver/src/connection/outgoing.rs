@@ -1,4 +1,4 @@
-//! Wraps responses for hyper so that [`Deliveries`](kuorum_apiserver_core::body::delivery::Deliveries) can abort them.
+//! Wraps responses for hyper so that [`Deliveries`](kuorum_apiserver_http::body::delivery::Deliveries) can abort them.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,10 +10,10 @@ use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, Abortable};
 use http_body::{Frame, SizeHint};
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::body::Body;
-use kuorum_apiserver_core::body::delivery::{AbortHandles, Delivery, QueuedPartGuard, SendLimits};
-use kuorum_apiserver_core::body::part::BodyPart;
-use kuorum_apiserver_core::context::Response;
+use kuorum_apiserver_http::body::Body;
+use kuorum_apiserver_http::body::delivery::{AbortHandles, Delivery, QueuedPartGuard, SendLimits};
+use kuorum_apiserver_http::body::part::BodyPart;
+use kuorum_apiserver_http::response::Response;
 use tokio::time::Instant;
 
 /// A body up to this size fits the smallest usual window, and its last frame ends its HTTP/2 stream.

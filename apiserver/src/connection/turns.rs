@@ -9,8 +9,8 @@ use std::task::Poll;
 
 use futures_util::{pending, poll};
 use kuorum_apiserver_core::auth::ClientConnection;
-use kuorum_apiserver_core::connection_priority::ConnectionPriority;
 use kuorum_apiserver_core::overload::cpu::CpuQueues;
+use kuorum_apiserver_http::connection_priority::ConnectionPriority;
 
 use super::Drain;
 

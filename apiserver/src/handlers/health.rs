@@ -5,9 +5,9 @@ use std::fmt::Write;
 use http::StatusCode;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::health::{self, Check};
-use kuorum_apiserver_core::context::{Request, Response};
-use kuorum_apiserver_core::request::query::Query;
-use kuorum_apiserver_core::response::{HandlerResponse, respond};
+use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_http::request::query::Query;
+use kuorum_apiserver_http::response::{HandlerResponse, Response, respond};
 
 /// Runs all checks of an endpoint.
 pub async fn summary(request: Request) -> HandlerResponse {

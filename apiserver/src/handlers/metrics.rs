@@ -8,7 +8,7 @@ use kuorum_apiserver_core::clock::unix_seconds;
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_core::monitoring;
-use kuorum_apiserver_core::response::{HandlerResponse, respond};
+use kuorum_apiserver_http::response::{HandlerResponse, respond};
 use kuorum_cache::{CachePolicy, Growth, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::{Features, Gate, Stage};

@@ -3,9 +3,9 @@
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Method};
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::request::negotiate::Accept;
-use kuorum_apiserver_core::response::{HandlerResponse, respond};
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::request::negotiate::Accept;
+use kuorum_apiserver_http::response::{HandlerResponse, respond};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::jwt::PublicKey;
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::json;

@@ -2,10 +2,10 @@
 
 use http::Method;
 use kuorum_apiserver_core::backends::extension::forward;
-use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::request::target::Target;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::request::target::Target;
+use kuorum_apiserver_http::status::ApiError;
 
 use super::{Stage, StageResult};
 

@@ -7,14 +7,15 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::HeaderMap;
 use http::header::{CONTENT_TYPE, USER_AGENT};
-use kuorum_apiserver_core::audit;
 use kuorum_apiserver_core::auth::{ClientConnection, User};
-use kuorum_apiserver_core::body::{Body, Payload};
-use kuorum_apiserver_core::context::{ReceivedRequest, Request, Response};
-use kuorum_apiserver_core::request::info::RequestInfo;
-use kuorum_apiserver_core::response::respond::CompactJson;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_core::context::{ReceivedRequest, Request};
 use kuorum_apiserver_core::tasks::panic_message;
+use kuorum_apiserver_http::audit;
+use kuorum_apiserver_http::body::{Body, Payload};
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_http::response::respond::CompactJson;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_audit::{Record, RequestDetails, ResponseStatus};
 use kuorum_schema::protobuf;
 use tokio::time::Instant;
@@ -241,7 +242,7 @@ mod tests {
     fn a_status_is_recognized_in_each_format() {
         let json = ApiError::deadline_exceeded().status().to_json();
         let mut message = Vec::new();
-        assert!(kuorum_apiserver_core::response::protobuf::encode_body(&json, &mut message));
+        assert!(kuorum_apiserver_http::response::protobuf::encode_body(&json, &mut message));
         assert!(is_status(&json) && is_status(&message));
         assert!(!is_status(br#"{"kind":"StatusPage","apiVersion":"v1"}"#));
     }

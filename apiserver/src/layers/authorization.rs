@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::permission;
+use kuorum_apiserver_http::body::Payload;
 use kuorum_platform::steps::Step;
 use kuorum_schema::Verb;
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_core::response::compression::compress;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::response::Response;
 use kuorum_schema::features::Gate;
 
 use super::Stage;

@@ -3,9 +3,9 @@
 
 use http_body::Body as _;
 use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::overload::cpu_isolation::{self, LARGE_INPUT_BYTES};
+use kuorum_apiserver_http::body::Payload;
 
 use super::{Stage, StageResult};
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::body::delivery::SendLimits;
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::request::info::RequestInfo;
-use kuorum_apiserver_core::request::query::Query;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::body::delivery::SendLimits;
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::query::Query;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::parse_duration;
 use tokio::time::Instant;
 
@@ -62,7 +62,7 @@ mod tests {
     use http::Method;
 
     use super::*;
-    use kuorum_apiserver_core::request::info::request_info;
+    use kuorum_apiserver_http::request::info::request_info;
 
     #[test]
     fn timeout_parameter_must_be_a_duration() {

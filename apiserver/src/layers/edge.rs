@@ -9,10 +9,10 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
 use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::body::{Body, Payload};
-use kuorum_apiserver_core::context::{ReceivedRequest, Response};
-use kuorum_apiserver_core::response::respond;
-use kuorum_apiserver_core::watch_drain::WatchDrain;
+use kuorum_apiserver_core::context::ReceivedRequest;
+use kuorum_apiserver_http::body::{Body, Payload};
+use kuorum_apiserver_http::response::{Response, respond};
+use kuorum_apiserver_http::watch_drain::WatchDrain;
 use kuorum_apiserver_options::ServingOptions;
 use kuorum_schema::pattern::{self, Pattern};
 

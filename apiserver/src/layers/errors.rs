@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::body::delivery::SendLimits;
-use kuorum_apiserver_core::context::{ReceivedRequest, Response};
-use kuorum_apiserver_core::request::negotiate::Accept;
-use kuorum_apiserver_core::response::{respond, warnings};
+use kuorum_apiserver_core::context::ReceivedRequest;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::body::delivery::SendLimits;
+use kuorum_apiserver_http::request::negotiate::Accept;
+use kuorum_apiserver_http::response::{Response, respond, warnings};
 use kuorum_schema::features::Gate;
 use tokio::time::Instant;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::audit;
-use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::permission::impersonation::{LastModes, impersonate};
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::audit;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::status::ApiError;
 
 use super::{Stage, StageResult};
 

@@ -4,12 +4,12 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::context::{ReceivedRequest, Response};
-use kuorum_apiserver_core::request::negotiate::Accept;
-use kuorum_apiserver_core::response::respond;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_core::tasks::panic_message;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::request::negotiate::Accept;
+use kuorum_apiserver_http::response::{Response, respond};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_schema::bug;
 
 use super::Stage;
@@ -52,7 +52,7 @@ mod tests {
     async fn a_response_that_follows_a_bug_is_a_500() {
         let work = async {
             bug::simulate();
-            Response::new(kuorum_apiserver_core::body::Body::full("{}"))
+            Response::new(kuorum_apiserver_http::body::Body::full("{}"))
         };
         assert_eq!(guard(work).await.status(), 500);
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::context::{ReceivedRequest, Response};
-use kuorum_apiserver_core::response::respond;
+use kuorum_apiserver_core::context::ReceivedRequest;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::response::{Response, respond};
 
 use super::Stage;
 

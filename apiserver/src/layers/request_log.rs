@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use http::StatusCode;
 use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_core::overload::fairness::Classification;
-use kuorum_apiserver_core::request::info::RequestInfo;
-use kuorum_apiserver_core::request::query::{Query, encode_query};
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::query::{Query, encode_query};
 use kuorum_platform::log_throttle::Throttle;
 use kuorum_platform::steps::StepTime;
 
@@ -113,7 +113,7 @@ fn cut(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use http::Method;
-    use kuorum_apiserver_core::request::info::request_info;
+    use kuorum_apiserver_http::request::info::request_info;
 
     use super::*;
 

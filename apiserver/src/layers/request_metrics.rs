@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, Method, StatusCode};
 use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::body::{Body, Payload};
-use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_core::monitoring;
-use kuorum_apiserver_core::request::info::RequestInfo;
-use kuorum_apiserver_core::request::options::validate_dry_run;
-use kuorum_apiserver_core::request::query::Query;
+use kuorum_apiserver_http::body::{Body, Payload};
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::options::validate_dry_run;
+use kuorum_apiserver_http::request::query::Query;
+use kuorum_apiserver_http::response::Response;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
 use metrics::{Counter, Gauge, Histogram, Label};
@@ -329,7 +330,7 @@ mod tests {
     use kuorum_kinds::registry::Registry;
 
     use super::*;
-    use kuorum_apiserver_core::request::info::request_info;
+    use kuorum_apiserver_http::request::info::request_info;
 
     #[test]
     fn labels_match_kube_apiserver() {

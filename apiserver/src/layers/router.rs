@@ -2,11 +2,11 @@
 
 use axum::Router;
 use http::Uri;
-use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::request::info::RequestInfo;
-use kuorum_apiserver_core::request::query::encode_path;
-use kuorum_apiserver_core::response::HandlerResponse;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::query::encode_path;
+use kuorum_apiserver_http::response::HandlerResponse;
 use tower::Service;
 
 use super::{Stage, StageResult};
@@ -44,7 +44,7 @@ fn routed_uri(sent: &Uri, info: &RequestInfo<'_>) -> Uri {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_apiserver_core::request::head::RequestHead;
+    use kuorum_apiserver_http::request::head::RequestHead;
 
     #[test]
     fn the_router_sees_the_path_that_was_authorized() {

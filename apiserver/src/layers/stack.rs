@@ -9,9 +9,10 @@ use http::StatusCode;
 use http_body_util::BodyExt;
 use kuorum_apiserver_core::app::{App, HandlerChain};
 use kuorum_apiserver_core::auth::ClientConnection;
-use kuorum_apiserver_core::body::part::BodyPart;
-use kuorum_apiserver_core::body::{Body, Payload};
-use kuorum_apiserver_core::context::{ReceivedRequest, Response};
+use kuorum_apiserver_core::context::ReceivedRequest;
+use kuorum_apiserver_http::body::part::BodyPart;
+use kuorum_apiserver_http::body::{Body, Payload};
+use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_options::Config;
 use tower::ServiceBuilder;
 

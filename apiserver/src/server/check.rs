@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_core::tls::{ClientCa, TlsAcceptors};
-use kuorum_apiserver_core::{audit, auth};
+use kuorum_apiserver_core::{audit_setup, auth};
 use kuorum_apiserver_options::{AuditOptions, Config, ConfigError};
 use kuorum_cache::{PlainText, Store};
 use kuorum_encryption::Reencryptor;
@@ -40,7 +40,7 @@ pub fn files(config: Config) -> Result<(), ServeError> {
     }
 
     // Opening the log would create it.
-    audit::setup::open(&AuditOptions { audit_log_path: None, ..config.audit.clone() })?;
+    audit_setup::open(&AuditOptions { audit_log_path: None, ..config.audit.clone() })?;
     if let Some(path) = &config.serving.encryption_provider_config {
         Reencryptor::load(path).map_err(ConfigError::load("encryption-provider-config"))?;
     }

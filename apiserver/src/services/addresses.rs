@@ -8,7 +8,7 @@ use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::identity::new_uid;
 use kuorum_apiserver_core::objects::{encode_for_store, fence, managed_fields, store_error};
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::ranges::{IpRange, find_free};
 use kuorum_cache::{Expect, Resource, Txn};
 use kuorum_kinds::builtin::core_v1::service::allocations::{

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::ranges::{PortRange, find_free};
 use kuorum_cache::{Resource, ResourceSpec, Txn, value};
 use kuorum_kinds::builtin::core_v1::service::allocations::{NODE_PORTS_PREFIX, node_port_json, node_ports};

@@ -8,7 +8,7 @@ use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::objects::retry::Observed;
 use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
 use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, managed_fields};
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Deletion;
 use kuorum_kinds::hooks::Written;

@@ -9,7 +9,7 @@ mod pod_certificate;
 
 use kuorum_apiserver_core::auth::MASTERS;
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authz::rbac::GROUP;
 use kuorum_schema::Value;
 

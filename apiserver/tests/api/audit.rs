@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use http::Request;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::audit;
+use kuorum_apiserver_core::audit_setup;
 use kuorum_apiserver_core::auth::ClientConnection;
-use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_options::{AuditOptions, Config};
 use kuorum_schema::{Value, json};
 use kuorum_test_support::wait::until_true;
@@ -35,7 +35,7 @@ pub async fn audited(policy: &str) -> AuditedServer {
         ..AuditOptions::default()
     };
     let server = Server::with_config(Config::default()).await;
-    let auditor = audit::setup::open(&options).unwrap().unwrap();
+    let auditor = audit_setup::open(&options).unwrap().unwrap();
     assert!(server.app.auditor.set(auditor).is_ok());
     AuditedServer { server, log, _dir: dir }
 }
@@ -366,7 +366,7 @@ async fn blocking_strict_mode_fails_requests_that_cannot_be_logged() {
         ..AuditOptions::default()
     };
     let server = Server::with_config(Config::default()).await;
-    assert!(server.app.auditor.set(audit::setup::open(&options).unwrap().unwrap()).is_ok());
+    assert!(server.app.auditor.set(audit_setup::open(&options).unwrap().unwrap()).is_ok());
 
     let rejected = server.post(CONFIG_MAPS, &config_map("c")).await.is(500);
     assert!(rejected.message().contains("failed to store audit event"));
@@ -392,7 +392,7 @@ async fn a_webhook_gets_batches() {
         ..AuditOptions::default()
     };
     let server = Server::with_config(Config::default()).await;
-    let auditor = audit::setup::open(&options).unwrap().unwrap();
+    let auditor = audit_setup::open(&options).unwrap().unwrap();
     assert!(server.app.auditor.set(auditor.clone()).is_ok());
 
     for index in 0..5 {

@@ -76,11 +76,11 @@ async fn create_config_maps(server: &Server) {
 }
 
 /// Sends a request as alice that holds its seat: the Table response is rendered while it is sent, and is never read.
-async fn occupy_seat(server: &Server) -> kuorum_apiserver_core::context::Response {
+async fn occupy_seat(server: &Server) -> kuorum_apiserver_http::response::Response {
     let request = http::Request::get(format!("{CONFIG_MAPS}?includeObject=Object"))
         .header(ALICE.0, ALICE.1)
         .header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")
-        .body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new()))
+        .body(kuorum_apiserver_http::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
     let connection = kuorum_apiserver_core::auth::ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new());
     server.app.handle(connection.into(), request).await
@@ -296,11 +296,11 @@ async fn requests_wait_in_queues_and_leave_them() {
 }
 
 /// Opens a watch of ConfigMaps as alice.
-async fn watch(server: &Server) -> kuorum_apiserver_core::context::Response {
+async fn watch(server: &Server) -> kuorum_apiserver_http::response::Response {
     let connection = kuorum_apiserver_core::auth::ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new());
     let request = http::Request::get(format!("{CONFIG_MAPS}?watch=true"))
         .header(ALICE.0, ALICE.1)
-        .body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new()))
+        .body(kuorum_apiserver_http::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
     let response = server.app.handle(connection.into(), request).await;
     assert_eq!(response.status(), 200);

@@ -1,6 +1,6 @@
 //! What Kubernetes 1.37 changed for all kinds without a feature gate. Each test compares it with 1.36.
 
-use kuorum_apiserver_core::audit;
+use kuorum_apiserver_core::audit_setup;
 use kuorum_apiserver_options::AuditOptions;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
@@ -154,7 +154,7 @@ async fn the_audit_log_has_up_to_fifty_failures_of_policies() {
             audit_log_path: Some(log.clone()),
             ..AuditOptions::default()
         };
-        assert!(server.app.auditor.set(audit::setup::open(&options).unwrap().unwrap()).is_ok());
+        assert!(server.app.auditor.set(audit_setup::open(&options).unwrap().unwrap()).is_ok());
 
         server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
         let event: Value = serde_json::from_slice(&std::fs::read(log).unwrap()).unwrap();

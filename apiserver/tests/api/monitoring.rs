@@ -82,7 +82,7 @@ async fn metrics_include_the_series_used_by_alerts() {
     let connection = kuorum_apiserver_core::auth::ClientConnection::internal();
     let request = http::Request::get(format!("{TEMPLATES}?watch=1"));
     let request = request
-        .body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new()))
+        .body(kuorum_apiserver_http::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
     let mut watch = server.app.handle(connection.into(), request).await.into_body();
     watch.frame().await.unwrap().unwrap();

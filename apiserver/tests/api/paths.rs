@@ -12,8 +12,8 @@ use futures_util::{StreamExt, future, stream};
 use http::Method;
 use http_body_util::BodyExt;
 use kuorum_apiserver_core::auth::ClientConnection;
-use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::context::Response;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::response::Response;
 use kuorum_schema::Value;
 use regex::Regex;
 

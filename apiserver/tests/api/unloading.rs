@@ -224,7 +224,7 @@ async fn a_write_fails_if_a_resource_is_unloaded_while_its_guards_decide() {
     let request = http::Request::post(CONFIG_MAPS).header("authorization", "Bearer admin-token");
     let create = server.send(
         request
-            .body(kuorum_apiserver_core::body::Payload(axum::body::Body::from_stream(body)))
+            .body(kuorum_apiserver_http::body::Payload(axum::body::Body::from_stream(body)))
             .unwrap(),
     );
 

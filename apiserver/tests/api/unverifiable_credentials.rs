@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Request};
-use kuorum_apiserver_core::body::Payload;
+use kuorum_apiserver_http::body::Payload;
 use kuorum_schema::json;
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse};

@@ -3,10 +3,10 @@
 #![no_main]
 
 use http::Request;
-use kuorum_apiserver_core::request::head::RequestHead;
-use kuorum_apiserver_core::request::info::RequestInfo;
-use kuorum_apiserver_core::request::query::encode_path;
-use kuorum_apiserver_core::request::target::Target;
+use kuorum_apiserver_http::request::head::RequestHead;
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::query::encode_path;
+use kuorum_apiserver_http::request::target::Target;
 use kuorum_fuzz::{Step, add_generated_seeds, add_recorded_seeds};
 use kuorum_schema::Verb;
 use kuorum_schema::request::{Attributes, User};

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use http::StatusCode;
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::Resource;
 use kuorum_schema::api::admissionregistration_v1::{ValidatingAdmissionPolicySpec, Validation};
 use kuorum_schema::changes::Change;

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::bail;
 use http::StatusCode;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_platform::token_bucket::TokenBucket;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Event;

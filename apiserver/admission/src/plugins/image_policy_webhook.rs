@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::pod_template::container_list;
 use kuorum_outbound::{CallError, Client, Kubeconfig};
 use kuorum_platform::backoff::RetryPolicy;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::fence;
 use kuorum_apiserver_core::objects::transaction::{PreconditionReason, Transaction};
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::{Backend, Scope};
 use kuorum_schema::Value;

@@ -3,7 +3,7 @@
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::objects::fence;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::api::meta_v1::ObjectMeta;

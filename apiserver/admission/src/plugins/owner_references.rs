@@ -3,8 +3,8 @@
 
 use std::collections::HashSet;
 
-use kuorum_apiserver_core::request::info::group_version;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::request::info::group_version;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::equality;
 use kuorum_kinds::metadata::object_meta;

@@ -1,6 +1,6 @@
 //! The plugins of gang scheduling: PodGroupProtection, and two that only 1.36 has.
 
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;

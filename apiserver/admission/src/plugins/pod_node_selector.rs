@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Pod;
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! The PodResizeValidator and NodeDeclaredFeatureValidator plugins. A resized pod must fit its node's allocatable
 //! resources, and an update may use only features that the node has declared.
 
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::pod_template::resources::quantity;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, Node, Pod, ResourceRequirements, Volume};

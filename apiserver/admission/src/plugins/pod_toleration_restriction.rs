@@ -1,7 +1,7 @@
 //! The PodTolerationRestriction plugin adds the default tolerations of the namespace or cluster to pods, and restricts
 //! their tolerations to an allow list.
 
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::field::Errors;
 use kuorum_kinds::path::Path;
 use kuorum_kinds::pod_template::resources::qos_class;

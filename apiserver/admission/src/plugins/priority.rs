@@ -3,7 +3,7 @@
 
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::fence;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::api::scheduling_v1;

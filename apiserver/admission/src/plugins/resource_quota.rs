@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_core::objects::charge::StatusCharge;
 use kuorum_apiserver_core::objects::transaction::Transaction;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::descriptor::Scope as KindScope;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1;

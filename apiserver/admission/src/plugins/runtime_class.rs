@@ -2,7 +2,7 @@
 //! rejects a pod whose class does not exist or whose overhead differs from the class's.
 
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::api::node_v1;

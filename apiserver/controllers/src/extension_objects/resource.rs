@@ -11,7 +11,7 @@ use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::extensions::Extension;
 use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::backends::extension::{CallError, ExtensionEndpoint, resolve};
-use kuorum_apiserver_core::request::query::{escape, escape_segment};
+use kuorum_apiserver_http::request::query::{escape, escape_segment};
 use kuorum_kinds::custom::compare_versions;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;

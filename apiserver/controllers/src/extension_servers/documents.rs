@@ -8,7 +8,7 @@ use std::time::Duration;
 use http::Method;
 use kuorum_apiserver_core::backends::extension::{CallError, ExtensionEndpoint, JSON};
 use kuorum_apiserver_core::documents::merged::ExtensionDocuments;
-use kuorum_apiserver_core::request::query::encode_path;
+use kuorum_apiserver_http::request::query::encode_path;
 use kuorum_platform::log_throttle::Throttle;
 use kuorum_schema::Value;
 use kuorum_schema::api::apidiscovery_v2::APIGroupDiscovery;

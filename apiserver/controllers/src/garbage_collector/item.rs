@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use http::Method;
-use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_cache::Object;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;

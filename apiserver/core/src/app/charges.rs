@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{CommitOutcome, Store, StoreError, Txn};
 use kuorum_proto::v1;
 use kuorum_schema::Value;
@@ -20,7 +21,6 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::status::ApiError;
 use queue::Queue;
 
 /// A longer commit has waited for an election or a disk, and says nothing about the next one.

@@ -10,10 +10,10 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kuorum_apiserver_http::request::query::unescape_path;
+use kuorum_apiserver_http::request::upgrade::is_websocket;
 
 use super::RequestHeaderNames;
-use crate::request::query::unescape_path;
-use crate::request::upgrade::is_websocket;
 
 const IMPERSONATE: &str = "impersonate-";
 const IMPERSONATE_EXTRA: &str = "impersonate-extra-";

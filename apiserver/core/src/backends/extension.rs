@@ -6,6 +6,12 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, HOST, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use hyper::body::Incoming;
+use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_http::request::audit_id::AUDIT_ID;
+use kuorum_apiserver_http::request::query::{encode_path, escape};
+use kuorum_apiserver_http::request::upgrade::is_upgrade;
+use kuorum_apiserver_http::response::{Response, respond};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_outbound::{Body, Client, Endpoint, Kubeconfig, Route};
 use kuorum_platform::steps::Step;
 use kuorum_schema::Value;
@@ -19,14 +25,8 @@ use super::webhook::{ca_bundle, client_error};
 use crate::app::App;
 use crate::app::extensions::Extension;
 use crate::auth::User;
-use crate::body::Payload;
-use crate::context::{Request, Response};
+use crate::context::Request;
 use crate::monitoring::SeriesOwner;
-use crate::request::audit_id::AUDIT_ID;
-use crate::request::query::{encode_path, escape};
-use crate::request::upgrade::is_upgrade;
-use crate::response::respond;
-use crate::status::ApiError;
 
 /// Limits for requests that the front-end itself originates.
 const TIMEOUT: Duration = Duration::from_secs(5);

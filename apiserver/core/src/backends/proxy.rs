@@ -10,16 +10,16 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use kuorum_apiserver_http::body::{Body, Payload};
+use kuorum_apiserver_http::request::upgrade::is_upgrade;
+use kuorum_apiserver_http::response::{RejectedUpgrade, Response};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_outbound::{CallError, Client, LongRunning};
 use kuorum_schema::Verb;
 use tokio::time::Instant;
 
 use super::pipe;
-use crate::body::{Body, Payload};
-use crate::context::{Request, Response};
-use crate::request::upgrade::is_upgrade;
-use crate::response::RejectedUpgrade;
-use crate::status::ApiError;
+use crate::context::Request;
 
 /// Hop-by-hop headers, which are not forwarded.
 const HOP_BY_HOP: [&str; 9] = [

@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, Uri};
+use kuorum_apiserver_http::request::info::group_version;
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
 use kuorum_schema::Value;
@@ -18,7 +19,6 @@ use super::service::ServiceRef;
 use crate::app::App;
 use crate::context::Request;
 use crate::monitoring::{SeriesGuard, SeriesOwner};
-use crate::request::info::group_version;
 use crate::traces::Span;
 
 /// Lower bound of the response size limit. It fits a base64 patch that contains the largest object.

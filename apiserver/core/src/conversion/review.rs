@@ -3,6 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kuorum_apiserver_http::request::info::group_version;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::field::Errors;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::{validate_annotations, validate_labels};
@@ -17,8 +19,6 @@ use tokio::time::Instant;
 
 use crate::backends::webhook::{Webhook, format_gvk, review_version};
 use crate::context::Request;
-use crate::request::info::group_version;
-use crate::status::ApiError;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -57,14 +57,9 @@ pub struct ConversionError {
     pub message: String,
 }
 
-impl From<GuardError<ConversionError>> for ApiError {
-    fn from(error: GuardError<ConversionError>) -> Self {
-        match error.into_failure() {
-            Ok(ConversionError { from, message }) => {
-                ApiError::plain_500(format!("conversion webhook for {from} {message}"))
-            }
-            Err(undecided) => undecided.into(),
-        }
+impl From<ConversionError> for ApiError {
+    fn from(ConversionError { from, message }: ConversionError) -> Self {
+        ApiError::plain_500(format!("conversion webhook for {from} {message}"))
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use kuorum_apiserver_http::request::query::encode_query;
 use kuorum_kinds::custom::compare_versions;
 use kuorum_kinds::registry::Registry;
 use kuorum_schema::api::Entries;
@@ -16,7 +17,6 @@ use kuorum_schema::{Value, json, object};
 
 use super::compressed::Document;
 use super::{Documents, aggregated, encode, openapi};
-use crate::request::query::encode_query;
 
 /// The documents fetched for one APIService.
 #[derive(Clone, Default, PartialEq)]

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{CommitOutcome, Resource, StoreError, Txn};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
@@ -11,7 +12,6 @@ use kuorum_schema::Value;
 use super::{encode_for_store, fence, managed_fields, store_error};
 use crate::app::charges::{Changes, NamespaceCharge, QueueOutcome, SharedObjects, Version, is_outdated};
 use crate::context::{Request, ResourceRequest};
-use crate::status::ApiError;
 
 type Apply = dyn Fn(&[Value]) -> Result<Changes, ApiError> + Send + Sync;
 

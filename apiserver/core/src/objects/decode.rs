@@ -1,6 +1,11 @@
 //! Decodes a request body into an object of the expected kind, with the error messages of apimachinery's decoders.
 
 use bytes::Bytes;
+use kuorum_apiserver_http::audit;
+use kuorum_apiserver_http::request::info::group_version;
+use kuorum_apiserver_http::request::negotiate::{Format, join};
+use kuorum_apiserver_http::request::options::FieldValidation;
+use kuorum_apiserver_http::status::{ApiError, go_package};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::mistyped_type_meta;
 use kuorum_kinds::registry::Registry;
@@ -12,12 +17,7 @@ use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::name;
 use kuorum_schema::{Schema, catalog, cbor, gated, protobuf, yaml};
 
-use crate::audit;
 use crate::context::{ResourceRequest, Warnings};
-use crate::request::info::group_version;
-use crate::request::negotiate::{Format, join};
-use crate::request::options::FieldValidation;
-use crate::status::{ApiError, go_package};
 
 /// Versions of action bodies that are still accepted although their group no longer serves them.
 const OLD_VERSIONS: &[(&str, &str, &str)] = &[("policy", "v1beta1", "Eviction")];

@@ -2,6 +2,7 @@
 //! write compares if one of them can apply to it. A write is therefore subject to every change that was acknowledged
 //! before it arrived, and needs a fence only if the comparison fails.
 
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Expect, Txn};
 use kuorum_kinds::kind::Kind;
 
@@ -9,7 +10,6 @@ use super::fence;
 use super::transaction::{PreconditionReason, Transaction};
 use crate::app::epoch_key::{KEY, NAME, PREFIX, bump};
 use crate::context::ResourceRequest;
-use crate::status::ApiError;
 
 /// How an attempt of a write knows that its admission configuration is current.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

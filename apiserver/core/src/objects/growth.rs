@@ -1,10 +1,10 @@
 //! Decides how early a write is refused when memory is full. `docs/limits.md` has the order.
 
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Growth, Object};
 use kuorum_kinds::descriptor::ResourceDescriptor;
 
 use super::{EncodedObject, ObjectStorage, store_error};
-use crate::status::ApiError;
 
 /// An update that adds no more than this is small. It suffices for a Pod's status.
 const SMALL_GROWTH_BYTES_MAX: usize = 4 << 10;

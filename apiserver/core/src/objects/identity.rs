@@ -1,5 +1,6 @@
 //! Checks and fills in the namespace, name, UID and owner references of an object being written.
 
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::metadata;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
@@ -7,7 +8,6 @@ use kuorum_schema::Value;
 
 use super::ObjectStorage;
 use crate::context::ResourceRequest;
-use crate::status::ApiError;
 
 /// Maximum number of attempts to generate an unused name.
 const GENERATE_NAME_ATTEMPTS: usize = 8;

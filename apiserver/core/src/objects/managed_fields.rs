@@ -7,6 +7,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::HeaderMap;
+use kuorum_apiserver_http::request::info::group_version;
+use kuorum_apiserver_http::request::options::{FIELD_MANAGER_BYTES_MAX, WriteOptions, is_print};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
@@ -23,9 +26,6 @@ use crate::app::ServedKinds;
 use crate::clock::now;
 use crate::context::ResourceRequest;
 use crate::conversion;
-use crate::request::info::group_version;
-use crate::request::options::{FIELD_MANAGER_BYTES_MAX, WriteOptions, is_print};
-use crate::status::ApiError;
 
 /// The field manager of writes that the server makes itself.
 const SERVER_MANAGER: &str = "kube-apiserver";

@@ -24,6 +24,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Lookup, Object};
 use kuorum_platform::steps::Step;
 
@@ -32,7 +33,6 @@ use super::transaction::{AttemptError, PreconditionReason, Transaction};
 use super::{CurrentObject, ObjectStorage};
 use crate::app::key_locks::{HOLD_TIME_MAX, KeyLockGuard};
 use crate::conversion;
-use crate::status::ApiError;
 
 /// Maximum number of conflicts before the client is told to retry. Conflicts with other writers of the same object do
 /// not count: as in upstream's `GuaranteedUpdate`, only the deadline limits them.

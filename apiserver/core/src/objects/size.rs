@@ -1,13 +1,13 @@
 //! The object size limit. The store could hold larger objects, but clients must be able to write back what they read,
 //! and they expect kube-apiserver's limits: etcd's request size and the etcd client's message size.
 
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::Object;
 use kuorum_schema::Value;
 use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::protobuf;
 
 use super::{EncodedObject, ObjectStorage};
-use crate::status::ApiError;
 
 /// The largest message that etcd's client sends.
 const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;

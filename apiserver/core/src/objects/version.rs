@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use kuorum_apiserver_http::request::query::parse_uint;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::SnapshotError;
 use tokio::time::Instant;
 
 use super::{fence, store_error};
 use crate::context::ResourceRequest;
-use crate::request::query::parse_uint;
-use crate::status::ApiError;
 
 /// How long a request waits for a future `resourceVersion`, as in kube-apiserver.
 const FUTURE_WAIT: Duration = Duration::from_secs(3);

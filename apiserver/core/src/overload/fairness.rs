@@ -12,6 +12,7 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, SystemTime};
 
 use http::{HeaderName, HeaderValue, Method, Uri};
+use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_fairness::spec::{CATCH_ALL, EXEMPT};
 use kuorum_fairness::{Departure, Flow, Level, Nanos, Reason, RequestType, Throttled, Ticket, scrape};
 use kuorum_schema::Verb;
@@ -22,7 +23,6 @@ use super::request_counts::{CountGuard, RequestCounts};
 use super::throttled::Cause;
 use super::{Overloaded, SeatRequest};
 use crate::auth::User;
-use crate::request::info::RequestInfo;
 
 type Engine = kuorum_fairness::Fairness<RequestDetail>;
 

@@ -4,10 +4,11 @@
 //! Long-running requests are not counted. Administrators are never rejected, so that an overloaded server can be
 //! repaired.
 
+use kuorum_apiserver_http::request::info::RequestInfo;
+
 use super::priority::is_administrator;
 use super::request_counts::{CountGuard, RequestCounts};
 use crate::auth::User;
-use crate::request::info::RequestInfo;
 
 /// The two limits and their current counts. A limit of 0 means unlimited.
 pub struct InFlight {

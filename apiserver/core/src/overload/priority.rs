@@ -1,11 +1,11 @@
 //! A request's share of the CPU while that is short. It follows from the user and from the FlowSchema.
 
+use kuorum_apiserver_http::connection_priority::ConnectionPriority;
+use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_auth::authz::node::NODES;
 use kuorum_fairness::spec::EXEMPT;
 
 use crate::auth::{MASTERS, User};
-use crate::connection_priority::ConnectionPriority;
-use crate::request::info::RequestInfo;
 
 /// The group of kubeadm's `admin.conf`.
 const KUBEADM_ADMINS: &str = "kubeadm:cluster-admins";
@@ -86,10 +86,10 @@ pub(super) fn is_administrator(user: &User) -> bool {
 #[cfg(test)]
 mod tests {
     use http::Method;
+    use kuorum_apiserver_http::request::info::request_info;
+    use kuorum_apiserver_http::request::query::Query;
 
     use super::*;
-    use crate::request::info::request_info;
-    use crate::request::query::Query;
 
     #[test]
     fn no_path_raises_a_strangers_priority() {

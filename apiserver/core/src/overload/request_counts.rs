@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
+use kuorum_apiserver_http::request::info::RequestInfo;
 use tokio::time::Instant;
-
-use crate::request::info::RequestInfo;
 
 /// The last second consists of this many intervals, of which the latest is incomplete.
 const INTERVALS: u64 = 10;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use kuorum_apiserver_http::body::Body;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -14,7 +15,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::fair_queue::{self, FairQueue, Limits, Urgency};
 use super::fairness::Permit;
 use super::owner::Owner;
-use crate::body::Body;
 
 /// Lists with less JSON than this are limited only by seats. A response that advances by less in a second waits for its
 /// client, and would gain nothing from the others' waiting.

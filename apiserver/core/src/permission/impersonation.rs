@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authn::service_account::{group_names, split_username};
 use kuorum_auth::authz::message::forbidden;
 use kuorum_go_syntax::{quote, quote_list};
@@ -19,7 +20,6 @@ use kuorum_schema::request::user::ANONYMOUS;
 use crate::auth::authorizer::{Attributes, Decision};
 use crate::auth::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
 use crate::context::Request;
-use crate::status::ApiError;
 
 const AUTHENTICATION: &str = "authentication.k8s.io";
 

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_apiserver_http::request::negotiate::{Format, View};
+use kuorum_apiserver_http::response::{Response, respond};
+use kuorum_apiserver_http::status::{ApiError, Status, StatusDetails, go_package};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec::stored;
 
-use crate::context::{ResourceRequest, Response};
-use crate::request::negotiate::{Format, View};
+use crate::context::ResourceRequest;
 use crate::response::render::{Columns, Renderer};
-use crate::response::respond;
-use crate::status::{ApiError, Status, StatusDetails, go_package};
 
 /// Responds with one object, given as compact JSON in the served version.
 pub fn object(request: &ResourceRequest<'_>, code: StatusCode, json: impl Into<Bytes>) -> Result<Response, ApiError> {

@@ -15,10 +15,10 @@ mod matcher;
 use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, VARY};
 use http::{HeaderMap, HeaderValue};
+use kuorum_apiserver_http::body::Body;
+use kuorum_apiserver_http::body::delivery::SendLimits;
+use kuorum_apiserver_http::response::Response;
 
-use crate::body::Body;
-use crate::body::delivery::SendLimits;
-use crate::context::Response;
 use crate::overload::cpu_isolation;
 pub use encoder::Encoder;
 

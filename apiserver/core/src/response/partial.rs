@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_apiserver_http::response::{Response, respond};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec::stored::{self, Document};
 
 use crate::context::ResourceRequest;
-use crate::context::Response;
-use crate::response::respond;
-use crate::status::ApiError;
 
 /// Returns `meta.k8s.io/<version>`, defaulting to `v1`.
 pub fn api_version(view_version: &str) -> &'static str {

@@ -6,16 +6,17 @@ use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
+use kuorum_apiserver_http::request::negotiate::{Format, View};
+use kuorum_apiserver_http::response::{own_text, parse_own, protobuf};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Message, Object, SlowPath, Variant};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::codec::stored::{self, Document};
 
 use crate::context::ResourceRequest;
-use crate::request::negotiate::{Format, View};
 use crate::response::served_json::{changed_json, needs_webhook, webhook_result};
-use crate::response::{own_text, parse_own, partial, protobuf, table};
-use crate::status::ApiError;
+use crate::response::{partial, table};
 
 /// Renders the objects of one kind for one request.
 #[derive(Clone)]

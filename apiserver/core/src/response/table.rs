@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_apiserver_http::response::{Response, own_text, parse_own, respond};
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::table::ColumnDefinition;
 use kuorum_schema::Value;
@@ -9,9 +11,6 @@ use serde::Serialize;
 
 use super::partial;
 use crate::context::ResourceRequest;
-use crate::context::Response;
-use crate::response::respond;
-use crate::status::ApiError;
 
 /// How much of its object a row includes (`includeObject`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -110,10 +109,10 @@ pub fn write_row(
     now_unix: i64,
     out: &mut Vec<u8>,
 ) {
-    let mut printed = super::parse_own(json);
+    let mut printed = parse_own(json);
     kind.to_storage(&mut printed);
     let metadata = partial::metadata(kind, json);
-    let row = Row { printed, served: super::own_text(json), metadata: &metadata };
+    let row = Row { printed, served: own_text(json), metadata: &metadata };
     row.write(kind, view_version, include, now_unix, out);
 }
 

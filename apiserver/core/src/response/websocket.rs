@@ -16,6 +16,12 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use http_body_util::BodyExt;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use kuorum_apiserver_http::body::Body;
+use kuorum_apiserver_http::body::delivery::{AbortHandles, Delivery};
+use kuorum_apiserver_http::body::part::BodyPart;
+use kuorum_apiserver_http::request::negotiate::Format;
+use kuorum_apiserver_http::request::upgrade::is_websocket;
+use kuorum_apiserver_http::response::{RejectedUpgrade, Response, respond};
 use kuorum_schema::cbor;
 use kuorum_schema::url::Url;
 use tokio::time::timeout;
@@ -24,14 +30,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 
-use super::RejectedUpgrade;
-use crate::body::Body;
-use crate::body::delivery::{AbortHandles, Delivery};
-use crate::body::part::BodyPart;
-use crate::context::{ReceivedRequest, Response};
-use crate::request::negotiate::Format;
-use crate::request::upgrade::is_websocket;
-use crate::response::respond;
+use crate::context::ReceivedRequest;
 
 /// Clients are not expected to send data. A larger message closes the connection.
 const RECEIVED_BYTES_MAX: usize = 4096;

@@ -1,9 +1,9 @@
 //! Maps a request's target to one of a kind's routes. A route exists if the kind supports any verb on it.
 
 use http::Method;
-use kuorum_apiserver_core::request::info::RequestInfo;
-use kuorum_apiserver_core::request::negotiate::Views;
-use kuorum_apiserver_core::request::target::Target;
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::negotiate::Views;
+use kuorum_apiserver_http::request::target::Target;
 use kuorum_kinds::descriptor::{ResourceDescriptor, Scope, Subresource, SubresourceRole};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;

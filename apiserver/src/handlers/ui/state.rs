@@ -11,7 +11,7 @@ use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_core::monitoring;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::MemberState;
 use kuorum_certificates::expiry::is_due;
 use kuorum_diagnostics::{Dimension, Overview, Window, alarms_and_errors, backup_problem};

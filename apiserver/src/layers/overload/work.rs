@@ -1,7 +1,7 @@
 //! The work estimator for priority and fairness.
 
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::request::options::ListOptions;
+use kuorum_apiserver_http::request::options::ListOptions;
 use kuorum_cache::{DataSize, Resource};
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
@@ -86,7 +86,7 @@ pub fn resource(request: &Request) -> Option<Resource> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_apiserver_core::request::query::Query;
+    use kuorum_apiserver_http::request::query::Query;
 
     #[test]
     fn only_lists_at_an_exact_revision_read_the_store() {

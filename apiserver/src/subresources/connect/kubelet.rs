@@ -3,9 +3,9 @@
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::backends::service::host_port;
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::request::info::RequestInfo;
-use kuorum_apiserver_core::request::query::escape;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::query::escape;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::pod_template::all_containers;
 use kuorum_schema::Value;

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use kuorum_apiserver_core::backends::proxy;
-use kuorum_apiserver_core::context::{ResourceRequest, Response};
-use kuorum_apiserver_core::request::query::encode_query;
-use kuorum_apiserver_core::request::upgrade::is_websocket;
+use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::response::websocket;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::request::query::encode_query;
+use kuorum_apiserver_http::request::upgrade::is_websocket;
+use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions};
 use kuorum_schema::features::Gate;

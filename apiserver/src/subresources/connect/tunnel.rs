@@ -6,10 +6,11 @@ use http::header::{SEC_WEBSOCKET_EXTENSIONS, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PR
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::backends::pipe::{self, Throttle};
 use kuorum_apiserver_core::backends::proxy::{self, OutgoingRequest};
-use kuorum_apiserver_core::body::Body;
-use kuorum_apiserver_core::context::{Request, Response};
+use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::response::websocket::{self, Socket};
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::body::Body;
+use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_http::status::ApiError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_tungstenite::tungstenite::Message;
 

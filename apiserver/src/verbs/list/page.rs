@@ -3,7 +3,7 @@
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::overload::fair_queue::Urgency;
 use kuorum_apiserver_core::overload::transfer::LARGE_BYTES_MIN;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::Object;
 
 use super::items::{Items, ListMeta};

@@ -1,7 +1,7 @@
 //! Streams a long list in parts.
 
-use kuorum_apiserver_core::body::Body;
-use kuorum_apiserver_core::body::part::BodyPart;
+use kuorum_apiserver_http::body::Body;
+use kuorum_apiserver_http::body::part::BodyPart;
 
 /// Size of one body frame of a long list; large enough to make framing cheap.
 pub const CHUNK_BYTES: usize = 128 << 10;

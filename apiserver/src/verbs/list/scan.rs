@@ -6,7 +6,7 @@ use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::conversion;
 use kuorum_apiserver_core::objects::version::snapshot_error;
 use kuorum_apiserver_core::overload::cpu_isolation;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Object, Resource, Snapshot, SnapshotCursor, UNPINNED_BYTES_MAX};
 
 use super::items::Items;

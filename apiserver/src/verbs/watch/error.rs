@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use kuorum_apiserver_core::objects::store_error;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::StoreError;
 use kuorum_cache::watch::WatchError;
 

@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_core::auth::setup::audiences;
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authn::AuthnError;
 use kuorum_schema::api::authentication_v1::{TokenReview, TokenReviewStatus};
 use kuorum_schema::value::ToValue;

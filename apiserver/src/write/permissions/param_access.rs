@@ -3,8 +3,8 @@
 
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::fence;
-use kuorum_apiserver_core::request::info::group_version;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::request::info::group_version;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::admissionregistration_v1::{

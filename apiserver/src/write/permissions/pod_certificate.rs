@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_admission::is_authorized_for_signer;
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::equality;
 use kuorum_kinds::field::FieldError;
 use kuorum_schema::Value;

@@ -1,7 +1,7 @@
 //! Restricts the audiences for which a node can request service account tokens: those that the pod uses, directly or
 //! through a CSI driver, and those that the node is authorized for.
 
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_schema::Value;
 use kuorum_schema::api::authentication_v1::TokenRequest;
 use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume};

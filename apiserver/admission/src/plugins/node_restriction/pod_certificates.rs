@@ -2,7 +2,7 @@
 //! certificate, so each must be that of a pod on the node. Upstream: `admitPodCertificateRequest`.
 
 use kuorum_apiserver_core::objects::fence;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::{PodCertificateRequest, PodCertificateRequestSpec as Spec};

@@ -1,7 +1,7 @@
 //! The pod operations allowed to a node: creating mirror pods, and deleting, evicting and updating the status of its
 //! own pods.
 
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_kinds::equality;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;

@@ -1,13 +1,13 @@
 //! `/debug/api_priority_and_fairness/*`: tables of levels, queues and requests.
 
+use kuorum_apiserver_http::request::info::request_info;
+use kuorum_apiserver_http::request::query::{Query, unescape_path};
 use kuorum_fairness::Nanos;
 use kuorum_fairness::dump::{self, Describe, RequestDetails};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::{Clock, Fairness, RequestDetail};
-use crate::request::info::request_info;
-use crate::request::query::{Query, unescape_path};
 
 impl Fairness {
     /// Renders the named table, if it exists.

@@ -48,14 +48,17 @@ impl RequestHead {
         self.borrow_owner().malformed_path
     }
 
+    #[inline]
     pub fn parts(&self) -> &Parts {
         &self.borrow_owner().parts
     }
 
+    #[inline]
     pub fn query(&self) -> &Query<'_> {
         &self.borrow_dependent().query
     }
 
+    #[inline]
     pub fn info(&self) -> &RequestInfo<'_> {
         &self.borrow_dependent().info
     }

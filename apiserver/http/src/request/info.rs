@@ -141,11 +141,13 @@ impl<'a> RequestInfo<'a> {
     }
 
     /// The name in the path, or in the field selector of a list or watch; empty without one.
+    #[inline]
     pub fn name(&self) -> &str {
         self.target.name()
     }
 
     /// Empty without a subresource.
+    #[inline]
     pub fn subresource(&self) -> &'a str {
         self.target.subresource()
     }
@@ -186,6 +188,7 @@ impl<'a> RequestInfo<'a> {
 
     /// Whether this is a watch, a streaming subresource or a profile. Such requests have no deadline and are limited
     /// separately.
+    #[inline]
     pub fn is_long_running(&self) -> bool {
         matches!(self.verb, Verb::Watch | Verb::Proxy)
             || matches!(self.subresource(), "attach" | "exec" | "proxy" | "log" | "portforward")
@@ -193,6 +196,7 @@ impl<'a> RequestInfo<'a> {
     }
 
     /// Whether the request counts against the read-only rather than the mutating in-flight limit.
+    #[inline]
     pub fn is_read_only(&self) -> bool {
         matches!(self.verb, Verb::Get | Verb::List | Verb::Watch | Verb::Method("head" | "options"))
     }

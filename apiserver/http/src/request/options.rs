@@ -286,6 +286,7 @@ fn validate_field_manager(manager: &str) -> Errors {
 }
 
 /// Approximates Go's `unicode.IsPrint`: no control characters, and no whitespace except U+0020.
+#[inline]
 pub fn is_print(c: char) -> bool {
     c == ' ' || !(c.is_control() || c.is_whitespace())
 }

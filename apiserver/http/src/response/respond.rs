@@ -10,8 +10,8 @@ use kuorum_schema::cbor;
 
 use crate::body::Body;
 use crate::body::delivery::SendLimits;
-use crate::context::Response;
 use crate::request::negotiate::{Accept, Format};
+use crate::response::Response;
 use crate::response::{parse_own, protobuf, reencode};
 use crate::status::ApiError;
 
@@ -65,6 +65,7 @@ pub fn json(code: StatusCode, mut json: Vec<u8>, accept: &Accept) -> Response {
 }
 
 /// Attaches the JSON from which a body was encoded, so that an audit event need not decode the body.
+#[inline]
 pub fn with_json(mut response: Response, json: Bytes) -> Response {
     if crate::audit::is_recording() {
         response.extensions_mut().insert(CompactJson(json));

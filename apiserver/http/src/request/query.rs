@@ -37,6 +37,7 @@ impl<'a> Query<'a> {
     }
 
     /// The first value of a parameter.
+    #[inline]
     pub fn get(&self, key: &str) -> Option<&str> {
         self.pairs.iter().find(|(k, _)| k == key).map(|(_, v)| v.as_ref())
     }
@@ -56,6 +57,7 @@ impl<'a> Query<'a> {
     }
 
     /// The first value, empty where absent.
+    #[inline]
     pub fn text(&self, key: &str) -> &str {
         self.get(key).unwrap_or("")
     }

@@ -423,6 +423,15 @@ impl From<Undecided> for ApiError {
     }
 }
 
+impl<E: Into<ApiError>> From<GuardError<E>> for ApiError {
+    fn from(error: GuardError<E>) -> Self {
+        match error.into_failure() {
+            Ok(failure) => failure.into(),
+            Err(undecided) => undecided.into(),
+        }
+    }
+}
+
 impl From<ApiError> for GuardError {
     fn from(error: ApiError) -> Self {
         error

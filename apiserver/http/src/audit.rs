@@ -2,7 +2,6 @@
 //! audit policy there is no record, and these functions do nothing.
 
 pub mod redact;
-pub mod setup;
 
 use std::sync::Arc;
 
@@ -27,6 +26,7 @@ pub fn with_record(update: impl FnOnce(&Record)) {
 }
 
 /// Whether the current request is audited.
+#[inline]
 pub fn is_recording() -> bool {
     RECORD.try_with(|_| ()).is_ok()
 }

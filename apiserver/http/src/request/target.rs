@@ -95,6 +95,7 @@ impl<'a> Target<'a> {
     }
 
     /// The name in the path or in the field selector; empty without one.
+    #[inline]
     pub fn name(&self) -> &str {
         match self {
             Target::NonResource => "",
@@ -105,6 +106,7 @@ impl<'a> Target<'a> {
     }
 
     /// Empty without a subresource.
+    #[inline]
     pub fn subresource(&self) -> &'a str {
         match self {
             Target::Subresource { subresource, .. } => subresource.as_str(),
