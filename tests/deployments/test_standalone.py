@@ -124,7 +124,7 @@ class Standalone(Case):
         member, front_end = get(f"{MEMBER_METRICS}/metrics")[1], self.admin("get --raw /metrics")
         for text, crate, expected in [
             (member, "storage", ["etcd_server_has_leader", "etcd_disk_wal_fsync_duration_seconds"]),
-            (front_end, "apiserver/core", ["apiserver_request_total"]),
+            (front_end, "apiserver/telemetry", ["apiserver_request_total"]),
         ]:
             self.assertEqual(metric_names(text) - documented_metrics(crate), set())
             for name in *expected, "process_resident_memory_bytes":

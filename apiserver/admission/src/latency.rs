@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(indexes, (0..SERIES).collect::<Vec<_>>());
 
         let metrics = AdmissionMetrics::new(["A", "B"].into_iter());
-        let out = kuorum_apiserver_core::monitoring::sample(|| {
+        let out = kuorum_apiserver_telemetry::monitoring::sample(|| {
             metrics.record_plugin(1, Phase::Validate, Operation::Update, true, Duration::from_millis(10));
         });
         let line = "apiserver_admission_controller_admission_duration_seconds_bucket{name=\"B\",operation=\"UPDATE\",rejected=\"true\",type=\"validate\",le=\"0.025\"} 1\n";

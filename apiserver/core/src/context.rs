@@ -18,6 +18,8 @@ use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::negotiate::{Accept, Offer};
 use kuorum_apiserver_http::request::query::Query;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_telemetry::monitoring::excluded_time::ExcludedTime;
+use kuorum_apiserver_telemetry::traces::RequestSpan;
 use kuorum_cache::UnloadCount;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
@@ -30,7 +32,6 @@ use crate::app::App;
 use crate::auth::authorizer::{Attributes, Decision};
 use crate::auth::credentials::Credentials;
 use crate::auth::{ClientConnection, User};
-use crate::monitoring::excluded_time::ExcludedTime;
 use crate::overload::bodies::decoded_bytes;
 use crate::overload::cpu_isolation::{LARGE_INPUT_BYTES, Meter};
 use crate::overload::fair_queue::{FairQueue, Permit, Urgency};
@@ -41,7 +42,6 @@ use crate::overload::throttled::Cause;
 use crate::overload::transfer::{LARGE_BYTES_MIN, Transfer};
 use crate::overload::{CAUSE_HEADER, Overloaded};
 use crate::request_record::RequestRecord;
-use crate::traces::RequestSpan;
 
 /// A request before authentication, with the warnings, annotations and headers that layers collect for it.
 pub struct ReceivedRequest {

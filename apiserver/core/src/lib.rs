@@ -3,12 +3,10 @@
 //!
 //! A module uses only modules of its own group and of the groups above it.
 
-// Basic types and observability
+// Time and tasks
 pub mod clock;
 pub mod last_change;
-pub mod monitoring;
 pub mod tasks;
-pub mod traces;
 
 // HTTP and TLS
 pub mod tls;

@@ -6,8 +6,8 @@ use http::header::USER_AGENT;
 use http::{HeaderValue, Method, StatusCode};
 use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::context::ReceivedRequest;
-use kuorum_apiserver_core::traces::Tracer;
 use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_telemetry::traces::Tracer;
 use kuorum_schema::request::user::MASTERS;
 
 /// The groups whose members may have any request sampled, by sending `traceparent`.

@@ -3,8 +3,8 @@
 
 use http_body_util::BodyExt;
 use kuorum_apiserver::layers::log_context::WithAuditId;
-use kuorum_apiserver_core::monitoring;
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_telemetry::monitoring;
 use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_schema::json;
 use kuorum_test_support::wait::until_true;

@@ -95,7 +95,7 @@ pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
         .with_context(|| format!("open {}", args.data_dir.display()))?;
 
     // The process has one metrics recorder. It is the front-end's, because only its `/metrics` is reachable.
-    kuorum_apiserver_core::monitoring::start();
+    kuorum_apiserver_telemetry::monitoring::start();
     let data_dir = dir.join("store");
     let copy = restore_copy(&args, &dir, &data_dir).await?;
     let defaults = MemberConfig::defaults();

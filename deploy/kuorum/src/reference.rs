@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Command};
-use kuorum_apiserver_core::monitoring::METRICS_TABLE as FRONT_END_METRICS;
+use kuorum_apiserver_telemetry::monitoring::METRICS_TABLE as FRONT_END_METRICS;
 use kuorum_schema::features::{Gate, Release, Support};
 use kuorum_storage::METRICS_TABLE as STORE_METRICS;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::monitoring::{SeriesGuard, SeriesOwner};
+use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_cache::Resource;
 use kuorum_cel::Program;
 use kuorum_kinds::descriptor::Backend;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kuorum_apiserver_core::monitoring;
+use kuorum_apiserver_telemetry::monitoring;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_cache::{Object, Observer};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiregistration_v1::APIService;
@@ -13,7 +14,6 @@ use tokio::sync::{Semaphore, watch};
 
 use super::ServedKinds;
 use crate::documents::merged::{ExtensionDocuments, MergedDocuments};
-use crate::monitoring::{SeriesGuard, SeriesOwner};
 
 /// Maximum number of requests waiting for response headers from one server. Further requests get 503.
 const WAITING_MAX: usize = 1024;

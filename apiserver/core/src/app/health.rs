@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use kuorum_apiserver_telemetry::monitoring;
 use kuorum_auth::authn::service_account::external::ExternalSigner;
 
 use super::App;
-use crate::monitoring;
 pub use crate::overload::priority::{PROBE_PATHS as PATHS, is_probe};
 
 /// A health check and the endpoints that include it.

@@ -3,11 +3,11 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use kuorum_apiserver_telemetry::monitoring::result_metrics::ResultMetrics;
 use metrics::{Counter, Histogram};
 
 use super::User;
 use super::authorizer::{Decision, Denial};
-use crate::monitoring::result_metrics::ResultMetrics;
 
 /// The result of an authentication attempt.
 #[derive(Clone, Copy)]
@@ -123,7 +123,8 @@ mod tests {
     #[test]
     fn a_failed_reload_is_counted_and_dated() {
         let before = crate::clock::unix_now() as f64;
-        let text = crate::monitoring::sample(|| record_reload("authorization", Err(())).unwrap_err());
+        let text =
+            kuorum_apiserver_telemetry::monitoring::sample(|| record_reload("authorization", Err(())).unwrap_err());
         let value = |name: &str| {
             let series = format!("apiserver_authorization_config_controller_automatic_{name}{{status=\"failure\"}} ");
             text.lines().find_map(|line| line.strip_prefix(&series)?.parse::<f64>().ok())
@@ -135,7 +136,7 @@ mod tests {
     #[test]
     fn user_labels_have_bounded_cardinality() {
         let metrics = AuthenticationMetrics::default();
-        let out = crate::monitoring::sample(|| {
+        let out = kuorum_apiserver_telemetry::monitoring::sample(|| {
             for name in ["admin", "a@example.com", "eve", "system:anonymous"] {
                 metrics.record_user(&User { name: name.to_owned(), ..User::default() });
             }

@@ -12,6 +12,7 @@ use kuorum_apiserver_http::request::query::{encode_path, escape};
 use kuorum_apiserver_http::request::upgrade::is_upgrade;
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_telemetry::monitoring::SeriesOwner;
 use kuorum_outbound::{Body, Client, Endpoint, Kubeconfig, Route};
 use kuorum_platform::steps::Step;
 use kuorum_schema::Value;
@@ -26,7 +27,6 @@ use crate::app::App;
 use crate::app::extensions::Extension;
 use crate::auth::User;
 use crate::context::Request;
-use crate::monitoring::SeriesOwner;
 
 /// Limits for requests that the front-end itself originates.
 const TIMEOUT: Duration = Duration::from_secs(5);

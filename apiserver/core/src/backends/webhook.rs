@@ -7,6 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, Uri};
 use kuorum_apiserver_http::request::info::group_version;
+use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
+use kuorum_apiserver_telemetry::traces::Span;
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
 use kuorum_schema::Value;
@@ -18,8 +20,6 @@ use tokio::time::{Instant, timeout_at};
 use super::service::ServiceRef;
 use crate::app::App;
 use crate::context::Request;
-use crate::monitoring::{SeriesGuard, SeriesOwner};
-use crate::traces::Span;
 
 /// Lower bound of the response size limit. It fits a base64 patch that contains the largest object.
 const RESPONSE_LIMIT_BYTES_MIN: usize = 8 << 20;

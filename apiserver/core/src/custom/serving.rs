@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_apiserver_telemetry::monitoring;
 use kuorum_cache::{Object, ResourceSpec, StoreError};
 use kuorum_kinds::custom::{self, Crd, conditions};
 use kuorum_kinds::kind::Kind;
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 use crate::app::crds::ChangedCrds;
 use crate::app::{App, ServedKinds, caching, resource_spec};
 use crate::documents::Documents;
-use crate::monitoring;
 
 /// How long the objects of new kinds may take to load.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);

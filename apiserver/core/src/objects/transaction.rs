@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use http::StatusCode;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_telemetry::traces::Span;
 use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
 use kuorum_platform::steps::Step;
 use kuorum_schema::bug;
@@ -16,7 +17,6 @@ use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLockGuard;
 use crate::context::ResourceRequest;
 use crate::loopback::Loopback;
-use crate::traces::Span;
 
 /// The purpose of a precondition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -82,7 +82,7 @@ mod tests {
         let issued = json!({"status": {"certificate": BASE64_STANDARD.encode(certificate.pem())}});
         let request =
             |signer: &str, seconds: i64| json!({"spec": {"signerName": signer, "expirationSeconds": seconds}});
-        let text = kuorum_apiserver_core::monitoring::sample(|| {
+        let text = kuorum_apiserver_telemetry::monitoring::sample(|| {
             record(&request("kubernetes.io/kubelet-serving", 3300), &issued);
             record(&request("example.com/signer", 7200), &issued);
             record(&request("example.com/signer", 3600), &json!({}));

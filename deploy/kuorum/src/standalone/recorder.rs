@@ -2,7 +2,7 @@
 //! Each `/metrics` then has the series of a separate server, and the same alerts and dashboards apply.
 
 use anyhow::{Result, anyhow};
-use kuorum_apiserver_core::monitoring;
+use kuorum_apiserver_telemetry::monitoring;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 
 /// The beginnings of the names of the member's crates. A metric's name would not do, because both servers have some.

@@ -100,12 +100,14 @@ impl Span {
     }
 
     /// Starts the span of a call to a backend. It exists also if it is not sampled, to tell the backend so.
+    #[inline]
     pub fn call(&self, name: &'static str) -> Span {
         let Some(parent) = &self.0 else { return Span::NONE };
         Span::start(&parent.tracer, SpanBuilder::from_name(name).with_kind(SpanKind::Client), &parent.context)
     }
 
     /// Makes this span the parent of the backend's spans, by setting `traceparent` and `tracestate`.
+    #[inline]
     pub fn inject(&self, headers: &mut HeaderMap) {
         if let Some(started) = &self.0 {
             TraceContextPropagator::new().inject_context(&started.context, &mut Headers(headers));
@@ -118,12 +120,14 @@ impl Span {
         }
     }
 
+    #[inline]
     pub fn set_text(&self, key: &'static str, text: &str) {
         if let Some(started) = self.if_sampled() {
             started.context.span().set_attribute(KeyValue::new(key, truncated(text)));
         }
     }
 
+    #[inline]
     pub fn set_number(&self, key: &'static str, number: u64) {
         if let Some(started) = self.if_sampled() {
             started
@@ -134,6 +138,7 @@ impl Span {
     }
 
     /// Marks the step as failed. The error is not recorded, because its message may quote a Secret.
+    #[inline]
     pub fn fail(&self) {
         if let Some(started) = self.if_sampled() {
             started.context.span().set_status(Status::error(""));
@@ -141,6 +146,7 @@ impl Span {
     }
 
     /// Ends the span before it is dropped.
+    #[inline]
     pub fn end(&self) {
         if let Some(started) = self.if_sampled() {
             started.context.span().end();
@@ -158,6 +164,7 @@ struct Arrived {
 }
 
 impl RequestSpan {
+    #[inline]
     pub fn on_arrival(tracer: Option<&Tracer>) -> Self {
         RequestSpan(tracer.map(|_| Box::new(Arrived { time: SystemTime::now(), span: OnceLock::new() })))
     }
@@ -191,6 +198,7 @@ impl RequestSpan {
 impl Deref for RequestSpan {
     type Target = Span;
 
+    #[inline]
     fn deref(&self) -> &Span {
         static NONE: Span = Span::NONE;
         self.0.as_ref().and_then(|arrived| arrived.span.get()).unwrap_or(&NONE)
