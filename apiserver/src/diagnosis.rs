@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::diagnostics::FrontEndIdentity;
-use kuorum_apiserver_core::overload::throttled::Cause;
+use kuorum_apiserver_overload::throttled::Cause;
 use kuorum_cache::MemberState;
 use kuorum_diagnostics::{Overview, StoreSpace, TICK, Windows, certificate_problem, client_problems, reload_problem};
 use kuorum_platform::problems::{Problem, ProblemLog};

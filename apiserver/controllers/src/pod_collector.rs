@@ -10,7 +10,7 @@ use std::time::Duration;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::objects::conditions::set_condition;
-use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
+use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_cache::watch::Scope;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;

@@ -16,8 +16,8 @@ use kuorum_apiserver_admission::resource_quota::evaluators::{Evaluator, changes_
 use kuorum_apiserver_admission::resource_quota::quota;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_cache::{Object, Resource, SlowPath};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::api::core_v1::{Pod, ResourceQuota, ResourceQuotaStatus};

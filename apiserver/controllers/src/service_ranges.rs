@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_options::ranges::{IpRange, PortRange};
+use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_cache::Resource;
 use kuorum_kinds::builtin::core_v1::service::allocations;
 use kuorum_kinds::metadata::object_meta;

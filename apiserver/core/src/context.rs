@@ -18,6 +18,15 @@ use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::negotiate::{Accept, Offer};
 use kuorum_apiserver_http::request::query::Query;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_overload::bodies::decoded_bytes;
+use kuorum_apiserver_overload::cpu_isolation::{LARGE_INPUT_BYTES, Meter};
+use kuorum_apiserver_overload::fair_queue::{FairQueue, Permit, Urgency};
+use kuorum_apiserver_overload::fairness::queue_deadline;
+use kuorum_apiserver_overload::owner::Owner;
+use kuorum_apiserver_overload::priority::Priority;
+use kuorum_apiserver_overload::throttled::Cause;
+use kuorum_apiserver_overload::transfer::{LARGE_BYTES_MIN, Transfer};
+use kuorum_apiserver_overload::{CAUSE_HEADER, Overloaded};
 use kuorum_apiserver_telemetry::monitoring::excluded_time::ExcludedTime;
 use kuorum_apiserver_telemetry::traces::RequestSpan;
 use kuorum_cache::UnloadCount;
@@ -32,15 +41,6 @@ use crate::app::App;
 use crate::auth::authorizer::{Attributes, Decision};
 use crate::auth::credentials::Credentials;
 use crate::auth::{ClientConnection, User};
-use crate::overload::bodies::decoded_bytes;
-use crate::overload::cpu_isolation::{LARGE_INPUT_BYTES, Meter};
-use crate::overload::fair_queue::{FairQueue, Permit, Urgency};
-use crate::overload::fairness::queue_deadline;
-use crate::overload::owner::Owner;
-use crate::overload::priority::Priority;
-use crate::overload::throttled::Cause;
-use crate::overload::transfer::{LARGE_BYTES_MIN, Transfer};
-use crate::overload::{CAUSE_HEADER, Overloaded};
 use crate::request_record::RequestRecord;
 
 /// A request before authentication, with the warnings, annotations and headers that layers collect for it.
@@ -166,7 +166,7 @@ impl ReceivedRequest {
     }
 }
 
-impl Meter for Arc<ReceivedRequest> {
+impl Meter for ReceivedRequest {
     fn record_poll(&self, time: std::time::Duration) {
         self.record.cpu_nanos.add(time.as_nanos() as u64);
     }

@@ -16,7 +16,6 @@ pub mod audit_setup;
 pub mod auth;
 pub mod documents;
 pub mod encryption;
-pub mod overload;
 pub mod request_record;
 
 // Server state and per-request context

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use kuorum_apiserver_overload::fairness::Classification;
 use kuorum_platform::steps::Steps;
 
 use crate::auth::User;
-use crate::overload::fairness::Classification;
 
 #[derive(Default)]
 pub struct RequestRecord {

@@ -10,8 +10,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use kuorum_apiserver_core::overload::fair_queue::{FairQueue, Limits, Urgency};
 use kuorum_apiserver_core::tls::TlsAcceptors;
+use kuorum_apiserver_overload::fair_queue::{FairQueue, Limits, Urgency};
 use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;

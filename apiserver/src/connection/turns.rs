@@ -9,8 +9,8 @@ use std::task::Poll;
 
 use futures_util::{pending, poll};
 use kuorum_apiserver_core::auth::ClientConnection;
-use kuorum_apiserver_core::overload::cpu::CpuQueues;
 use kuorum_apiserver_http::connection_priority::ConnectionPriority;
+use kuorum_apiserver_overload::cpu::CpuQueues;
 
 use super::Drain;
 
@@ -57,7 +57,7 @@ mod tests {
 
     use futures_util::FutureExt;
     use futures_util::future::join_all;
-    use kuorum_apiserver_core::overload::priority::Priority;
+    use kuorum_apiserver_overload::priority::Priority;
     use tokio::task::JoinHandle;
 
     use super::*;

@@ -4,8 +4,8 @@
 use http_body::Body as _;
 use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::overload::cpu_isolation::{self, LARGE_INPUT_BYTES};
 use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_overload::cpu_isolation::{self, LARGE_INPUT_BYTES};
 
 use super::{Stage, StageResult};
 

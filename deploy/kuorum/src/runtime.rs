@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use kuorum_apiserver_core::overload::cpu_isolation::watchdog::WORKERS_MIN;
+use kuorum_apiserver_overload::cpu_isolation::watchdog::WORKERS_MIN;
 use kuorum_platform::cores;
 
 /// How long background tasks may take to finish after a server has stopped.

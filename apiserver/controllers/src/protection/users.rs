@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_platform::ttl_cache::TtlCache;

@@ -7,7 +7,7 @@ use kuorum_apiserver_telemetry::monitoring;
 use kuorum_auth::authn::service_account::external::ExternalSigner;
 
 use super::App;
-pub use crate::overload::priority::{PROBE_PATHS as PATHS, is_probe};
+pub use kuorum_apiserver_overload::priority::{PROBE_PATHS as PATHS, is_probe};
 
 /// A health check and the endpoints that include it.
 pub struct Check {

@@ -18,8 +18,8 @@ use http::{HeaderMap, HeaderValue};
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::body::delivery::SendLimits;
 use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_overload::cpu_isolation;
 
-use crate::overload::cpu_isolation;
 pub use encoder::Encoder;
 
 /// Smaller bodies are not worth the CPU.

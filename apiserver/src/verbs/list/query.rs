@@ -4,9 +4,9 @@ use http::StatusCode;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::conversion::{self, WebhookUse};
 use kuorum_apiserver_core::objects::{fence, version};
-use kuorum_apiserver_core::overload::fair_queue::Urgency;
 use kuorum_apiserver_http::request::options::ListOptions;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_overload::fair_queue::Urgency;
 use kuorum_cache::Resource;
 
 use super::Page;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::owner::Owner;
+use crate::owner::Owner;
 
 /// The entry that was updated the longest ago makes room for a new one.
 const ENTRIES_MAX: usize = 16;

@@ -3,7 +3,7 @@
 
 use kuorum_cache::MemoryShares;
 
-use super::fair_queue::{FairQueue, Limits};
+use crate::fair_queue::{FairQueue, Limits};
 
 /// Both queues of request bodies have this limit on a large machine.
 const BYTES_MAX: usize = 512 << 20;

@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
-use super::fair_queue::{FairQueue, Key, Limits, Urgency};
-use super::owner::Owner;
-use super::priority::Priority;
+use crate::fair_queue::{FairQueue, Key, Limits, Urgency};
+use crate::owner::Owner;
+use crate::priority::Priority;
 
 /// Work that waits longer than this for a thread shows that the CPU is short. From its handshake on, a command of
 /// kubectl passes through the run queue dozens of times, and should complete within a second or two.

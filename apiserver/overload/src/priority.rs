@@ -4,8 +4,7 @@ use kuorum_apiserver_http::connection_priority::ConnectionPriority;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_auth::authz::node::NODES;
 use kuorum_fairness::spec::EXEMPT;
-
-use crate::auth::{MASTERS, User};
+use kuorum_schema::request::user::{MASTERS, User};
 
 /// The group of kubeadm's `admin.conf`.
 const KUBEADM_ADMINS: &str = "kubeadm:cluster-admins";

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::owner::Owner;
+use crate::owner::Owner;
 
 /// The requests of one owner that may wait. More than a few connections' streams, so that a flood waits here instead
 /// of being rejected as fast as it can be sent.

@@ -5,10 +5,10 @@
 //! repaired.
 
 use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_schema::request::User;
 
-use super::priority::is_administrator;
-use super::request_counts::{CountGuard, RequestCounts};
-use crate::auth::User;
+use crate::priority::is_administrator;
+use crate::request_counts::{CountGuard, RequestCounts};
 
 /// The two limits and their current counts. A limit of 0 means unlimited.
 pub struct InFlight {

@@ -16,13 +16,13 @@ use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_fairness::spec::{CATCH_ALL, EXEMPT};
 use kuorum_fairness::{Departure, Flow, Level, Nanos, Reason, RequestType, Throttled, Ticket, scrape};
 use kuorum_schema::Verb;
+use kuorum_schema::request::User;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::priority::is_administrator;
-use super::request_counts::{CountGuard, RequestCounts};
-use super::throttled::Cause;
-use super::{Overloaded, SeatRequest};
-use crate::auth::User;
+use crate::priority::is_administrator;
+use crate::request_counts::{CountGuard, RequestCounts};
+use crate::throttled::Cause;
+use crate::{Overloaded, SeatRequest};
 
 type Engine = kuorum_fairness::Fairness<RequestDetail>;
 

@@ -56,7 +56,7 @@ pub struct Executor {
 }
 
 /// Is told how long each poll of a task has taken.
-pub trait Meter: Clone + Send + Sync + 'static {
+pub trait Meter: Send + Sync + 'static {
     fn record_poll(&self, time: Duration);
 }
 
@@ -68,7 +68,14 @@ impl Meter for Unmetered {
     fn record_poll(&self, _: Duration) {}
 }
 
-impl Meter for Arc<kuorum_diagnostics::Account> {
+impl<M: Meter> Meter for Arc<M> {
+    fn record_poll(&self, time: Duration) {
+        M::record_poll(self, time);
+    }
+}
+
+impl Meter for kuorum_diagnostics::Account {
+    #[inline]
     fn record_poll(&self, time: Duration) {
         self.add_cpu(time);
     }
@@ -120,7 +127,7 @@ impl Executor {
     }
 
     /// Runs a request. Also returns the account that the request has named with [`Executor::charge_to`].
-    pub async fn run<F>(self: &Arc<Self>, request: F, meter: &impl Meter) -> (F::Output, Option<AccountId>)
+    pub async fn run<F>(self: &Arc<Self>, request: F, meter: &(impl Meter + Clone)) -> (F::Output, Option<AccountId>)
     where
         F: Future<Output: Send> + Send + 'static,
     {
@@ -171,7 +178,7 @@ impl Executor {
     /// Runs the producer of a response body.
     pub fn stream<S, M>(self: Arc<Self>, account: AccountId, items: S, meter: M) -> impl Stream<Item = S::Item> + Send
     where
-        M: Meter,
+        M: Meter + Clone,
         S: Stream<Item: Send> + Unpin + Send + 'static,
     {
         let next = move |(this, items, meter): (Arc<Self>, S, M)| async move {
@@ -210,7 +217,7 @@ impl Executor {
     }
 
     /// Polls `work` to its end. If this future is dropped, `work` is dropped after the poll that is in progress.
-    async fn drive<F>(self: &Arc<Self>, mut work: F, mut task: Task, meter: &impl Meter) -> (F::Output, Task)
+    async fn drive<F>(self: &Arc<Self>, mut work: F, mut task: Task, meter: &(impl Meter + Clone)) -> (F::Output, Task)
     where
         F: Future<Output: Send> + Unpin + Send + 'static,
     {

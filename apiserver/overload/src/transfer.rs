@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::fair_queue::{self, FairQueue, Limits, Urgency};
-use super::fairness::Permit;
-use super::owner::Owner;
+use crate::fair_queue::{self, FairQueue, Limits, Urgency};
+use crate::fairness::Permit;
+use crate::owner::Owner;
 
 /// Lists with less JSON than this are limited only by seats. A response that advances by less in a second waits for its
 /// client, and would gain nothing from the others' waiting.

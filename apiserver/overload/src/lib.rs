@@ -32,10 +32,10 @@ use kuorum_apiserver_options::Config;
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use kuorum_platform::steps::Step;
+use kuorum_schema::request::User;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::Instant;
 
-use crate::auth::User;
 use bodies::BodyMemory;
 use cpu::CpuQueues;
 use fair_queue::FairQueue;

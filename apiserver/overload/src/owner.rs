@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::auth::User;
+use kuorum_schema::request::User;
 
 /// The authenticated user, or else the client's address.
 #[derive(Clone)]
@@ -22,6 +22,7 @@ enum Key<'a> {
 }
 
 impl Owner {
+    #[inline]
     pub fn of(user: &Arc<User>, address: IpAddr) -> Self {
         if user.is_anonymous() {
             Owner::Address(address)
