@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
+use kuorum_apiserver_access::auth;
+use kuorum_apiserver_access::tls::{Certificates, ClientCa, TlsAcceptors, TlsError};
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_controllers::{Selection, bootstrap};
 use kuorum_apiserver_core::app::background::Background;
@@ -17,8 +19,7 @@ use kuorum_apiserver_core::app::diagnostics::FrontEndIdentity;
 use kuorum_apiserver_core::app::release::{self, ReleaseError};
 use kuorum_apiserver_core::app::{App, AppError, epoch_key, health};
 use kuorum_apiserver_core::audit_setup::AuditError;
-use kuorum_apiserver_core::tls::{Certificates, ClientCa, TlsAcceptors, TlsError};
-use kuorum_apiserver_core::{audit_setup, auth, encryption};
+use kuorum_apiserver_core::{audit_setup, encryption};
 use kuorum_apiserver_options::{Config, ConfigError, sni};
 use kuorum_apiserver_overload::cpu_isolation::watchdog::Watchdog;
 use kuorum_apiserver_telemetry::monitoring;

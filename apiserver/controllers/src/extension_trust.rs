@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_apiserver_access::tls::ClientCa;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
-use kuorum_apiserver_core::tls::ClientCa;
 use kuorum_certificates::{pem, summarize};
 use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::api::meta_v1::ObjectMeta;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::caching::{ACCOUNT_NAME, ACCOUNT_UID};
-use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_auth::authn::service_account::Reference;

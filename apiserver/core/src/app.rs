@@ -21,6 +21,10 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
+use kuorum_apiserver_access::auth::authorizer::Authorization;
+use kuorum_apiserver_access::auth::{Authenticator, ClientConnection};
+use kuorum_apiserver_access::tls::expiry::Expiries;
+use kuorum_apiserver_access::tls::load_proxy_identity;
 use kuorum_apiserver_http::body::delivery::Deliveries;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_apiserver_http::status::ApiError;
@@ -44,10 +48,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLocks;
-use crate::auth::authorizer::Authorization;
-use crate::auth::{Authenticator, ClientConnection};
 use crate::documents::Documents;
-use crate::tls::expiry::Expiries;
 use crds::CrdTracker;
 use diagnostics::Diagnostics;
 use extensions::Extensions;
@@ -209,7 +210,7 @@ impl App {
             extensions,
             identity_leases,
             node_clients: NodeClients::new(&config.backends)?,
-            _proxy_identity: crate::tls::load_proxy_identity(&config.backends)?,
+            _proxy_identity: load_proxy_identity(&config.backends)?,
             deliveries: Deliveries::default(),
             key_locks: KeyLocks::default(),
             charges: Arc::default(),

@@ -11,6 +11,9 @@ use bytes::Bytes;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kuorum_apiserver_access::auth::authorizer::{Attributes, Decision};
+use kuorum_apiserver_access::auth::credentials::Credentials;
+use kuorum_apiserver_access::auth::{ClientConnection, User};
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::audit_id::audit_id;
 use kuorum_apiserver_http::request::head::RequestHead;
@@ -38,9 +41,6 @@ use smallvec::SmallVec;
 use tokio::time::{Instant, timeout_at};
 
 use crate::app::App;
-use crate::auth::authorizer::{Attributes, Decision};
-use crate::auth::credentials::Credentials;
-use crate::auth::{ClientConnection, User};
 use crate::request_record::RequestRecord;
 
 /// A request before authentication, with the warnings, annotations and headers that layers collect for it.

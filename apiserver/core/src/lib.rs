@@ -8,12 +8,8 @@ pub mod clock;
 pub mod last_change;
 pub mod tasks;
 
-// HTTP and TLS
-pub mod tls;
-
 // Components of the server state
 pub mod audit_setup;
-pub mod auth;
 pub mod documents;
 pub mod encryption;
 pub mod request_record;

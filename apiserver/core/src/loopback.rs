@@ -8,6 +8,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use http::{Extensions, Method, Request};
 use http_body_util::BodyExt;
+use kuorum_apiserver_access::auth::{ClientConnection, MASTERS, User};
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::status::Advice;
 use kuorum_auth::authn::service_account::{group_names, user_name};
@@ -16,7 +17,6 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::Status;
 
 use crate::app::App;
-use crate::auth::{ClientConnection, MASTERS, User};
 
 /// A non-2xx response to a loopback request.
 #[derive(Debug, thiserror::Error)]

@@ -4,12 +4,12 @@ pub mod impersonation;
 
 use std::time::Instant;
 
+use kuorum_apiserver_access::auth::authorizer::{Attributes, Decision, Denial, Reason};
 use kuorum_apiserver_http::audit;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authz::message::forbidden;
 use kuorum_schema::request::Undecided;
 
-use crate::auth::authorizer::{Attributes, Decision, Denial, Reason};
 use crate::context::{Request, ResourceRequest};
 
 /// Authorizes a request. On success, returns the reason for the audit log.

@@ -3,10 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_overload::fairness::Classification;
 use kuorum_platform::steps::Steps;
-
-use crate::auth::User;
 
 #[derive(Default)]
 pub struct RequestRecord {

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use kuorum_apiserver_core::tls::TlsAcceptors;
+use kuorum_apiserver_access::tls::TlsAcceptors;
 use kuorum_apiserver_overload::fair_queue::{FairQueue, Limits, Urgency};
 use socket2::SockRef;
 use tokio::net::TcpStream;

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use futures_util::{pending, poll};
-use kuorum_apiserver_core::auth::ClientConnection;
+use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::connection_priority::ConnectionPriority;
 use kuorum_apiserver_overload::cpu::CpuQueues;
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::HeaderMap;
 use http::header::{CONTENT_TYPE, USER_AGENT};
-use kuorum_apiserver_core::auth::{ClientConnection, User};
+use kuorum_apiserver_access::auth::{ClientConnection, User};
 use kuorum_apiserver_core::context::{ReceivedRequest, Request};
 use kuorum_apiserver_core::tasks::panic_message;
 use kuorum_apiserver_http::audit;

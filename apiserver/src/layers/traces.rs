@@ -4,7 +4,7 @@
 
 use http::header::USER_AGENT;
 use http::{HeaderValue, Method, StatusCode};
-use kuorum_apiserver_core::auth::User;
+use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_telemetry::traces::Tracer;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use kuorum_apiserver_access::auth::client_cas;
+use kuorum_apiserver_access::auth::setup::run_reload_loop;
+use kuorum_apiserver_access::tls::Certificates;
 use kuorum_apiserver_core::app::background::Background;
-use kuorum_apiserver_core::auth::client_cas;
-use kuorum_apiserver_core::auth::setup::run_reload_loop;
 use kuorum_apiserver_core::encryption;
-use kuorum_apiserver_core::tls::Certificates;
 use kuorum_auth::authn::service_account::Issuer;
 use kuorum_encryption::Encryption;
 

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use kuorum_apiserver_access::auth::setup::audiences;
 use kuorum_apiserver_admission::{Chain, Operation, Review};
-use kuorum_apiserver_core::auth::setup::audiences;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::store_error;

@@ -7,7 +7,7 @@ mod escalation;
 mod param_access;
 mod pod_certificate;
 
-use kuorum_apiserver_core::auth::MASTERS;
+use kuorum_apiserver_access::auth::MASTERS;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authz::rbac::GROUP;

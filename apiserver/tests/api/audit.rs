@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use http::Request;
 use http_body_util::BodyExt;
+use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_core::audit_setup;
-use kuorum_apiserver_core::auth::ClientConnection;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_options::{AuditOptions, Config};
 use kuorum_schema::{Value, json};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::ClientConnection;
+use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::body::part::BodyPart;
 use kuorum_apiserver_http::request::negotiate::Format;

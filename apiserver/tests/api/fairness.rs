@@ -82,7 +82,7 @@ async fn occupy_seat(server: &Server) -> kuorum_apiserver_http::response::Respon
         .header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")
         .body(kuorum_apiserver_http::body::Payload::from(bytes::Bytes::new()))
         .unwrap();
-    let connection = kuorum_apiserver_core::auth::ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new());
+    let connection = kuorum_apiserver_access::auth::ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new());
     server.app.handle(connection.into(), request).await
 }
 
@@ -297,7 +297,7 @@ async fn requests_wait_in_queues_and_leave_them() {
 
 /// Opens a watch of ConfigMaps as alice.
 async fn watch(server: &Server) -> kuorum_apiserver_http::response::Response {
-    let connection = kuorum_apiserver_core::auth::ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new());
+    let connection = kuorum_apiserver_access::auth::ClientConnection::new(([127, 0, 0, 1], 1).into(), Vec::new());
     let request = http::Request::get(format!("{CONFIG_MAPS}?watch=true"))
         .header(ALICE.0, ALICE.1)
         .body(kuorum_apiserver_http::body::Payload::from(bytes::Bytes::new()))

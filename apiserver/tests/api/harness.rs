@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use http::{Method, Request};
 use http_body_util::BodyExt;
+use kuorum_apiserver_access::auth::ClientConnection;
+use kuorum_apiserver_access::auth::setup::authenticators;
+use kuorum_apiserver_access::tls::ClientCa;
 use kuorum_apiserver_controllers::{Selection, bootstrap};
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::auth::ClientConnection;
-use kuorum_apiserver_core::auth::setup::authenticators;
-use kuorum_apiserver_core::tls::ClientCa;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_options::Config;
 use kuorum_auth::authn::static_tokens::StaticTokens;

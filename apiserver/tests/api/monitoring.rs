@@ -79,7 +79,7 @@ async fn metrics_include_the_series_used_by_alerts() {
     server.call_with("GET", TEMPLATES, &wrong, None::<String>).await.is(401);
 
     // Keep a watch open during the scrape.
-    let connection = kuorum_apiserver_core::auth::ClientConnection::internal();
+    let connection = kuorum_apiserver_access::auth::ClientConnection::internal();
     let request = http::Request::get(format!("{TEMPLATES}?watch=1"));
     let request = request
         .body(kuorum_apiserver_http::body::Payload::from(bytes::Bytes::new()))

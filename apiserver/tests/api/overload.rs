@@ -4,7 +4,7 @@ use bytes::Buf;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::ClientConnection;
+use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_overload::CAUSE_HEADER;

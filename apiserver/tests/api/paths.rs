@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashMap};
 use futures_util::{StreamExt, future, stream};
 use http::Method;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::ClientConnection;
+use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::Response;
 use kuorum_schema::Value;

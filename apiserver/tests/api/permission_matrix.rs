@@ -2,7 +2,7 @@
 
 use http::{Method, Request};
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::ClientConnection;
+use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::Value;

@@ -2,7 +2,7 @@
 
 use http::Request;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::ClientConnection;
+use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};

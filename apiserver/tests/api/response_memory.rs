@@ -3,7 +3,7 @@
 
 use http::Request;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::ClientConnection;
+use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, cbor, codec, json, yaml};

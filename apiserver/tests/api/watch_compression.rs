@@ -5,7 +5,7 @@ use std::io::Write;
 use bytes::Bytes;
 use flate2::write::GzDecoder;
 use http_body_util::BodyExt;
-use kuorum_apiserver_core::auth::ClientConnection;
+use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};

@@ -1,6 +1,6 @@
 //! Evaluates the CEL expressions of webhooks and policies for one request.
 
-use kuorum_apiserver_core::auth::{User, authorizer};
+use kuorum_apiserver_access::auth::{User, authorizer};
 use kuorum_auth::authn::service_account::group_names;
 use kuorum_cel::authorizer::{AuthorizationCheck, Decision};
 use kuorum_cel::{Activation, Program};

@@ -3,7 +3,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kuorum_apiserver_core::auth::MASTERS;
+use kuorum_apiserver_access::auth::MASTERS;
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
 use rustls_pki_types::CertificateSigningRequestDer;

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kuorum_apiserver_core::auth::User;
+use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authz::node::{NodeIdentity, USER_PREFIX, node_identity};
 use kuorum_kinds::equality;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::backends::extension::CallError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_platform::backoff::Backoff;

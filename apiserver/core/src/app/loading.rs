@@ -2,6 +2,7 @@
 //!
 //! A resource that does not fit into memory is *unloaded*, and its readers treat it like one that is still loading.
 
+use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::priority::Priority;
 use kuorum_auth::authz::node::NODES;
@@ -10,7 +11,6 @@ use kuorum_schema::request::Undecided;
 use tokio::time::{Duration, Instant};
 
 use super::App;
-use crate::auth::User;
 
 const PODS: &str = "/registry/core/pods/";
 /// The resources that hold most of a large cluster's data, in the order of loading. Heartbeats and leader election need

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, HOST, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use hyper::body::Incoming;
+use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::audit_id::AUDIT_ID;
 use kuorum_apiserver_http::request::query::{encode_path, escape};
@@ -25,7 +26,6 @@ use super::service::ServiceRef;
 use super::webhook::{ca_bundle, client_error};
 use crate::app::App;
 use crate::app::extensions::Extension;
-use crate::auth::User;
 use crate::context::Request;
 
 /// Limits for requests that the front-end itself originates.

@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuorum_apiserver_access::auth::authorizer::{Attributes, Decision};
+use kuorum_apiserver_access::auth::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authn::service_account::{group_names, split_username};
 use kuorum_auth::authz::message::forbidden;
@@ -17,8 +19,6 @@ use kuorum_schema::messages::aggregate;
 use kuorum_schema::names::{validate_dns1123_subdomain, validate_domain_prefixed_path};
 use kuorum_schema::request::user::ANONYMOUS;
 
-use crate::auth::authorizer::{Attributes, Decision};
-use crate::auth::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
 use crate::context::Request;
 
 const AUTHENTICATION: &str = "authentication.k8s.io";

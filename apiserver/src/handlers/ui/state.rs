@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kuorum_apiserver_access::auth::authorizer::Attributes;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::identity_leases::{SILENCE_MAX, is_identity};
-use kuorum_apiserver_core::auth::authorizer::Attributes;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::documents::git_version;

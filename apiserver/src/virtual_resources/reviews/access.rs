@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kuorum_apiserver_core::auth::User;
-use kuorum_apiserver_core::auth::authorizer::{Attributes, Decision, Selector};
+use kuorum_apiserver_access::auth::User;
+use kuorum_apiserver_access::auth::authorizer::{Attributes, Decision, Selector};
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authz::{Operator, Requirement};

@@ -1,6 +1,6 @@
 //! TokenReview, which authenticates a bearer token.
 
-use kuorum_apiserver_core::auth::setup::audiences;
+use kuorum_apiserver_access::auth::setup::audiences;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authn::AuthnError;

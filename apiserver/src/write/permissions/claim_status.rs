@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use kuorum_apiserver_core::auth::User;
-use kuorum_apiserver_core::auth::authorizer::Attributes;
+use kuorum_apiserver_access::auth::User;
+use kuorum_apiserver_access::auth::authorizer::Attributes;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authn::service_account::{NODE_NAME, split_username};

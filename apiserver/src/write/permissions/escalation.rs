@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use kuorum_apiserver_access::auth::authorizer::Attributes;
 use kuorum_apiserver_admission::changes_only_gc_fields;
-use kuorum_apiserver_core::auth::authorizer::Attributes;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::fence;
 use kuorum_apiserver_http::status::ApiError;

@@ -131,6 +131,7 @@ pub struct Impersonation<'a>(&'a HeaderMap);
 
 impl Impersonation<'_> {
     /// Whether there are no impersonation headers, which is the common case.
+    #[inline]
     pub fn is_none(&self) -> bool {
         self.0.is_empty()
     }

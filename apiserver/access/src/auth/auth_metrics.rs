@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use kuorum_apiserver_telemetry::monitoring::result_metrics::ResultMetrics;
+use kuorum_platform::clock::unix_now;
 use metrics::{Counter, Histogram};
 
 use super::User;
@@ -112,7 +113,7 @@ pub fn record_reload<E>(subject: &str, result: Result<(), E>) -> Result<(), E> {
     let prefix = format!("apiserver_{subject}_config_controller_automatic");
     let labels = [("status", if result.is_ok() { "success" } else { "failure" })];
     metrics::counter!(format!("{prefix}_reloads_total"), &labels).increment(1);
-    metrics::gauge!(format!("{prefix}_reload_last_timestamp_seconds"), &labels).set(crate::clock::unix_now() as f64);
+    metrics::gauge!(format!("{prefix}_reload_last_timestamp_seconds"), &labels).set(unix_now() as f64);
     result
 }
 
@@ -122,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_failed_reload_is_counted_and_dated() {
-        let before = crate::clock::unix_now() as f64;
+        let before = unix_now() as f64;
         let text =
             kuorum_apiserver_telemetry::monitoring::sample(|| record_reload("authorization", Err(())).unwrap_err());
         let value = |name: &str| {

@@ -46,7 +46,7 @@ pub enum TlsError {
 }
 
 /// Loads the certificate for extension API servers, so that an unusable one fails at startup rather than on first use.
-pub(crate) fn load_proxy_identity(options: &BackendOptions) -> Result<Option<Reloading<Identity>>, ConfigError> {
+pub fn load_proxy_identity(options: &BackendOptions) -> Result<Option<Reloading<Identity>>, ConfigError> {
     options
         .proxy_identity()
         .map(|pair| pair.load())

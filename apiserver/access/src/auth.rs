@@ -27,10 +27,10 @@ use kuorum_auth::authn::service_account::keys::Keys;
 use kuorum_auth::authn::tokens::TokenChain;
 use kuorum_auth::authn::{Authenticated, AuthnError};
 use kuorum_diagnostics::LastReceiver;
+use kuorum_platform::clock::unix_now;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::Notify;
 
-use crate::clock::unix_now;
 use crate::tls::ClientCa;
 use auth_metrics::{Attempt, AuthenticationMetrics};
 use certificate::Subject;
@@ -215,6 +215,7 @@ pub struct Authenticator {
 
 impl Authenticator {
     /// Returns the names of the headers that a front proxy sets.
+    #[inline]
     pub fn header_names(&self) -> Option<&RequestHeaderNames> {
         self.front_proxy.as_ref().map(|p| &p.names)
     }

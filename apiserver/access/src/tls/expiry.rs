@@ -7,10 +7,10 @@ use std::time::Duration;
 use kuorum_apiserver_options::Config;
 use kuorum_certificates::expiry::Expiry;
 use kuorum_certificates::pem;
+use kuorum_platform::clock::unix_now;
 use parking_lot::Mutex;
 
 use super::Certificates;
-use crate::clock::unix_now;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
