@@ -5,9 +5,9 @@ mod memory;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::app::diagnostics::FrontEndIdentity;
 use kuorum_apiserver_overload::throttled::Cause;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::app::diagnostics::FrontEndIdentity;
 use kuorum_cache::MemberState;
 use kuorum_diagnostics::{Overview, StoreSpace, TICK, Windows, certificate_problem, client_problems, reload_problem};
 use kuorum_platform::problems::{Problem, ProblemLog};

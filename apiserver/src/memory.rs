@@ -7,8 +7,8 @@ mod pressure;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_state::app::App;
 use kuorum_cache::MemoryShares;
 
 use limit::Limit;

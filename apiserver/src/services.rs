@@ -9,11 +9,11 @@
 pub mod addresses;
 pub mod ports;
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::fence;
-use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::ranges::IpRange;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::fence;
+use kuorum_apiserver_state::objects::transaction::{AttemptError, PreconditionReason, Transaction};
 use kuorum_cache::Txn;
 use kuorum_kinds::builtin::core_v1::service::ip_families::resolve_address_fields;
 use kuorum_kinds::field::FieldError;

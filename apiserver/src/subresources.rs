@@ -9,10 +9,10 @@ mod scale;
 mod token_request;
 
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_kinds::descriptor::{Subresource, SubresourceRole};
 use kuorum_schema::Verb;
 

@@ -4,14 +4,14 @@ pub mod component_status;
 mod reviews;
 
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::decode;
-use kuorum_apiserver_core::objects::identity::{DUPLICATE_OWNERS, dedup_owner_references};
-use kuorum_apiserver_core::objects::managed_fields::{self, FieldManager};
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::options::{WriteOperation, WriteOptions};
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::decode;
+use kuorum_apiserver_state::objects::identity::{DUPLICATE_OWNERS, dedup_owner_references};
+use kuorum_apiserver_state::objects::managed_fields::{self, FieldManager};
 use kuorum_kinds::descriptor::Backend;
 
 use crate::subresources::binding;

@@ -3,12 +3,12 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::SkipAdmission;
-use kuorum_apiserver_core::objects::store_error;
-use kuorum_apiserver_core::objects::transaction::Transaction;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::{Config, ConfigError};
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::SkipAdmission;
+use kuorum_apiserver_state::objects::store_error;
+use kuorum_apiserver_state::objects::transaction::Transaction;
 use kuorum_apiserver_telemetry::traces::Span;
 use kuorum_cache::Resource;
 use kuorum_schema::Value;

@@ -20,9 +20,9 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::objects::transaction::Transaction;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::objects::transaction::Transaction;
 use kuorum_cache::Resource;
 use kuorum_kinds::equality;
 use kuorum_kinds::metadata::object_meta_mut;

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::{fence, store_error};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::{fence, store_error};
 use kuorum_cache::Resource;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};

@@ -1,6 +1,6 @@
 //! Additional authorization checks that admission plugins make for the requesting user.
 
-use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_schema::request::{Attributes, Undecided};
 
 /// Whether the user has `verb` on a certificate signer, or on all signers of its domain (`example.com/*`). Upstream:

@@ -5,8 +5,8 @@ mod reinvocation;
 use std::fmt;
 use std::ops::Deref;
 
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;

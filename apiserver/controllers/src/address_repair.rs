@@ -6,8 +6,8 @@ mod stale;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::{Client, Precondition};
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::{Client, Precondition};
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations;
 use kuorum_schema::api::networking_v1::IPAddress;

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::now;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock::now;
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::custom::{GROUP_PRIORITY, VERSION_PRIORITY};
 use kuorum_kinds::metadata::object_meta;

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::app::background::Background;
-use kuorum_apiserver_core::tasks::{run_once, supervise};
-use kuorum_apiserver_core::{custom, warm_up};
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::app::background::Background;
+use kuorum_apiserver_state::tasks::{run_once, supervise};
+use kuorum_apiserver_state::{custom, warm_up};
 use kuorum_auth::authn::service_account::LegacyTokenUse;
 use tokio::sync::mpsc;
 

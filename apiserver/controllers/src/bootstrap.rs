@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock;
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_schema::api::core_v1::{ConfigMap, Namespace};
 use kuorum_schema::api::meta_v1::{Condition, ObjectMeta};
 use kuorum_schema::api::networking_v1::{ServiceCIDR, ServiceCIDRSpec, ServiceCIDRStatus};

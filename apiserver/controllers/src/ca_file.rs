@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
 use kuorum_certificates::Roots;
 use kuorum_platform::reloading::{Contents, ReloadError, Reloading, SharedValues, WatchedFiles};
 

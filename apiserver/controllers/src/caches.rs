@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::custom;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::custom;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::objects::omit_empty;
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::loopback::Client;
+use kuorum_apiserver_state::objects::omit_empty;
 use kuorum_auth::authz::rbac::GROUP;
 use kuorum_cache::Resource;
 use kuorum_kinds::equality;

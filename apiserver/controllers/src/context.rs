@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use kuorum_apiserver_access::auth::User;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::{Client, Term, controller_user};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::{Client, Term, controller_user};
 use kuorum_cache::Resource;
 
 use crate::runtime::Runner;

@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError, Term};
-use kuorum_apiserver_core::tasks::supervise;
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::{Client, LoopbackError, Term};
+use kuorum_apiserver_state::tasks::supervise;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::Gate;

@@ -8,11 +8,11 @@ mod names;
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::now;
-use kuorum_apiserver_core::custom::is_built_in;
-use kuorum_apiserver_core::loopback::{Client, Precondition};
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock::now;
+use kuorum_apiserver_state::custom::is_built_in;
+use kuorum_apiserver_state::loopback::{Client, Precondition};
 use kuorum_cache::{Expect, Object, Resource, Txn};
 use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::Scope;

@@ -1,8 +1,8 @@
 //! The error type of the controllers.
 
-use kuorum_apiserver_core::backends::extension::CallError;
-use kuorum_apiserver_core::loopback::LoopbackError;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::backends::extension::CallError;
+use kuorum_apiserver_state::loopback::LoopbackError;
 use kuorum_cache::StoreError;
 
 /// The cause of a failed reconciliation. The runtime reports it and retries.

@@ -3,9 +3,9 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use kuorum_apiserver_core::clock::now;
-use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::clock::now;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_platform::log_throttle::Throttle;
 use kuorum_schema::api::core_v1::{Event, EventSource, ObjectReference};

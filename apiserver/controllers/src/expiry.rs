@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_state::clock::unix_now;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::Resource;
 use kuorum_certificates::{pem, summarize};
 use kuorum_kinds::kind::Kind;

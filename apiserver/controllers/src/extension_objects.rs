@@ -11,8 +11,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 use kuorum_apiserver_access::auth::User;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::controller_user;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::controller_user;
 pub use mirror::{Listener, Mirror};
 pub use resource::{ExtensionResource, is_followed, object_key};
 

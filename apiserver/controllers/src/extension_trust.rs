@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_apiserver_access::tls::ClientCa;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock::unix_now;
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_certificates::{pem, summarize};
 use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::api::meta_v1::ObjectMeta;

@@ -11,10 +11,10 @@ mod objects;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock;
-use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::Resource;
 use kuorum_fairness::bootstrap::{self, BootstrapObject};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};

@@ -16,8 +16,8 @@ mod owners;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_kinds::metadata::object_meta;
 
 use crate::context::{Built, Context};

@@ -10,10 +10,10 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock;
-use kuorum_apiserver_core::last_change::LastChange;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError, Precondition, Term};
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock;
+use kuorum_apiserver_state::last_change::LastChange;
+use kuorum_apiserver_state::loopback::{Client, LoopbackError, Precondition, Term};
 use kuorum_cache::{CommitOutcome, Expect, Resource, ResourceSpec, Txn, value};
 use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
 use kuorum_schema::api::meta_v1::ObjectMeta;

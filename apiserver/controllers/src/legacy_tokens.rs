@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock::unix_now;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_auth::authn::service_account::LegacyTokenUse;
 use kuorum_auth::authn::service_account::legacy::{LAST_USED_LABEL, format_date};
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};

@@ -10,9 +10,9 @@ use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::{Client, Precondition};
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::{Client, Precondition};
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;

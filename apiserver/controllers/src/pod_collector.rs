@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::objects::conditions::set_condition;
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Client;
+use kuorum_apiserver_state::objects::conditions::set_condition;
 use kuorum_cache::watch::Scope;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::Resource;
 use kuorum_cel::check::{self, Scope, Type};
 use kuorum_cel::{Libraries, Schema, SchemaLevel};

@@ -10,8 +10,8 @@ mod uses;
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::Resource;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;

@@ -1,8 +1,8 @@
 //! The paths and the conditional writes that several controllers use.
 
 use http::Method;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_cache::Object;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;

@@ -1,8 +1,8 @@
 //! The root CA publisher maintains the ConfigMap `kube-root-ca.crt` in every namespace. Pods use it to verify the API
 //! server.
 
-use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::Resource;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::ConfigMap;

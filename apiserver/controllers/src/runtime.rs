@@ -18,9 +18,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::tasks::panic_message;
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::tasks::panic_message;
 use kuorum_cache::{Resource, Store};
 use kuorum_schema::bug;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Term;
-use kuorum_apiserver_core::tasks::supervise;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Term;
+use kuorum_apiserver_state::tasks::supervise;
 
 use crate::context::{Built, Context};
 use crate::{

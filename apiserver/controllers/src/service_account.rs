@@ -1,6 +1,6 @@
 //! The ServiceAccount controller ensures that every namespace has a service account named `default`.
 
-use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::Resource;
 use kuorum_schema::json;
 

@@ -7,11 +7,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::now;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_options::ranges::IpRange;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock::now;
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_cache::Resource;
 use kuorum_kinds::builtin::core_v1::service::allocations::MANAGED_BY;
 use kuorum_kinds::metadata::object_meta;

@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_options::ranges::{IpRange, PortRange};
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::Resource;
 use kuorum_kinds::builtin::core_v1::service::allocations;
 use kuorum_kinds::metadata::object_meta;

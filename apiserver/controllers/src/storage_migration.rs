@@ -11,11 +11,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::custom;
-use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::objects::conditions::set_condition;
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::custom;
+use kuorum_apiserver_state::loopback::Client;
+use kuorum_apiserver_state::objects::conditions::set_condition;
 use kuorum_cache::Resource;
 use kuorum_kinds::builtin::storagemigration_v1::messages::{Running, Succeeded};
 use kuorum_kinds::builtin::storagemigration_v1::migration::{

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock;
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_kinds::builtin::apiserverinternal_v1alpha1::common_version;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;

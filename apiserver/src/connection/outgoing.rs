@@ -9,11 +9,11 @@ use bytes::Buf;
 use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, Abortable};
 use http_body::{Frame, SizeHint};
-use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::body::delivery::{AbortHandles, Delivery, QueuedPartGuard, SendLimits};
 use kuorum_apiserver_http::body::part::BodyPart;
 use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_state::app::App;
 use tokio::time::Instant;
 
 /// A body up to this size fits the smallest usual window, and its last frame ends its HTTP/2 stream.

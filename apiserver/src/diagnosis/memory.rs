@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_state::app::App;
 use kuorum_cache::{CachePolicy, Resource};
 use kuorum_diagnostics::format_bytes;
 use kuorum_kinds::descriptor::Scope;

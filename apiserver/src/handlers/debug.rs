@@ -2,10 +2,10 @@
 
 use axum::extract::Path;
 use http::{Method, StatusCode};
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::{HandlerResponse, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::Request;
 use kuorum_diagnostics::{Dimension, Window};
 use kuorum_platform::profile::{self, Profile};
 

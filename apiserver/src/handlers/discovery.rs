@@ -2,14 +2,14 @@
 
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::custom;
-use kuorum_apiserver_core::documents::{aggregated, encode, git_version, groups};
-use kuorum_apiserver_core::objects::wait_loaded;
 use kuorum_apiserver_http::request::negotiate::{Accept, Format, Offer, Views};
 use kuorum_apiserver_http::response::{HandlerResponse, Response, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::health;
+use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::custom;
+use kuorum_apiserver_state::documents::{aggregated, encode, git_version, groups};
+use kuorum_apiserver_state::objects::wait_loaded;
 use kuorum_schema::features::Gate;
 use kuorum_schema::json;
 

@@ -3,11 +3,11 @@
 use std::fmt::Write;
 
 use http::StatusCode;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::app::health::{self, Check};
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::request::query::Query;
 use kuorum_apiserver_http::response::{HandlerResponse, Response, respond};
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::app::health::{self, Check};
+use kuorum_apiserver_state::context::Request;
 
 /// Runs all checks of an endpoint.
 pub async fn summary(request: Request) -> HandlerResponse {

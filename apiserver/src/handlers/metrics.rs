@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use kuorum_apiserver_core::app::{App, health};
-use kuorum_apiserver_core::clock::unix_seconds;
-use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_http::response::{HandlerResponse, respond};
+use kuorum_apiserver_state::app::{App, health};
+use kuorum_apiserver_state::clock::unix_seconds;
+use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::documents::git_version;
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_cache::{CachePolicy, Growth, Resource};
 use kuorum_kinds::kind::Kind;

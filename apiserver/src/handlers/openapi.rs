@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_ENCODING, EXPIRES, LOCATION, VARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
-use kuorum_apiserver_core::backends::extension::forward;
-use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::custom;
-use kuorum_apiserver_core::response::compression;
 use kuorum_apiserver_http::request::negotiate;
 use kuorum_apiserver_http::response::respond::{self, empty, with_etag};
 use kuorum_apiserver_http::response::{HandlerResponse, Response};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::backends::extension::forward;
+use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::custom;
+use kuorum_apiserver_state::response::compression;
 use kuorum_schema::openapi::Encoding;
 
 /// Serves a path under `/openapi`. Like kube-apiserver, accepts any method.

@@ -2,10 +2,10 @@
 
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Method};
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::request::negotiate::Accept;
 use kuorum_apiserver_http::response::{HandlerResponse, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::Request;
 use kuorum_auth::jwt::PublicKey;
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::json;

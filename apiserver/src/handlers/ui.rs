@@ -5,9 +5,9 @@ mod usage;
 
 use http::header::{ALLOW, CONTENT_SECURITY_POLICY};
 use http::{HeaderValue, Method, StatusCode};
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::response::{HandlerResponse, Response, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::Request;
 
 /// The page shares the API's origin and therefore the viewer's permissions, so only its own script may run.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; frame-ancestors 'none'";

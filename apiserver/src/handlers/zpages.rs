@@ -5,13 +5,13 @@ use std::sync::LazyLock;
 
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::{unix_now, unix_seconds};
-use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::documents::{encode, git_version};
 use kuorum_apiserver_http::request::negotiate::{self, Accept, Format};
 use kuorum_apiserver_http::response::{HandlerResponse, Response, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock::{unix_now, unix_seconds};
+use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::documents::{encode, git_version};
 use kuorum_schema::features::Gate;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use http::StatusCode;
 use http::header::USER_AGENT;
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_auth::authn::CREDENTIAL_ID;
 use kuorum_diagnostics::{Account, KeyParts, Outcome, RequestCost, Target};
 use kuorum_schema::Verb;

@@ -1,11 +1,11 @@
 //! Aggregation stage: proxies requests for the group versions of extension API servers.
 
 use http::Method;
-use kuorum_apiserver_core::backends::extension::forward;
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::target::Target;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::backends::extension::forward;
+use kuorum_apiserver_state::context::Request;
 
 use super::{Stage, StageResult};
 

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::context::{ReceivedRequest, Request};
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::{ReceivedRequest, Request};
 use kuorum_platform::steps::Step;
 use tokio::time::timeout_at;
 

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::permission;
 use kuorum_apiserver_http::body::Payload;
+use kuorum_apiserver_state::app::health;
+use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::permission;
 use kuorum_platform::steps::Step;
 use kuorum_schema::Verb;
 

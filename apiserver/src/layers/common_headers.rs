@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Method};
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_apiserver_http::request::audit_id::AUDIT_ID;
 use kuorum_apiserver_http::response::{RejectedUpgrade, Response};
+use kuorum_apiserver_state::context::ReceivedRequest;
 
 use super::Stage;
 

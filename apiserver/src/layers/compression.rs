@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::context::ReceivedRequest;
-use kuorum_apiserver_core::response::compression::compress;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_state::context::ReceivedRequest;
+use kuorum_apiserver_state::response::compression::compress;
 use kuorum_schema::features::Gate;
 
 use super::Stage;

@@ -2,10 +2,10 @@
 //! runtime's worker thread.
 
 use http_body::Body as _;
-use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_overload::cpu_isolation::{self, LARGE_INPUT_BYTES};
+use kuorum_apiserver_state::app::health;
+use kuorum_apiserver_state::context::Request;
 
 use super::{Stage, StageResult};
 

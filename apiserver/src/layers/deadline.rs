@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::body::delivery::SendLimits;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::query::Query;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::parse_duration;
+use kuorum_apiserver_state::context::Request;
 use tokio::time::Instant;
 
 use super::{Stage, StageResult};

@@ -8,12 +8,12 @@ use http::header::{
     STRICT_TRANSPORT_SECURITY,
 };
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
-use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::watch_drain::WatchDrain;
 use kuorum_apiserver_options::ServingOptions;
+use kuorum_apiserver_state::app::health;
+use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_schema::pattern::{self, Pattern};
 
 use super::Stage;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::body::delivery::SendLimits;
 use kuorum_apiserver_http::request::negotiate::Accept;
 use kuorum_apiserver_http::response::{Response, respond, warnings};
+use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_schema::features::Gate;
 use tokio::time::Instant;
 

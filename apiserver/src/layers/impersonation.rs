@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::permission::impersonation::{LastModes, impersonate};
 use kuorum_apiserver_http::audit;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::permission::impersonation::{LastModes, impersonate};
 
 use super::{Stage, StageResult};
 

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use http::HeaderValue;
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_state::context::ReceivedRequest;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};

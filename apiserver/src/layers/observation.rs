@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use http::StatusCode;
 use http_body::Body as _;
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_diagnostics::Account;
 use kuorum_schema::Verb;
 

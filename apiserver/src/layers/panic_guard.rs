@@ -4,12 +4,12 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use kuorum_apiserver_core::context::ReceivedRequest;
-use kuorum_apiserver_core::tasks::panic_message;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::negotiate::Accept;
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ReceivedRequest;
+use kuorum_apiserver_state::tasks::panic_message;
 use kuorum_schema::bug;
 
 use super::Stage;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::{Response, respond};
+use kuorum_apiserver_state::context::ReceivedRequest;
 
 use super::Stage;
 

@@ -1,9 +1,9 @@
 //! Read-only stage: rejects what a copy of a cluster does not serve.
 
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::Request;
 use kuorum_schema::Verb;
 
 use super::{Stage, StageResult};

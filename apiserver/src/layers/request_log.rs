@@ -5,10 +5,10 @@
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::query::{Query, encode_query};
 use kuorum_apiserver_overload::fairness::Classification;
+use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_platform::log_throttle::Throttle;
 use kuorum_platform::steps::StepTime;
 

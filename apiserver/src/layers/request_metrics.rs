@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, Method, StatusCode};
-use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::options::validate_dry_run;
 use kuorum_apiserver_http::request::query::Query;
 use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_state::app::health;
+use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;

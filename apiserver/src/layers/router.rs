@@ -2,11 +2,11 @@
 
 use axum::Router;
 use http::Uri;
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::query::encode_path;
 use kuorum_apiserver_http::response::HandlerResponse;
+use kuorum_apiserver_state::context::Request;
 use tower::Service;
 
 use super::{Stage, StageResult};

@@ -8,12 +8,12 @@ use futures_util::future::{BoxFuture, ready};
 use http::StatusCode;
 use http_body_util::BodyExt;
 use kuorum_apiserver_access::auth::ClientConnection;
-use kuorum_apiserver_core::app::{App, HandlerChain};
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::body::part::BodyPart;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_state::app::{App, HandlerChain};
+use kuorum_apiserver_state::context::ReceivedRequest;
 use tower::ServiceBuilder;
 
 use super::Stage;

@@ -5,8 +5,8 @@
 use http::header::USER_AGENT;
 use http::{HeaderValue, Method, StatusCode};
 use kuorum_apiserver_access::auth::User;
-use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_apiserver_telemetry::traces::Tracer;
 use kuorum_schema::request::user::MASTERS;
 

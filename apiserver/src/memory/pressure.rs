@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::custom;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::custom;
 use kuorum_cache::MemoryShares;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use kuorum_apiserver_access::auth;
 use kuorum_apiserver_access::tls::{ClientCa, TlsAcceptors};
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_core::audit_setup;
 use kuorum_apiserver_options::{AuditOptions, Config, ConfigError};
+use kuorum_apiserver_state::audit_setup;
 use kuorum_cache::{PlainText, Store};
 use kuorum_encryption::Reencryptor;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use kuorum_apiserver_access::auth::client_cas;
 use kuorum_apiserver_access::auth::setup::run_reload_loop;
 use kuorum_apiserver_access::tls::Certificates;
-use kuorum_apiserver_core::app::background::Background;
-use kuorum_apiserver_core::encryption;
+use kuorum_apiserver_state::app::background::Background;
+use kuorum_apiserver_state::encryption;
 use kuorum_auth::authn::service_account::Issuer;
 use kuorum_encryption::Encryption;
 

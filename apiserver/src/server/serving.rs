@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kuorum_apiserver_controllers::bootstrap;
-use kuorum_apiserver_core::app::{App, health};
+use kuorum_apiserver_state::app::{App, health};
 use kuorum_platform::listener::{Listener, Port};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};

@@ -3,13 +3,13 @@
 use std::net::IpAddr;
 use std::ops::Range;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::now;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::identity::new_uid;
-use kuorum_apiserver_core::objects::{encode_for_store, fence, managed_fields, store_error};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::ranges::{IpRange, find_free};
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock::now;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::identity::new_uid;
+use kuorum_apiserver_state::objects::{encode_for_store, fence, managed_fields, store_error};
 use kuorum_cache::{Expect, Resource, Txn};
 use kuorum_kinds::builtin::core_v1::service::allocations::{
     cluster_ips, ip_address_object, parent_ref, parse_cluster_ip,

@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::ranges::{PortRange, find_free};
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_cache::{Resource, ResourceSpec, Txn, value};
 use kuorum_kinds::builtin::core_v1::service::allocations::{NODE_PORTS_PREFIX, node_port_json, node_ports};
 use kuorum_kinds::builtin::core_v1::service::{has_external_traffic, needs_health_check_port};

@@ -1,11 +1,11 @@
 //! Helpers for the action subresources: binding, eviction and token.
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::identity::{DUPLICATE_OWNERS, dedup_owner_references, ensure_namespace_matches};
-use kuorum_apiserver_core::objects::{decode, fence, managed_fields};
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::options::{WriteOperation, WriteOptions};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::identity::{DUPLICATE_OWNERS, dedup_owner_references, ensure_namespace_matches};
+use kuorum_apiserver_state::objects::{decode, fence, managed_fields};
 use kuorum_schema::{Value, gated};
 
 /// Decodes the body of an action, which must be in the request's namespace.

@@ -2,17 +2,17 @@
 
 use http::StatusCode;
 use kuorum_apiserver_admission::{Chain, Operation, Review};
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::conditions::set_condition;
-use kuorum_apiserver_core::objects::identity::ensure_namespace_matches;
-use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, fence};
-use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::options::{WriteOperation, WriteOptions};
 use kuorum_apiserver_http::request::target::{Segment, Target};
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::conditions::set_condition;
+use kuorum_apiserver_state::objects::identity::ensure_namespace_matches;
+use kuorum_apiserver_state::objects::{CurrentObject, ObjectStorage, fence};
+use kuorum_apiserver_state::response::api_response;
 use kuorum_kinds::builtin::core_v1::binding;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};

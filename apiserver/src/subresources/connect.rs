@@ -12,13 +12,13 @@ mod tunnel;
 use std::sync::Arc;
 
 use kuorum_apiserver_admission::{Chain, Operation, Review};
-use kuorum_apiserver_core::context::{Request, ResourceRequest};
-use kuorum_apiserver_core::objects::{ObjectStorage, fence, omit_empty};
-use kuorum_apiserver_core::permission;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::query::{Query, parse_uint};
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::{Request, ResourceRequest};
+use kuorum_apiserver_state::objects::{ObjectStorage, fence, omit_empty};
+use kuorum_apiserver_state::permission;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions, PodProxyOptions};
 use kuorum_schema::features::Gate;

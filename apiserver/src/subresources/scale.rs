@@ -5,17 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::StatusCode;
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::identity::{
-    DUPLICATE_OWNERS, check_name, dedup_owner_references, ensure_namespace_matches, uid_of,
-};
-use kuorum_apiserver_core::objects::managed_fields::{self, FieldManager};
-use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, decode};
-use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::options::{WriteOperation, WriteOptions};
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::identity::{
+    DUPLICATE_OWNERS, check_name, dedup_owner_references, ensure_namespace_matches, uid_of,
+};
+use kuorum_apiserver_state::objects::managed_fields::{self, FieldManager};
+use kuorum_apiserver_state::objects::{CurrentObject, ObjectStorage, decode};
+use kuorum_apiserver_state::response::api_response;
 use kuorum_kinds::custom;
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::field::{Errors, FieldError, name_is_dns_subdomain};

@@ -5,14 +5,14 @@ use bytes::Bytes;
 use http::StatusCode;
 use kuorum_apiserver_access::auth::setup::audiences;
 use kuorum_apiserver_admission::{Chain, Operation, Review};
-use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::store_error;
-use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::options::WriteOptions;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::clock::unix_now;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::store_error;
+use kuorum_apiserver_state::response::api_response;
 use kuorum_auth::authn::service_account::{
     BoundTo, EXTENDED_EXPIRATION_SECONDS, Reference, TokenSpec, WARN_AFTER_SECONDS,
 };

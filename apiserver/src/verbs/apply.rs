@@ -1,11 +1,11 @@
 //! Server-side apply. The apply configuration is parsed once and merged into the current object on each attempt.
 
 use bytes::Bytes;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::CurrentObject;
-use kuorum_apiserver_core::objects::managed_fields::FieldManager;
 use kuorum_apiserver_http::request::options::{FieldValidation, WriteOptions};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::CurrentObject;
+use kuorum_apiserver_state::objects::managed_fields::FieldManager;
 use kuorum_kinds::builtin::core_v1::service::with_unused_traffic_policy;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::changes::Change;

@@ -1,15 +1,15 @@
 //! The create verb (POST). Upstream: `createHandler`.
 
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::identity::{DUPLICATE_OWNERS, dedup_owner_references, ensure_namespace_matches};
-use kuorum_apiserver_core::objects::managed_fields;
-use kuorum_apiserver_core::objects::{CurrentObject, decode};
-use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::options::{WriteOperation, WriteOptions};
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::identity::{DUPLICATE_OWNERS, dedup_owner_references, ensure_namespace_matches};
+use kuorum_apiserver_state::objects::managed_fields;
+use kuorum_apiserver_state::objects::{CurrentObject, decode};
+use kuorum_apiserver_state::response::api_response;
 
 use crate::write::{Write, WriteIntent};
 

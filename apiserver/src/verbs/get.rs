@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::{ObjectStorage, version};
-use kuorum_apiserver_core::response::api_response;
-use kuorum_apiserver_core::response::render::{Columns, Renderer};
-use kuorum_apiserver_core::response::served_json::changed_json;
-use kuorum_apiserver_core::{clock, conversion};
 use kuorum_apiserver_http::request::negotiate::{Format, View};
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::{ObjectStorage, version};
+use kuorum_apiserver_state::response::api_response;
+use kuorum_apiserver_state::response::render::{Columns, Renderer};
+use kuorum_apiserver_state::response::served_json::changed_json;
+use kuorum_apiserver_state::{clock, conversion};
 use kuorum_cache::Object;
 
 use super::holds::{Holds, PAGE_BYTES};

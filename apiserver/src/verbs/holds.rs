@@ -7,13 +7,13 @@
 //! | conversions, and the encoder's state | the bytes of stalled responses | the response is aborted |
 
 use bytes::Bytes;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::conversion;
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::body::delivery::SendLimits;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::fair_queue::Permit;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::conversion;
 use kuorum_cache::{Pinned, UNPINNED_BYTES_MAX};
 
 /// A page of an evicted resource ends after this much, whatever its limit.

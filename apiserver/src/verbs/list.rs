@@ -14,11 +14,11 @@ mod scan;
 mod streamed;
 pub mod token;
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_apiserver_http::request::negotiate::View;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::{ApiError, go_package};
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::response::render::Renderer;
 
 pub use self::page::Page;
 pub use self::query::Query;

@@ -3,16 +3,16 @@
 
 use bytes::Bytes;
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::identity::{check_name, ensure_namespace_matches};
-use kuorum_apiserver_core::objects::{CurrentObject, decode, managed_fields};
-use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_http::audit;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::negotiate::Format;
 use kuorum_apiserver_http::request::options::{FieldValidation, WriteOperation, WriteOptions};
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::identity::{check_name, ensure_namespace_matches};
+use kuorum_apiserver_state::objects::{CurrentObject, decode, managed_fields};
+use kuorum_apiserver_state::response::api_response;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;

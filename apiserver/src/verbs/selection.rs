@@ -4,13 +4,13 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::conversion::{self, WebhookUse};
-use kuorum_apiserver_core::objects::LabelView;
-use kuorum_apiserver_core::response::served_json::needs_webhook;
 use kuorum_apiserver_http::request::negotiate::View;
 use kuorum_apiserver_http::request::options::ListOptions;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::conversion::{self, WebhookUse};
+use kuorum_apiserver_state::objects::LabelView;
+use kuorum_apiserver_state::response::served_json::needs_webhook;
 use kuorum_cache::watch::{Filter, Scope};
 use kuorum_cache::{LabelSummary, Object, Resource};
 use kuorum_kinds::kind::Kind;

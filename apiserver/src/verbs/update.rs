@@ -1,16 +1,16 @@
 //! The update verb (PUT), for an object or a subresource that takes the same kind. Upstream: `UpdateResource`.
 
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::identity::{
-    DUPLICATE_OWNERS, check_name, dedup_owner_references, ensure_namespace_matches, uid_of,
-};
-use kuorum_apiserver_core::objects::{ObjectStorage, decode, managed_fields};
-use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::options::{WriteOperation, WriteOptions};
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::identity::{
+    DUPLICATE_OWNERS, check_name, dedup_owner_references, ensure_namespace_matches, uid_of,
+};
+use kuorum_apiserver_state::objects::{ObjectStorage, decode, managed_fields};
+use kuorum_apiserver_state::response::api_response;
 use kuorum_schema::Value;
 
 use crate::write::{Write, WriteIntent};

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::response::{api_response, table};
 use kuorum_apiserver_http::request::negotiate::View;
 use kuorum_apiserver_http::request::options::ListOptions;
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::clock::unix_now;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::response::{api_response, table};
 use kuorum_outbound::Client;
 use kuorum_schema::api::core_v1::{ComponentCondition, ComponentStatus};
 use kuorum_schema::api::meta_v1::ObjectMeta;

@@ -3,12 +3,12 @@
 mod csr_metrics;
 
 use http::StatusCode;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::custom;
-use kuorum_apiserver_core::objects::retry::Observed;
-use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
-use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, managed_fields};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::custom;
+use kuorum_apiserver_state::objects::retry::Observed;
+use kuorum_apiserver_state::objects::transaction::{AttemptError, PreconditionReason, Transaction};
+use kuorum_apiserver_state::objects::{CurrentObject, EncodedObject, managed_fields};
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Deletion;
 use kuorum_kinds::hooks::Written;

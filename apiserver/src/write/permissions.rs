@@ -8,8 +8,8 @@ mod param_access;
 mod pod_certificate;
 
 use kuorum_apiserver_access::auth::MASTERS;
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_auth::authz::rbac::GROUP;
 use kuorum_schema::Value;
 

@@ -3,19 +3,19 @@
 use std::borrow::Cow;
 
 use kuorum_apiserver_admission::{Operation, Review};
-use kuorum_apiserver_core::clock::now;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::custom;
-use kuorum_apiserver_core::objects::identity::{
+use kuorum_apiserver_http::request::query::parse_uint;
+use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::clock::now;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::custom;
+use kuorum_apiserver_state::objects::identity::{
     DUPLICATE_OWNERS_AFTER_ADMISSION, check_name, dedup_owner_references, ensure_namespace_matches,
     generate_unused_name, new_uid,
 };
-use kuorum_apiserver_core::objects::managed_fields::FieldManager;
-use kuorum_apiserver_core::objects::transaction::Transaction;
-use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, set_resource_version};
-use kuorum_apiserver_core::permission;
-use kuorum_apiserver_http::request::query::parse_uint;
-use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::objects::managed_fields::FieldManager;
+use kuorum_apiserver_state::objects::transaction::Transaction;
+use kuorum_apiserver_state::objects::{CurrentObject, ObjectStorage, set_resource_version};
+use kuorum_apiserver_state::permission;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Context;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};

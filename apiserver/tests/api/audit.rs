@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use http::Request;
 use http_body_util::BodyExt;
 use kuorum_apiserver_access::auth::ClientConnection;
-use kuorum_apiserver_core::audit_setup;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_options::{AuditOptions, Config};
+use kuorum_apiserver_state::audit_setup;
 use kuorum_schema::{Value, json};
 use kuorum_test_support::wait::until_true;
 

@@ -1,8 +1,8 @@
 //! Encryption at rest through the API: stored values are encrypted and responses are not, across key rotation and key
 //! loss.
 
-use kuorum_apiserver_core::encryption;
 use kuorum_apiserver_options::{Config, ServingOptions};
+use kuorum_apiserver_state::encryption;
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
 use kuorum_platform::reloading::ReloadError;

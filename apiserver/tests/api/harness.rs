@@ -9,9 +9,9 @@ use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_access::auth::setup::authenticators;
 use kuorum_apiserver_access::tls::ClientCa;
 use kuorum_apiserver_controllers::{Selection, bootstrap};
-use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_state::app::App;
 use kuorum_auth::authn::static_tokens::StaticTokens;
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
@@ -71,8 +71,8 @@ impl Server {
     pub fn on_store(config: Config, store: Store) -> Self {
         let Server { app, store } = Self::before_loading(config, store);
         store.start();
-        tokio::spawn(kuorum_apiserver_core::app::release::run(app.clone()));
-        tokio::spawn(kuorum_apiserver_core::custom::run(app.clone()));
+        tokio::spawn(kuorum_apiserver_state::app::release::run(app.clone()));
+        tokio::spawn(kuorum_apiserver_state::custom::run(app.clone()));
         tokio::spawn(kuorum_apiserver_controllers::crds::run(app.clone()));
         Server { app, store }
     }

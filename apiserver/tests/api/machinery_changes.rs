@@ -1,7 +1,7 @@
 //! What Kubernetes 1.37 changed for all kinds without a feature gate. Each test compares it with 1.36.
 
-use kuorum_apiserver_core::audit_setup;
 use kuorum_apiserver_options::AuditOptions;
+use kuorum_apiserver_state::audit_setup;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Work is proportional to changes, also after a CRD was updated, and beside many Pods or stuck objects.
 
-use kuorum_apiserver_core::warm_up;
+use kuorum_apiserver_state::warm_up;
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_schema::json;
 use kuorum_test_support::wait::until_true;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::{MemoryShares, Resource};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};

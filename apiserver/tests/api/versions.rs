@@ -1,8 +1,8 @@
 //! What a front-end serves: the cluster's release, feature gates, and APIs that are turned on and off.
 
 use kuorum_apiserver_controllers::bootstrap;
-use kuorum_apiserver_core::app::release;
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_state::app::release;
 use kuorum_cache::kubernetes_version::inferred_value;
 use kuorum_cache::{Store, Txn, VERSION_GUARD_KEY};
 use kuorum_cache_testing::InMemory;

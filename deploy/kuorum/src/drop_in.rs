@@ -15,7 +15,7 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use clap::Command;
-use kuorum_apiserver_core::documents::git_version;
+use kuorum_apiserver_state::documents::git_version;
 use kuorum_cache::kubernetes_version;
 use kuorum_schema::features::Release;
 

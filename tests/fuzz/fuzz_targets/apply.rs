@@ -1,7 +1,7 @@
 //! Fuzzes server-side apply against an object owned by another field manager. A second apply must change nothing.
 #![no_main]
 
-use kuorum_apiserver_core::objects::managed_fields::keep_old_timestamps;
+use kuorum_apiserver_state::objects::managed_fields::keep_old_timestamps;
 use kuorum_fuzz::{Kind, add_recorded_seeds, check_decoded, object};
 use kuorum_schema::fields::{FieldTracker, ResetFields, SingleVersion};
 use kuorum_schema::yaml;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
-use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_state::app::App;
 use kuorum_cache::{Object, Observer, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;

@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use arc_swap::ArcSwap;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::tasks::supervise;
 use kuorum_apiserver_options::ConfigError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock::unix_now;
+use kuorum_apiserver_state::tasks::supervise;
 use kuorum_kinds::kind::Kind;
 use kuorum_platform::reloading::{Contents, ReloadError, WatchedFiles};
 use kuorum_schema::Value;

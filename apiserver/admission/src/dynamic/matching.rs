@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::objects::{LabelView, fence};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::objects::{LabelView, fence};
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;

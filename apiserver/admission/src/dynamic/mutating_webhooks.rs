@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_http::audit;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
 use kuorum_audit::Record;
 use kuorum_cache::Resource;
 use kuorum_schema::{Value, json};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::backends::webhook::format_gvk;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::{LabelView, ObjectStorage};
-use kuorum_apiserver_core::{conversion, custom};
 use kuorum_apiserver_http::request::info::group_version;
+use kuorum_apiserver_state::backends::webhook::format_gvk;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::{LabelView, ObjectStorage};
+use kuorum_apiserver_state::{conversion, custom};
 use kuorum_cache::{Object, Resource, StoreError};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;

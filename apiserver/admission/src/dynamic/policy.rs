@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_cache::Resource;
 use kuorum_cel::Program;

@@ -1,6 +1,6 @@
 //! Parses the `response` of an AdmissionReview as leniently as Go does, because existing webhooks rely on that.
 
-use kuorum_apiserver_core::backends::webhook::format_gvk;
+use kuorum_apiserver_state::backends::webhook::format_gvk;
 use kuorum_schema::api::Entries;
 use kuorum_schema::api::admission_v1::{AdmissionResponse, AdmissionReview};
 use kuorum_schema::patch::{JsonPatch, gofmt};

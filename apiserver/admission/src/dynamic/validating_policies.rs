@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use http::StatusCode;
-use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
 use kuorum_cache::Resource;
 use kuorum_schema::api::admissionregistration_v1::{ValidatingAdmissionPolicySpec, Validation};
 use kuorum_schema::changes::Change;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
 use kuorum_cache::Resource;
 use kuorum_schema::Value;
 

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::backends::webhook::format_gvk;
-use kuorum_apiserver_core::conversion;
-use kuorum_apiserver_core::objects::omit_empty;
 use kuorum_apiserver_http::request::options::WriteOperation;
 use kuorum_apiserver_http::response::parse_own;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::backends::webhook::format_gvk;
+use kuorum_apiserver_state::conversion;
+use kuorum_apiserver_state::objects::omit_empty;
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::admission_v1::AdmissionRequest;

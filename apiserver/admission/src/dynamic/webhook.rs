@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use kuorum_apiserver_core::backends::webhook::{Webhook, WebhookCallError, review_version};
-use kuorum_apiserver_core::objects::identity::new_uid;
 use kuorum_apiserver_http::status::{ApiError, StatusDetails};
+use kuorum_apiserver_state::backends::webhook::{Webhook, WebhookCallError, review_version};
+use kuorum_apiserver_state::objects::identity::new_uid;
 use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;

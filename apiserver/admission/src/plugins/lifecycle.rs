@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::fence;
-use kuorum_apiserver_core::objects::transaction::{PreconditionReason, Transaction};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::fence;
+use kuorum_apiserver_state::objects::transaction::{PreconditionReason, Transaction};
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::{Backend, Scope};
 use kuorum_schema::Value;

@@ -1,9 +1,9 @@
 //! The NamespaceExists and NamespaceAutoProvision plugins, which handle requests for a namespace that does not exist.
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::objects::fence;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::loopback::Client;
+use kuorum_apiserver_state::objects::fence;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::api::meta_v1::ObjectMeta;

@@ -1,9 +1,9 @@
 //! The Priority plugin resolves the priority and preemption policy of a pod or a pod group from its PriorityClass or
 //! the default class. It also allows only one default class and protects the system classes from deletion.
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::fence;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::fence;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::api::scheduling_v1;

@@ -13,9 +13,9 @@ mod tests;
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::objects::charge::StatusCharge;
-use kuorum_apiserver_core::objects::transaction::Transaction;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::objects::charge::StatusCharge;
+use kuorum_apiserver_state::objects::transaction::Transaction;
 use kuorum_kinds::descriptor::Scope as KindScope;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1;

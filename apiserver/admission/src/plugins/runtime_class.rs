@@ -1,8 +1,8 @@
 //! The RuntimeClass plugin applies the overhead, node selector and tolerations of a RuntimeClass to a new pod. It
 //! rejects a pod whose class does not exist or whose overhead differs from the class's.
 
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::api::node_v1;

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::fence;
-use kuorum_apiserver_core::objects::identity::generate_name;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::fence;
+use kuorum_apiserver_state::objects::identity::generate_name;
 use kuorum_kinds::pod_template::{container_list, container_list_mut};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations::{self, MANAGED_BY};
 use kuorum_schema::Value;

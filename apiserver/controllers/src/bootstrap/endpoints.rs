@@ -6,9 +6,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_options::EndpointReconciler;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::{ResourceSpec, Txn, value};
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::{

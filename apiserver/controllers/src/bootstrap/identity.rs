@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::identity_leases::SILENCE_MAX;
-use kuorum_apiserver_core::app::{App, health};
-use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::documents;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_state::app::identity_leases::SILENCE_MAX;
+use kuorum_apiserver_state::app::{App, health};
+use kuorum_apiserver_state::clock::unix_now;
+use kuorum_apiserver_state::documents;
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};

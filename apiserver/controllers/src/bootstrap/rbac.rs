@@ -2,7 +2,7 @@
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::Method;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_auth::authz::policy::{self, Action, PolicyObject, reconcile};
 use kuorum_auth::authz::rbac::{GROUP, Kind};
 use kuorum_schema::Value;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Client;
 
 use super::{endpoints, ensure_namespaces, ensure_service_cidr, identity};
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};

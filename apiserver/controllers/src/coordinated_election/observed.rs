@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant, SystemTime};
 
-use kuorum_apiserver_core::last_change::LastChange;
+use kuorum_apiserver_state::last_change::LastChange;
 
 use super::decision::{Candidate, ELECTION_TIME};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuorum_apiserver_access::auth::User;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::backends::extension::CallError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::backends::extension::CallError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_platform::backoff::Backoff;
 use kuorum_schema::Value;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_schema::api::flowcontrol_v1::{FlowSchema, FlowSchemaCondition, FlowSchemaStatus};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::{Value, object};

@@ -4,7 +4,7 @@
 //! is absent and the spec has never been changed. Mandatory objects are always managed. An object annotated `true` that
 //! is not in the bootstrap set is left over from an earlier version and is deleted.
 
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_fairness::bootstrap::{AUTO_UPDATE, BootstrapObject};
 use kuorum_fairness::spec::EXEMPT;
 use kuorum_kinds::equality::equal_objects;

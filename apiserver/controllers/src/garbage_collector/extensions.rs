@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
-use kuorum_apiserver_core::app::extensions::Extension;
+use kuorum_apiserver_state::app::extensions::Extension;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_platform::log_throttle::Throttle;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_state::app::App;
 use kuorum_cache::{Object, Observer};
 
 use super::graph::{DeletedOwner, OwnerGraph};

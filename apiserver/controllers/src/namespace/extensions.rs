@@ -5,7 +5,7 @@
 //! still the same, and then deletes them by their UIDs.
 
 use http::Method;
-use kuorum_apiserver_core::loopback::controller_user;
+use kuorum_apiserver_state::loopback::controller_user;
 use kuorum_cache::Object;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kuorum_apiserver_core::objects::conditions::set_condition;
+use kuorum_apiserver_state::objects::conditions::set_condition;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::{Namespace, NamespaceCondition};
 use kuorum_schema::{Value, object};

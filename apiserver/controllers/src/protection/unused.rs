@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::objects::conditions::set_condition;
+use kuorum_apiserver_state::loopback::Client;
+use kuorum_apiserver_state::objects::conditions::set_condition;
 use kuorum_cache::Resource;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimCondition};

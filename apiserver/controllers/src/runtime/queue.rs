@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use kuorum_apiserver_core::app::work_queues::{QueueStatus, StuckKey};
+use kuorum_apiserver_state::app::work_queues::{QueueStatus, StuckKey};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_core::app::work_queues::StuckKey;
+use kuorum_apiserver_state::app::work_queues::StuckKey;
 use tokio::time::Instant;
 
 use super::metrics::Metrics;

@@ -1,8 +1,8 @@
 //! Maintains a CRD's `StorageMigrating` condition and `status.storedVersions` during a migration of its resource.
 
-use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::objects::conditions::set_condition;
 use kuorum_apiserver_http::request::query::escape_segment;
+use kuorum_apiserver_state::loopback::Client;
+use kuorum_apiserver_state::objects::conditions::set_condition;
 use kuorum_kinds::builtin::storagemigration_v1::migration::qualified_resource;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition as Crd;

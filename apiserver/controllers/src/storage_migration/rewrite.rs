@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::{Object, Resource, StoreError};
 use kuorum_encryption::IDENTITY;
 use kuorum_kinds::kind::Kind;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kuorum_apiserver_access::auth::authorizer::Attributes;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::app::identity_leases::{SILENCE_MAX, is_identity};
-use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::app::identity_leases::{SILENCE_MAX, is_identity};
+use kuorum_apiserver_state::clock::unix_now;
+use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::documents::git_version;
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_cache::MemberState;
 use kuorum_certificates::expiry::is_due;

@@ -1,7 +1,7 @@
 //! The work estimator for priority and fairness.
 
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::request::options::ListOptions;
+use kuorum_apiserver_state::context::Request;
 use kuorum_cache::{DataSize, Resource};
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;

@@ -1,11 +1,11 @@
 //! Resolves the container and the kubelet that a request targets.
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::backends::service::host_port;
-use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::query::escape;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::backends::service::host_port;
+use kuorum_apiserver_state::context::Request;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::pod_template::all_containers;
 use kuorum_schema::Value;

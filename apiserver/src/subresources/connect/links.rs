@@ -9,10 +9,10 @@ use flate2::write::GzEncoder;
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, LOCATION};
 use http_body_util::{BodyExt, Limited};
-use kuorum_apiserver_core::backends::proxy;
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::backends::proxy;
 use kuorum_schema::url::clean_path;
 use regex::bytes::{Captures, Regex};
 

@@ -2,15 +2,15 @@
 
 use http::header::{CACHE_CONTROL, HOST, LOCATION};
 use http::{HeaderValue, Method, StatusCode};
-use kuorum_apiserver_core::backends::proxy;
-use kuorum_apiserver_core::backends::service::host_port;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::response::compression::accepts_gzip;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::query::{encode_path, parse_int};
 use kuorum_apiserver_http::request::upgrade::is_upgrade;
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::backends::proxy;
+use kuorum_apiserver_state::backends::service::host_port;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::response::compression::accepts_gzip;
 use kuorum_outbound::{CallError, Client};
 use kuorum_schema::api::core_v1::{ContainerPort, EndpointAddress, Endpoints, Pod, Service};
 use kuorum_schema::names::ip::{is_global_unicast, parse_ip_sloppy};

@@ -4,7 +4,7 @@
 use std::io;
 
 use http::{HeaderValue, Method};
-use kuorum_apiserver_core::backends::proxy::{self, OutgoingRequest};
+use kuorum_apiserver_state::backends::proxy::{self, OutgoingRequest};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 const CONTROL: u32 = 1 << 31;

@@ -1,13 +1,13 @@
 //! exec, attach and portforward: proxied to the kubelet, or translated if the kubelet only supports SPDY.
 
 use bytes::Bytes;
-use kuorum_apiserver_core::backends::proxy;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::response::websocket;
 use kuorum_apiserver_http::request::query::encode_query;
 use kuorum_apiserver_http::request::upgrade::is_websocket;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::backends::proxy;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::response::websocket;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions};
 use kuorum_schema::features::Gate;

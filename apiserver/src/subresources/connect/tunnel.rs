@@ -3,14 +3,14 @@
 use futures_util::{SinkExt, StreamExt};
 use http::StatusCode;
 use http::header::{SEC_WEBSOCKET_EXTENSIONS, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION};
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::backends::pipe::{self, Throttle};
-use kuorum_apiserver_core::backends::proxy::{self, OutgoingRequest};
-use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::response::websocket::{self, Socket};
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::backends::pipe::{self, Throttle};
+use kuorum_apiserver_state::backends::proxy::{self, OutgoingRequest};
+use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::response::websocket::{self, Socket};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_tungstenite::tungstenite::Message;
 

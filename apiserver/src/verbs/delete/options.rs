@@ -1,13 +1,13 @@
 //! Parses DeleteOptions from the body of a DELETE, or from its query if it has no body.
 
 use bytes::Bytes;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::{decode, omit_empty};
 use kuorum_apiserver_http::audit;
 use kuorum_apiserver_http::request::negotiate::Format;
 use kuorum_apiserver_http::request::options::validate_dry_run;
 use kuorum_apiserver_http::request::query::Query;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::{decode, omit_empty};
 use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_schema::api::meta_v1::{DeleteOptions as ApiDeleteOptions, Preconditions};
 use kuorum_schema::changes::Change;

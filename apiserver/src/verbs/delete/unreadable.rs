@@ -1,13 +1,13 @@
 //! Unsafe deletion of an object that is corrupt or encrypted with a lost key. Finalizers are ignored, and watchers do
 //! not receive the object's content.
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
-use kuorum_apiserver_core::objects::{ObjectStorage, store_error};
-use kuorum_apiserver_core::permission;
-use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::transaction::{AttemptError, PreconditionReason, Transaction};
+use kuorum_apiserver_state::objects::{ObjectStorage, store_error};
+use kuorum_apiserver_state::permission;
+use kuorum_apiserver_state::response::api_response;
 use kuorum_cache::Txn;
 use kuorum_kinds::field::FieldError;
 use kuorum_schema::changes::Change;

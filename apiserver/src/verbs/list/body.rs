@@ -2,13 +2,13 @@
 //! snapshot and a few parts.
 
 use bytes::Bytes;
-use kuorum_apiserver_core::clock;
-use kuorum_apiserver_core::response::render::{Renderer, VerbatimItems};
-use kuorum_apiserver_core::response::table;
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::body::part::{BodyPart, PartBuilder};
 use kuorum_apiserver_http::request::negotiate::View;
 use kuorum_apiserver_http::response::reencode;
+use kuorum_apiserver_state::clock;
+use kuorum_apiserver_state::response::render::{Renderer, VerbatimItems};
+use kuorum_apiserver_state::response::table;
 use kuorum_schema::bug::OrReportBug;
 
 use super::items::{Items, ListMeta};

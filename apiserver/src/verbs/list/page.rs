@@ -1,9 +1,9 @@
 //! One page of a list, with the memory that it holds.
 
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::fair_queue::Urgency;
 use kuorum_apiserver_overload::transfer::LARGE_BYTES_MIN;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_cache::Object;
 
 use super::items::{Items, ListMeta};

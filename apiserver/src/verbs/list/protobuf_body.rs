@@ -1,11 +1,11 @@
 //! Encodes a protobuf list. The total length comes first, so all items are measured before any is sent.
 
 use bytes::Bytes;
-use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::body::part::{BodyPart, PartBuilder};
 use kuorum_apiserver_http::request::negotiate::View;
 use kuorum_apiserver_http::response::protobuf;
+use kuorum_apiserver_state::response::render::Renderer;
 use kuorum_cache::{Message, Object};
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::protobuf as wire;

@@ -1,12 +1,12 @@
 //! What a list asks for, and the reading of its pages at the right revision.
 
 use http::StatusCode;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::conversion::{self, WebhookUse};
-use kuorum_apiserver_core::objects::{fence, version};
 use kuorum_apiserver_http::request::options::ListOptions;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::fair_queue::Urgency;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::conversion::{self, WebhookUse};
+use kuorum_apiserver_state::objects::{fence, version};
 use kuorum_cache::Resource;
 
 use super::Page;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use kuorum_apiserver_core::context::{OwnedRequest, ResourceRequest};
-use kuorum_apiserver_core::conversion;
-use kuorum_apiserver_core::response::compression;
-use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_apiserver_http::audit;
 use kuorum_apiserver_http::request::negotiate::Format;
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::cpu_isolation;
+use kuorum_apiserver_state::context::{OwnedRequest, ResourceRequest};
+use kuorum_apiserver_state::conversion;
+use kuorum_apiserver_state::response::compression;
+use kuorum_apiserver_state::response::render::Renderer;
 use kuorum_cache::Object;
 
 use super::body::ListEncoder;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::conversion;
-use kuorum_apiserver_core::objects::version::snapshot_error;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::cpu_isolation;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::conversion;
+use kuorum_apiserver_state::objects::version::snapshot_error;
 use kuorum_cache::{Object, Resource, Snapshot, SnapshotCursor, UNPINNED_BYTES_MAX};
 
 use super::items::Items;

@@ -5,10 +5,10 @@ use std::io;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, TryStreamExt, stream};
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::request::negotiate::Accept;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_cache::Variant;
 
 use super::body::ListEncoder;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
-use kuorum_apiserver_core::context::{Request, ResourceRequest};
-use kuorum_apiserver_core::conversion::{self, WebhookUse};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::{Request, ResourceRequest};
+use kuorum_apiserver_state::conversion::{self, WebhookUse};
 use kuorum_cache::watch::{Chunk, ChunkLimits, Format, Watcher};
 use kuorum_cache::{Object, Variant};
 use kuorum_kinds::kind::Kind;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kuorum_apiserver_core::clock;
-use kuorum_apiserver_core::response::render::{Columns, Renderer};
 use kuorum_apiserver_http::request::negotiate;
 use kuorum_apiserver_http::response::protobuf;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::clock;
+use kuorum_apiserver_state::response::render::{Columns, Renderer};
 use kuorum_cache::Object;
 use kuorum_cache::watch::{ChunkLimits, EventType, Format, JsonLines};
 use kuorum_kinds::kind::Kind;

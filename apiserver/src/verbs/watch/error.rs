@@ -1,8 +1,8 @@
 //! How a watch fails. client-go resumes after 429 or a stream that just ends. After any other error, it lists again.
 
 use http::StatusCode;
-use kuorum_apiserver_core::objects::store_error;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::objects::store_error;
 use kuorum_cache::StoreError;
 use kuorum_cache::watch::WatchError;
 

@@ -12,12 +12,12 @@ use flate2::{Compression, Crc};
 use futures_util::{Stream, StreamExt};
 use http::HeaderValue;
 use http::header::{CONTENT_ENCODING, VARY};
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::documents::compressed::{GZIP_HEAD, deflate_blocks, gzip_tail};
-use kuorum_apiserver_core::response::compression::accepts_gzip;
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::request::upgrade::is_websocket;
 use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::documents::compressed::{GZIP_HEAD, deflate_blocks, gzip_tail};
+use kuorum_apiserver_state::response::compression::accepts_gzip;
 use kuorum_schema::features::Gate;
 
 use super::EventStream;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_access::auth::authorizer::{Attributes, Decision, Selector};
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_auth::authz::{Operator, Requirement};
 use kuorum_kinds::builtin::authorization_v1::review;
 use kuorum_kinds::metadata::object_meta;

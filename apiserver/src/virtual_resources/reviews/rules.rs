@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_auth::authz::rbac::rule::PolicyRule;
 use kuorum_schema::api::authorization_v1::{SelfSubjectRulesReview, SubjectRulesReviewStatus};
 use kuorum_schema::{Value, object};

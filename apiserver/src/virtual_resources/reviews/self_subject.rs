@@ -1,7 +1,7 @@
 //! SelfSubjectReview, which returns the caller's identity.
 
 use kuorum_apiserver_access::auth::User;
-use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_schema::api::authentication_v1::{SelfSubjectReviewStatus, UserInfo};
 use kuorum_schema::{Value, json, object};
 

@@ -1,8 +1,8 @@
 //! TokenReview, which authenticates a bearer token.
 
 use kuorum_apiserver_access::auth::setup::audiences;
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_auth::authn::AuthnError;
 use kuorum_schema::api::authentication_v1::{TokenReview, TokenReviewStatus};
 use kuorum_schema::value::ToValue;

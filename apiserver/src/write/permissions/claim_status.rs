@@ -6,8 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_access::auth::authorizer::Attributes;
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_auth::authn::service_account::{NODE_NAME, split_username};
 use kuorum_auth::authz::message::forbidden;
 use kuorum_kinds::equality;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use kuorum_apiserver_access::auth::authorizer::Attributes;
 use kuorum_apiserver_admission::changes_only_gc_fields;
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::fence;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::fence;
 use kuorum_auth::authz::rbac::rule::PolicyRule;
 use kuorum_auth::authz::rbac::{GROUP, escalation};
 use kuorum_kinds::metadata::object_meta;

@@ -1,10 +1,10 @@
 //! Authorizes references to admission policy parameters. A policy can reveal its parameters in a message, so a user who
 //! references them in a policy or binding must be allowed to read them.
 
-use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::fence;
 use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::objects::fence;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::admissionregistration_v1::{

@@ -1,8 +1,8 @@
 //! Authorizes updates of a PodCertificateRequest's status. Only a signer may issue, deny or fail its requests.
 
 use kuorum_apiserver_admission::is_authorized_for_signer;
-use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_kinds::equality;
 use kuorum_kinds::field::FieldError;
 use kuorum_schema::Value;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kuorum_apiserver_controllers::{bootstrap, crds};
-use kuorum_apiserver_core::app::release;
-use kuorum_apiserver_core::custom;
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_state::app::release;
+use kuorum_apiserver_state::custom;
 use kuorum_cache::{Store, Txn};
 use kuorum_cache_testing::{InMemory, MemoryBackend};
 use kuorum_schema::{Value, json};

@@ -1,6 +1,6 @@
 //! Clients do not notice that a front-end which is short of memory releases compiled schemas.
 
-use kuorum_apiserver_core::custom::release_schemas;
+use kuorum_apiserver_state::custom::release_schemas;
 use kuorum_schema::json;
 
 use super::{WIDGETS, create_crd, widget, widget_crd};

@@ -1,8 +1,8 @@
 //! Restricts the PodCertificateRequests that a node can create. Signers put the identities in a request into the
 //! certificate, so each must be that of a pod on the node. Upstream: `admitPodCertificateRequest`.
 
-use kuorum_apiserver_core::objects::fence;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::objects::fence;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::{PodCertificateRequest, PodCertificateRequestSpec as Spec};

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::objects::store_error;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::objects::store_error;
 use kuorum_cache::Resource;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::clock::unix_now;
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::pod_template::resources::{is_pod_level, qos_class, quantity};
 use kuorum_kinds::resource_names::{CLAIM_RESOURCES, COMPUTE, SERVICE_RESOURCES, is_pod_resource};

@@ -1,5 +1,4 @@
-//! What admission, the controllers and the handlers of a front-end share: its state, the request context, and access
-//! to stored objects.
+//! Holds a front-end's state, and reads, stores and renders objects with it for the verbs, admission and controllers.
 //!
 //! A module uses only modules of its own group and of the groups above it.
 
