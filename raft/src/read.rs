@@ -1,7 +1,8 @@
 //! Linearizable reads with ReadIndex. Concurrent callers share one round, and a follower forwards to the leader.
 //!
 //! openraft's own ReadIndex is not used. It sends a heartbeat to every member, through the Raft core at both ends. It
-//! would also be unsafe with deferred commit updates, whose responses it cannot tell from those of earlier appends.
+//! would also be unsafe with the commit updates that `network::pacing` holds back, because it cannot tell their
+//! responses from those of earlier appends.
 
 mod confirm;
 
@@ -23,7 +24,7 @@ use crate::{
     types::TypeConfig,
 };
 
-/// Maximum reads queued for the next round. Each costs a few bytes, and callers limit themselves far below this.
+/// Maximum reads queued for the next round. Callers limit themselves far below this.
 const WAITING_MAX: usize = 64 * 1024;
 /// How long a round retries while there is no leader. Longer than most elections; callers retry after that.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,6 +36,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 type Waiter = oneshot::Sender<Result<u64, ReadError>>;
 
 /// Handle for ReadIndex requests. Cheap to clone.
+///
+/// All readers of a round share its outcome, so those that must not be forwarded have a queue and rounds of their own.
 #[derive(Clone)]
 pub(crate) struct ReadIndex {
     any: mpsc::Sender<Waiter>,
@@ -133,7 +136,8 @@ impl ReadRound {
                 Err(error) => Err(error),
             };
 
-            // A forwarded read waits only for this member to become ready. Its sender looks for any other leader.
+            // A forwarded read is retried here only while this member is an unready leader. Otherwise it fails at once,
+            // so that the member that has forwarded it can look for the new leader.
             let may_wait = self.forwarding == Forwarding::Allowed || is_unready;
             let retries = may_wait && matches!(outcome, Err(ReadError::NoLeader(_)));
             if !retries || Instant::now() >= deadline {
@@ -145,6 +149,8 @@ impl ReadRound {
         }
     }
 
+    /// Returns this member's role. `confirmer` keeps a leader's connections from one round to the next, and is replaced
+    /// when the vote or the membership has changed.
     fn role<'a>(
         &self,
         metrics: &RaftMetrics<TypeConfig>,
@@ -174,12 +180,15 @@ impl ReadRound {
         }
     }
 
+    /// Returns the newest leader known. The transport sees a new leader's appends even while the Raft core is blocked
+    /// on the disk, so it takes precedence over `metrics`.
     fn leader(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<NodeId> {
         let announced = self.transport.observed.leader.announced(metrics.vote.into());
         announced.map(|leader| leader.node_id).or(metrics.current_leader)
     }
 
-    /// Returns whether this member leads, and its commit index covers everything that earlier leaders have committed.
+    /// Returns whether this member leads, its commit index covers everything that earlier leaders have committed, and
+    /// it has not lost its quorum.
     fn is_ready_leader(&self, metrics: &RaftMetrics<TypeConfig>) -> bool {
         let id = self.transport.id;
         if metrics.state != ServerState::Leader || self.leader(metrics) != Some(id) {
@@ -195,12 +204,13 @@ impl ReadRound {
         }
 
         let has_lease = metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() < self.lease);
+        // A sole voter is its own quorum, however old the last acknowledgement is.
         has_lease || metrics.membership_config.voter_ids().all(|voter| voter == id)
     }
 
     async fn read_as_leader(&self, confirmer: &mut Confirmer, deadline: Instant) -> Result<u64, ReadError> {
-        // The commit index covers every write that this leader has acknowledged. The confirmation then shows that no
-        // newer leader had acknowledged any when the read began.
+        // The recorded commit index covers every write that this leader has acknowledged, whereas the metrics may lag.
+        // The confirmation then shows that no newer leader had acknowledged any when the read began.
         let index = self.transport.observed.committed_below().saturating_sub(1);
         let keep_waiting = || Instant::now() < deadline && self.is_ready_leader(&self.raft.metrics().borrow_watched());
         let is_confirmed = confirmer.confirm(keep_waiting).await;
@@ -208,13 +218,14 @@ impl ReadRound {
     }
 
     async fn forward(&self, id: NodeId, leader: &Member) -> Result<u64, ReadError> {
-        // A frozen leader does not respond, so the request is abandoned as soon as there is a new one.
+        // A frozen leader does not respond, so the request is abandoned as soon as there is a new leader: one that
+        // has sent this member an append, or one that the Raft core reports.
         let mut link = self.transport.observed.leader.subscribe();
-        let replaced = link.wait_for(|link| link.leader.is_some_and(|leader| leader.node_id != id));
+        let other_leader_appends = link.wait_for(|link| link.leader.is_some_and(|leader| leader.node_id != id));
         tokio::select! {
             biased;
             index = forward_to_leader(&self.transport, id, leader) => return index,
-            _ = replaced => {}
+            _ = other_leader_appends => {}
             () = self.leadership_leaves(id) => {}
         }
         Err(ReadError::NoLeader(format!("{} is no longer the leader", leader.name)))
@@ -235,7 +246,8 @@ async fn forward_to_leader(transport: &Transport, id: NodeId, leader: &Member) -
     let no_response = |reason: String| ReadError::NoLeader(format!("{} is not responding: {reason}", leader.name));
     let mut client = transport.control(id, leader).map_err(|e| no_response(e.to_string()))?;
 
-    // The commit index is read before the request, because a later one may be above a correct response.
+    // A read index below this member's commit index shows that the leader has lost entries. The commit index is read
+    // before the request, because by the time of a correct response it may have passed that.
     let committed = transport.observed.commit_guard.committed();
     let response = client.read_index(transport.request(id, leader, v1::ReadIndexRequest {}));
     let response = with_timeout(FORWARD_TIMEOUT, response)

@@ -1,11 +1,11 @@
-//! Decides when one follower is sent entries and the commit index. A write waits for neither the slower followers nor
-//! any follower's apply, so both are done in batches, which costs a fraction of a round per entry.
+//! Decides when one follower is sent entries and the commit index. A write waits only until a majority has its entry.
+//! The other followers can therefore get entries in batches, and every follower can apply them in batches.
 //!
-//! A *redundant* follower, without which its last entries were committed, gets the next ones in batches. If an entry
-//! then stays uncommitted, it gets that early, and is no longer redundant once a commit has needed it.
+//! A follower is *redundant* if its last entries were committed before it acknowledged them. It gets the next ones once
+//! per interval, or earlier if one stays uncommitted. Once a commit has needed it, it gets each entry at once again.
 //!
 //! After each commit the Raft core sends a *commit update*, an append without entries. It is held back, and merged with
-//! the next append. Appends carry the commit index only once per interval, so that the follower applies a batch.
+//! the next append. The commit index is removed from most appends, and *announced* about once per interval.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(super) struct Pacer {
     entries_sent_at: Option<Instant>,
     /// When the commit index was last sent.
     announced_at: Option<Instant>,
-    /// The bytes that were sent since then.
+    /// The bytes that were sent since then, including the request that has carried it.
     unannounced_bytes: usize,
 }
 
@@ -51,7 +51,8 @@ pub(super) struct Pacer {
 struct Held {
     request: AppendRequest,
     bytes: usize,
-    /// When the first of them arrived, or the commit index last advanced.
+    /// When the commit index last advanced, or a request arrived while no uncommitted entry was held. Later entries do
+    /// not move it, or a steady flow of writes would hide that nothing is committed.
     progress_at: Instant,
 }
 
@@ -74,7 +75,7 @@ impl Held {
         !self.request.entries.is_empty()
     }
 
-    /// Returns whether all of its entries are committed.
+    /// Returns whether all of its entries are committed, which is also true if it has none.
     fn is_committed(&self) -> bool {
         let last_index = self.request.entries.last().and_then(|entry| entry.id).map(|id| id.index);
         last_index <= self.request.commit.map(|id| id.index)
@@ -103,7 +104,8 @@ impl Pacer {
         }
     }
 
-    /// Returns when the held request must be sent, unless it can wait for the next entries or for a heartbeat.
+    /// Returns when the held request must be sent, which may be in the past. Returns `None` if nothing is held, or only
+    /// a commit update that can wait for the next entries, since heartbeats carry the commit index too.
     pub(super) fn due_at(&self) -> Option<Instant> {
         let held = self.held.as_ref()?;
         let at_once = Some(held.progress_at);
@@ -134,7 +136,7 @@ impl Pacer {
         if self.due_at()? <= now { self.take(now) } else { None }
     }
 
-    /// Takes the held request, whether or not it is due.
+    /// Takes the held request, whether or not it is due, and removes its commit index unless that is to be announced.
     pub(super) fn take(&mut self, now: Instant) -> Option<AppendRequest> {
         let mut held = self.held.take()?;
         if held.has_entries() {

@@ -27,7 +27,7 @@ use crate::{
     types::{Command, Entry, LogId, TypeConfig},
 };
 
-/// More than a leader puts into one request.
+/// Limits the stored entries that are read to compare one request. Only one with a very large entry exceeds it.
 const COMPARED_BYTES_MAX: usize = 4 << 20;
 /// How far a digest looks back for a command, past the entries of elections and membership changes.
 const DIGEST_ENTRIES_MAX: usize = 256;
@@ -37,9 +37,12 @@ pub(crate) const NO_DIGEST: u64 = 0;
 #[derive(Debug, Default)]
 pub(crate) struct CommitGuard {
     committed: Mutex<Option<LogId>>,
+    /// No stored entry has this index or a higher one, so such entries need no comparison. A truncation leaves it too
+    /// high until the next append, which only costs a read.
     log_end: AtomicU64,
     /// Weak, so that an open connection does not keep the database of a stopped member locked.
     log: OnceLock<Weak<dyn LogRead>>,
+    /// Set by the first check that fails. The monitor then stops the member.
     diverged: SetOnce<Diverged>,
 }
 
@@ -66,6 +69,7 @@ impl CommitGuard {
         self.log.get_or_init(|| Arc::downgrade(log));
     }
 
+    /// Records that the entries up to `id` are committed.
     pub(crate) fn record(&self, id: Option<LogId>) {
         let mut committed = self.committed.lock();
         *committed = id.max(*committed);
@@ -76,13 +80,13 @@ impl CommitGuard {
         self.log_end.store(end, Ordering::Relaxed);
     }
 
-    /// Rejects a request that contradicts this member's entries, and every request after it. `prev_digest` is the
-    /// sender's [`Self::digest`].
+    /// Rejects a current leader's request if it contradicts this member's entries, and then every later request.
+    /// `prev_digest` is the sender's [`Self::digest`] of the request's `prev_log_id`.
     pub(crate) fn check(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
         prev_digest: u64,
-        vote: &SavedVote,
+        saved_vote: &SavedVote,
     ) -> Result<(), Rejection> {
         let committed = self.committed();
         let entries = request.entries.iter().map(|entry| entry.log_id);
@@ -93,7 +97,7 @@ impl CommitGuard {
 
         // A deposed leader may hold entries that were never committed, so a conflict with its log proves nothing. The
         // saved vote shows such a leader, because it is saved before anything is committed under the successor.
-        if conflicts && vote.allows_leader(request.vote) {
+        if conflicts && saved_vote.allows_leader(request.vote) {
             self.diverge();
         }
 
@@ -118,16 +122,17 @@ impl CommitGuard {
         let _ = self.diverged.set(Diverged { index: self.committed().map_or(0, |id| id.index) });
     }
 
-    /// Returns a hash of the last command up to the entry `id`, or [`NO_DIGEST`] if the log does not have both.
-    /// Commands hold the leader's clock and the clients' sequence numbers, so two logs with the same one have not
-    /// diverged before it.
+    /// Returns a hash of the last command up to the entry `id`, or [`NO_DIGEST`] if that entry or such a command cannot
+    /// be read. One command stands for the whole log up to it: it holds the leader's clock and the clients' sequence
+    /// numbers, so logs that have diverged earlier do not have the same one.
     pub(crate) fn digest(&self, id: Option<LogId>) -> u64 {
         let Some(id) = id else { return NO_DIGEST };
         let Some(log) = self.log() else { return NO_DIGEST };
         may_block(|| hash_last_command(&*log, id)).unwrap_or(NO_DIGEST)
     }
 
-    /// Returns whether this member has an entry `id` too, but another log up to it than the peer with that `digest`.
+    /// Returns whether this member and a peer both have the entry `id`, but their logs up to it differ. `digest` is the
+    /// peer's [`Self::digest`] of `id`.
     pub(crate) fn differs(&self, id: Option<LogId>, digest: u64) -> bool {
         if digest == NO_DIGEST {
             return false;
@@ -149,7 +154,7 @@ impl CommitGuard {
         let stored = blocking(|| log.read(first.log_id.index, last.log_id.index + 1, COMPARED_BYTES_MAX))?;
         Ok(stored.iter().any(|stored| {
             let found = resent.binary_search_by_key(&LogId::from(stored.id), |entry| entry.log_id);
-            found.is_ok_and(|at| !has_same_command(stored, &resent[at]))
+            found.is_ok_and(|at| !has_same_payload(stored, &resent[at]))
         }))
     }
 
@@ -177,13 +182,15 @@ fn hash_last_command(log: &dyn LogRead, id: LogId) -> Option<u64> {
     None
 }
 
-/// Returns whether no log can hold both entries. Within one log, ids ascend with the index.
+/// Returns whether no log can hold both entries. Ids are ordered by term and leader first, and within one log that
+/// order agrees with the order of the indexes.
 fn contradicts(id: LogId, committed: LogId) -> bool {
     id.cmp(&committed) != id.index.cmp(&committed.index)
 }
 
-/// Memberships are not compared: each founder writes the first one itself, and an older release drops unknown fields.
-fn has_same_command(stored: &LogEntry, sent: &Entry) -> bool {
+/// Any two memberships count as the same: each founder writes the first one itself, and an older release drops unknown
+/// fields.
+fn has_same_payload(stored: &LogEntry, sent: &Entry) -> bool {
     match (&stored.payload, &sent.payload) {
         (Payload::Command(stored), EntryPayload::Normal(Command(sent))) => stored == sent,
         (Payload::Blank, EntryPayload::Blank) | (Payload::Membership(_), EntryPayload::Membership(_)) => true,
