@@ -1,5 +1,8 @@
 //! `Range` and `History`: reads of any size, streamed in chunks from a blocking thread. A slow client blocks only its
 //! own thread, and the number of such threads is bounded.
+//!
+//! The call `History` returns past events from the change log. Elsewhere in this file, a history is one sequence of
+//! revisions, which a restore replaces with a new one.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -16,9 +19,10 @@ use super::status::{from_engine, from_join, from_mvcc, from_read};
 use crate::mvcc::{self, Bounds, EventQuery, KEY_BYTES_MAX, RangeEntry};
 use crate::tenant::PrefixRestriction;
 
-/// Maximum bytes of keys and values per message. A message is copied several times and should fit in the CPU cache.
+/// A message is sent once its keys and values reach this size. It is copied several times and should fit in the CPU
+/// cache.
 pub(super) const CHUNK_BYTES_MAX: usize = 128 << 10;
-/// Keys of one message, for small values.
+/// Maximum keys per message, which small values reach first.
 const CHUNK_KEYS_MAX: usize = 4_096;
 /// Outgoing messages buffered per stream.
 const CHUNKS_AHEAD: usize = 8;
@@ -33,6 +37,7 @@ pub(super) async fn serve_range(
     request: RangeRequest,
 ) -> Result<Responses<RangeResponse>, Status> {
     restriction.check_range(&request)?;
+    // The end is exclusive, so a range that includes the longest key needs one more byte.
     if request.start.len() > KEY_BYTES_MAX || request.end.len() > KEY_BYTES_MAX + 1 {
         return Err(Status::invalid_argument("key is too large"));
     }
@@ -62,16 +67,22 @@ pub(super) async fn stream<T: Send + 'static>(
 
     let (sender, receiver) = restriction.channel(CHUNKS_AHEAD);
     kuorum_raft::threads::spawn(async move {
-        let last = sender.clone();
-        let read = spawn_blocking(move || read(&service, &sender)).await;
+        let chunk_sender = sender.clone();
+        let outcome = spawn_blocking(move || read(&service, &chunk_sender)).await;
 
-        // Any other caller's turn ends here. A tenant's lasts until its client has taken the last chunk, because only
-        // the number of turns limits the memory of such chunks. Its channel holds one, so room means that it is empty.
-        let tenants_turn = is_confined.then_some(turn);
-        if let Err(status) = read.map_err(from_join).flatten() {
-            let _ = last.send(Err(status)).await;
-        } else if tenants_turn.is_some() {
-            let _ = last.reserve().await;
+        // A tenant keeps its turn until its client has taken the last chunk, because only the number of turns limits
+        // the memory of such chunks.
+        let tenants_turn = if is_confined {
+            Some(turn)
+        } else {
+            drop(turn);
+            None
+        };
+        if let Err(status) = outcome.map_err(from_join).flatten() {
+            let _ = sender.send(Err(status)).await;
+        } else if is_confined {
+            // A tenant's channel holds one message, so it has room only when it is empty.
+            let _ = sender.reserve().await;
         }
         drop(tenants_turn);
     });
@@ -84,49 +95,91 @@ fn read_range(
     admitted: HistoryIdentity,
     sender: &Sender<RangeResponse>,
 ) -> Result<(), Status> {
-    let limit = if request.limit == 0 { u64::MAX } else { request.limit };
-    let mut chunk: Vec<KeyValue> = Vec::new();
-    let mut bytes = 0;
-    let mut count = 0u64;
-    let mut total_bytes = 0u64;
-    let mut disconnected = false;
-    let visit = |revision, entry: RangeEntry<'_>| -> mvcc::Result<bool> {
-        count += 1;
-        total_bytes += entry.data_bytes() as u64;
-
-        // Without `bytes_max`, the read goes on past the limit, because the response counts all keys of the range.
-        let is_last = request.bytes_max > 0 && (total_bytes >= request.bytes_max || count == limit);
-        if request.count_only || count > limit {
-            return Ok(!is_last);
-        }
-
-        bytes += entry.data_bytes();
-        chunk.push(entry.load()?);
-        if bytes >= CHUNK_BYTES_MAX || chunk.len() >= CHUNK_KEYS_MAX {
-            bytes = 0;
-            let kvs = std::mem::take(&mut chunk);
-            disconnected = blocking_send(sender, Ok(RangeResponse { revision, kvs, ..Default::default() })).is_err();
-        }
-        Ok(!disconnected && !is_last)
-    };
-
+    let mut chunks = RangeChunks::new(request, sender);
     let bounds = Bounds::new(&request.start, &request.end);
-    let revision = service.store.range(&bounds, request.revision, visit).map_err(from_mvcc)?;
+    let revision = service
+        .store
+        .range(&bounds, request.revision, |revision, entry| chunks.add(revision, entry))
+        .map_err(from_mvcc)?;
+
+    // The last message names the history of the keys, which is known only if it is the same before and after the read.
     let history = service.history.identity_of(service.store.history_row().map_err(from_engine)?);
     if history.conflicts_with(&admitted) {
         return Err(Status::unavailable("a new history began during the read"));
     }
 
-    let last = RangeResponse {
-        revision,
-        kvs: chunk,
-        count,
-        more: count > limit,
-        bytes: total_bytes,
-        history: Some(history),
-    };
-    let _ = blocking_send(sender, Ok(last));
+    chunks.finish(revision, history);
     Ok(())
+}
+
+/// Collects the keys of a range into messages, and sends each one when it is full.
+struct RangeChunks<'a> {
+    request: &'a RangeRequest,
+    sender: &'a Sender<RangeResponse>,
+    /// Maximum keys to send.
+    limit: u64,
+    chunk: Vec<KeyValue>,
+    chunk_bytes: usize,
+    /// The keys that were read, including those that are only counted.
+    total_keys: u64,
+    /// The size of those keys and their values.
+    total_bytes: u64,
+}
+
+impl<'a> RangeChunks<'a> {
+    fn new(request: &'a RangeRequest, sender: &'a Sender<RangeResponse>) -> Self {
+        Self {
+            request,
+            sender,
+            limit: if request.limit == 0 { u64::MAX } else { request.limit },
+            chunk: Vec::new(),
+            chunk_bytes: 0,
+            total_keys: 0,
+            total_bytes: 0,
+        }
+    }
+
+    /// Counts a key, and adds it to the response if that is to have it. Returns whether the read should go on.
+    fn add(&mut self, revision: u64, entry: RangeEntry<'_>) -> mvcc::Result<bool> {
+        self.total_keys += 1;
+        self.total_bytes += entry.data_bytes() as u64;
+        if self.request.count_only || self.total_keys > self.limit {
+            return Ok(self.wants_more());
+        }
+
+        self.chunk_bytes += entry.data_bytes();
+        self.chunk.push(entry.load()?);
+        if self.chunk_bytes >= CHUNK_BYTES_MAX || self.chunk.len() >= CHUNK_KEYS_MAX {
+            self.chunk_bytes = 0;
+            let kvs = std::mem::take(&mut self.chunk);
+            let response = RangeResponse { revision, kvs, ..Default::default() };
+            let is_disconnected = blocking_send(self.sender, Ok(response)).is_err();
+            if is_disconnected {
+                return Ok(false);
+            }
+        }
+        Ok(self.wants_more())
+    }
+
+    /// Without `bytes_max`, the read goes on past the limit, because the response counts all keys of the range. With
+    /// it, the read stops at either limit, so the totals cover only a part of the range, and `more` is never set.
+    fn wants_more(&self) -> bool {
+        let bytes_max = self.request.bytes_max;
+        bytes_max == 0 || (self.total_bytes < bytes_max && self.total_keys < self.limit)
+    }
+
+    /// Sends the last message, which has the remaining keys and the totals.
+    fn finish(self, revision: u64, history: HistoryIdentity) {
+        let last = RangeResponse {
+            revision,
+            kvs: self.chunk,
+            count: self.total_keys,
+            more: self.total_keys > self.limit,
+            bytes: self.total_bytes,
+            history: Some(history),
+        };
+        let _ = blocking_send(self.sender, Ok(last));
+    }
 }
 
 pub(super) async fn serve_past_events(
@@ -169,7 +222,7 @@ fn read_past_events(
     Ok(())
 }
 
-/// Waits briefly for `revision` to be applied. If it is not, the read itself reports the error.
+/// Waits briefly for `revision` to be applied. The caller must still handle a revision in the future.
 pub(super) async fn wait_for_revision(service: &StoreService, revision: u64) {
     let mut progress = service.store.hub().progress();
     let _ = tokio::time::timeout(FUTURE_WAIT, progress.wait_for(|p| p.revision >= revision)).await;
