@@ -1,5 +1,5 @@
 //! Event fan-out. Committed transactions go into a small in-memory ring, which each subscriber reads from its position.
-//! Publishers and readers hold the ring's lock only to copy pointers, so a slow reader never delays publishing.
+//! A reader only takes references under the ring's lock, and sends afterwards, so a slow one never delays publishing.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,8 @@ use crate::mvcc::TxnEvents;
 
 /// Maximum bytes of events in the ring. It serves only sessions that lag slightly; older events are read from disk.
 const RING_BYTES_MAX: usize = 2 << 20;
-/// How much the ring keeps of what every subscriber has read, for a session that moves here from another member.
+/// The ring shrinks to this size by dropping what every subscriber has read. The rest is for a session that moves here
+/// from another member.
 const RING_BYTES_MIN: usize = 128 << 10;
 /// Maximum transactions in the ring. Small events reach this limit before [`RING_BYTES_MAX`].
 const RING_TXNS_MAX: usize = 8_192;
@@ -35,6 +36,7 @@ pub struct Progress {
 #[derive(Debug)]
 pub enum RingRead {
     /// The transactions that end after the position, in order and complete up to `up_to`. Empty if there are none yet.
+    /// They include events under other prefixes, which the subscriber must filter out.
     Events { txns: Vec<Arc<TxnEvents>>, up_to: u64 },
     /// The ring no longer reaches so far back.
     Behind,
@@ -43,14 +45,18 @@ pub enum RingRead {
 /// One subscriber's place in the hub. Events under other prefixes neither wake it nor make it fall behind.
 pub struct Subscription {
     pub prefix: Bytes,
-    /// No transaction that ends between the subscriber's position and this revision has an event under the prefix. The
-    /// ring's lock orders all accesses.
+    /// No transaction that ends after the subscriber's position and before this revision has an event under the prefix.
+    /// The publisher lowers it under the ring's write lock, and the one subscriber sets it under the read lock.
     first_unread: AtomicU64,
     /// Signaled when there may be something to read.
     pub wake: Notify,
 }
 
 impl Subscription {
+    fn wants(&self, txn: &TxnEvents) -> bool {
+        txn.events.iter().any(|event| event.key.starts_with(&self.prefix))
+    }
+
     fn notify(&self, revision: u64) {
         self.first_unread.fetch_min(revision, Ordering::Relaxed);
         self.wake.notify_one();
@@ -131,10 +137,11 @@ impl Hub {
         subscription
     }
 
-    /// Adds committed and written transactions, then notifies subscribers.
+    /// Adds committed and written transactions, and wakes their subscribers. Only the state machine calls it.
     pub fn publish(&self, txns: Vec<TxnEvents>, progress: Progress) {
         // If the revision has grown by more than the transactions explain, revisions were skipped. That may be the
-        // start of a new history, which must end all sessions. Only the disk tells, so subscribers are sent there.
+        // start of a new history, which must end all sessions. The reset makes subscribers read from the disk, where a
+        // new history has compacted their position, and a mere skip has not.
         let expected_revision = self.current_progress().revision + txns.iter().map(revision_count).sum::<u64>();
         if progress.revision > expected_revision {
             return self.reset(progress);
@@ -143,8 +150,7 @@ impl Hub {
         if !txns.is_empty() {
             let mut ring = self.ring.write();
             for subscription in ring.subscriptions.iter().filter_map(Weak::upgrade) {
-                let is_wanted = |r: &&TxnEvents| r.events.iter().any(|e| e.key.starts_with(&subscription.prefix));
-                if let Some(first) = txns.iter().find(is_wanted) {
+                if let Some(first) = txns.iter().find(|txn| subscription.wants(txn)) {
                     subscription.notify(first.revision);
                 }
             }
@@ -190,7 +196,7 @@ impl Hub {
             return RingRead::Behind;
         }
 
-        let first = ring.txns.partition_point(|r| r.revision <= after);
+        let first = ring.txns.partition_point(|txn| txn.revision <= after);
         let mut txns = Vec::new();
         let mut bytes = 0;
         for txn in ring.txns.range(first..) {
@@ -201,6 +207,7 @@ impl Hub {
             txns.push(txn.clone());
         }
 
+        // A subscriber can be ahead of the ring, because a batch is on the disk before it is published.
         let up_to = txns.last().map_or(ring.newest.max(after), |last| last.revision);
         let first_unread = if up_to < ring.newest { up_to + 1 } else { NONE_UNREAD };
         subscription.first_unread.store(first_unread, Ordering::Relaxed);

@@ -1,6 +1,7 @@
 //! Group commit: all waiting transactions become one log entry. An idle store proposes immediately. A busy one fills
 //! the next entry while earlier ones are in flight, so many transactions share an fsync and a round trip. When
-//! more wait than fit into an entry, each tenant gets an equal share of it.
+//! more wait than fit into an entry, each *flow* gets an equal share of it. A flow is a tenant whose front-ends are
+//! confined to its prefix, or any other single client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,8 +25,7 @@ use crate::machine::Store;
 use crate::machine::prefix_quota::{Exceeded, Reservation};
 use crate::mvcc::CommandResult;
 
-/// Maximum transactions per entry: enough to amortize an entry's fixed cost, and few enough to apply within a
-/// millisecond.
+/// Maximum transactions per entry: enough to amortize an entry's fixed cost, and few enough to apply quickly.
 const BATCH_TXNS_MAX: usize = 512;
 /// Maximum [`Submission::size`] per entry, which keeps replication and apply smooth. A larger transaction gets an entry
 /// of its own.
@@ -56,9 +56,9 @@ pub struct Submission {
     pub txn: v1::Txn,
     /// Waiting transactions with the same value keep their order, and have one share of each entry.
     pub flow: Bytes,
-    /// The work of applying it, in bytes, by which the flows share. At least [`cost`].
+    /// The work of applying it, in bytes, which the fair queue charges to its flow. At least [`cost`].
     pub cost: usize,
-    /// The bytes that it takes of an entry.
+    /// What it counts against [`BATCH_BYTES_MAX`]: its encoded length, or for a tenant its cost.
     pub size: usize,
     pub limits: Limits,
     pub reply: Reply,
@@ -81,7 +81,7 @@ pub fn cost(txn: &v1::Txn) -> usize {
 }
 
 impl Submission {
-    /// Creates the submission of a trusted client, which is a flow of its own, and fills entries by its bytes alone.
+    /// Creates the submission of a client that is not confined, and so is a flow of its own.
     pub fn new(client_id: Bytes, acked_below: u64, txn: v1::Txn, limits: Limits, reply: Reply) -> Self {
         Self {
             flow: client_id.clone(),
@@ -107,7 +107,7 @@ impl Submission {
         self.limits == Limits::All && self.txn.puts_event()
     }
 
-    /// Returns the bytes that it needs of the store's quota.
+    /// Returns the bytes that it needs of the store's quota: 0 if it has no put, or is exempt from all limits.
     fn put_bytes(&self) -> u64 {
         let needs_room = self.limits != Limits::None && self.txn.puts().next().is_some();
         if needs_room { self.txn.encoded_len() as u64 } else { 0 }
@@ -122,7 +122,7 @@ fn next_entry(waiting: &mut FairQueue<Submission>) -> Vec<Submission> {
     waiting.pop_batch(BATCH_TXNS_MAX, BATCH_BYTES_MAX, |submission| submission.size)
 }
 
-/// Removes the submissions that `is_full` has no room for, and rejects them.
+/// Removes and rejects the submissions for whose [`Submission::put_bytes`] `is_full` returns true.
 fn reject_no_space(group: &mut Vec<Submission>, message: &str, mut is_full: impl FnMut(u64) -> bool) {
     for Submission { txn, reply, .. } in group.extract_if(.., |submission| is_full(submission.put_bytes())) {
         reply.reject(txn.seq, Code::NoSpace, message);
@@ -131,7 +131,8 @@ fn reject_no_space(group: &mut Vec<Submission>, message: &str, mut is_full: impl
 
 fn reject_event(Submission { txn, reply, .. }: Submission, reason: String) {
     event_room::report_rejection(&reason);
-    // A front-end passes the reason on to its client only for this kind of rejection. Any other means a full store.
+    // The rejection counts as one by a prefix's quota, whatever limit the Event has met. Only then does a front-end
+    // pass the reason on to its client, instead of reporting a full store.
     reply.reject_over_prefix_quota(txn.seq, reason);
 }
 
@@ -223,6 +224,7 @@ impl ProposeWorker {
         }
     }
 
+    /// Waits until [`Batching`] no longer holds back the next entry, and then for a slot.
     async fn wait_for_slot(&mut self, timeout: Duration) -> Wait {
         let Self { node, batching, in_flight, .. } = self;
         let slot = async {
@@ -243,8 +245,8 @@ impl ProposeWorker {
 
     /// Rejects the transactions for which there is no room, and proposes the others as one entry.
     ///
-    /// Each check passes everything on a member that is not the leader. Its counters may be outdated, and the proposal
-    /// will fail with an error that sends the client to the leader.
+    /// The four `reject_` methods reject nothing on a member that is not the leader. Its counters may be outdated, and
+    /// the proposal will fail with an error that sends the client to the leader.
     async fn admit_and_propose(&mut self, mut group: Vec<Submission>, slot: Slot) {
         self.reject_if_disk_low(&mut group);
         self.reject_events_without_room(&mut group);
@@ -252,7 +254,7 @@ impl ProposeWorker {
         self.reject_over_quota(&mut group).await;
 
         // Under the alarm NOSPACE, members reject every put, even one without limits. The alarm is therefore cleared
-        // for this one entry, and the entry's other puts are rejected here instead.
+        // before this entry and raised again after it, and the entry's other puts are rejected here instead.
         let lifts_alarm = group.iter().any(|submission| submission.limits == Limits::None) && self.quota.is_alarmed();
         if lifts_alarm {
             reject_no_space(&mut group, SPACE_EXCEEDED, |bytes| bytes > 0);
@@ -344,6 +346,7 @@ impl ProposeWorker {
             self.quota.make_room(bytes).await
         };
         let Ok(Ok(mut free)) = unless_stalled(&self.node, STALLED_AFTER, make_room).await else {
+            // This member has stalled or lost its leadership, so the clients should try another one.
             return group.drain(..).for_each(reply_not_leader);
         };
         reject_no_space(group, SPACE_EXCEEDED, |bytes| {
@@ -399,6 +402,7 @@ struct EntryInFlight {
     /// Its part of [`ProposeWorker::unapplied`].
     put_bytes: u64,
     slot: Slot,
+    /// Until it is dropped, [`Batching`] may hold back later entries.
     undecided: Undecided,
 }
 

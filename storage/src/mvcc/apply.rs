@@ -1,5 +1,5 @@
-//! Evaluates commands against the state. Nothing is written here: the caller writes the resulting batch and then
-//! publishes the events.
+//! Evaluates commands. The state in memory and the key cache change at once, but the engine is only read: the caller
+//! writes the resulting batch and then publishes the events. The parent module describes the kinds of rows.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -43,12 +43,14 @@ pub struct Applier<'a> {
     batch: Batch,
     /// Keys read or changed in this batch, whose changes the engine does not have yet. `None` is an absent key.
     overlay: HashMap<Bytes, Option<Object>>,
-    /// The last blob that this batch has read or written for each key.
+    /// The last blob that this batch has read or written for each key. A failed compare returns the key's value, which
+    /// the engine may not have yet.
     blobs: HashMap<Bytes, Bytes>,
     events: Vec<TxnEvents>,
     /// One for each change of this batch. A compaction in the same batch cannot read their event rows yet.
     change_log_marks: Vec<ChangeLogMark>,
-    /// The leader's wall clock in the command that is being applied.
+    /// The leader's wall clock in the command that is being applied. It is only recorded in events. Expiry uses the
+    /// store time, [`MvccState::time_ms`].
     wall_time_ms: u64,
     alarms_changed: bool,
     /// If set, it collects the charge of each change, with its key.
@@ -56,7 +58,7 @@ pub struct Applier<'a> {
     scratch: Vec<u8>,
 }
 
-/// The value of `change_log_bytes` after a change.
+/// The running total [`MvccState::change_log_bytes`] after a change.
 struct ChangeLogMark {
     revision: u64,
     bytes: u64,
@@ -69,7 +71,7 @@ pub enum Space {
     Exceeded,
 }
 
-/// One decided operation.
+/// An operation whose conditions have held. An `expires_ms` of 0 means never.
 enum Change {
     Put { key: Bytes, value: Bytes, expires_ms: u64 },
     Delete { key: Bytes },
@@ -195,6 +197,7 @@ impl<'a> Applier<'a> {
             }
         }
 
+        // A rejection is not recorded for the client, because it has no effect and a retry may succeed.
         if let Some((code, message)) = validate_txn(&txn, space) {
             return Ok(rejected(seq, code, message));
         }
@@ -217,7 +220,8 @@ impl<'a> Applier<'a> {
         Ok(v1::TxnResult { seq, outcome: Some(txn_result::Outcome::Committed(revision)) })
     }
 
-    /// Returns the recorded outcome of a retried transaction. A failed compare reports the key's current value.
+    /// Returns the recorded outcome of a retried transaction. Values are not recorded, so a failed compare reports the
+    /// key's current value, with the current revision.
     fn replay_outcome(&mut self, seq: u64, outcome: RecordedOutcome, txn: &v1::Txn) -> Result<v1::TxnResult> {
         match outcome {
             RecordedOutcome::Committed { revision } => {
@@ -241,15 +245,15 @@ impl<'a> Applier<'a> {
     /// Applies the changes under new revisions, and returns the last one. If they change nothing, that is the current
     /// revision.
     fn commit(&mut self, changes: Vec<Change>) -> Result<u64> {
-        // Each change gets a revision of its own, so that a watch can resume between any two. Below that feature level
-        // they share one, and old entries must be applied as they were then.
+        // Each change gets a revision of its own, so that a watch can resume between any two. At earlier feature levels
+        // the changes of a transaction share one, and entries of that time must still be applied in that way.
         let first_revision = self.state.revision + 1;
-        let is_consecutive = self.state.feature_level >= REVISION_PER_CHANGE_LEVEL;
+        let has_revision_per_change = self.state.feature_level >= REVISION_PER_CHANGE_LEVEL;
         let mut events = Vec::with_capacity(changes.len());
 
         for change in changes {
             let index = events.len() as u32;
-            let revision = if is_consecutive {
+            let revision = if has_revision_per_change {
                 first_revision + u64::from(index)
             } else {
                 first_revision
@@ -346,7 +350,7 @@ impl<'a> Applier<'a> {
         }
     }
 
-    /// Writes the undo and event rows of one change, and subtracts the previous value from the live counters.
+    /// Writes the undo and event rows of one change. The previous value leaves `live_bytes`, and loses its expiry row.
     fn log_change(
         &mut self,
         revision: u64,
@@ -355,7 +359,7 @@ impl<'a> Applier<'a> {
         previous: Option<Object>,
         new_meta: Option<Meta>,
     ) -> Result<()> {
-        let mut change_log_bytes = ROW_OVERHEAD_BYTES + key.len() as u64;
+        let mut added_bytes = ROW_OVERHEAD_BYTES + key.len() as u64;
         let prev_revision = previous.as_ref().map_or(0, |p| p.meta.mod_revision);
         let create_revision = new_meta
             .or(previous.as_ref().map(|p| p.meta))
@@ -364,7 +368,7 @@ impl<'a> Applier<'a> {
         let replaces_blob = previous.as_ref().is_some_and(Object::has_blob);
         if let Some(previous) = previous {
             let bytes = (key.len() + previous.value.size()) as u64;
-            change_log_bytes += ROW_OVERHEAD_BYTES + bytes;
+            added_bytes += ROW_OVERHEAD_BYTES + bytes;
             self.state.live_bytes = debit("live_bytes", self.state.live_bytes, bytes)?;
             if previous.meta.expires_ms != 0 {
                 self.batch.delete(&key::expiry(previous.meta.expires_ms, key));
@@ -374,7 +378,7 @@ impl<'a> Applier<'a> {
             self.batch.put(&key::undo(key, revision), &self.scratch);
         }
 
-        self.state.change_log_bytes += change_log_bytes;
+        self.state.change_log_bytes += added_bytes;
         let row = EventRow {
             delete: new_meta.is_none(),
             create_revision,
@@ -405,7 +409,8 @@ impl<'a> Applier<'a> {
         self.commit(changes).map(|_| ())
     }
 
-    /// Returns the content of [`CommandResult::Compacted`]. The rows are deleted later, by [`super::clean`].
+    /// Returns the new compact revision, or an inner `Err` with the current revision if `revision` is in the future.
+    /// The quota is freed now, and the rows are deleted later, by [`super::clean`].
     fn compact(&mut self, revision: u64) -> Result<Result<u64, u64>> {
         if revision > self.state.revision {
             return Ok(Err(self.state.revision));
@@ -418,7 +423,7 @@ impl<'a> Applier<'a> {
         Ok(Ok(self.state.compact_revision))
     }
 
-    /// Returns the value of `change_log_bytes` immediately after `revision`.
+    /// Returns the running total [`MvccState::change_log_bytes`] immediately after `revision`. Each event row has it.
     fn change_log_bytes_at(&self, revision: u64) -> Result<u64> {
         if revision == self.state.revision {
             return Ok(self.state.change_log_bytes);
@@ -446,7 +451,7 @@ impl<'a> Applier<'a> {
     }
 
     /// Returns the last revision up to `revision` that has events, or else the compact revision. That is `revision`
-    /// itself, unless it was skipped.
+    /// itself, unless a `RaiseRevision` command has skipped it.
     fn last_change_up_to(&self, revision: u64) -> Result<u64> {
         // A cursor only moves forward, so the last row is found by a binary search.
         let mut low = self.state.compact_revision;
