@@ -39,7 +39,7 @@ use error::{WatchEnd, is_sent_as_event, stale_error, start_error};
 
 /// Upper bound for `timeoutSeconds`.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
-/// How long after its timeout a watch still delivers pending events.
+/// How long a watch still delivers pending events, once it has noticed its timeout.
 const GRACE_AFTER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long starting a watch may wait for its resource to be loaded.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,6 +52,8 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
         return Err(stale_error());
     }
 
+    // Clients expect an expired or unreachable resourceVersion as an ERROR event, so that error is kept until the
+    // format of the events is known.
     let start = match starting_point(request, &options).await {
         Err(error) if !is_sent_as_event(&error) => return Err(error),
         start => start,
@@ -60,14 +62,14 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     let renderer = Renderer::for_request(request)?;
     let format = renderer.format();
     let content_type = request.accept.stream(request.offer)?;
-    let deadline = Instant::now() + START_TIMEOUT;
+    let start_deadline = Instant::now() + START_TIMEOUT;
     let converting = selection
         .webhook_use(request)
         .map(|webhook_use| ConvertingWatch::new(request, webhook_use));
 
     let Selection { scope, filter, .. } = selection;
     let started = match start {
-        Ok(start) => match resource.watch(start, scope, filter, deadline).await {
+        Ok(start) => match resource.watch(start, scope, filter, start_deadline).await {
             Ok(watcher) => Ok(watcher),
             Err(WatchError::Store(error)) => return Err(start_error(error)),
             Err(error) => Err(WatchEnd::from(error)),
@@ -77,8 +79,8 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
 
     let mut response = match started {
         Ok(watcher) => event_response(request, &options, watcher, renderer, converting)?,
-        Err(WatchEnd::Failed(error)) => final_response(error_event(&error, format), deadline),
-        Err(WatchEnd::Closed) => final_response(Bytes::new(), deadline),
+        Err(WatchEnd::Failed(error)) => final_response(error_event(&error, format), start_deadline),
+        Err(WatchEnd::Closed) => final_response(Bytes::new(), start_deadline),
     };
     *response.status_mut() = StatusCode::OK;
     response
@@ -98,8 +100,8 @@ fn event_response(
     let transfer = admit_initial_events(request, &watcher)?;
     let end = Instant::now() + watch_timeout(options, request.app.config.min_request_timeout);
 
-    // A client that is behind gets the events that are already queued. Its progress shows only when a part of the
-    // socket's buffer has drained, which can take many seconds.
+    // After the end, a client that is behind still gets the queued events, as long as it keeps reading. The idle
+    // timeout is long, because its progress shows only when a part of the socket's buffer has drained.
     let limits = SendLimits {
         eviction: watcher.eviction(),
         idle_timeout: request.app.config.request_timeout / 2,
@@ -116,8 +118,8 @@ fn event_response(
         bookmarks: options
             .allow_watch_bookmarks
             .then(|| BookmarkTimer::new(request.base.connection.address, end)),
-        deadline: end,
-        timed_out_at: None,
+        end,
+        end_noticed_at: None,
         timeout: Box::pin(sleep_until(end)),
         drain: drained(request),
         schema: Box::pin(custom::schema_changed(request.app.clone(), request.kind.clone())),
@@ -144,7 +146,8 @@ fn drained(request: &ResourceRequest<'_>) -> Pin<Box<dyn Future<Output = ()> + S
     }
 }
 
-/// Asks to send the initial events like a list. Returns what the watch must hold until they are sent.
+/// Subjects the initial events to the same overload control as a list. Returns the seats and the turn that the watch
+/// must hold until they are sent.
 fn admit_initial_events(request: &ResourceRequest<'_>, watcher: &Watcher) -> Result<Option<Transfer>, ApiError> {
     let Some(objects) = watcher.initial() else { return Ok(None) };
     // Objects that must be read from the store have no known size, so they count as a large response. A watch of one
@@ -172,10 +175,8 @@ async fn starting_point(request: &ResourceRequest<'_>, options: &ListOptions) ->
                 check_same_history(request, revision).await?;
                 return Ok(WatchStart::After(revision));
             }
-            // A streamed list must be at least as new as the revision. The fence is here, although the wait has one
-            // too, so that an unavailable store gives a 429, after which clients resume.
-            revision if revision <= request.app.store.revision() || revision <= fence(request).await? => {}
-            revision => version::wait_for_revision(request, revision).await?,
+            // The initial events must be at least as new as the revision.
+            revision => wait_for_cache(request, revision).await?,
         },
     }
 
@@ -185,6 +186,21 @@ async fn starting_point(request: &ResourceRequest<'_>, options: &ListOptions) ->
     Ok(WatchStart::State)
 }
 
+/// Waits until the cache has reached `revision`.
+async fn wait_for_cache(request: &ResourceRequest<'_>, revision: u64) -> Result<(), ApiError> {
+    if revision <= request.app.store.revision() {
+        return Ok(());
+    }
+
+    // `wait_for_revision` fences too, but reports an unavailable store with an error after which clients list again.
+    let current = fence(request).await?;
+    if revision <= current {
+        return Ok(());
+    }
+    version::wait_for_revision(request, revision).await
+}
+
+/// Waits until the cache has every acknowledged write. An unavailable store gives a 429, after which clients resume.
 async fn fence(request: &ResourceRequest<'_>) -> Result<u64, ApiError> {
     request.app.store.fence(request.deadline).await.map_err(start_error)
 }
@@ -205,7 +221,9 @@ async fn check_same_history(request: &ResourceRequest<'_>, revision: u64) -> Res
 /// front-end's clock, because the restore's may have been ahead by any amount.
 fn is_from_later_history(revision: u64, current: u64) -> bool {
     const YEAR_2020: u64 = 1_577_836_800_000_000;
+    // No store reaches this revision.
     const REVISION_LIMIT: u64 = 1 << 53;
+    // A revision that is at most this far ahead may still come in the current history.
     const LEAD_MAX: u64 = 1_000_000;
 
     let is_timestamp = (YEAR_2020..REVISION_LIMIT).contains(&revision);
@@ -233,7 +251,7 @@ fn watch_timeout(options: &ListOptions, min_seconds: u64) -> Duration {
 struct EventStream {
     store: Store,
     watcher: Watcher,
-    /// What the watch holds until its initial events are sent.
+    /// The seats and the turn that the watch holds until its initial events are sent.
     transfer: Option<Transfer>,
     converting: Option<ConvertingWatch>,
     encoder: EventEncoder,
@@ -241,9 +259,11 @@ struct EventStream {
     initial_bookmark: bool,
     /// `None` unless the client allows bookmarks.
     bookmarks: Option<BookmarkTimer>,
-    deadline: Instant,
-    /// When a poll first noticed that the timeout had passed.
-    timed_out_at: Option<Instant>,
+    /// When the watch times out.
+    end: Instant,
+    /// When a poll first noticed that `end` had passed.
+    end_noticed_at: Option<Instant>,
+    /// Wakes an idle watch at `end`.
     timeout: Pin<Box<Sleep>>,
     drain: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// Resolves when the CRD's schema has changed. The watch then ends, and the client reconnects.
@@ -331,12 +351,12 @@ impl EventStream {
     /// is never polled.
     fn is_overdue(&mut self) -> bool {
         let now = Instant::now();
-        if now < self.deadline {
+        if now < self.end {
             return false;
         }
 
-        let timed_out_at = *self.timed_out_at.get_or_insert(now);
-        timed_out_at + GRACE_AFTER_TIMEOUT <= now
+        let noticed_at = *self.end_noticed_at.get_or_insert(now);
+        noticed_at + GRACE_AFTER_TIMEOUT <= now
     }
 
     /// Returns the chunk's bytes, plus the bookmark if it ends the initial events. Returns `None` if there is nothing
