@@ -1,5 +1,13 @@
 //! Keeps the heap within the memory budget. As it grows, the largest resources are evicted, then writes are refused,
-//! and at last the largest resource is unloaded.
+//! and at last the largest resource is unloaded. [`crate::memory::MemoryShares`] has the thresholds.
+//!
+//! | a resource that is | has in memory | and is |
+//! |---|---|---|
+//! | evicted | its objects without their bodies, or nothing if it is *uncached* | fully served, partly from the store |
+//! | unloaded | nothing | without watches, and the front-end is not ready |
+//!
+//! To *compact* a resource is to copy its objects, which frees partly used pages. It is unrelated to the compaction of
+//! the store's revisions.
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
@@ -48,7 +56,7 @@ impl StoreInner {
             if !resource.shared.pins.has_readers() || heap > memory.shares().heap_for(Growth::Essential) {
                 resource.evict().await;
             } else if !memory.is_full() {
-                // There is time to wait for those lists, instead of evicting a smaller resource.
+                // There is time to wait for those lists. Only if memory is full does a smaller resource go instead.
                 return;
             }
         }
@@ -120,7 +128,7 @@ impl StoreInner {
         true
     }
 
-    /// Reads the evicted bodies of those resources back that fit, the smallest first.
+    /// Reads the bodies of evicted resources back, the smallest resource first, as long as they fit.
     pub async fn restore_what_fits(&self) {
         let mut evicted = self.resources();
         evicted.retain(|resource| resource.is_cached() && resource.is_evicted());
@@ -148,13 +156,13 @@ impl StoreInner {
 
         // Objects take more than their JSON: the allocator rounds sizes up, and each has an index of its JSON.
         let room = shares.heap_for_return().saturating_sub(heap) / 4 * 3;
-        // A small resource may always return, because it is not worth evicting.
+        // A small resource may return even without that room, because it is not worth evicting.
         room.max(shares.significant_resource() / 2)
     }
 
     /// Returns whether a load that has read `bytes` of `resource` may go on.
     pub fn has_room_to_load(&self, resource: &Resource, bytes: usize) -> bool {
-        // For a significant load, the first call also measures the heap that the second one reads.
+        // The order matters: `has_room_for` measures the heap, and `is_next_to_evict` uses that measurement.
         self.context.memory.has_room_for(bytes) && !self.is_next_to_evict(resource, bytes)
     }
 
@@ -166,22 +174,24 @@ impl StoreInner {
             return false;
         }
 
-        let is_optional = resource.is_evictable() || resource.is_uncached();
-        is_optional && self.evictable().iter().all(|other| other.cached_bytes() <= bytes)
+        let may_be_evicted = resource.is_evictable() || resource.is_uncached();
+        may_be_evicted && self.evictable().iter().all(|other| other.cached_bytes() <= bytes)
     }
 
-    /// Releases the snapshots that have expired, the events from before the previous call, and unused capacity.
+    /// Releases the snapshots that have expired, and unused capacity. Each ring shrinks to [`AGELESS_RING_BYTES`], but
+    /// keeps the events that have arrived since the previous call.
     pub fn release_old_versions(&self) {
-        let aged = self.aged_revision.swap(self.context.progress.revision(), Ordering::Relaxed);
+        let previous_revision = self.aged_revision.swap(self.context.progress.revision(), Ordering::Relaxed);
         for resource in self.resources() {
             resource.shared.pins.release_expired();
-            resource.shared.hub.shrink_ring_through(AGELESS_RING_BYTES, aged);
+            resource.shared.hub.shrink_ring_through(AGELESS_RING_BYTES, previous_revision);
             resource.shared.hub.release_compacted(self.context.progress.compacted());
             resource.shrink_index();
         }
     }
 
-    /// Refuses a write that would bring all front-ends closer to unloading a resource.
+    /// Refuses a write for which there is no memory. Every front-end would have to cache it, so all of them would come
+    /// closer to an unload. A resource that can leave memory entirely, such as Events, is exempt.
     pub fn check_growth(&self, resource: &Resource, growth: Growth) -> Result<(), StoreError> {
         let memory = &self.context.memory;
         let shares = memory.shares();

@@ -1,13 +1,15 @@
 //! The retry loop around every write.
 //!
 //! Writes are optimistic: an attempt works on the cached object and commits with a compare on its revision. The cache
-//! may lag, so a rejection is only returned after a fence has confirmed that the object is unchanged.
+//! may lag, so a rejection is only returned once the object is known to have been current during the request. That
+//! usually takes a *fence*, which waits until the cache has every write that the store has acknowledged.
 //!
 //! If all losers of a race retried at once, n writers would need n²/2 attempts. A writer that loses therefore queues
 //! for a [`KeyLockGuard`], and new writers join an existing queue. An uncontended write takes no lock.
 //!
-//! An attempt depends on two things that may be outdated: the object, and the webhooks and policies. A commit checks
-//! both in the store. A result without a commit needs [`Observed::confirm`], whose cost depends on these states:
+//! An attempt depends on two things that may be outdated: the object, and the webhooks and policies, whose version is
+//! the [`AdmissionEpoch`]. A commit checks both in the store. A result without a commit needs [`Observed::confirm`],
+//! whose cost depends on these states:
 //!
 //! | the object is | after | `confirm` |
 //! |---|---|---|
@@ -15,11 +17,11 @@
 //! | `Unconfirmed` | a look-up in the cache without a fence | fences, and conflicts if the revision has changed |
 //! | `Confirmed` | a fence, or a conflict that has returned it; a create needs no object | accepts it |
 //!
-//! | the admission epoch is | when an attempt begins | `confirm` |
+//! | the admission epoch is | if, when the attempt begins, | `confirm` |
 //! |---|---|---|
-//! | `Initial` | and the cache has never seen a configuration change | checks it only if the object needs a fence |
-//! | `Revision` | and the cache has seen one | fences, and conflicts if the epoch has changed |
-//! | `Fenced` | right after a conflict on the epoch | accepts it |
+//! | `Initial` | the cache has never seen a configuration change | checks it only if the object needs a fence |
+//! | `Revision` | the cache has seen one | fences, and conflicts if the epoch has changed |
+//! | `Fenced` | the previous attempt has conflicted on the epoch | accepts it |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,17 +36,18 @@ use super::{CurrentObject, ObjectStorage};
 use crate::app::key_locks::{HOLD_TIME_MAX, KeyLockGuard};
 use crate::conversion;
 
-/// Maximum number of conflicts before the client is told to retry. Conflicts with other writers of the same object do
-/// not count: as in upstream's `GuaranteedUpdate`, only the deadline limits them.
+/// Maximum number of conflicts before the client is told to retry. Conflicts with other writers of the same object
+/// count only after the request's deadline: as in upstream's `GuaranteedUpdate`, nothing else limits them.
 const ATTEMPTS_MAX: usize = 256;
-/// How long a write waits for the event of the previous one. A follower learns of a commit within 25 ms.
+/// How long a write waits for the event of the previous one. A follower that serves a front-end trails the leader by at
+/// most this much.
 const OWN_WRITE_WAIT: Duration = Duration::from_millis(50);
 
 /// The state of the object that one attempt is based on.
 #[derive(Clone)]
 pub struct Observed<'a> {
     objects: &'a ObjectStorage<'a>,
-    /// Namespace and name. `None` for a POST, which reads no existing object.
+    /// Namespace and name. `None` for a create, which reads no existing object.
     namespaced_name: Option<(&'a str, &'a str)>,
     pub object: Option<Arc<Object>>,
     certainty: Certainty,
@@ -84,7 +87,7 @@ impl<'a> Observed<'a> {
         }
     }
 
-    /// Starts without reading an object, for a create.
+    /// Starts without reading an object, for a create. If the resource is not loaded, [`retry`] begins with a fence.
     pub fn for_create(objects: &'a ObjectStorage<'a>) -> Self {
         Observed {
             objects,
@@ -111,7 +114,7 @@ impl<'a> Observed<'a> {
     }
 
     /// Confirms a result that was reached without a commit, such as a rejection or a dry run. Fails with a conflict
-    /// unless the object and the admission epoch are current.
+    /// if the object or the admission epoch turns out to be outdated. The module's tables show when each is checked.
     pub async fn confirm(&self) -> Result<(), AttemptError> {
         let is_confirmed = self.certainty == Certainty::Confirmed;
         if is_confirmed && matches!(self.epoch, AdmissionEpoch::Initial | AdmissionEpoch::Fenced) {
@@ -227,7 +230,8 @@ impl<'a> Observed<'a> {
                 self.catch_up();
                 Ok(self)
             }
-            // The next attempt reads the other key from the cache, which a fence brings up to date.
+            // Another key has changed, such as the namespace or the admission epoch. The next attempt reads it from the
+            // cache, which a fence brings up to date.
             _ => self.refreshed().await,
         }
     }
@@ -256,8 +260,9 @@ where
     observed.yield_to_queue().await;
     while attempts < ATTEMPTS_MAX {
         observed.epoch = match last_conflict {
-            // `recover` has just fenced. A later attempt compares again, because its object may come from a conflict,
-            // and so from after a raise of the Kubernetes version that this front-end has missed.
+            // `recover` has just fenced, so this one attempt need not compare the epoch. A later one must, because a
+            // raise of the Kubernetes version changes the epoch too. A front-end that has missed the raise could
+            // otherwise get an object of the new version from a conflict, and overwrite it.
             PreconditionReason::Admission => AdmissionEpoch::Fenced,
             _ => AdmissionEpoch::current(observed.objects.request).await?,
         };
