@@ -114,10 +114,11 @@ impl Recorder for Exporter {
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
         let known = self.histograms.read().get(key).cloned();
-        Histogram::from_arc(known.unwrap_or_else(|| {
+        let series = known.unwrap_or_else(|| {
             let new = || Arc::new(Buckets::new(buckets::for_metric(key.name())));
             self.histograms.write().entry(key.clone()).or_insert_with(new).clone()
-        }))
+        });
+        Histogram::from_arc(series)
     }
 }
 
