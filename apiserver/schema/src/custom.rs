@@ -259,7 +259,7 @@ fn compile_field(name: &str, schema: TypeRef, json: &Value) -> Field {
         patch_merge_key: None,
         default: default_of(json),
         proto_path: ProtoPath::default(),
-        history: None,
+        versioning: None,
     }
 }
 

@@ -16,4 +16,4 @@ pub mod value;
 pub use merge_strategy::{ListType, MapType, PatchStrategy};
 pub(crate) use types::INT_OR_STRING;
 pub use types::{AnyKind, Field, GroupVersionKind, List, Map, Node, Object, Omit, ScalarKind, Schema, Text, Union};
-pub(crate) use types::{History, ProtoPath, TypeRef};
+pub(crate) use types::{ProtoPath, TypeRef, Versioning};

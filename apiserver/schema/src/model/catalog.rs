@@ -9,8 +9,8 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use crate::bug::OrReportBug;
 use crate::features::{Gate, Release, Releases};
 use crate::model::{
-    AnyKind, Field, GroupVersionKind, History, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy,
-    ProtoPath, ScalarKind, Schema, Text, TypeRef, Union,
+    AnyKind, Field, GroupVersionKind, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy, ProtoPath,
+    ScalarKind, Schema, Text, TypeRef, Union, Versioning,
 };
 
 use crate::value::Key;
@@ -238,13 +238,13 @@ fn parse_fields(catalog: &Catalog, lines: std::str::Lines<'static>) -> Vec<Field
         let field = parse_field(catalog, line);
         match fields.last_mut() {
             Some(latest) if line.starts_with('E') => {
-                let unconditional = || History {
+                let unconditional = || Versioning {
                     releases: Releases::ALL,
                     gates: Box::default(),
                     earlier: Vec::new(),
                 };
                 latest
-                    .history
+                    .versioning
                     .get_or_insert_with(|| Box::new(unconditional()))
                     .earlier
                     .push(field);
@@ -286,9 +286,9 @@ fn parse_field(catalog: &Catalog, line: &'static str) -> Field {
         patch_merge_key: extras.patch_merge_key,
         default: extras.default,
         proto_path: ProtoPath::parse(cell(4)),
-        history: (extras.releases.is_some() || !extras.gates.is_empty()).then(|| {
+        versioning: (extras.releases.is_some() || !extras.gates.is_empty()).then(|| {
             let releases = extras.releases.unwrap_or(Releases::ALL);
-            Box::new(History { releases, gates: extras.gates, earlier: Vec::new() })
+            Box::new(Versioning { releases, gates: extras.gates, earlier: Vec::new() })
         }),
     }
 }

@@ -185,12 +185,12 @@ pub struct Field {
     pub(crate) default: Option<Value>,
     pub(crate) proto_path: ProtoPath,
     /// `None` for a field without a gate that is the same in every release.
-    pub(crate) history: Option<Box<History>>,
+    pub(crate) versioning: Option<Box<Versioning>>,
 }
 
 /// How a built-in field depends on the release and its gates.
 #[derive(Debug)]
-pub(crate) struct History {
+pub(crate) struct Versioning {
     pub(crate) releases: Releases,
     pub(crate) gates: Box<[Gate]>,
     /// Its declarations in earlier releases, where they differ. Each has its own `releases`.
@@ -429,18 +429,21 @@ impl Field {
 
     /// The releases in which its struct has the field.
     pub fn releases(&self) -> Releases {
-        self.history.as_ref().map_or(Releases::ALL, |history| history.releases)
+        self.versioning.as_ref().map_or(Releases::ALL, |versioning| versioning.releases)
     }
 
     /// The feature gates that must all be on for the field to be written.
     pub fn gates(&self) -> &[Gate] {
-        self.history.as_ref().map(|history| &*history.gates).unwrap_or_default()
+        match &self.versioning {
+            Some(versioning) => &versioning.gates,
+            None => &[],
+        }
     }
 
     /// Returns the field as `release` publishes it, or `None` if that release lacks it. Decoding and merging follow
     /// the latest declaration, so that stored objects mean the same to every front-end.
     pub fn in_release(&self, release: Release) -> Option<&Field> {
-        let earlier = self.history.iter().flat_map(|history| &history.earlier);
+        let earlier = self.versioning.iter().flat_map(|versioning| &versioning.earlier);
         earlier.chain([self]).find(|field| field.releases().contains(release))
     }
 
