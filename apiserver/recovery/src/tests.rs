@@ -1,4 +1,4 @@
-//! Recovers objects from a mock history into a mock API.
+//! Recovers objects from a mock source into a mock API.
 
 mod deletions;
 mod differences;
@@ -13,7 +13,7 @@ mod workloads;
 
 use kuorum_schema::{Value, json};
 
-use self::mocks::{History, MockApi, id, object, owned};
+use self::mocks::{MockApi, MockSource, id, object, owned};
 use crate::history::operation;
 use crate::metadata::owner_uids;
 use crate::{Action, Error, Options, Outcome, Plan, select};
@@ -32,14 +32,14 @@ fn crd(group: &str) -> Value {
 }
 
 /// A namespace with an operator's objects and a workload.
-fn shop() -> History {
-    let mut history = History::default();
+fn shop() -> MockSource {
+    let mut source = MockSource::default();
     let database = object(DATABASE, "Database", json!({}));
     let workload = json!({"spec": {"template": {"metadata": {"labels": {"app": "web"}}}}});
     let deployment = object(DEPLOYMENT, "Deployment", workload.clone());
     let replica_set = owned(object("apps/replicasets/shop/web-1", "ReplicaSet", workload), &deployment);
     let pod = owned(object("core/pods/shop/web-1-a", "Pod", json!({})), &replica_set);
-    history.put([
+    source.put([
         crd("example.com"),
         object(NAMESPACE, "Namespace", json!({})),
         object(SETTINGS, "ConfigMap", json!({"data": {"a": "1"}})),
@@ -57,15 +57,15 @@ fn shop() -> History {
         replica_set,
         pod,
     ]);
-    history
+    source
 }
 
-fn plan(history: &History, api: &MockApi, target: &str, revision: Option<u64>, overwrite: bool) -> Plan {
-    plan_with(history, api, target, revision, Options { overwrite, ..Options::default() })
+fn plan(source: &MockSource, api: &MockApi, target: &str, revision: Option<u64>, overwrite: bool) -> Plan {
+    plan_with(source, api, target, revision, Options { overwrite, ..Options::default() })
 }
 
-fn plan_with(history: &History, api: &MockApi, target: &str, revision: Option<u64>, options: Options) -> Plan {
-    Plan::new(&select(&history.reader(), &id(target), revision, false).unwrap(), api, options).unwrap()
+fn plan_with(source: &MockSource, api: &MockApi, target: &str, revision: Option<u64>, options: Options) -> Plan {
+    Plan::new(&select(&source.reader(), &id(target), revision, false).unwrap(), api, options).unwrap()
 }
 
 /// Returns what the plan says about the objects with a name.
@@ -74,8 +74,8 @@ fn notes(plan: &Plan, name: &str) -> String {
     Vec::from_iter(steps.flat_map(|step| step.notes.clone())).join("; ")
 }
 
-fn recover(history: &History, api: &MockApi, target: &str) -> Vec<Outcome> {
-    plan(history, api, target, None, false).apply(api)
+fn recover(source: &MockSource, api: &MockApi, target: &str) -> Vec<Outcome> {
+    plan(source, api, target, None, false).apply(api)
 }
 
 fn names(plan: &Plan, wanted: impl Fn(&Action) -> bool) -> Vec<&str> {
@@ -88,38 +88,38 @@ fn names(plan: &Plan, wanted: impl Fn(&Action) -> bool) -> Vec<&str> {
 
 #[test]
 fn names_resolve_as_in_kubectl_even_after_the_crd_is_deleted() {
-    let mut history = shop();
-    history.delete(CRD);
-    let resolve = |history: &History, name: &str| history.reader().resolve(name, "shop");
+    let mut source = shop();
+    source.delete(CRD);
+    let resolve = |source: &MockSource, name: &str| source.reader().resolve(name, "shop");
     for name in ["deploy/web", "Deployment/web", "deployments.apps/web", "deployment.v1.apps/web"] {
-        assert_eq!(resolve(&history, name).unwrap(), id(DEPLOYMENT), "{name}");
+        assert_eq!(resolve(&source, name).unwrap(), id(DEPLOYMENT), "{name}");
     }
 
     for name in ["db/orders", "database.example/orders", "databases.v1.example.com/orders"] {
-        assert_eq!(resolve(&history, name).unwrap(), id(DATABASE), "{name}");
+        assert_eq!(resolve(&source, name).unwrap(), id(DATABASE), "{name}");
     }
-    assert_eq!(resolve(&history, "ns/shop").unwrap(), id(NAMESPACE));
-    assert_eq!(resolve(&history, "events.events.k8s.io/e").unwrap(), id("core/events/shop/e"));
-    assert!(matches!(resolve(&history, "deploy.batch/web"), Err(Error::UnknownResource(_))));
+    assert_eq!(resolve(&source, "ns/shop").unwrap(), id(NAMESPACE));
+    assert_eq!(resolve(&source, "events.events.k8s.io/e").unwrap(), id("core/events/shop/e"));
+    assert!(matches!(resolve(&source, "deploy.batch/web"), Err(Error::UnknownResource(_))));
     assert!(
         ["web", "/web", "pod/", "pod/a/b"]
             .iter()
-            .all(|name| matches!(resolve(&history, name), Err(Error::NotAnObject(_))))
+            .all(|name| matches!(resolve(&source, name), Err(Error::NotAnObject(_))))
     );
 
-    history.put([crd("example.com.au")]);
-    assert!(matches!(resolve(&history, "db/orders"), Err(Error::AmbiguousResource { .. })));
-    assert_eq!(resolve(&history, "db.example.com/orders").unwrap(), id(DATABASE));
+    source.put([crd("example.com.au")]);
+    assert!(matches!(resolve(&source, "db/orders"), Err(Error::AmbiguousResource { .. })));
+    assert_eq!(resolve(&source, "db.example.com/orders").unwrap(), id(DATABASE));
 }
 
 #[test]
 fn namespace_returns_in_order_without_what_controllers_recreate() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
-    history.terminate(NAMESPACE);
-    history.delete_all("/shop");
+    source.terminate(NAMESPACE);
+    source.delete_all("/shop");
 
-    let plan = plan(&history, &api, NAMESPACE, None, false);
+    let plan = plan(&source, &api, NAMESPACE, None, false);
     assert_eq!(
         names(&plan, Action::is_write),
         ["databases.example.com", "shop", "settings", "orders", "web", "password"]
@@ -135,22 +135,22 @@ fn namespace_returns_in_order_without_what_controllers_recreate() {
 
 #[test]
 fn recovery_resumes_after_an_interruption_at_any_write() {
-    let mut history = shop();
-    history.delete_all("/shop");
+    let mut source = shop();
+    source.delete_all("/shop");
 
     // Each of six objects takes a create and a patch of its managed fields.
     for writes in 0..12 {
         let api = MockApi::default();
         api.fail_after(writes);
         assert!(
-            recover(&history, &api, NAMESPACE)
+            recover(&source, &api, NAMESPACE)
                 .iter()
                 .any(|outcome| matches!(outcome.action, Action::Blocked(_)))
         );
 
         api.fail_after(usize::MAX);
         assert!(
-            recover(&history, &api, NAMESPACE)
+            recover(&source, &api, NAMESPACE)
                 .iter()
                 .all(|outcome| outcome.warnings.is_empty())
         );
@@ -159,35 +159,35 @@ fn recovery_resumes_after_an_interruption_at_any_write() {
         let password = api.get(PASSWORD);
         assert_eq!(password["metadata"]["ownerReferences"][0]["uid"], api.get(DATABASE)["metadata"]["uid"]);
         assert_eq!(password["metadata"]["managedFields"], json!([{"manager": "helm"}]));
-        assert!(!plan(&history, &api, NAMESPACE, None, false).has_writes());
+        assert!(!plan(&source, &api, NAMESPACE, None, false).has_writes());
     }
 }
 
 #[test]
 fn object_brings_its_dependents_and_prerequisites_only() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
-    history.delete(CRD);
-    history.delete(DATABASE);
-    history.delete_all("/shop");
+    source.delete(CRD);
+    source.delete(DATABASE);
+    source.delete_all("/shop");
     for target in [CRD, DATABASE] {
-        let plan = plan(&history, &api, target, Some(history.revision_of(CRD) - 1), false);
+        let plan = plan(&source, &api, target, Some(source.revision_of(CRD) - 1), false);
         assert_eq!(names(&plan, |_| true), ["databases.example.com", "shop", "orders", "password"], "{target}");
     }
 
-    let mut history = shop();
-    history.delete("core/pods/shop/web-1-a");
-    assert_eq!(names(&plan(&history, &api, "core/pods/shop/web-1-a", None, false), Action::is_write), ["shop", "web"]);
+    let mut source = shop();
+    source.delete("core/pods/shop/web-1-a");
+    assert_eq!(names(&plan(&source, &api, "core/pods/shop/web-1-a", None, false), Action::is_write), ["shop", "web"]);
 }
 
 #[test]
 fn existing_object_is_overwritten_only_on_request() {
-    let history = shop();
+    let source = shop();
     let api = MockApi::default();
     api.insert(SETTINGS, json!({"data": {"a": "2"}}));
     api.insert(NAMESPACE, json!({"spec": {"finalizers": ["new"]}}));
     for (overwrite, action, value) in [(false, Action::Keep { differs: true }, "2"), (true, Action::Overwrite, "1")] {
-        let outcomes = plan(&history, &api, SETTINGS, Some(history.revision()), overwrite).apply(&api);
+        let outcomes = plan(&source, &api, SETTINGS, Some(source.revision()), overwrite).apply(&api);
         assert_eq!([&outcomes[0].action, &outcomes[1].action], [&Action::Keep { differs: false }, &action]);
         assert_eq!(api.get(SETTINGS)["data"]["a"], value);
     }
@@ -195,13 +195,13 @@ fn existing_object_is_overwritten_only_on_request() {
 
 #[test]
 fn object_that_appears_after_the_plan_is_kept_unless_it_is_a_blank_default_account() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let account = "core/serviceaccounts/shop/default";
-    history.put([object(account, "ServiceAccount", json!({"imagePullSecrets": [{"name": "registry"}]}))]);
-    history.delete_all("/shop");
+    source.put([object(account, "ServiceAccount", json!({"imagePullSecrets": [{"name": "registry"}]}))]);
+    source.delete_all("/shop");
 
-    let plan = plan(&history, &api, NAMESPACE, None, false);
+    let plan = plan(&source, &api, NAMESPACE, None, false);
     api.insert(account, json!({}));
     api.insert(SETTINGS, json!({"data": {"a": "2"}}));
     plan.apply(&api);
@@ -211,39 +211,39 @@ fn object_that_appears_after_the_plan_is_kept_unless_it_is_a_blank_default_accou
 
 #[test]
 fn terminating_object_returns_as_it_was_before_its_deletion() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let mut settings = object(SETTINGS, "ConfigMap", json!({}));
     settings["metadata"]["finalizers"] = json!(["example.com/a"]);
-    history.put([settings]);
-    history.terminate(SETTINGS);
+    source.put([settings]);
+    source.terminate(SETTINGS);
 
-    let before = history.revision();
-    history.terminate(NAMESPACE);
-    history.delete(DEPLOYMENT);
-    let selection = select(&history.reader(), &id(NAMESPACE), Some(history.revision()), false).unwrap();
+    let before = source.revision();
+    source.terminate(NAMESPACE);
+    source.delete(DEPLOYMENT);
+    let selection = select(&source.reader(), &id(NAMESPACE), Some(source.revision()), false).unwrap();
     assert_eq!((selection.revision, selection.warnings.len()), (before, 1));
 
     Plan::new(&selection, &api, Options::default()).unwrap().apply(&api);
     assert_eq!(api.get(SETTINGS)["metadata"]["finalizers"], json!(["example.com/a"]));
 
     // Without the earlier version, the traces of the deletion are removed.
-    history.ranges = vec![history.revision()..=history.revision()];
-    assert!(select(&history.reader(), &id(NAMESPACE), None, false).unwrap().is_partial);
+    source.ranges = vec![source.revision()..=source.revision()];
+    assert!(select(&source.reader(), &id(NAMESPACE), None, false).unwrap().is_partial);
     let api = MockApi::default();
-    recover(&history, &api, NAMESPACE);
+    recover(&source, &api, NAMESPACE);
     assert_eq!(api.get(SETTINGS)["metadata"]["finalizers"], json!([]));
     assert_eq!(api.get(SETTINGS)["metadata"].get("deletionTimestamp"), None);
 }
 
 #[test]
 fn namespace_that_is_still_terminating_blocks_its_contents() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
-    history.terminate(NAMESPACE);
+    source.terminate(NAMESPACE);
     api.insert(NAMESPACE, json!({"metadata": {"uid": "u", "deletionTimestamp": "now"}}));
-    api.insert(SETTINGS, history.get(SETTINGS));
-    let plan = plan(&history, &api, NAMESPACE, None, true);
+    api.insert(SETTINGS, source.get(SETTINGS));
+    let plan = plan(&source, &api, NAMESPACE, None, true);
     assert!(!plan.has_writes());
     assert_eq!(Vec::from_iter(plan.terminating().map(|step| &step.id)), [&id(NAMESPACE)]);
 
@@ -255,14 +255,14 @@ fn namespace_that_is_still_terminating_blocks_its_contents() {
 
 #[test]
 fn objects_lose_what_ties_them_to_their_former_uid() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let job = "batch/jobs/shop/report";
     let token = "core/secrets/shop/token";
     let claim = "core/persistentvolumeclaims/shop/db-0";
     let template = json!({"metadata": {"labels": {"controller-uid": "old", "app": "report"}}});
     let set = object("apps/statefulsets/shop/db", "StatefulSet", json!({}));
-    history.put([
+    source.put([
         object(
             job,
             "Job",
@@ -272,9 +272,9 @@ fn objects_lose_what_ties_them_to_their_former_uid() {
         owned(object(claim, "PersistentVolumeClaim", json!({"spec": {"volumeName": "disk"}})), &set),
         set,
     ]);
-    history.delete_all("/shop");
+    source.delete_all("/shop");
 
-    let plan = plan(&history, &api, NAMESPACE, None, false);
+    let plan = plan(&source, &api, NAMESPACE, None, false);
     assert_eq!(
         names(&plan, Action::is_write)
             .into_iter()
@@ -291,14 +291,14 @@ fn objects_lose_what_ties_them_to_their_former_uid() {
 
 #[test]
 fn cycle_of_owners_is_closed_again() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let [a, b] = ["a", "b"].map(|name| object(&format!("core/configmaps/shop/{name}"), "ConfigMap", json!({})));
-    history.put([owned(a.clone(), &b), owned(b, &a)]);
-    history.delete_all("/shop");
+    source.put([owned(a.clone(), &b), owned(b, &a)]);
+    source.delete_all("/shop");
 
     let warnings = Vec::from_iter(
-        recover(&history, &api, NAMESPACE)
+        recover(&source, &api, NAMESPACE)
             .into_iter()
             .flat_map(|outcome| outcome.warnings),
     );
@@ -309,11 +309,11 @@ fn cycle_of_owners_is_closed_again() {
 
 #[test]
 fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
-    let mut history = shop();
-    let known = history.revision();
-    history.put([object(SETTINGS, "ConfigMap", json!({"data": {"a": "lost"}}))]);
-    history.delete(SETTINGS);
-    history.ranges = vec![0..=known, history.revision()..=history.revision()];
+    let mut source = shop();
+    let known = source.revision();
+    source.put([object(SETTINGS, "ConfigMap", json!({"data": {"a": "lost"}}))]);
+    source.delete(SETTINGS);
+    source.ranges = vec![0..=known, source.revision()..=source.revision()];
 
     let mut operations = Vec::new();
     let mut previous = None;
@@ -322,34 +322,34 @@ fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
         previous = Some(version);
         Ok(())
     };
-    history.reader().versions(&id(SETTINGS), &mut visit).unwrap();
+    source.reader().versions(&id(SETTINGS), &mut visit).unwrap();
     assert_eq!(operations, ["create", "delete"]);
 
-    let selection = select(&history.reader(), &id(SETTINGS), None, false).unwrap();
+    let selection = select(&source.reader(), &id(SETTINGS), None, false).unwrap();
     assert!(selection.revision == known && selection.is_partial && selection.warnings[0].contains("gap"));
-    let in_gap = select(&history.reader(), &id(NAMESPACE), Some(known + 1), false);
+    let in_gap = select(&source.reader(), &id(NAMESPACE), Some(known + 1), false);
     assert!(matches!(in_gap, Err(Error::UnknownRevision { .. })), "the namespace's contents have changed");
-    assert!(matches!(history.reader().object_at(&id(SETTINGS), known + 1), Err(Error::UnknownRevision { .. })));
-    assert!(history.reader().object_at(&id(DEPLOYMENT), known + 1).is_ok(), "it has not changed in the gap");
+    assert!(matches!(source.reader().object_at(&id(SETTINGS), known + 1), Err(Error::UnknownRevision { .. })));
+    assert!(source.reader().object_at(&id(DEPLOYMENT), known + 1).is_ok(), "it has not changed in the gap");
 }
 
 #[test]
 fn errors_tell_a_missing_object_from_one_that_was_not_deleted_or_is_encrypted() {
-    let mut history = shop();
+    let mut source = shop();
     let error =
-        |history: &History, target, revision| select(&history.reader(), &id(target), revision, false).err().unwrap();
-    assert!(matches!(error(&history, "core/pods/shop/typo", None), Error::NoHistory(_)));
-    assert!(matches!(error(&history, SETTINGS, None), Error::NotDeleted(_)));
-    assert!(matches!(error(&history, SETTINGS, Some(1)), Error::Absent { .. }));
+        |source: &MockSource, target, revision| select(&source.reader(), &id(target), revision, false).err().unwrap();
+    assert!(matches!(error(&source, "core/pods/shop/typo", None), Error::NoHistory(_)));
+    assert!(matches!(error(&source, SETTINGS, None), Error::NotDeleted(_)));
+    assert!(matches!(error(&source, SETTINGS, Some(1)), Error::Absent { .. }));
 
-    history.write(PASSWORD, Some("k8s:enc:aescbc:v1:key:...".into()));
-    history.delete(NAMESPACE);
+    source.write(PASSWORD, Some("k8s:enc:aescbc:v1:key:...".into()));
+    source.delete(NAMESPACE);
     assert!(
-        error(&history, NAMESPACE, None)
+        error(&source, NAMESPACE, None)
             .to_string()
             .contains("--encryption-provider-config")
     );
 
-    let selection = select(&history.reader(), &id(NAMESPACE), None, true).unwrap();
+    let selection = select(&source.reader(), &id(NAMESPACE), None, true).unwrap();
     assert_eq!((selection.warnings.len(), selection.is_partial), (1, true));
 }

@@ -2,7 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
-use super::mocks::{History, MockApi, object};
+use super::mocks::{MockApi, MockSource, object};
 use super::{NAMESPACE, names, notes, plan, recover, shop};
 use crate::Action;
 
@@ -13,42 +13,42 @@ fn ended(condition: &str) -> Value {
     json!({"status": {"conditions": [{"type": condition, "status": "True"}]}})
 }
 
-fn with(key: &str, kind: &str, fields: Value) -> (History, Option<u64>) {
-    let mut history = shop();
-    history.put([object(key, kind, fields)]);
-    let revision = history.revision();
-    (history, Some(revision))
+fn with(key: &str, kind: &str, fields: Value) -> (MockSource, Option<u64>) {
+    let mut source = shop();
+    source.put([object(key, kind, fields)]);
+    let revision = source.revision();
+    (source, Some(revision))
 }
 
 #[test]
 fn work_that_has_finished_since_the_moment_is_left_out() {
     let succeeded = json!({"status": {"phase": "Succeeded"}});
     for (key, kind, end) in [(JOB, "Job", ended("Complete")), (JOB, "Job", ended("Failed")), (POD, "Pod", succeeded)] {
-        let (mut history, revision) = with(key, kind, json!({}));
-        history.edit(key, &end);
-        history.delete(key);
-        let plan = plan(&history, &MockApi::default(), NAMESPACE, revision, false);
+        let (mut source, revision) = with(key, kind, json!({}));
+        source.edit(key, &end);
+        source.delete(key);
+        let plan = plan(&source, &MockApi::default(), NAMESPACE, revision, false);
         assert!(!names(&plan, Action::is_write).contains(&"report"), "{end}");
     }
 }
 
 #[test]
 fn work_that_was_being_deleted_is_left_out() {
-    let (mut history, _) = with(POD, "Pod", json!({}));
-    history.terminate(POD);
-    history.terminate(NAMESPACE);
-    assert!(!names(&plan(&history, &MockApi::default(), NAMESPACE, None, false), Action::is_write).contains(&"report"));
+    let (mut source, _) = with(POD, "Pod", json!({}));
+    source.terminate(POD);
+    source.terminate(NAMESPACE);
+    assert!(!names(&plan(&source, &MockApi::default(), NAMESPACE, None, false), Action::is_write).contains(&"report"));
 }
 
 #[test]
 fn started_job_returns_suspended_with_its_progress_even_if_the_deletion_made_it_fail() {
     let status = json!({"startTime": "then", "succeeded": 3, "completedIndexes": "0-2"});
-    let (mut history, _) = with(JOB, "Job", json!({"status": status}));
+    let (mut source, _) = with(JOB, "Job", json!({"status": status}));
     let api = MockApi::default();
-    history.terminate(NAMESPACE);
-    history.edit(JOB, &ended("Failed"));
-    history.delete_all("/shop");
-    let first = plan(&history, &api, NAMESPACE, None, false);
+    source.terminate(NAMESPACE);
+    source.edit(JOB, &ended("Failed"));
+    source.delete_all("/shop");
+    let first = plan(&source, &api, NAMESPACE, None, false);
     assert!(notes(&first, "report").contains("suspended"));
 
     first.apply(&api);
@@ -58,7 +58,7 @@ fn started_job_returns_suspended_with_its_progress_even_if_the_deletion_made_it_
 
     job["spec"]["suspend"] = false.into();
     api.insert(JOB, job);
-    assert!(!plan(&history, &api, NAMESPACE, None, true).has_writes(), "a resumed Job is left running");
+    assert!(!plan(&source, &api, NAMESPACE, None, true).has_writes(), "a resumed Job is left running");
 }
 
 #[test]
@@ -66,9 +66,9 @@ fn named_work_that_had_finished_returns_without_running() {
     let api = MockApi::default();
     let succeeded = json!({"spec": {"nodeName": "a"}, "status": {"phase": "Succeeded"}});
     for (key, kind, fields) in [(JOB, "Job", ended("Complete")), (POD, "Pod", succeeded)] {
-        let (mut history, _) = with(key, kind, fields);
-        history.delete(key);
-        recover(&history, &api, key);
+        let (mut source, _) = with(key, kind, fields);
+        source.delete(key);
+        recover(&source, &api, key);
     }
     assert_eq!(api.get(JOB)["spec"]["suspend"], true);
     assert_eq!(api.get(POD)["spec"]["schedulingGates"], json!([{"name": "kuorum.io/recovered"}]));
@@ -77,14 +77,14 @@ fn named_work_that_had_finished_returns_without_running() {
 #[test]
 fn cron_job_that_was_suspended_since_stays_so() {
     let key = "batch/cronjobs/shop/nightly";
-    let (mut history, revision) = with(key, "CronJob", json!({"spec": {"suspend": false}}));
-    history.edit(key, &json!({"spec": {"suspend": true}}));
+    let (mut source, revision) = with(key, "CronJob", json!({"spec": {"suspend": false}}));
+    source.edit(key, &json!({"spec": {"suspend": true}}));
 
     let missing = MockApi::default();
     let existing = MockApi::default();
-    existing.insert(key, history.get(key));
+    existing.insert(key, source.get(key));
     for api in [missing, existing] {
-        plan(&history, &api, NAMESPACE, revision, true).apply(&api);
+        plan(&source, &api, NAMESPACE, revision, true).apply(&api);
         assert_eq!(api.get(key)["spec"]["suspend"], true);
     }
 }
@@ -95,13 +95,13 @@ fn pod_keeps_only_a_node_that_its_author_has_chosen() {
         ("f:nodeName", json!("a"), ""),
         ("f:containers", Value::Null, "it loses its spec.nodeName a, and is scheduled again"),
     ] {
-        let (mut history, _) = with(POD, "Pod", json!({"spec": {"nodeName": "a"}}));
+        let (mut source, _) = with(POD, "Pod", json!({"spec": {"nodeName": "a"}}));
         let api = MockApi::default();
         let mut managed = json!({"manager": "kubectl"});
         managed["fieldsV1"]["f:spec"][field] = json!({});
-        history.edit(POD, &json!({"metadata": {"managedFields": [managed]}}));
-        history.delete(POD);
-        let plan = plan(&history, &api, POD, None, false);
+        source.edit(POD, &json!({"metadata": {"managedFields": [managed]}}));
+        source.delete(POD);
+        let plan = plan(&source, &api, POD, None, false);
         assert_eq!(notes(&plan, "report"), note);
 
         plan.apply(&api);

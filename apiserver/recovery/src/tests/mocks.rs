@@ -1,4 +1,4 @@
-//! A history and an API server in memory. Objects are named by their keys, without the cluster's prefix.
+//! A `Source` and an API server in memory. Objects are named by their keys, without the cluster's prefix.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -42,14 +42,14 @@ pub fn owned(mut object: Value, owner: &Value) -> Value {
 }
 
 #[derive(Default)]
-pub struct History {
+pub struct MockSource {
     changes: Vec<Change>,
     current: BTreeMap<String, Value>,
     /// All revisions, if empty.
     pub ranges: Vec<RangeInclusive<u64>>,
 }
 
-impl History {
+impl MockSource {
     pub fn reader(&self) -> Reader<'_> {
         Reader {
             source: self,
@@ -128,7 +128,7 @@ fn merge(object: &mut Value, patch: &Value) {
     }
 }
 
-impl Source for History {
+impl Source for MockSource {
     fn ranges(&self) -> Result<Vec<RangeInclusive<u64>>> {
         Ok(if self.ranges.is_empty() {
             vec![0..=self.revision()]

@@ -2,7 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
-use super::mocks::{History, MockApi, object, owned};
+use super::mocks::{MockApi, MockSource, object, owned};
 use super::{DEPLOYMENT, NAMESPACE, names, notes, plan, plan_with, recover, shop};
 use crate::{Action, Options};
 
@@ -19,42 +19,42 @@ fn rule(verbs: &[&str], resource: &str) -> Value {
     json!({"apiGroups": [""], "resources": [resource], "verbs": Value::from(verbs.to_vec())})
 }
 
-/// Returns a history with a role, its binding and a token, and its last revision.
-fn granted() -> (History, Option<u64>) {
-    let mut history = shop();
+/// Returns a source with a role, its binding and a token, and its last revision.
+fn granted() -> (MockSource, Option<u64>) {
+    let mut source = shop();
     let binding = json!({"roleRef": {"kind": "Role", "name": "operator"}, "subjects": users(&["alice", "bob"])});
     let mut token = object(TOKEN, "Secret", json!({"type": "kubernetes.io/service-account-token"}));
     token["metadata"]["annotations"] = json!({"kubernetes.io/service-account.name": "robot"});
-    history.put([
+    source.put([
         object(ROLE, "Role", json!({"rules": [rule(&["get", "delete"], "pods"), rule(&["*"], "secrets")]})),
         object(BINDING, "RoleBinding", binding),
         object(ACCOUNT, "ServiceAccount", json!({})),
         token,
     ]);
-    let revision = history.revision();
-    (history, Some(revision))
+    let revision = source.revision();
+    (source, Some(revision))
 }
 
-fn delete_namespace(history: &mut History) {
-    history.terminate(NAMESPACE);
-    history.delete_all("/shop/");
-    history.delete(NAMESPACE);
+fn delete_namespace(source: &mut MockSource) {
+    source.terminate(NAMESPACE);
+    source.delete_all("/shop/");
+    source.delete(NAMESPACE);
 }
 
-fn returns(history: &History, revision: Option<u64>, options: Options, key: &str) -> bool {
-    let plan = plan_with(history, &MockApi::default(), NAMESPACE, revision, options);
+fn returns(source: &MockSource, revision: Option<u64>, options: Options, key: &str) -> bool {
+    let plan = plan_with(source, &MockApi::default(), NAMESPACE, revision, options);
     names(&plan, Action::is_write).contains(&key.rsplit('/').next().unwrap())
 }
 
 #[test]
 fn what_was_deleted_with_the_namespace_returns() {
-    let (mut history, revision) = granted();
-    delete_namespace(&mut history);
+    let (mut source, revision) = granted();
+    delete_namespace(&mut source);
     for key in [ROLE, BINDING, TOKEN] {
         assert!(
             [None, revision]
                 .into_iter()
-                .all(|moment| returns(&history, moment, Options::default(), key)),
+                .all(|moment| returns(&source, moment, Options::default(), key)),
             "{key}"
         );
     }
@@ -63,39 +63,39 @@ fn what_was_deleted_with_the_namespace_returns() {
 #[test]
 fn what_was_deleted_on_its_own_returns_only_on_request() {
     for key in [ROLE, BINDING, TOKEN] {
-        let (mut history, revision) = granted();
-        history.delete(key);
-        delete_namespace(&mut history);
-        assert!(!returns(&history, revision, Options::default(), key), "{key}");
-        assert!(returns(&history, revision, Options { restore_permissions: true, ..Options::default() }, key));
-        assert_eq!(names(&plan(&history, &MockApi::default(), key, None, false), Action::is_write).len(), 2, "by name");
+        let (mut source, revision) = granted();
+        source.delete(key);
+        delete_namespace(&mut source);
+        assert!(!returns(&source, revision, Options::default(), key), "{key}");
+        assert!(returns(&source, revision, Options { restore_permissions: true, ..Options::default() }, key));
+        assert_eq!(names(&plan(&source, &MockApi::default(), key, None, false), Action::is_write).len(), 2, "by name");
     }
 }
 
 #[test]
 fn binding_whose_deletion_a_finalizer_has_delayed_stays_revoked() {
-    let (mut history, _) = granted();
-    history.terminate(BINDING);
-    delete_namespace(&mut history);
-    assert!(!returns(&history, None, Options::default(), BINDING));
+    let (mut source, _) = granted();
+    source.terminate(BINDING);
+    delete_namespace(&mut source);
+    assert!(!returns(&source, None, Options::default(), BINDING));
 }
 
 #[test]
 fn second_recovery_does_not_undo_a_revocation_after_the_first() {
-    let (mut history, _) = granted();
-    let recovered = [history.get(NAMESPACE), history.get(BINDING)];
-    delete_namespace(&mut history);
-    history.put(recovered);
-    history.delete(BINDING);
-    assert!(!returns(&history, None, Options::default(), BINDING));
+    let (mut source, _) = granted();
+    let recovered = [source.get(NAMESPACE), source.get(BINDING)];
+    delete_namespace(&mut source);
+    source.put(recovered);
+    source.delete(BINDING);
+    assert!(!returns(&source, None, Options::default(), BINDING));
 }
 
 #[test]
 fn binding_that_was_revoked_after_the_end_of_the_history_stays_revoked() {
-    let (history, revision) = granted();
+    let (source, revision) = granted();
     let api = MockApi::default();
-    api.insert(NAMESPACE, history.get(NAMESPACE));
-    assert!(!names(&plan(&history, &api, NAMESPACE, revision, false), Action::is_write).contains(&"on-call"));
+    api.insert(NAMESPACE, source.get(NAMESPACE));
+    assert!(!names(&plan(&source, &api, NAMESPACE, revision, false), Action::is_write).contains(&"on-call"));
 }
 
 #[test]
@@ -105,35 +105,35 @@ fn uninstalled_application_gets_its_permissions_back_unless_they_were_revoked_fi
         ([ACCOUNT, ROLE, BINDING, TOKEN, DEPLOYMENT], true),
         ([BINDING, TOKEN, DEPLOYMENT, ROLE, ACCOUNT], false),
     ] {
-        let (mut history, _) = granted();
-        history.edit(BINDING, &json!({"subjects": [{"kind": "ServiceAccount", "name": "robot"}]}));
-        history.edit(DEPLOYMENT, &json!({"spec": {"template": {"spec": {"serviceAccountName": "robot"}}}}));
+        let (mut source, _) = granted();
+        source.edit(BINDING, &json!({"subjects": [{"kind": "ServiceAccount", "name": "robot"}]}));
+        source.edit(DEPLOYMENT, &json!({"spec": {"template": {"spec": {"serviceAccountName": "robot"}}}}));
 
-        let revision = Some(history.revision());
-        order.into_iter().for_each(|key| history.delete(key));
+        let revision = Some(source.revision());
+        order.into_iter().for_each(|key| source.delete(key));
         for key in [BINDING, TOKEN] {
-            assert_eq!(returns(&history, revision, Options::default(), key), is_expected, "{key} in {order:?}");
+            assert_eq!(returns(&source, revision, Options::default(), key), is_expected, "{key} in {order:?}");
         }
-        assert!(returns(&history, revision, Options::default(), ROLE));
+        assert!(returns(&source, revision, Options::default(), ROLE));
     }
 }
 
 #[test]
 fn earlier_moment_grants_only_what_is_still_granted() {
-    let (mut history, revision) = granted();
+    let (mut source, revision) = granted();
     let level = json!({"pod-security.kubernetes.io/enforce": "restricted"});
-    history.edit(NAMESPACE, &json!({"metadata": {"labels": level}}));
-    history.edit(BINDING, &json!({"subjects": users(&["bob", "mallory"])}));
-    history.edit(ROLE, &json!({"rules": [rule(&["get", "list"], "*")]}));
+    source.edit(NAMESPACE, &json!({"metadata": {"labels": level}}));
+    source.edit(BINDING, &json!({"subjects": users(&["bob", "mallory"])}));
+    source.edit(ROLE, &json!({"rules": [rule(&["get", "list"], "*")]}));
 
     let missing = MockApi::default();
     let existing = MockApi::default();
     [NAMESPACE, BINDING, ROLE]
         .into_iter()
-        .for_each(|key| existing.insert(key, history.get(key)));
+        .for_each(|key| existing.insert(key, source.get(key)));
 
     for api in [missing, existing] {
-        let plan = plan(&history, &api, NAMESPACE, revision, true);
+        let plan = plan(&source, &api, NAMESPACE, revision, true);
         assert!(notes(&plan, "on-call").contains("the access of User alice"));
         plan.apply(&api);
         assert_eq!(api.get(BINDING)["subjects"], users(&["bob"]));
@@ -144,12 +144,12 @@ fn earlier_moment_grants_only_what_is_still_granted() {
 
 #[test]
 fn named_role_is_rolled_back_with_a_note() {
-    let (mut history, revision) = granted();
+    let (mut source, revision) = granted();
     let api = MockApi::default();
-    let former = history.get(ROLE);
-    history.edit(ROLE, &json!({"rules": []}));
-    api.insert(ROLE, history.get(ROLE));
-    let plan = plan(&history, &api, ROLE, revision, true);
+    let former = source.get(ROLE);
+    source.edit(ROLE, &json!({"rules": []}));
+    api.insert(ROLE, source.get(ROLE));
+    let plan = plan(&source, &api, ROLE, revision, true);
     assert_eq!(notes(&plan, "operator"), "it grants again what was withdrawn since: some of its rules");
 
     plan.apply(&api);
@@ -158,53 +158,53 @@ fn named_role_is_rolled_back_with_a_note() {
 
 #[test]
 fn replaced_token_does_not_return() {
-    let (mut history, _) = granted();
+    let (mut source, _) = granted();
     let api = MockApi::default();
-    history.edit(TOKEN, &json!({"data": {"token": "b2xk"}}));
-    let revision = history.revision();
-    history.edit(TOKEN, &json!({"data": {"token": "bmV3"}, "metadata": {"labels": {"rotated": "yes"}}}));
-    api.insert(TOKEN, history.get(TOKEN));
-    plan(&history, &api, NAMESPACE, Some(revision), true).apply(&api);
+    source.edit(TOKEN, &json!({"data": {"token": "b2xk"}}));
+    let revision = source.revision();
+    source.edit(TOKEN, &json!({"data": {"token": "bmV3"}, "metadata": {"labels": {"rotated": "yes"}}}));
+    api.insert(TOKEN, source.get(TOKEN));
+    plan(&source, &api, NAMESPACE, Some(revision), true).apply(&api);
     assert_eq!(api.get(TOKEN)["data"]["token"], "bmV3");
 
-    delete_namespace(&mut history);
+    delete_namespace(&mut source);
     api.remove(TOKEN);
-    recover(&history, &api, NAMESPACE);
+    recover(&source, &api, NAMESPACE);
     assert_eq!(api.get(TOKEN)["data"], json!({}));
 }
 
 #[test]
 fn orphaned_binding_that_was_deleted_later_stays_revoked() {
     for is_orphaned in [false, true] {
-        let (mut history, _) = granted();
-        history.put([owned(history.get(BINDING), &history.get(DEPLOYMENT))]);
-        history.terminate(DEPLOYMENT);
+        let (mut source, _) = granted();
+        source.put([owned(source.get(BINDING), &source.get(DEPLOYMENT))]);
+        source.terminate(DEPLOYMENT);
         if is_orphaned {
-            history.edit(BINDING, &json!({"metadata": {"ownerReferences": null}}));
+            source.edit(BINDING, &json!({"metadata": {"ownerReferences": null}}));
         }
 
-        history.delete(DEPLOYMENT);
-        history.delete(BINDING);
-        let plan = plan(&history, &MockApi::default(), DEPLOYMENT, None, false);
+        source.delete(DEPLOYMENT);
+        source.delete(BINDING);
+        let plan = plan(&source, &MockApi::default(), DEPLOYMENT, None, false);
         assert_eq!(names(&plan, Action::is_write).contains(&"on-call"), !is_orphaned);
     }
 }
 
 #[test]
 fn job_that_has_gone_is_no_uninstalled_application() {
-    let (mut history, _) = granted();
+    let (mut source, _) = granted();
     let job = "batch/jobs/shop/report";
-    history.put([object(job, "Job", json!({"spec": {"template": {"spec": {"serviceAccountName": "robot"}}}}))]);
-    let revision = Some(history.revision());
-    [job, TOKEN, ACCOUNT].into_iter().for_each(|key| history.delete(key));
-    assert!(!returns(&history, revision, Options::default(), TOKEN));
+    source.put([object(job, "Job", json!({"spec": {"template": {"spec": {"serviceAccountName": "robot"}}}}))]);
+    let revision = Some(source.revision());
+    [job, TOKEN, ACCOUNT].into_iter().for_each(|key| source.delete(key));
+    assert!(!returns(&source, revision, Options::default(), TOKEN));
 }
 
 #[test]
 fn plan_warns_of_permissions_from_a_history_that_ends_before_the_deletion() {
-    let (mut history, revision) = granted();
+    let (mut source, revision) = granted();
     let api = MockApi::default();
-    assert!(notes(&plan(&history, &api, NAMESPACE, revision, false), "on-call").contains("even if that was revoked"));
-    history.terminate(NAMESPACE);
-    assert_eq!(notes(&plan(&history, &api, NAMESPACE, revision, false), "on-call"), "");
+    assert!(notes(&plan(&source, &api, NAMESPACE, revision, false), "on-call").contains("even if that was revoked"));
+    source.terminate(NAMESPACE);
+    assert_eq!(notes(&plan(&source, &api, NAMESPACE, revision, false), "on-call"), "");
 }

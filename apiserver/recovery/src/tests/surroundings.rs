@@ -10,47 +10,47 @@ const SERVICE: &str = "core/services/shop/hook";
 
 #[test]
 fn history_of_another_cluster_is_an_error() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let system = "core/namespaces/kube-system";
-    history.put([object(system, "Namespace", json!({}))]);
-    history.delete(SETTINGS);
-    let selection = select(&history.reader(), &id(SETTINGS), None, false).unwrap();
+    source.put([object(system, "Namespace", json!({}))]);
+    source.delete(SETTINGS);
+    let selection = select(&source.reader(), &id(SETTINGS), None, false).unwrap();
     api.insert(system, json!({}));
-    assert!(matches!(check_cluster(&history.reader(), &selection, &api), Err(Error::OtherCluster(_))));
+    assert!(matches!(check_cluster(&source.reader(), &selection, &api), Err(Error::OtherCluster(_))));
 
-    api.insert(system, history.get(system));
-    check_cluster(&history.reader(), &selection, &api).unwrap();
+    api.insert(system, source.get(system));
+    check_cluster(&source.reader(), &selection, &api).unwrap();
 }
 
 #[test]
 fn plan_names_the_cluster_scoped_objects_that_are_gone_too() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let binding = |name: &str| format!("rbac.authorization.k8s.io/clusterrolebindings/{name}");
     let keys = [binding("release"), binding("recreated"), "networking.k8s.io/ipaddresses/10.0.0.1".to_owned()];
-    history.put(keys.iter().map(|key| object(key, "Any", json!({}))));
+    source.put(keys.iter().map(|key| object(key, "Any", json!({}))));
 
-    let revision = history.revision();
-    keys.iter().for_each(|key| history.delete(key));
+    let revision = source.revision();
+    keys.iter().for_each(|key| source.delete(key));
     api.insert(&keys[1], json!({}));
-    let warnings = plan(&history, &api, NAMESPACE, Some(revision), false).warnings;
+    let warnings = plan(&source, &api, NAMESPACE, Some(revision), false).warnings;
     assert!(matches!(&warnings[..], [warning] if warning.contains("/release was deleted too")), "{warnings:?}");
 }
 
 #[test]
 fn plan_foresees_taken_addresses_and_a_webhook_without_its_service() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let spec = json!({"clusterIPs": ["10.0.0.7"], "ports": [{"nodePort": 30007}], "healthCheckNodePort": 30008});
-    history.put([object(SERVICE, "Service", json!({"spec": spec}))]);
-    history.delete(SERVICE);
+    source.put([object(SERVICE, "Service", json!({"spec": spec}))]);
+    source.delete(SERVICE);
     api.insert("core/services/other/a", json!({"spec": {"clusterIPs": ["10.0.0.7"], "ports": [{"nodePort": 30008}]}}));
 
     let key = "admissionregistration.k8s.io/validatingwebhookconfigurations/ingress";
     let webhook = json!({"failurePolicy": "Fail", "clientConfig": {"service": {"namespace": "shop", "name": "hook"}}});
     api.insert(key, object(key, "ValidatingWebhookConfiguration", json!({"webhooks": [webhook]})));
-    let plan = plan(&history, &api, SERVICE, None, false);
+    let plan = plan(&source, &api, SERVICE, None, false);
     let notes = notes(&plan, "hook");
     assert!(notes.contains("cluster IP 10.0.0.7") && notes.contains("health check node port 30008"), "{notes}");
     assert!(!notes.contains("30007"));
@@ -59,9 +59,9 @@ fn plan_foresees_taken_addresses_and_a_webhook_without_its_service() {
 
 #[test]
 fn plan_warns_that_a_custom_resource_loses_its_status() {
-    let mut history = shop();
-    history.edit(DATABASE, &json!({"metadata": {"managedFields": [{"manager": "operator", "subresource": "status"}]}}));
-    history.delete(DATABASE);
-    let warnings = plan(&history, &MockApi::default(), DATABASE, None, false).warnings;
+    let mut source = shop();
+    source.edit(DATABASE, &json!({"metadata": {"managedFields": [{"manager": "operator", "subresource": "status"}]}}));
+    source.delete(DATABASE);
+    let warnings = plan(&source, &MockApi::default(), DATABASE, None, false).warnings;
     assert!(warnings[0].starts_with("databases.example.com return without their status"));
 }

@@ -2,7 +2,7 @@
 
 use kuorum_schema::{Value, json};
 
-use super::mocks::{History, MockApi, object, owned};
+use super::mocks::{MockApi, MockSource, object, owned};
 use super::{NAMESPACE, names, notes, plan, recover, shop};
 use crate::Action;
 
@@ -23,20 +23,20 @@ pub(super) fn claim() -> Value {
     claim
 }
 
-pub(super) fn bound(policy: &str) -> History {
-    let mut history = shop();
-    history.put([volume(policy), claim()]);
-    history
+pub(super) fn bound(policy: &str) -> MockSource {
+    let mut source = shop();
+    source.put([volume(policy), claim()]);
+    source
 }
 
 #[test]
 fn volume_is_reserved_for_its_claim_by_name_in_either_order() {
     for order in [[VOLUME, CLAIM], [CLAIM, VOLUME]] {
-        let mut history = bound("Delete");
+        let mut source = bound("Delete");
         let api = MockApi::default();
-        history.delete(VOLUME);
-        history.delete(CLAIM);
-        order.into_iter().for_each(|target| drop(recover(&history, &api, target)));
+        source.delete(VOLUME);
+        source.delete(CLAIM);
+        order.into_iter().for_each(|target| drop(recover(&source, &api, target)));
         assert_eq!(api.get(VOLUME)["spec"]["claimRef"], json!({"namespace": "shop", "name": "data"}));
         assert_eq!(api.get(VOLUME)["metadata"]["annotations"], json!({}));
     }
@@ -44,8 +44,8 @@ fn volume_is_reserved_for_its_claim_by_name_in_either_order() {
 
 #[test]
 fn volume_is_bound_to_a_claim_that_has_outlived_it_unless_that_is_being_deleted() {
-    let mut history = bound("Delete");
-    history.delete(VOLUME);
+    let mut source = bound("Delete");
+    source.delete(VOLUME);
     let mut terminating = claim();
     terminating["metadata"]["deletionTimestamp"] = "now".into();
 
@@ -54,27 +54,27 @@ fn volume_is_bound_to_a_claim_that_has_outlived_it_unless_that_is_being_deleted(
     for (live, expected) in [(claim(), json!(CLAIM)), (terminating, Value::Null), (rebound, Value::Null)] {
         let api = MockApi::default();
         api.insert(CLAIM, live);
-        recover(&history, &api, VOLUME);
+        recover(&source, &api, VOLUME);
         assert_eq!(api.get(VOLUME)["spec"]["claimRef"]["uid"], expected);
     }
 }
 
 #[test]
 fn overwritten_volume_keeps_its_claim_and_stays_retained() {
-    let history = bound("Delete");
+    let source = bound("Delete");
     let api = MockApi::default();
     let mut live = volume("Retain");
     live["spec"]["claimRef"]["uid"] = "new".into();
     live["metadata"]["labels"] = json!({"edited": "yes"});
     api.insert(VOLUME, live.clone());
-    plan(&history, &api, VOLUME, Some(history.revision()), true).apply(&api);
+    plan(&source, &api, VOLUME, Some(source.revision()), true).apply(&api);
     assert_eq!(api.get(VOLUME)["spec"], live["spec"]);
     assert_eq!(api.get(VOLUME)["metadata"].get("labels"), None);
 }
 
 #[test]
 fn snapshot_is_neither_deleted_nor_taken_again() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let snapshot = "snapshot.storage.k8s.io/volumesnapshots/shop/monday";
     let content = "snapshot.storage.k8s.io/volumesnapshotcontents/c";
@@ -84,10 +84,10 @@ fn snapshot_is_neither_deleted_nor_taken_again() {
 
     let spec = json!({"source": {"persistentVolumeClaimName": "data"}});
     let status = json!({"boundVolumeSnapshotContentName": "c"});
-    history.put([stored, object(snapshot, "VolumeSnapshot", json!({"spec": spec, "status": status}))]);
+    source.put([stored, object(snapshot, "VolumeSnapshot", json!({"spec": spec, "status": status}))]);
     for target in [snapshot, content] {
-        history.delete(target);
-        recover(&history, &api, target);
+        source.delete(target);
+        recover(&source, &api, target);
     }
     assert_eq!(api.get(snapshot)["spec"], json!({"source": {"volumeSnapshotContentName": "c"}}));
 
@@ -98,34 +98,34 @@ fn snapshot_is_neither_deleted_nor_taken_again() {
 
 #[test]
 fn claim_is_bound_to_its_released_volume_even_after_an_interruption() {
-    let mut history = bound("Retain");
-    history.delete(CLAIM);
+    let mut source = bound("Retain");
+    source.delete(CLAIM);
     for writes in 0..4 {
         let api = MockApi::default();
-        api.insert(NAMESPACE, history.get(NAMESPACE));
+        api.insert(NAMESPACE, source.get(NAMESPACE));
         api.insert(VOLUME, volume("Retain"));
         api.fail_after(writes);
-        let first = plan(&history, &api, CLAIM, None, false);
+        let first = plan(&source, &api, CLAIM, None, false);
         assert_eq!(notes(&first, "data"), "its released volume disk is bound to it again");
 
         first.apply(&api);
         api.fail_after(usize::MAX);
-        recover(&history, &api, CLAIM);
+        recover(&source, &api, CLAIM);
         assert_eq!(api.get(VOLUME)["spec"]["claimRef"]["uid"], "new persistentvolumeclaims/data", "{writes}");
     }
 }
 
 #[test]
 fn plan_says_why_a_claim_does_not_get_its_volume() {
-    let mut history = bound("Retain");
-    history.delete(CLAIM);
+    let mut source = bound("Retain");
+    source.delete(CLAIM);
     let api = MockApi::default();
-    assert!(notes(&plan(&history, &api, CLAIM, None, false), "data").contains("`kuorum ctl recover pv/disk`"));
+    assert!(notes(&plan(&source, &api, CLAIM, None, false), "data").contains("`kuorum ctl recover pv/disk`"));
 
     let mut taken = volume("Retain");
     taken["spec"]["claimRef"] = json!({"namespace": "other", "name": "data", "uid": "other"});
     api.insert(VOLUME, taken.clone());
-    let plan = plan(&history, &api, CLAIM, None, false);
+    let plan = plan(&source, &api, CLAIM, None, false);
     assert!(notes(&plan, "data").contains("belongs to another claim"));
     plan.apply(&api);
     assert_eq!(api.get(VOLUME), taken);
@@ -133,27 +133,27 @@ fn plan_says_why_a_claim_does_not_get_its_volume() {
 
 #[test]
 fn plan_warns_of_a_disk_that_the_provisioner_has_deleted() {
-    let mut history = bound("Delete");
-    let revision = history.revision();
-    history.edit(VOLUME, &json!({"status": {"phase": "Released"}}));
-    history.delete(VOLUME);
+    let mut source = bound("Delete");
+    let revision = source.revision();
+    source.edit(VOLUME, &json!({"status": {"phase": "Released"}}));
+    source.delete(VOLUME);
     for moment in [None, Some(revision)] {
-        let plan = plan(&history, &MockApi::default(), VOLUME, moment, false);
+        let plan = plan(&source, &MockApi::default(), VOLUME, moment, false);
         assert!(notes(&plan, "disk").contains("disk has probably been deleted"));
     }
 }
 
 #[test]
 fn earlier_moment_undoes_neither_retain_nor_a_binding() {
-    let mut history = bound("Delete");
+    let mut source = bound("Delete");
     let api = MockApi::default();
-    history.edit(CLAIM, &json!({"spec": {"volumeName": null}}));
+    source.edit(CLAIM, &json!({"spec": {"volumeName": null}}));
 
-    let revision = history.revision();
-    history.put([volume("Retain"), claim()]);
+    let revision = source.revision();
+    source.put([volume("Retain"), claim()]);
     for target in [VOLUME, CLAIM] {
-        history.delete(target);
-        plan(&history, &api, target, Some(revision), false).apply(&api);
+        source.delete(target);
+        plan(&source, &api, target, Some(revision), false).apply(&api);
     }
     assert_eq!(api.get(VOLUME)["spec"]["persistentVolumeReclaimPolicy"], "Retain");
     assert_eq!(api.get(CLAIM)["spec"]["volumeName"], "disk");
@@ -161,13 +161,13 @@ fn earlier_moment_undoes_neither_retain_nor_a_binding() {
 
 #[test]
 fn claim_precedes_the_pod_that_owns_it_and_outlives_a_finished_job() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let pod = object("core/pods/shop/bare-pod", "Pod", json!({}));
     let results = object("core/persistentvolumeclaims/shop/results", "PersistentVolumeClaim", json!({}));
-    history.put([owned(claim(), &pod), owned(results, &history.get("batch/jobs/shop/migrate")), pod]);
-    history.delete_all("/shop");
-    let plan = plan(&history, &api, NAMESPACE, None, false);
+    source.put([owned(claim(), &pod), owned(results, &source.get("batch/jobs/shop/migrate")), pod]);
+    source.delete_all("/shop");
+    let plan = plan(&source, &api, NAMESPACE, None, false);
     assert_eq!(notes(&plan, "results"), "it returns without its owner Job/migrate");
 
     plan.apply(&api);
@@ -178,42 +178,42 @@ fn claim_precedes_the_pod_that_owns_it_and_outlives_a_finished_job() {
 
 #[test]
 fn stateful_set_is_not_created_without_its_claims() {
-    let mut history = shop();
+    let mut source = shop();
     let api = MockApi::default();
     let claim = "core/persistentvolumeclaims/shop/data-db-0";
     let spec = json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
-    history.put([object("apps/statefulsets/shop/db", "StatefulSet", json!({"spec": spec}))]);
-    history.put([object(claim, "PersistentVolumeClaim", json!({}))]);
-    history.delete_all("/shop");
+    source.put([object("apps/statefulsets/shop/db", "StatefulSet", json!({"spec": spec}))]);
+    source.put([object(claim, "PersistentVolumeClaim", json!({}))]);
+    source.delete_all("/shop");
     api.insert(claim, json!({"metadata": {"uid": claim, "deletionTimestamp": "now"}}));
-    let plan = plan(&history, &api, NAMESPACE, None, false);
+    let plan = plan(&source, &api, NAMESPACE, None, false);
     assert_eq!(names(&plan, |action| matches!(action, Action::Blocked(_))), ["data-db-0", "db"]);
 }
 
 #[test]
 fn stateful_set_returns_with_its_deleted_claims() {
-    let mut history = bound("Retain");
+    let mut source = bound("Retain");
     let set = "apps/statefulsets/shop/db";
     let own = "core/persistentvolumeclaims/shop/data-db-0";
     let spec = json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
-    history.put([object(set, "StatefulSet", json!({"spec": spec})), object(own, "PersistentVolumeClaim", json!({}))]);
-    [set, own, CLAIM].into_iter().for_each(|key| history.delete(key));
+    source.put([object(set, "StatefulSet", json!({"spec": spec})), object(own, "PersistentVolumeClaim", json!({}))]);
+    [set, own, CLAIM].into_iter().for_each(|key| source.delete(key));
     assert_eq!(
-        names(&plan(&history, &MockApi::default(), set, None, false), Action::is_write),
+        names(&plan(&source, &MockApi::default(), set, None, false), Action::is_write),
         ["shop", "data-db-0", "db"]
     );
 }
 
 #[test]
 fn volume_that_goes_after_the_plan_makes_the_result_partial() {
-    let mut history = bound("Delete");
+    let mut source = bound("Delete");
     let api = MockApi::default();
-    history.delete(CLAIM);
+    source.delete(CLAIM);
     api.insert(VOLUME, volume("Delete"));
-    let promising = plan(&history, &api, CLAIM, None, false);
+    let promising = plan(&source, &api, CLAIM, None, false);
     api.remove(VOLUME);
     assert!(promising.apply(&api).iter().any(|outcome| outcome.is_partial));
 
     api.remove(CLAIM);
-    assert!(!recover(&history, &api, CLAIM).iter().any(|outcome| outcome.is_partial), "this plan has announced it");
+    assert!(!recover(&source, &api, CLAIM).iter().any(|outcome| outcome.is_partial), "this plan has announced it");
 }
