@@ -14,8 +14,8 @@ use serde_json::Value;
 use self::faults::Location;
 use super::cluster::Cluster;
 use super::disks;
-use super::history::History;
 use super::kinds::{NAMESPACE, RegisterObject};
+use super::observations::Observations;
 use super::recorder::{Counter, Recorder};
 use super::timeline::ListResult;
 use crate::backup;
@@ -69,11 +69,11 @@ impl<'a> Backup<'a> {
         })
     }
 
-    /// Restores revisions of a finished workload, and compares them with its history.
+    /// Restores revisions of a finished workload, and compares them with its timeline.
     ///
     /// # Errors
     /// If the backup does not catch up, has a gap without a cause, or cannot be restored.
-    pub fn check_restores(&mut self, registers: &History<RegisterObject>) -> Result<()> {
+    pub fn check_restores(&mut self, registers: &Observations<RegisterObject>) -> Result<()> {
         self.repair_location()?;
         let timeline = registers.timeline();
         let mut lists = Vec::new();

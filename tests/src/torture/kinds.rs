@@ -26,7 +26,7 @@ impl Metadata {
     }
 }
 
-/// A kind of object whose history is checked.
+/// A kind of object whose timeline is checked.
 pub trait Kind: Debug + DeserializeOwned + Send + Sync + 'static {
     /// The value to compare, which distinguishes any two versions of an object, or `()` to check only revisions.
     type Value: Clone + Debug + PartialEq + Send + Sync;

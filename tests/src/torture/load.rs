@@ -20,8 +20,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::api::Api;
-use super::history::{History, parse_list};
 use super::kinds::{EventObject, Kind, NAMESPACE, QuotaObject, RegisterObject, ServiceObject};
+use super::observations::{Observations, parse_list};
 use super::recorder::Recorder;
 use super::timeline::WatchLog;
 use watchers::Watcher;
@@ -45,12 +45,12 @@ pub struct LoadSize {
 
 /// A running workload. A new one is started after each disaster.
 pub struct Load {
-    /// The revision at which the registers' history starts.
+    /// The revision at which the registers' timeline starts.
     start_revision: u64,
     api: Api,
     recorder: Arc<Recorder>,
-    registers: Arc<History<RegisterObject>>,
-    services: Arc<History<ServiceObject>>,
+    registers: Arc<Observations<RegisterObject>>,
+    services: Arc<Observations<ServiceObject>>,
     events: Arc<expiry::CreatedEvents>,
     checker: std::thread::JoinHandle<checker::Written>,
     stop: watch::Sender<bool>,
@@ -64,28 +64,28 @@ pub struct Load {
 
 /// A collection whose changes only its watchers observe.
 struct Watched<K: Kind> {
-    history: Arc<History<K>>,
+    observations: Arc<Observations<K>>,
     until: watch::Sender<Option<u64>>,
     watchers: Vec<JoinHandle<WatchLog>>,
 }
 
 impl<K: Kind> Watched<K> {
     async fn start(api: &Api, recorder: &Arc<Recorder>, seed: &mut impl FnMut() -> u64) -> Result<Self> {
-        let history = History::begin(api, recorder.clone()).await?;
+        let observations = Observations::begin(api, recorder.clone()).await?;
         let (until, ending) = watch::channel(None);
         Ok(Self {
-            watchers: spawn_watchers(api, &history, TRANSACTION_WATCHERS, &ending, seed),
-            history,
+            watchers: spawn_watchers(api, &observations, TRANSACTION_WATCHERS, &ending, seed),
+            observations,
             until,
         })
     }
 
     async fn finish(self) -> Result<()> {
-        let watched = join_watchers(&self.until, &self.history, self.watchers).await?;
-        let violations = self.history.timeline().check_watchers(&watched);
+        let watched = join_watchers(&self.until, &self.observations, self.watchers).await?;
+        let violations = self.observations.timeline().check_watchers(&watched);
         violations
             .into_iter()
-            .for_each(|violation| self.history.recorder.report_violation(violation));
+            .for_each(|violation| self.observations.recorder.report_violation(violation));
         Ok(())
     }
 }
@@ -103,8 +103,8 @@ impl Load {
         api.retry(Method::POST, "/api/v1/namespaces", namespace.to_string()).await?;
         services::create_quotas(&api).await?;
 
-        let registers = History::<RegisterObject>::begin(&api, recorder.clone()).await?;
-        let services = History::<ServiceObject>::begin(&api, recorder.clone()).await?;
+        let registers = Observations::<RegisterObject>::begin(&api, recorder.clone()).await?;
+        let services = Observations::<ServiceObject>::begin(&api, recorder.clone()).await?;
         let start_revision = registers.last_revision();
         let (histories, checker) = checker::start(recorder.clone());
         let (stop, stopped) = watch::channel(false);
@@ -166,8 +166,8 @@ impl Load {
         Ok(self)
     }
 
-    /// Returns the history of the registers, which is complete after [`Load::finish`].
-    pub fn registers(&self) -> Arc<History<RegisterObject>> {
+    /// Returns the observations of the registers, which are complete after [`Load::finish`].
+    pub fn registers(&self) -> Arc<Observations<RegisterObject>> {
         self.registers.clone()
     }
 
@@ -237,27 +237,27 @@ impl Load {
 
 fn spawn_watchers<K: Kind>(
     api: &Api,
-    history: &Arc<History<K>>,
+    observations: &Arc<Observations<K>>,
     number: usize,
     ending: &watch::Receiver<Option<u64>>,
     seed: &mut impl FnMut() -> u64,
 ) -> Vec<JoinHandle<WatchLog>> {
-    let from = history.last_revision();
+    let from = observations.last_revision();
     let collection = K::PATH.rsplit('/').next().unwrap_or_default();
     let watcher = |id: usize| {
         let name = format!("watcher {} of {collection}", id + 1);
-        Watcher::new(api.clone(), history.clone(), name, from, seed()).run(ending.clone())
+        Watcher::new(api.clone(), observations.clone(), name, from, seed()).run(ending.clone())
     };
     (0..number).map(watcher).map(tokio::spawn).collect()
 }
 
-/// Waits for the watchers to reach the end of the collection's history.
+/// Waits for the watchers to reach the end of the collection's timeline.
 async fn join_watchers<K: Kind>(
     until: &watch::Sender<Option<u64>>,
-    history: &History<K>,
+    observations: &Observations<K>,
     watchers: Vec<JoinHandle<WatchLog>>,
 ) -> Result<Vec<WatchLog>> {
-    until.send_replace(Some(history.last_revision()));
+    until.send_replace(Some(observations.last_revision()));
     let mut watched = Vec::new();
     for watcher in watchers {
         watched.push(watcher.await.context("a watcher panicked")?);

@@ -10,8 +10,8 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 
 use super::super::api::{Api, SendOutcome};
-use super::super::history::{History, items};
 use super::super::kinds::{Kind, List};
+use super::super::observations::{Observations, items};
 use super::super::recorder::Counter;
 use super::super::timeline::ListResult;
 
@@ -29,14 +29,14 @@ enum ListMode {
 }
 
 /// Lists repeatedly until `stop` is set.
-pub async fn run<K: Kind>(api: Api, history: Arc<History<K>>, seed: u64, stop: watch::Receiver<bool>) {
+pub async fn run<K: Kind>(api: Api, observations: Arc<Observations<K>>, seed: u64, stop: watch::Receiver<bool>) {
     let mut rng = StdRng::seed_from_u64(seed);
     while !*stop.borrow() {
         let mode = match rng.random_range(0..10) {
             0..2 => ListMode::Consistent,
             2..7 => ListMode::Pages(rng.random_range(1..5)),
             7..9 => ListMode::Exact(
-                history
+                observations
                     .recorder
                     .newest_revision()
                     .saturating_sub(rng.random_range(0..200))
@@ -44,22 +44,22 @@ pub async fn run<K: Kind>(api: Api, history: Arc<History<K>>, seed: u64, stop: w
             ),
             _ => ListMode::Any,
         };
-        list(&api, &history, mode, &mut rng).await;
+        list(&api, &observations, mode, &mut rng).await;
         tokio::time::sleep(PAUSE).await;
     }
 }
 
 /// Lists at `revision` several times, because a request may fail on a connection to a restarted front-end.
-pub async fn run_at<K: Kind>(api: &Api, history: &History<K>, revision: u64, seed: u64) {
+pub async fn run_at<K: Kind>(api: &Api, observations: &Observations<K>, revision: u64, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     for _ in 0..20 {
-        list(api, history, ListMode::Exact(revision), &mut rng).await;
+        list(api, observations, ListMode::Exact(revision), &mut rng).await;
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mut StdRng) {
-    let recorder = &history.recorder;
+async fn list<K: Kind>(api: &Api, observations: &Observations<K>, mode: ListMode, rng: &mut StdRng) {
+    let recorder = &observations.recorder;
     let floor = recorder.newest_revision();
     let query = match mode {
         ListMode::Consistent => String::new(),
@@ -124,5 +124,5 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mu
     }
 
     recorder.increment(Counter::Checked);
-    history.record_list(combined);
+    observations.record_list(combined);
 }

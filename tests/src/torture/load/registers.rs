@@ -13,10 +13,10 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::super::api::{Api, BufferedResponse, SendOutcome};
-use super::super::history::History;
 use super::super::kinds::{Kind, RegisterObject};
 use super::super::linearizability::Span;
 use super::super::lock;
+use super::super::observations::Observations;
 use super::super::recorder::Counter;
 use super::super::register::{Call, Op, Outcome, Value};
 
@@ -65,7 +65,7 @@ impl Drop for ActiveRegister {
 /// The registers shared by all workers.
 pub struct Registers {
     api: Api,
-    history: Arc<History<RegisterObject>>,
+    observations: Arc<Observations<RegisterObject>>,
     objects: Vec<Mutex<Arc<ActiveRegister>>>,
     next_id: AtomicU32,
     checker: Sender<CompletedHistory>,
@@ -84,7 +84,7 @@ impl Registers {
     /// Creates the registers. `epoch` keeps their names unique across restores.
     pub fn new(
         api: Api,
-        history: Arc<History<RegisterObject>>,
+        observations: Arc<Observations<RegisterObject>>,
         epoch: u32,
         workers: usize,
         checker: Sender<CompletedHistory>,
@@ -92,7 +92,7 @@ impl Registers {
         let next_id = AtomicU32::new(epoch * 1_000_000);
         let register = || Mutex::new(Arc::new(new_register(&next_id, &checker)));
         let objects = (0..workers.div_ceil(WORKERS_PER_OBJECT)).map(|_| register()).collect();
-        Arc::new(Self { api, history, objects, next_id, checker })
+        Arc::new(Self { api, observations, objects, next_id, checker })
     }
 
     /// Sends one request at a time until `stop` is set.
@@ -114,7 +114,7 @@ impl Registers {
                 server = rng.random_range(0..self.api.server_count());
             }
 
-            let think = self.history.recorder.think_time();
+            let think = self.observations.recorder.think_time();
             if !think.is_zero() {
                 tokio::time::sleep(think).await;
             }
@@ -132,7 +132,7 @@ impl Registers {
 
     /// Sends one request and records its outcome. Returns whether to keep using this server.
     async fn operate(&self, register: &ActiveRegister, call: Call, revision: u64, server: usize) -> bool {
-        let recorder = &self.history.recorder;
+        let recorder = &self.observations.recorder;
         let (method, path, body) = build_request(&register.name, call, revision);
         let floor = recorder.newest_revision();
         let called = recorder.now();
@@ -156,7 +156,7 @@ impl Registers {
                     if outcome == Outcome::Done {
                         recorder.record_ack(&register.name, object.metadata().revision(), floor, called);
                     }
-                    self.history.observe(object, None);
+                    self.observations.observe(object, None);
                 }
 
                 self.update_latest(register, outcome, object);

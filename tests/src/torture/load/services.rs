@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::super::api::{Api, SendOutcome};
-use super::super::history::History;
 use super::super::kinds::{Kind, NAMESPACE, QuotaObject, ServiceObject};
+use super::super::observations::Observations;
 use super::super::recorder::Counter;
 
 /// The quota's Service limit. Workers try to create up to [`NAMES`].
@@ -37,9 +37,9 @@ pub async fn create_quotas(api: &Api) -> Result<()> {
 }
 
 /// Creates and deletes Services until `stop` is set.
-pub async fn run(api: Api, history: Arc<History<ServiceObject>>, seed: u64, stop: watch::Receiver<bool>) {
+pub async fn run(api: Api, observations: Arc<Observations<ServiceObject>>, seed: u64, stop: watch::Receiver<bool>) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let recorder = &history.recorder;
+    let recorder = &observations.recorder;
     while !*stop.borrow() {
         let name = format!("s{}", rng.random_range(0..NAMES));
         let server = rng.random_range(0..api.server_count());
@@ -61,7 +61,7 @@ pub async fn run(api: Api, history: Arc<History<ServiceObject>>, seed: u64, stop
                     match serde_json::from_slice::<ServiceObject>(&response.body) {
                         Ok(service) => {
                             recorder.record_ack(&name, service.metadata().revision(), floor, called);
-                            history.observe(&service, None);
+                            observations.observe(&service, None);
                         }
                         Err(error) => recorder.report_violation(format!("service {name}: {error}")),
                     }
@@ -80,9 +80,9 @@ pub async fn run(api: Api, history: Arc<History<ServiceObject>>, seed: u64, stop
 }
 
 /// Checks that no revision has a duplicate allocation or exceeds the quota.
-pub fn check_allocations(history: &History<ServiceObject>) {
+pub fn check_allocations(observations: &Observations<ServiceObject>) {
     let mut violations = Vec::new();
-    history.timeline().each_state(|revision, held| {
+    observations.timeline().each_state(|revision, held| {
         if held.len() > ALLOWED {
             violations.push(format!("{} Services at revision {revision}, and the quota is {ALLOWED}", held.len()));
         }
@@ -99,14 +99,14 @@ pub fn check_allocations(history: &History<ServiceObject>) {
     violations
         .into_iter()
         .take(5)
-        .for_each(|violation| history.recorder.report_violation(violation));
+        .for_each(|violation| observations.recorder.report_violation(violation));
 }
 
 /// Checks at the end of the run that quota usage and IPAddress objects match the existing Services.
 ///
 /// # Errors
 /// If the cluster does not respond.
-pub async fn check_no_leaks(api: &Api, history: &History<ServiceObject>) -> Result<()> {
+pub async fn check_no_leaks(api: &Api, observations: &Observations<ServiceObject>) -> Result<()> {
     let started = tokio::time::Instant::now();
     loop {
         let read = |path: &'static str| async move {
@@ -125,7 +125,7 @@ pub async fn check_no_leaks(api: &Api, history: &History<ServiceObject>) -> Resu
 
         if started.elapsed() > SETTLE_TIMEOUT {
             let counts = format!("{services} Services, {allocated} addresses taken, {used} counted by the quota");
-            history
+            observations
                 .recorder
                 .report_violation(format!("{counts}, {SETTLE_TIMEOUT:?} after the last change"));
             return Ok(());

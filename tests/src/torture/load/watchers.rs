@@ -11,8 +11,8 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 
 use super::super::api::{Api, SendOutcome, Status};
-use super::super::history::{History, parse_list};
 use super::super::kinds::{Event, Kind, Metadata};
+use super::super::observations::{Observations, parse_list};
 use super::super::recorder::Counter;
 use super::super::timeline::{Change, WatchLog};
 
@@ -29,7 +29,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Watches a collection until it reaches the final revision, which `until` provides at the end of the run.
 pub struct Watcher<K: Kind> {
     api: Api,
-    history: Arc<History<K>>,
+    observations: Arc<Observations<K>>,
     log: WatchLog,
     last: u64,
     rng: StdRng,
@@ -45,7 +45,7 @@ enum StreamEnd {
 
 impl<K: Kind> Watcher<K> {
     /// Creates a watcher that starts after revision `from`.
-    pub fn new(api: Api, history: Arc<History<K>>, name: String, from: u64, seed: u64) -> Self {
+    pub fn new(api: Api, observations: Arc<Observations<K>>, name: String, from: u64, seed: u64) -> Self {
         let log = WatchLog {
             source: name,
             revisions: Vec::new(),
@@ -53,7 +53,7 @@ impl<K: Kind> Watcher<K> {
         };
         Self {
             api,
-            history,
+            observations,
             log,
             last: from,
             rng: StdRng::seed_from_u64(seed),
@@ -75,7 +75,7 @@ impl<K: Kind> Watcher<K> {
                 if since.elapsed() > CATCH_UP_TIMEOUT {
                     let name = &self.log.source;
                     let last = self.last;
-                    self.history
+                    self.observations
                         .recorder
                         .report_violation(format!("{name} is stuck at {last}, and {end} was acknowledged"));
                     return self.log;
@@ -83,7 +83,7 @@ impl<K: Kind> Watcher<K> {
             }
 
             match self.stream(server, &until).await {
-                StreamEnd::Closed => self.history.recorder.increment(Counter::Resumed),
+                StreamEnd::Closed => self.observations.recorder.increment(Counter::Resumed),
                 StreamEnd::Expired => self.relist(server).await,
             }
             server = (server + 1) % self.api.server_count();
@@ -134,7 +134,11 @@ impl<K: Kind> Watcher<K> {
 
     /// Handles one event. Returns the reason if the stream should be closed.
     fn handle_event(&mut self, line: &[u8]) -> Option<StreamEnd> {
-        let report = |detail: String| self.history.recorder.report_violation(format!("{}: {detail}", self.log.source));
+        let report = |detail: String| {
+            self.observations
+                .recorder
+                .report_violation(format!("{}: {detail}", self.log.source))
+        };
         let event: Event<'_> = match serde_json::from_slice(line) {
             Ok(event) => event,
             Err(error) => {
@@ -179,9 +183,9 @@ impl<K: Kind> Watcher<K> {
         }
 
         if object.value().is_some() {
-            self.history.recorder.increment(Counter::Events);
+            self.observations.recorder.increment(Counter::Events);
             self.log.revisions.push(revision);
-            self.history.observe(&object, Some(change));
+            self.observations.observe(&object, Some(change));
         }
         self.advance_to(revision);
         self.rng.random_ratio(1, EVENTS_PER_BREAK).then_some(StreamEnd::Closed)
@@ -196,7 +200,7 @@ impl<K: Kind> Watcher<K> {
 
     /// Relists after 410 Gone and continues from the list's revision.
     async fn relist(&mut self, server: usize) {
-        self.history.recorder.increment(Counter::Expired);
+        self.observations.recorder.increment(Counter::Expired);
         let SendOutcome::Response(response) = self.api.send(server, Method::GET, K::PATH, "").await else {
             return;
         };
@@ -208,9 +212,12 @@ impl<K: Kind> Watcher<K> {
             Ok(list) => {
                 self.last = list.revision;
                 self.log.spans.push((list.revision, list.revision));
-                self.history.record_list(list);
+                self.observations.record_list(list);
             }
-            Err(error) => self.history.recorder.report_violation(format!("malformed list: {error:#}")),
+            Err(error) => self
+                .observations
+                .recorder
+                .report_violation(format!("malformed list: {error:#}")),
         }
     }
 }

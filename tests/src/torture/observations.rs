@@ -1,4 +1,4 @@
-//! The history of one collection, assembled from the observations of all its clients.
+//! What all clients have observed of one collection: the timeline of its changes, and its lists.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -11,16 +11,16 @@ use super::lock;
 use super::recorder::{Counter, Recorder};
 use super::timeline::{Change, ListResult, Timeline, WatchLog};
 
-/// The history shared by a collection's writers, readers, listers and watchers.
-pub struct History<K: Kind> {
+/// The observations shared by a collection's writers, readers, listers and watchers.
+pub struct Observations<K: Kind> {
     /// The recorder shared by all collections.
     pub recorder: Arc<Recorder>,
     timeline: Mutex<Timeline<K::Value>>,
     lists: Mutex<Vec<ListResult<K::Value>>>,
 }
 
-impl<K: Kind> History<K> {
-    /// Starts the history from a list of the current contents.
+impl<K: Kind> Observations<K> {
+    /// Starts the timeline from a list of the current contents.
     ///
     /// # Errors
     /// If the collection cannot be listed.
