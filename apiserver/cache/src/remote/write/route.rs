@@ -71,7 +71,8 @@ impl Route {
 
     /// Records the end of a stream to `url`. `is_referred` says that another member is known to take the writes.
     pub fn record_end(&mut self, members: &Members, url: &str, has_worked: bool, is_referred: bool) {
-        let is_final = is_referred || (std::mem::take(&mut self.is_returning) && !has_worked);
+        let was_returning = std::mem::take(&mut self.is_returning);
+        let is_final = is_referred || (was_returning && !has_worked);
         if has_worked {
             self.rotation.reset();
             self.failure = None;
@@ -102,5 +103,38 @@ impl Route {
         self.failure = None;
         self.is_returning = true;
         self.detour = (2 * self.detour).min(DETOUR_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::transport::Endpoint;
+
+    use super::*;
+    use crate::remote::members::Entrance;
+    use crate::remote::members::tests::members;
+
+    const A: &str = "http://a";
+    const B: &str = "http://b";
+
+    fn open_session(members: &Members, url: &'static str) {
+        let channel = Endpoint::from_static(url).connect_lazy();
+        members.set_session(Some(Entrance { url: url.to_owned(), channel }));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_stream_that_returns_from_a_detour_is_limited_to_one_attempt() {
+        for is_referred in [false, true] {
+            let members = members(&[A, B]);
+            let mut route = Route::new();
+            open_session(&members, A);
+            route.record_return();
+            route.record_end(&members, A, false, is_referred);
+            assert_eq!(route.entrance(&members), None, "referred: {is_referred}");
+
+            open_session(&members, B);
+            route.record_end(&members, B, false, false);
+            assert_eq!(route.entrance(&members).as_deref(), Some(B), "referred: {is_referred}");
+        }
     }
 }
