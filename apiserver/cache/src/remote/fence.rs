@@ -31,11 +31,13 @@ pub(crate) struct Fences {
 
 #[derive(Default)]
 struct FenceState {
-    /// Readers whose fence has not been sent. It must start after they arrived.
+    /// Readers whose fence has not been sent. They cannot share the one in flight, which may miss a write that
+    /// completed before they arrived.
     waiting: Vec<oneshot::Sender<u64>>,
+    /// The readers that share the fence in flight.
     in_flight: Vec<oneshot::Sender<u64>>,
-    /// The id of the fence in flight, or 0.
-    in_flight_id: u64,
+    /// The id of the fence in flight. A session has at most one at a time.
+    in_flight_id: Option<u64>,
     last_id: u64,
     batcher: Batcher,
     /// Since when readers have waited without any fence being acknowledged, across sessions.
@@ -60,6 +62,7 @@ impl Fences {
         Fences { state: Mutex::default(), contact }
     }
 
+    /// Returns a revision that includes every write that completed before this call.
     pub async fn wait(&self, deadline: Instant) -> Result<u64, StoreError> {
         match self.contact.unless_silent(deadline, || None, self.enqueue()).await {
             Some(Ok(revision)) => Ok(revision),
@@ -95,7 +98,7 @@ impl Fences {
             let outstanding = state.waiting.len() + state.in_flight.len();
             state.batcher.record_arrival(outstanding);
             state.waiting_since.get_or_insert_with(Instant::now);
-            if state.in_flight_id == 0 { state.waker.take() } else { None }
+            state.take_waker_if_sendable()
         };
         waker.into_iter().for_each(Waker::wake);
         receiver
@@ -148,9 +151,10 @@ impl Fences {
         state.in_flight.clear();
     }
 
+    /// Gives `revision` to the readers of the fence `id`, unless that fence is no longer in flight.
     pub fn acknowledged(&self, id: u64, revision: u64) {
         let mut state = self.state.lock();
-        if state.in_flight_id != id {
+        if state.in_flight_id != Some(id) {
             return;
         }
 
@@ -160,11 +164,11 @@ impl Fences {
         if let Some(sent) = state.batcher.sent_at() {
             metrics::histogram!("kuorum_store_fence_duration_seconds").record(sent.elapsed());
         }
-
         metrics::counter!("kuorum_store_fenced_reads_total").increment(done.len() as u64);
-        state.in_flight_id = 0;
-        state.waiting_since = (!state.waiting.is_empty()).then(Instant::now);
-        let waker = if state.waiting.is_empty() { None } else { state.waker.take() };
+
+        state.in_flight_id = None;
+        state.waiting_since = if state.waiting.is_empty() { None } else { Some(Instant::now()) };
+        let waker = state.take_waker_if_sendable();
         drop(state);
 
         // Send the next fence before waking the readers of this one.
@@ -177,9 +181,19 @@ impl Fences {
 }
 
 impl FenceState {
+    /// Returns whether readers need a fence, and none is in flight.
+    fn is_sendable(&self) -> bool {
+        self.in_flight_id.is_none() && !self.waiting.is_empty()
+    }
+
+    /// Takes the request stream's waker if the stream has a fence to send. The caller wakes it after unlocking.
+    fn take_waker_if_sendable(&mut self) -> Option<Waker> {
+        if self.is_sendable() { self.waker.take() } else { None }
+    }
+
     /// Requeues the in-flight readers and drops those that timed out.
     fn retry(&mut self) {
-        self.in_flight_id = 0;
+        self.in_flight_id = None;
         let mut requeued = std::mem::take(&mut self.in_flight);
         requeued.append(&mut self.waiting);
         requeued.retain(|waiter| !waiter.is_closed());
@@ -209,11 +223,12 @@ impl Stream for SessionRequests {
         }
 
         state.waker = Some(cx.waker().clone());
-        let readers = state.waiting.len();
-        if state.in_flight_id != 0 || readers == 0 {
+        if !state.is_sendable() {
             return Poll::Pending;
         }
 
+        // Under load, the fence is held back so that more readers share it.
+        let readers = state.waiting.len();
         if state.last_batch_size >= BUSY_READERS_MIN {
             ready!(state.batcher.poll_elapsed(cx, BUSY_INTERVAL));
         } else if !state.batcher.is_complete(readers, 0) {
@@ -222,11 +237,11 @@ impl Stream for SessionRequests {
 
         state.batcher.record_send(readers);
         state.last_id += 1;
-        state.in_flight_id = state.last_id;
+        state.in_flight_id = Some(state.last_id);
         state.in_flight = std::mem::take(&mut state.waiting);
 
         let fence = v1::session_request::Fence {
-            id: state.in_flight_id,
+            id: state.last_id,
             served_kubernetes_minor: state.served_minor,
             compress: state.compress,
             clock_probe: state.batcher.sent_at().and_then(|now| state.clock_skew.probe(now)),
