@@ -4,6 +4,7 @@
 //! a restore, or a store that went back in time, has begun in place of the one in the caches.
 
 use std::collections::{HashSet, VecDeque};
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -23,15 +24,30 @@ const PREDECESSORS_MAX: usize = 16;
 struct Report {
     url: String,
     history: HistoryIdentity,
-    /// The leader that it follows, or 0.
-    leader_id: u64,
+    /// The ID of the leader that it follows.
+    leader_id: Option<NonZeroU64>,
     members: Vec<Member>,
+}
+
+impl Report {
+    fn voter_count(&self) -> usize {
+        self.members.iter().filter(|member| !member.learner).count()
+    }
+
+    /// Returns whether this member is in the cluster of `other`, and follows the same leader.
+    fn shares_leader_with(&self, other: &Report) -> bool {
+        self.leader_id.is_some()
+            && self.leader_id == other.leader_id
+            && self.history.cluster_id == other.history.cluster_id
+    }
 }
 
 /// Returns the history of a member that has refused a request because it has another one.
 pub(super) fn refusing_history(status: &tonic::Status) -> Option<HistoryIdentity> {
-    let is_refusal = status.code() == Code::FailedPrecondition && !status.details().is_empty();
-    is_refusal.then(|| HistoryIdentity::decode(status.details()).ok())?
+    if status.code() != Code::FailedPrecondition || status.details().is_empty() {
+        return None;
+    }
+    HistoryIdentity::decode(status.details()).ok()
 }
 
 /// Returns whether a member has refused a request because its store has gone back in time.
@@ -68,9 +84,12 @@ impl Lineage {
         self.own_urls.clear();
         for report in &reports {
             let listed = report.members.iter().flat_map(|member| &member.client_urls);
-            listed.chain([&report.url]).for_each(|url| self.record_own(members, url));
+            for url in listed.chain([&report.url]) {
+                self.record_own(members, url);
+            }
         }
 
+        // The reports agree, except that an ID is 0 at a member that does not know it yet. The greatest is complete.
         let reported = reports.iter().map(|report| report.history);
         Ok(reported.max_by_key(|history| (history.id, history.cluster_id)))
     }
@@ -93,8 +112,8 @@ impl Lineage {
         history.id != 0 && self.predecessors.contains(history)
     }
 
-    /// Checks that `other`, which the member at `url` has, has replaced the history `own`, which the caches hold up to
-    /// `revision`.
+    /// Checks that the history `other` has replaced `own`. The caches hold `own` up to `revision`, and the member at
+    /// `url` has refused them because it has `other`.
     ///
     /// # Errors
     /// Why the front-end must not follow it.
@@ -111,13 +130,13 @@ impl Lineage {
         }
 
         let mut reports = collect_reports(members).await;
-        // The refusal is a report too, and a quorum has confirmed it.
+        // A quorum has confirmed the refusal, so it overrides a missing or different report of that member.
         if !reports.iter().any(|report| report.url == url && report.history == other) {
             reports.retain(|report| report.url != url);
             reports.push(Report {
                 url: url.to_owned(),
                 history: other,
-                leader_id: 0,
+                leader_id: None,
                 members: Vec::new(),
             });
         }
@@ -133,22 +152,18 @@ impl Lineage {
     ) -> Result<(), &'static str> {
         let successors: Vec<_> = reports.iter().filter(|report| report.history == other).collect();
         // A member that follows the successor's leader only lags, for example because its disk is full.
-        let lags = |report: &Report| {
-            report.leader_id != 0
-                && report.history.cluster_id == other.cluster_id
-                && successors.iter().any(|successor| successor.leader_id == report.leader_id)
-        };
+        let lags = |report: &Report| successors.iter().any(|successor| report.shares_leader_with(successor));
 
         let ours: Vec<_> = reports
             .iter()
             .filter(|report| !report.history.conflicts_with(&own) && !lags(report))
             .collect();
-        if ours.iter().any(|report| report.leader_id != 0) {
+        if ours.iter().any(|report| report.leader_id.is_some()) {
             return Err("this front-end's history still has a leader");
         }
 
-        let voters = |report: &&Report| report.members.iter().filter(|member| !member.learner).count();
-        let voter_count = ours.iter().map(voters).max().unwrap_or(0);
+        // A majority without a leader may be in an election, after which its history goes on.
+        let voter_count = ours.iter().map(|report| report.voter_count()).max().unwrap_or(0);
         if voter_count > 0 && 2 * ours.len() > voter_count {
             return Err("a majority of this front-end's members still runs");
         }
@@ -168,7 +183,7 @@ async fn collect_reports(members: &Members) -> Vec<Report> {
         Some(Report {
             url: url.clone(),
             history: status.known_history()?,
-            leader_id: status.leader_id,
+            leader_id: NonZeroU64::new(status.leader_id),
             members,
         })
     };
@@ -192,7 +207,7 @@ mod tests {
         let report = |&(url, history, leader_id): &(&str, _, _)| Report {
             url: url.into(),
             history,
-            leader_id,
+            leader_id: NonZeroU64::new(leader_id),
             members: vec![Member::default(); 3],
         };
 
@@ -216,7 +231,12 @@ mod tests {
 
     #[test]
     fn lagging_member_does_not_hold_back_a_new_history() {
-        let report = |url: &str, history| Report { url: url.into(), history, leader_id: 7, members: Vec::new() };
+        let report = |url: &str, history| Report {
+            url: url.into(),
+            history,
+            leader_id: NonZeroU64::new(7),
+            members: Vec::new(),
+        };
         let renewed = HistoryIdentity { cluster_id: OWN.cluster_id, ..RESTORED };
         let reports = [report("a", renewed), report("b", renewed), report("c", OWN)];
         assert_eq!(

@@ -101,8 +101,12 @@ impl Members {
     /// Returns the best member for a session, which may be the `current` one. See [`Reports::choose`].
     pub fn choose(&self, current: Option<MemberAddress<'_>>) -> Option<String> {
         let hint = self.leader.borrow().clone();
-        let confirmed = hint.confirmed.then_some(MemberAddress { id: hint.member_id, url: &hint.url });
-        let leader = current.filter(|current| current.id == hint.member_id).or(confirmed);
+        // The leader counts only at an address that is known to respond: the session's, or a confirmed one.
+        let leader = match current {
+            Some(current) if current.id == hint.member_id => Some(current),
+            _ if hint.confirmed => Some(MemberAddress { id: hint.member_id, url: &hint.url }),
+            _ => None,
+        };
 
         self.reports()
             .choose(&self.config.members, leader, current.map(|current| current.url))
@@ -151,7 +155,7 @@ impl Members {
     /// Replaces the hint, unless `hint` is outdated or adds nothing.
     fn offer(&self, hint: LeaderHint) {
         self.leader.send_if_modified(|current| {
-            let is_same_leader = (hint.term, hint.member_id) == (current.term, current.member_id);
+            let is_same_leader = hint.term == current.term && hint.member_id == current.member_id;
             let is_news = if is_same_leader {
                 hint.confirmed && !current.confirmed
             } else {
@@ -191,7 +195,7 @@ impl Members {
         self.leader.subscribe()
     }
 
-    /// An open channel to a member.
+    /// Returns the cached channel to a member, and opens it if there is none.
     pub async fn channel(&self, url: &str) -> Result<Channel, ConnectError> {
         if let Some(channel) = self.channels.lock().get(url) {
             return Ok(channel.clone());
@@ -208,7 +212,8 @@ impl Members {
             .map_err(|_| ConnectError::Other(format!("{url}: connection timed out after {CONNECT_TIMEOUT:?}")))?
     }
 
-    /// Drops a failed channel, so that the next use reconnects. The session decides that for its own.
+    /// Drops a failed channel, so that the next use reconnects. The channel to the session's member is kept, because
+    /// the session itself detects whether it has failed.
     pub fn discard(&self, url: &str) {
         if self.entrance().as_deref() != Some(url) {
             self.channels.lock().remove(url);

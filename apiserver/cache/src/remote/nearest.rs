@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use super::members::LeaderHint;
 use super::survey::{SEARCH_INTERVAL, SURVEY_INTERVAL};
 
-/// A member's distance is the shortest of its latest round trips, because load only adds to them. The first ones are
-/// measured in quick succession, and the last ones cover ten minutes.
+/// A member's distance is known after this many round trips, which are measured in quick succession.
 const SAMPLES_MIN: usize = 8;
+/// The number of round trips that are kept, which cover ten minutes.
 const SAMPLES_MAX: usize = 150;
-/// The first samples are refined by probes, and then one in so many.
+/// Probes refine the first [`SAMPLES_MIN`] samples, and later one sample in this many.
 const PROBED_INTERVAL: usize = 16;
-/// A session moves to a member that takes at most half as long and saves this much. It stays for half the advantage.
+/// A session moves to a member that takes at most half as long and saves at least this much.
 const SAVING_MIN: Duration = Duration::from_micros(500);
 /// A member with this round trip is in another zone.
 const FAR: Duration = Duration::from_millis(1);
@@ -41,6 +41,14 @@ pub(super) enum Purpose {
     Sample,
     /// An additional request during the search for a leader.
     Search,
+}
+
+/// What a session would do to be at a nearer member. Staying takes only half the advantage that moving does, so that
+/// the session does not move back and forth.
+#[derive(Clone, Copy)]
+enum Step {
+    Stay,
+    Move,
 }
 
 /// A member's response to the survey.
@@ -92,11 +100,20 @@ struct Avoidance {
 }
 
 impl Report {
+    /// Returns the shortest of the latest round trips, because load only adds to them.
     fn distance(&self) -> Option<Duration> {
         if self.round_trips.len() < SAMPLES_MIN {
             return None;
         }
         self.round_trips.iter().min().copied()
+    }
+
+    fn record_round_trip(&mut self, round_trip: Duration) {
+        self.samples += 1;
+        self.round_trips.push_back(round_trip);
+        if self.round_trips.len() > SAMPLES_MAX {
+            self.round_trips.pop_front();
+        }
     }
 
     fn is_being_measured(&self) -> bool {
@@ -110,7 +127,8 @@ impl Report {
 }
 
 impl Reports {
-    /// Returns whether the next regular request is due. A leader that others have named is to be confirmed soon.
+    /// Returns whether the next regular request to `url` is due. It is due sooner while the member's distance is being
+    /// measured, or while others name it as the leader, which it is to confirm.
     pub fn is_due(&self, url: &str, is_named_leader: bool) -> bool {
         let Some(report @ Report { sampled: Some(sampled), .. }) = self.0.get(url) else {
             return true;
@@ -132,13 +150,12 @@ impl Reports {
         let report = self.0.entry(url.to_owned()).or_default();
         if purpose == Purpose::Sample {
             let previous = report.sampled.replace(Sampled { ended_at: Instant::now(), revision });
-            let earlier = previous.map_or(0, |sampled| sampled.revision);
-            report.lags = answer.as_ref().is_some_and(|answer| answer.status.revision < earlier);
-
-            report.samples += usize::from(answer.is_some());
-            report.round_trips.extend(answer.as_ref().map(|answer| answer.round_trip));
-            if report.round_trips.len() > SAMPLES_MAX {
-                report.round_trips.pop_front();
+            report.lags = match (&answer, previous) {
+                (Some(answer), Some(previous)) => answer.status.revision < previous.revision,
+                _ => false,
+            };
+            if let Some(answer) = &answer {
+                report.record_round_trip(answer.round_trip);
             }
         }
         report.answer = answer;
@@ -168,13 +185,17 @@ impl Reports {
         self.distance(url).is_some_and(|distance| distance >= FAR)
     }
 
-    /// Returns the leader's latest round trip, if it has said that it leads to a request of the last `period`.
+    /// Returns the leader's latest round trip, if it was asked within the last `period` and answered that it leads.
     pub fn recent_round_trip(&self, leader: &LeaderHint, period: Duration) -> Option<Duration> {
         let answer = self.0.get(&leader.url)?.answer.as_ref()?;
-        (answer.leads() && answer.asked_at.elapsed() <= period).then_some(answer.round_trip)
+        if !answer.leads() || answer.asked_at.elapsed() > period {
+            return None;
+        }
+        Some(answer.round_trip)
     }
 
-    /// Returns the best URL for a session. `leader` is the one at which the leader is known to respond.
+    /// Returns the best URL for a session. `named` are the URLs of `--storage-servers`, `leader` is an address at which
+    /// the leader is known to respond, and `current` is the URL of the present session.
     pub fn choose<'a>(
         &'a self,
         named: &'a [String],
@@ -184,20 +205,25 @@ impl Reports {
         let is_named = |url: &str| named.iter().any(|named| named == url);
         let named_leader = leader.and_then(|leader| self.named_url(named, leader));
 
+        // If distances do not decide, a named member comes before a learned one, and the leader before a follower.
         let mut choice = named_leader
             .or(current.filter(|url| is_named(url)))
             .or_else(|| self.nearest(is_named))
             .or(leader.map(|leader| leader.url))
             .or(current)?;
 
-        // Staying takes only half the advantage that moving does, so that the session does not move back and forth.
+        // The session stays until that member's distance is known, and afterwards if its own member is nearer.
         let is_undecided = self.0.get(choice).is_some_and(Report::is_being_measured);
-        if let Some(current) = current.filter(|current| is_undecided || self.is_nearer(current, choice, 2)) {
+        if let Some(current) = current
+            && (is_undecided || self.is_nearer(current, choice, Step::Stay))
+        {
             choice = current;
         }
 
-        let much_nearer = self.nearest(|_| true).filter(|nearest| self.is_nearer(nearest, choice, 1));
-        Some(much_nearer.unwrap_or(choice))
+        match self.nearest(|_| true) {
+            Some(nearest) if self.is_nearer(nearest, choice, Step::Move) => Some(nearest),
+            _ => Some(choice),
+        }
     }
 
     /// Returns the URL of `member` among the `named` ones, which need not be the URL at which it is known.
@@ -219,10 +245,17 @@ impl Reports {
             .map(|(url, _)| url.as_str())
     }
 
-    /// Returns whether `url` has at least the `fraction`-th part of the advantage over `other` that justifies a move.
-    fn is_nearer(&self, url: &str, other: &str, fraction: u32) -> bool {
-        let distances = self.distance(url).zip(self.distance(other));
-        distances.is_some_and(|(own, other)| other >= own + own.max(SAVING_MIN) / fraction)
+    /// Returns whether `url` is known to be nearer than `other` by enough to justify `step`.
+    fn is_nearer(&self, url: &str, other: &str, step: Step) -> bool {
+        let (Some(own), Some(other)) = (self.distance(url), self.distance(other)) else {
+            return false;
+        };
+
+        let saving_min = match step {
+            Step::Move => own.max(SAVING_MIN),
+            Step::Stay => own.max(SAVING_MIN) / 2,
+        };
+        other >= own + saving_min
     }
 }
 
