@@ -14,7 +14,8 @@ const MATCH_BYTES_MIN: usize = 32;
 const WINDOW_BYTES: usize = 256;
 const HEADER_BYTES: usize = 3 * size_of::<u32>();
 
-/// A sequence of runs. Each has the length of a literal, the start and end of a range of the base, and the literal.
+/// A sequence of runs. A run stands for a literal that is followed by a range of the base. It is stored as a header of
+/// three `u32` (the literal's length, and the range's start and end), and then the literal.
 #[derive(Clone)]
 pub(super) struct Delta(Box<[u8]>);
 
@@ -24,23 +25,37 @@ pub(super) enum Part<'d> {
     Base(Range<usize>),
 }
 
+/// Where a common part of a text and its base begins in each.
+struct Match {
+    in_text: usize,
+    in_base: usize,
+}
+
 impl Delta {
     /// Returns `None` if the delta would take more than `bytes_max`.
     pub fn new(base: &[u8], mut text: &[u8], bytes_max: usize) -> Option<Delta> {
         let mut runs = Vec::new();
+        // The end of the last match in the base. The search never goes back before it.
         let mut position = 0;
         while !text.is_empty() {
             let room = bytes_max.checked_sub(runs.len() + HEADER_BYTES)?;
-            let (literal_len, skipped) = find_match(&base[position..], text, room).unwrap_or((text.len(), 0));
-            let (literal, rest) = (literal_len <= room).then(|| text.split_at(literal_len))?;
-            let start = position + skipped;
-            position = start + common_prefix_len(&base[start..], rest);
-            for number in [literal_len, start, position] {
-                runs.extend_from_slice(&u32::try_from(number).ok()?.to_le_bytes());
+            // Without a match, the rest of the text becomes a literal.
+            let found = find_match(&base[position..], text, room).unwrap_or(Match { in_text: text.len(), in_base: 0 });
+            if found.in_text > room {
+                return None;
             }
 
+            let (literal, rest) = text.split_at(found.in_text);
+            let start = position + found.in_base;
+            let common_len = common_prefix_len(&base[start..], rest);
+            let end = start + common_len;
+            for number in [literal.len(), start, end] {
+                runs.extend_from_slice(&u32::try_from(number).ok()?.to_le_bytes());
+            }
             runs.extend_from_slice(literal);
-            text = &rest[position - start..];
+
+            position = end;
+            text = &rest[common_len..];
         }
         Some(Delta(runs.as_slice().into()))
     }
@@ -53,22 +68,17 @@ impl Delta {
     #[inline]
     pub fn for_each_part<'d>(&'d self, wanted: Range<usize>, mut visit: impl FnMut(Part<'d>)) {
         let mut runs = &*self.0;
+        // Where the next run begins in the text.
         let mut offset = 0;
-        // Returns which of the `len` bytes at `offset` are wanted.
-        let overlap = |offset: usize, len: usize| {
-            let [start, end] = [wanted.start, wanted.end].map(|bound| bound.clamp(offset, offset + len) - offset);
-            (start < end).then_some(start..end)
-        };
-
         while offset < wanted.end
             && let Some((header, rest)) = runs.split_first_chunk::<HEADER_BYTES>()
         {
             let [literal_len, start, end] =
                 [0, 1, 2].map(|field| u32::from_le_bytes(header.as_chunks().0[field]) as usize);
-            if let Some(range) = overlap(offset, literal_len) {
+            if let Some(range) = overlap(&wanted, offset, literal_len) {
                 visit(Part::Literal(&rest[range]));
             }
-            if let Some(range) = overlap(offset + literal_len, end - start) {
+            if let Some(range) = overlap(&wanted, offset + literal_len, end - start) {
                 visit(Part::Base(start + range.start..start + range.end));
             }
 
@@ -78,18 +88,28 @@ impl Delta {
     }
 }
 
-/// Returns where a common part begins in `text` and in `base`, after about `skipped_max` bytes of `text` at most. The
-/// steps grow with the distance, which keeps the time linear.
-fn find_match(base: &[u8], text: &[u8], skipped_max: usize) -> Option<(usize, usize)> {
+/// Returns which of the `len` bytes at `offset` are `wanted`, counted from `offset`.
+#[inline]
+fn overlap(wanted: &Range<usize>, offset: usize, len: usize) -> Option<Range<usize>> {
+    let start = wanted.start.clamp(offset, offset + len) - offset;
+    let end = wanted.end.clamp(offset, offset + len) - offset;
+    if start < end { Some(start..end) } else { None }
+}
+
+/// Finds a common part that begins within about `skipped_max` bytes of the start of `text`.
+fn find_match(base: &[u8], text: &[u8], skipped_max: usize) -> Option<Match> {
     let mut skipped = 0;
     while skipped <= skipped_max {
         let anchor = text.get(skipped..skipped + MATCH_BYTES_MIN)?;
         let window = &base[..base.len().min(2 * skipped + WINDOW_BYTES)];
         if let Some(found) = memmem::find(window, anchor) {
+            // The last step may have passed the start of the common part, so the match is extended backwards.
             let preceding = text[..skipped].iter().rev().zip(base[..found].iter().rev());
             let earlier = preceding.take_while(|(a, b)| a == b).count();
-            return Some((skipped - earlier, found - earlier));
+            return Some(Match { in_text: skipped - earlier, in_base: found - earlier });
         }
+
+        // The steps grow with the distance, as the window does, which keeps the time linear.
         skipped += MATCH_BYTES_MIN / 2 + skipped / 4;
     }
     None

@@ -19,7 +19,8 @@ use crate::slow_path::SlowPath;
 /// The memory of all cached messages of the process.
 pub(super) static BUDGET: Budget = Budget::new(384 << 20);
 
-/// A larger object whose message is not much smaller than its JSON consists of long strings, and is quick to encode.
+/// Above this size of JSON, a message that is not much smaller than the JSON is not cached. Such an object consists of
+/// long strings, and is quick to encode.
 const COMPARED_BYTES_MAX: usize = 64 << 10;
 
 static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
@@ -44,13 +45,17 @@ enum Repr<'o> {
     Encoded(Vec<u8>),
 }
 
-/// The lengths of an object's messages, or 0 while unknown. A list begins with its total length, and finds these
-/// without following a pointer or encoding an uncached message twice.
+/// The lengths of an object's messages. A list begins with its total length, and finds these without following a
+/// pointer or encoding an uncached message twice.
 #[derive(Default)]
 pub(super) struct MessageLengths {
-    whole: AtomicU32,
-    metadata: AtomicU32,
+    whole: CachedLength,
+    metadata: CachedLength,
 }
+
+/// A length that is unknown until the message is first encoded.
+#[derive(Default)]
+struct CachedLength(AtomicU32);
 
 pub(super) struct CachedMessage {
     delta: Delta,
@@ -77,10 +82,10 @@ impl Object {
             return Vec::new().into();
         };
 
-        remember(&self.message_lengths.whole, message.len());
+        self.message_lengths.whole.set(message.len());
         if let Some(cached) = CachedMessage::new(&message, self) {
             // The first field, `metadata`, is a PartialObjectMetadata message by itself.
-            remember(&self.message_lengths.metadata, protobuf::first_field_len(&message));
+            self.message_lengths.metadata.set(protobuf::first_field_len(&message));
             self.message.get_or_init(|| cached);
         }
         message.into()
@@ -93,9 +98,13 @@ impl Object {
         };
 
         let mut message = Vec::with_capacity(self.json_len());
-        match previous.and_then(|old| Some((old.cached_fields()?, old.decoded(schema).ok()?))) {
-            Some((old_fields, old)) => protobuf::encode_update(&value, schema, &old, &old_fields, &mut message),
-            None => protobuf::encode(&value, schema, &mut message),
+        if let Some(previous) = previous
+            && let Some(old_fields) = previous.cached_fields()
+            && let Ok(old) = previous.decoded(schema)
+        {
+            protobuf::encode_update(&value, schema, &old, &old_fields, &mut message);
+        } else {
+            protobuf::encode(&value, schema, &mut message);
         }
         message
     }
@@ -107,26 +116,32 @@ impl Object {
 
     /// Returns the length of [`Object::message`].
     pub fn message_len(&self, schema: &Arc<Schema>) -> usize {
-        known(&self.message_lengths.whole).unwrap_or_else(|| self.message(schema).encoded_len())
+        self.message_lengths
+            .whole
+            .get()
+            .unwrap_or_else(|| self.message(schema).encoded_len())
     }
 
     /// Returns the object's PartialObjectMetadata message.
     pub fn metadata_message(&self) -> Message<'_> {
         self.cached_message(&self.message_lengths.metadata).unwrap_or_else(|| {
             let message = Message::of_metadata(&self.value()[name::METADATA]);
-            remember(&self.message_lengths.metadata, message.encoded_len());
+            self.message_lengths.metadata.set(message.encoded_len());
             message
         })
     }
 
     /// Returns the length of [`Object::metadata_message`].
     pub fn metadata_message_len(&self) -> usize {
-        known(&self.message_lengths.metadata).unwrap_or_else(|| self.metadata_message().encoded_len())
+        self.message_lengths
+            .metadata
+            .get()
+            .unwrap_or_else(|| self.metadata_message().encoded_len())
     }
 
     /// Returns the fields of the cached message that follow the metadata.
     fn cached_fields(&self) -> Option<Vec<u8>> {
-        let fields = known(&self.message_lengths.metadata)?..known(&self.message_lengths.whole)?;
+        let fields = self.message_lengths.metadata.get()?..self.message_lengths.whole.get()?;
         let mut bytes = Vec::with_capacity(fields.len());
         self.message
             .get()?
@@ -134,18 +149,28 @@ impl Object {
         Some(bytes)
     }
 
-    fn cached_message(&self, len: &AtomicU32) -> Option<Message<'_>> {
-        Some(Message(Repr::Cached { object: self, cached: self.message.get()?, len: known(len)? }))
+    /// Returns the first `len` bytes of the cached message, if both the message and that length are known.
+    fn cached_message(&self, len: &CachedLength) -> Option<Message<'_>> {
+        let cached = self.message.get()?;
+        let len = len.get()?;
+        Some(Message(Repr::Cached { object: self, cached, len }))
     }
 }
 
-fn known(len: &AtomicU32) -> Option<usize> {
-    Some(len.load(Ordering::Relaxed) as usize).filter(|len| *len > 0)
-}
+impl CachedLength {
+    const UNKNOWN: u32 = 0;
 
-fn remember(slot: &AtomicU32, len: usize) {
-    debug_assert!(known(slot).is_none_or(|known| known == len), "two encodings of one object differ");
-    slot.store(u32::try_from(len).unwrap_or_default(), Ordering::Relaxed);
+    fn get(&self) -> Option<usize> {
+        match self.0.load(Ordering::Relaxed) {
+            Self::UNKNOWN => None,
+            len => Some(len as usize),
+        }
+    }
+
+    fn set(&self, len: usize) {
+        debug_assert!(self.get().is_none_or(|known| known == len), "two encodings of one object differ");
+        self.0.store(u32::try_from(len).unwrap_or(Self::UNKNOWN), Ordering::Relaxed);
+    }
 }
 
 impl Message<'_> {
@@ -205,6 +230,7 @@ impl CachedMessage {
 
     #[inline]
     fn for_each_piece<'o>(&'o self, object: &'o Object, range: Range<usize>, mut visit: impl FnMut(Piece<'o>)) {
+        // This must be the base that `CachedMessage::new` chose.
         let shared = object.json_line.shared_template().and_then(|template| template.message.get());
         match shared {
             Some(message) => self.delta.for_each_part(range, |part| visit(Piece::of(part, &message.bytes))),
@@ -215,7 +241,7 @@ impl CachedMessage {
     }
 }
 
-/// Returns the template's message, which is `message` if it had none.
+/// Returns the template's message. If it has none, `message` becomes it, unless that exceeds the budget.
 fn shared_message<'t>(template: &'t Template, message: &[u8]) -> Option<&'t [u8]> {
     if template.message.get().is_none() {
         let reservation = BUDGET.reserve(message.len())?;

@@ -25,9 +25,10 @@ pub const TEMPLATE_SIZES: Range<usize> = 2 << 10..64 << 10;
 const DELTA_PART_MAX: usize = 3;
 /// Each template that does not fit a new object costs a comparison.
 const TEMPLATES_PER_SHAPE: usize = 8;
-/// A replica that is longer than its template by one part in this many repeats what others of its sort also have.
+/// A replica that is longer than its template by one part in this many is probably of another sort. Each delta of that
+/// sort would hold the same extra bytes.
 const EXCESS_PART_MAX: usize = 16;
-/// After so many such replicas, the next one becomes a template for the others.
+/// One in this many of those longer replicas becomes a template itself, for the others of its sort.
 const LONGER_REPLICAS_MAX: usize = 16;
 
 /// The templates of each shape that are in use, the most recently used first.
@@ -42,6 +43,7 @@ pub(super) struct Template {
     /// Identifies the object that `document` is a version of.
     create_revision: u64,
     has_replicas: AtomicBool,
+    /// How many much longer documents have matched this template.
     longer_replicas: AtomicUsize,
 }
 
@@ -79,6 +81,8 @@ impl Template {
         Some((template, None))
     }
 
+    /// Puts this template first among those of its shape. If they are too many, the least recently used is no longer
+    /// offered to new objects.
     fn mark_used(self: &Arc<Self>) {
         let mut templates = TEMPLATES.lock();
         let of_shape = templates.entry(self.shape).or_default();
@@ -98,11 +102,13 @@ impl Template {
         (earlier + 1).is_multiple_of(LONGER_REPLICAS_MAX)
     }
 
+    /// Returns the difference of `document` from this template, or `None` if sharing would not save memory.
     fn delta(&self, document: &Document, create_revision: u64) -> Option<Delta> {
         let base = self.document.text().as_bytes();
         let text = document.text().as_bytes();
         let bytes_max = text.len() / DELTA_PART_MAX;
-        // An object without siblings would only keep its old version in memory.
+        // If the template is an earlier version of this object and has no replicas, a delta would only keep that
+        // version in memory.
         let is_shared = create_revision != self.create_revision || self.has_replicas.load(Ordering::Relaxed);
         // A replica can outlive all others, and should then not keep a much larger template in memory.
         let has_similar_size = base.len().abs_diff(text.len()) <= bytes_max;
@@ -128,7 +134,11 @@ fn candidates(shape: u64, document: &Document) -> SmallVec<[Arc<Template>; TEMPL
 
 /// Returns a hash that is equal among similar objects, or `None` for an object that is not worth sharing.
 fn shape(document: &Document) -> Option<u64> {
-    let mut field_sets = TEMPLATE_SIZES.contains(&document.text().len()).then(|| document.field_sets())?;
+    if !TEMPLATE_SIZES.contains(&document.text().len()) {
+        return None;
+    }
+
+    let mut field_sets = document.field_sets();
     let first = field_sets.next()?;
     Some(xxh3_64_with_seed(first.as_bytes(), field_sets.count() as u64))
 }
