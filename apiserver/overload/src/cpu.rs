@@ -32,9 +32,9 @@ const REQUEST_TURNS: [TurnsPerCore; 5] = [
 ];
 /// A connection needs a turn to read each request, so these limit the heartbeats too.
 const CONNECTION_TURNS: TurnsPerCore = TurnsPerCore { max: 64, min: 16 };
-/// client-go closes a connection whose ping is not answered within 15 s, and then restarts all its watches. A lower
-/// limit would let thousands of connections into the run queue at once after a crash.
-const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(10);
+/// A heartbeat times out after 10 s, so one that is read later is lost. A much lower limit would let thousands of
+/// connections into the run queue at once after a crash.
+const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Copy)]
 struct TurnsPerCore {
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_goes_on_without_a_turn_before_its_ping_times_out() {
+    async fn a_connection_goes_on_without_a_turn_before_its_heartbeat_times_out() {
         let queues = CpuQueues::new(1);
         let address = |port| SocketAddr::from(([192, 0, 2, 1], port));
         let ports = 1..=CONNECTION_TURNS.max as u16;
