@@ -71,6 +71,12 @@ impl Change {
     pub const TAINT_EFFECT_RESETS_TIME: Self = Self(Release::new(36));
     /// An update of a StorageClass without parameters may send an empty map.
     pub const EMPTY_STORAGE_CLASS_PARAMETERS: Self = Self(Release::new(36));
+    /// The gates for suspended Jobs also apply to one that has never started, before it has the condition `Suspended`.
+    pub const MUTABLE_UNSTARTED_JOBS: Self = Self(Release::new(36));
+    /// A CSIDriver has `preventPodSchedulingIfMissing`. Its gate, VolumeLimitScaling, is older.
+    pub const CSI_DRIVER_PREVENTS_SCHEDULING: Self = Self(Release::new(36));
+    /// A PodCertificateRequest may have a PKCS #10 request instead of a key and the proof of its possession.
+    pub const POD_CERTIFICATE_STUB: Self = Self(Release::new(36));
     /// NamespaceLifecycle admits updates in a namespace that no longer exists.
     pub const UPDATES_NEED_NO_NAMESPACE: Self = Self(Release::new(37));
     /// The syntax of a patch is checked first, with other messages.

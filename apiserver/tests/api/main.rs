@@ -59,6 +59,7 @@ mod pods;
 mod proxy_protocol;
 mod quota_usage;
 mod reads;
+mod release_1_35;
 mod reports;
 mod response_memory;
 mod restarts;

@@ -27,6 +27,7 @@ pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     subresources: &[Subresource::STATUS],
     hash_version: Some("v1beta1"),
     generation: true,
+    ungated_status: true,
     unconditional_update: false,
     hooks: untyped!(crd::HOOKS),
     adapt: Some(crd::adapt),

@@ -90,7 +90,7 @@ const MUTATING_TABLE: TablePrinter<Policy> = TablePrinter::new(
 
 const PARAM_REF_DOC: Doc = Doc::Reworded {
     before: "ParamRef indicates the param resource which sets the configration param",
-    since: Release::new(36),
+    since: Release::new(35),
     after: "ParamRef indicates the param resource which sets the configuration param",
 };
 

@@ -3,6 +3,7 @@
 
 use kuorum_schema::api::batch_v1::{Job, JobSpec};
 use kuorum_schema::api::core_v1::{PodSpec, PodTemplateSpec};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::{Name, ToValue};
 
@@ -63,7 +64,9 @@ fn validate_template_update(template: &PodTemplateSpec, old: &Job, features: Fea
     let before = old.spec().template();
     let suspended = old.spec().suspend() == Some(true);
     let never_started = old.status().start_time().is_none();
-    let idle = suspended && (never_started || is_condition_true(old, "Suspended")) && old.status().active() == 0;
+    let needs_condition = !never_started || !features.has(Change::MUTABLE_UNSTARTED_JOBS);
+    let has_stopped = !needs_condition || is_condition_true(old, "Suspended");
+    let idle = suspended && has_stopped && old.status().active() == 0;
     let may_resize = idle && features.enabled(Gate::MutablePodResourcesForSuspendedJobs);
     let may_reschedule = if features.enabled(Gate::MutableSchedulingDirectivesForSuspendedJobs) {
         idle

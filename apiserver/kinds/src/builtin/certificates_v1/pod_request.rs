@@ -27,7 +27,9 @@ pub const HOOKS: Hooks<Request> = Hooks {
             metadata::reset_for_status(new, old);
         }
     }),
-    validate_create: Some(|request, _| spec::validate(Request::of(&legacy_key::resolved(request)).spec())),
+    validate_create: Some(|request, context| {
+        spec::validate(Request::of(&legacy_key::resolved(request)).spec(), context.features)
+    }),
     validate_update: Some(validate_update),
     table: Some(TABLE),
     ..Hooks::NONE
@@ -92,7 +94,7 @@ fn validate_update(new: &Request, old: &Request, context: &Context) -> Errors {
     if context.subresource == "status" {
         status::validate(new, old, context, &mut errors);
     } else if !equality::equal(new.spec(), old.spec()) {
-        let rendered = internal::render("PodCertificateRequestSpec", new.spec());
+        let rendered = internal::render_in(context.features.release(), "PodCertificateRequestSpec", new.spec());
         errors.push(FieldError::invalid_rendered(Path::root(Request::SPEC), &rendered, "field is immutable"));
     }
     errors

@@ -3,7 +3,7 @@
 use kuorum_schema::api::core_v1::NodeSelector;
 use kuorum_schema::api::resource_v1::{ResourcePool, ResourceSlice, ResourceSliceSpec};
 use kuorum_schema::changes::Change;
-use kuorum_schema::features::Features;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names::validate_dns1123_subdomain;
 use kuorum_schema::value::Name;
 
@@ -119,10 +119,13 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
 
     validate_node_selection(spec, &path, &mut errors);
     let is_sent = |key: Name| !spec.as_sent(key).is_null();
-    if is_sent(ResourceSliceSpec::DEVICES)
-        && is_sent(ResourceSliceSpec::SHARED_COUNTERS)
-        && features.has(Change::SEPARATE_COUNTER_SLICES)
-    {
+    // A gate that is off drops an empty list too.
+    let has_counters = if features.enabled(Gate::DRAPartitionableDevices) {
+        is_sent(ResourceSliceSpec::SHARED_COUNTERS)
+    } else {
+        !spec.shared_counters().is_empty()
+    };
+    if has_counters && is_sent(ResourceSliceSpec::DEVICES) && features.has(Change::SEPARATE_COUNTER_SLICES) {
         let detail = "only one of `sharedCounters` or `devices` is allowed";
         errors.push(FieldError::invalid(path, &"".into(), detail));
     }

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::storage_v1::{CSIDriver, CSIDriverSpec, TokenRequest};
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::ToValue;
 
@@ -75,7 +76,7 @@ fn default(driver: &mut CSIDriver) {
 }
 
 pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
-    if features.enabled(Gate::VolumeLimitScaling) {
+    if features.enabled(Gate::VolumeLimitScaling) && features.has(Change::CSI_DRIVER_PREVENTS_SCHEDULING) {
         descriptor.hooks.default = Some(|driver| {
             let driver = CSIDriver::of_mut(driver);
             default(driver);

@@ -8,7 +8,7 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::metadata::{Pass, reset_for_status};
 use crate::path::Path;
-use crate::table::{self, NAME, TablePrinter};
+use crate::table::{self, Column, NAME, TablePrinter};
 use crate::{conditions, internal};
 
 pub const RUNNING: &str = "Running";
@@ -26,7 +26,7 @@ pub(super) const HOOKS: Hooks<Migration> = Hooks {
 
 const TABLE: TablePrinter<Migration> = TablePrinter::new(
     &[
-        NAME,
+        Column { format: "", ..NAME },
         table::column("Resource", "string", "GroupResource to migrate"),
         table::column("Status", "string", "Status of the migration"),
     ],

@@ -6,6 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use kuorum_certificates::{KeyError, SubjectKey, request_key, verify_request};
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::PodCertificateRequestSpec as Spec;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::names::validate_dns1123_subdomain;
 
 use super::legacy_key::{KEY, PROOF};
@@ -25,7 +27,7 @@ const PROOF_PATH: &str = "spec.proofOfPossession";
 const UNKNOWN_TYPE: &str = "unknown public key type; supported types are Ed25519, ECDSA, and RSA";
 
 /// Upstream: `ValidatePodCertificateRequestCreate`.
-pub fn validate(spec: &Spec) -> Errors {
+pub fn validate(spec: &Spec, features: Features) -> Errors {
     let path = Path::SPEC;
     let mut errors = Errors::new();
     signers::validate_signer_name(spec.signer_name(), path.child(Spec::SIGNER_NAME), &mut errors);
@@ -52,7 +54,7 @@ pub fn validate(spec: &Spec) -> Errors {
         errors.push(FieldError::invalid(path.child(Spec::MAX_EXPIRATION_SECONDS), &seconds.into(), &detail));
     }
 
-    errors.extend(validate_key(spec).err());
+    errors.extend(validate_key(spec, features).err());
     errors
 }
 
@@ -69,9 +71,10 @@ fn decode(bytes: &Value) -> Vec<u8> {
 }
 
 /// Upstream: `validateStubPKCS10Request`, `validateDeprecatedPKIXPublicKey`.
-fn validate_key(spec: &Spec) -> Result<(), FieldError> {
+fn validate_key(spec: &Spec, features: Features) -> Result<(), FieldError> {
     let [stub, key, proof] = [&spec[Spec::STUB_PKCS10_REQUEST], &spec[KEY], &spec[PROOF]].map(decode);
-    if stub.is_empty() == key.is_empty() || key.is_empty() != proof.is_empty() {
+    let has_one_form = stub.is_empty() != key.is_empty() && key.is_empty() == proof.is_empty();
+    if !has_one_form && features.has(Change::POD_CERTIFICATE_STUB) {
         let detail = "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must be set";
         return Err(FieldError::invalid_without_value("spec", detail));
     }
