@@ -51,7 +51,7 @@ VALUES = {
 LEFT_OUT = {
     *["help", "version"],
     # They exclude other flags, or a second value.
-    *["admission-control", "allow-metric-labels-manifest", "emulated-version"],
+    *["admission-control", "allow-metric-labels-manifest", "emulated-version", "min-compatibility-version"],
     # They need further servers or certificates.
     *["etcd-servers", "etcd-servers-overrides", "tls-sni-cert-key"],
     # kuorum ignores every value of it.

@@ -47,7 +47,7 @@ def observe(plane: ControlPlane) -> Observations:
             server.wait_until("the Events exist", lambda server: _events(server).keys() >= REASONS)
         events = {f"the Event {reason}": event for reason, event in _events(server).items()}
 
-    warnings = "\n".join(re.findall(r"(?m)^(?:W\d{4}|.*WARN).*", plane.log.read_text()))
+    warnings = "\n".join(re.findall(r"(?m)^.*(?:\bW\d{4} |WARN).*", plane.log.read_text()))
     return events | {f"a warning like {text}": bool(re.search(text, warnings, re.IGNORECASE)) for text in WARNINGS}
 
 
