@@ -56,6 +56,8 @@ LEFT_OUT = {
     *["etcd-servers", "etcd-servers-overrides", "tls-sni-cert-key"],
     # kuorum ignores every value of it.
     "vmodule",
+    # Only OpenShift's build has it.
+    "send-retry-after-while-not-ready-once",
 }
 
 
