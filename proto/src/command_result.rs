@@ -7,8 +7,10 @@ use crate::v1;
 pub enum CommandResult {
     /// One result per transaction of a batch, in order.
     Txns(Vec<v1::TxnResult>),
-    /// The compact revision after the command. `Err` holds the current revision if the requested one is in the future.
-    Compacted(Result<u64, u64>),
+    /// The compact revision after the command.
+    Compacted(u64),
+    /// The revision to compact has not been reached yet.
+    FutureRevision { current: u64 },
     /// Alarms after the command.
     Alarms(Vec<v1::ActiveAlarm>),
     /// The command has no result value.

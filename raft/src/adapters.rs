@@ -5,11 +5,12 @@ use std::{io, path::Path, sync::Arc};
 
 use tokio::sync::watch;
 
-pub use crate::{log_store::LogStore, machine::Machine, types::TypeConfig};
 use crate::{
+    fatal::FatalReason,
     ports::{LogDisk, StateMachine},
     snapshot::SnapshotStore,
 };
+pub use crate::{log_store::LogStore, machine::Machine, types::TypeConfig};
 
 /// Wraps `disk` and `machine`. For `snapshot_dir` and `tail_bytes`, see [`crate::NodeConfig`].
 ///
@@ -23,6 +24,6 @@ pub async fn open(
 ) -> io::Result<(LogStore, Machine)> {
     let snapshots = Arc::new(SnapshotStore::open(snapshot_dir)?);
     let machine = Machine::new(machine, snapshots, watch::Sender::new(0), Arc::default());
-    let (store, _) = LogStore::open(disk, tail_bytes, Arc::default(), watch::Sender::new(None)).await?;
+    let (store, _) = LogStore::open(disk, tail_bytes, Arc::default(), FatalReason::default()).await?;
     Ok((store, machine))
 }

@@ -25,6 +25,7 @@ pub mod wire;
 // The errors, and the state that the later modules share.
 mod core_state;
 mod error;
+mod fatal;
 mod observed;
 mod snapshot;
 

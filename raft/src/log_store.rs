@@ -18,7 +18,6 @@ use std::{
 use futures_util::{Stream, stream};
 use openraft::storage::{LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::RwLock;
-use tokio::sync::watch;
 
 use self::{
     io_thread::{LogIo, LogIoThread},
@@ -27,6 +26,7 @@ use self::{
 };
 use crate::{
     damage::Damage,
+    fatal::FatalReason,
     observed::Observed,
     ports::{LogDisk, LogEntry, LogOp, LogRead},
     types::{Entry, IoFlushed, LogId, TypeConfig, Vote},
@@ -76,7 +76,7 @@ impl LogStore {
         mut disk: Box<dyn LogDisk>,
         tail_bytes: usize,
         observed: Arc<Observed>,
-        fatal: watch::Sender<Option<String>>,
+        fatal: FatalReason,
     ) -> io::Result<(Self, LogIoThread)> {
         let load = move || disk.load().map(|loaded| (disk, loaded));
         let (disk, loaded) = crate::threads::spawn_blocking(load).await.map_err(io::Error::other)??;
@@ -98,7 +98,7 @@ impl LogStore {
 
         let (io, thread) = LogIo::spawn(disk, fatal)?;
         observed.saved_vote.set(loaded.vote.unwrap_or_default().into());
-        observed.commit_guard.record(loaded.committed.map(Into::into));
+        observed.commit_guard.record_commit(loaded.committed.map(Into::into));
         observed.commit_guard.set_log(&reader.disk);
         observed.commit_guard.set_log_end(reader.end());
         Ok((Self { io, reader, observed }, thread))
@@ -143,7 +143,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if let Some(id) = &committed {
             self.observed.record_commit(id.index);
         }
-        self.observed.commit_guard.record(committed);
+        self.observed.commit_guard.record_commit(committed);
         self.io.save_committed(committed.map(Into::into));
         Ok(())
     }
@@ -208,7 +208,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         // Only committed entries are purged. After it has installed a snapshot, openraft purges without calling
         // `save_committed`, so the guard would otherwise not learn of that commit.
-        self.observed.commit_guard.record(Some(upto));
+        self.observed.commit_guard.record_commit(Some(upto));
         {
             let mut state = self.state().write();
             state.tail.purge(upto.index);

@@ -23,6 +23,7 @@ use self::{
     lag::{Lag, LagTracker},
 };
 use crate::{
+    fatal::FatalReason,
     log_store::LogReader,
     machine::Raft,
     observed::Observed,
@@ -42,7 +43,7 @@ pub(crate) struct Monitor {
     pub(crate) observed: Arc<Observed>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) lag: watch::Sender<Lag>,
-    pub(crate) fatal: watch::Sender<Option<String>>,
+    pub(crate) fatal: FatalReason,
     /// Set before the member is stopped on purpose.
     pub(crate) stopping: Arc<AtomicBool>,
     /// A leader without quorum contact, or not heard from, for this long is no longer reported as leader.
@@ -190,13 +191,7 @@ impl Monitor {
 
     fn fail(&self, reason: String) {
         tracing::error!("this member is shutting down: {reason}");
-        self.fatal.send_if_modified(|fatal| {
-            let is_first = fatal.is_none();
-            if is_first {
-                *fatal = Some(reason);
-            }
-            is_first
-        });
+        self.fatal.set(reason);
     }
 }
 

@@ -127,7 +127,7 @@ impl ReadRound {
         let deadline = Instant::now() + ROUND_TIMEOUT;
         loop {
             let mut metrics = self.raft.metrics();
-            let role = self.role(&metrics.borrow_and_update(), confirmer);
+            let role = self.prepare(&metrics.borrow_and_update(), confirmer);
             let is_unready = matches!(role, Ok(Role::Unready));
             let outcome = match role {
                 Ok(Role::Leader(confirmer)) => self.read_as_leader(confirmer, deadline).await,
@@ -149,9 +149,9 @@ impl ReadRound {
         }
     }
 
-    /// Returns this member's role. `confirmer` keeps a leader's connections from one round to the next, and is replaced
-    /// when the vote or the membership has changed.
-    fn role<'a>(
+    /// Prepares one attempt, and returns this member's role in it. `confirmer` keeps a leader's connections from one
+    /// round to the next, and is replaced when the vote or the membership has changed.
+    fn prepare<'a>(
         &self,
         metrics: &RaftMetrics<TypeConfig>,
         confirmer: &'a mut Option<Confirmer>,
@@ -162,16 +162,21 @@ impl ReadRound {
         if metrics.running_state.is_err() {
             return Err(ReadError::Stopped);
         }
-
-        if self.is_ready_leader(metrics) {
-            // The read index is taken from the recorded commit index, which must cover the entry of this leader's term.
-            if let Some(committed) = &metrics.local_committed {
-                self.transport.observed.record_commit(committed.index);
-            }
-            let connect = || Confirmer::new(self.transport.clone(), vote, stored.clone());
-            return Ok(Role::Leader(confirmer.get_or_insert_with(connect)));
+        if !self.is_ready_leader(metrics) {
+            return self.role_without_leadership(metrics);
         }
 
+        // The read index is taken from the recorded commit index, which must cover the entry of this leader's term.
+        if let Some(committed) = &metrics.local_committed {
+            self.transport.observed.record_commit(committed.index);
+        }
+        let connect = || Confirmer::new(self.transport.clone(), vote, stored.clone());
+        Ok(Role::Leader(confirmer.get_or_insert_with(connect)))
+    }
+
+    /// Returns the role of a member that is not a ready leader.
+    fn role_without_leadership(&self, metrics: &RaftMetrics<TypeConfig>) -> Result<Role<'static>, ReadError> {
+        let stored = &metrics.membership_config;
         match self.leader(metrics).and_then(|id| Some((id, stored.get_node(&id)?))) {
             Some((id, _)) if id == self.transport.id => Ok(Role::Unready),
             Some((id, leader)) if self.forwarding == Forwarding::Allowed => Ok(Role::Follower(id, leader.clone())),

@@ -45,7 +45,8 @@ pub enum RingRead {
 /// One subscriber's place in the hub. Events under other prefixes neither wake it nor make it fall behind.
 pub struct Subscription {
     pub prefix: Bytes,
-    /// No transaction that ends after the subscriber's position and before this revision has an event under the prefix.
+    /// The revision of the first transaction that the subscriber may still need. Those between its position and this
+    /// one have no event under the prefix, so it skips them, and the ring need not keep them for it.
     /// The publisher lowers it under the ring's write lock, and the one subscriber sets it under the read lock.
     first_unread: AtomicU64,
     /// Signaled when there may be something to read.

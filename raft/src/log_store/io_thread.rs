@@ -4,9 +4,10 @@
 use std::{io, sync::Arc};
 
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
 use crate::{
+    fatal::FatalReason,
     ports::{LogDisk, LogId, LogOp},
     threads::Worker,
 };
@@ -56,10 +57,7 @@ impl LogIo {
     ///
     /// # Errors
     /// When no thread can be started.
-    pub(crate) fn spawn(
-        disk: Box<dyn LogDisk>,
-        fatal: watch::Sender<Option<String>>,
-    ) -> io::Result<(Self, LogIoThread)> {
+    pub(crate) fn spawn(disk: Box<dyn LogDisk>, fatal: FatalReason) -> io::Result<(Self, LogIoThread)> {
         let (jobs, queue) = mpsc::channel(QUEUE_OPS_MAX);
         let committed = PendingCommit::default();
         let writer = LogWriter { disk, fatal, failed: None, committed: committed.clone() };
@@ -96,7 +94,7 @@ impl LogIo {
 
 struct LogWriter {
     disk: Box<dyn LogDisk>,
-    fatal: watch::Sender<Option<String>>,
+    fatal: FatalReason,
     failed: Option<String>,
     committed: PendingCommit,
 }
@@ -148,13 +146,7 @@ impl LogWriter {
         if let Err(error) = crate::threads::catch_panic(|| self.disk.write(ops, sync)) {
             let reason = format!("cannot write the raft log: {error}");
             tracing::error!("{reason}; this member is shutting down");
-            self.fatal.send_if_modified(|fatal| {
-                let is_first = fatal.is_none();
-                if is_first {
-                    *fatal = Some(reason.clone());
-                }
-                is_first
-            });
+            self.fatal.set(reason.clone());
             self.failed = Some(reason);
         }
     }
@@ -217,7 +209,7 @@ mod tests {
     async fn queued_operations_share_one_fsync() {
         let disk = MockDisk::default();
         let gate = disk.0.lock();
-        let (io, thread) = LogIo::spawn(Box::new(disk.clone()), watch::Sender::new(None)).unwrap();
+        let (io, thread) = LogIo::spawn(Box::new(disk.clone()), FatalReason::default()).unwrap();
         for index in 0..100 {
             io.submit(append(index), None).now_or_never().unwrap().unwrap();
         }
@@ -233,7 +225,7 @@ mod tests {
     #[tokio::test]
     async fn never_writes_again_after_an_error() {
         let disk = MockDisk::default();
-        let fatal = watch::Sender::new(None);
+        let fatal = FatalReason::default();
         let (io, thread) = LogIo::spawn(Box::new(disk.clone()), fatal.clone()).unwrap();
         io.write(append(0)).await.unwrap();
         disk.0.lock().failing = true;
@@ -244,7 +236,7 @@ mod tests {
         let error = io.write(append(1)).await.unwrap_err().to_string();
         assert!(error.contains("injected disk failure"), "{error}");
 
-        assert!(fatal.borrow().as_deref().unwrap().contains("cannot write"));
+        assert!(fatal.subscribe().borrow().as_deref().unwrap().contains("cannot write"));
 
         drop(io);
         thread.join().await;
@@ -254,7 +246,7 @@ mod tests {
     #[tokio::test]
     async fn commit_index_is_flushed_on_shutdown() {
         let disk = MockDisk::default();
-        let (io, thread) = LogIo::spawn(Box::new(disk.clone()), watch::Sender::new(None)).unwrap();
+        let (io, thread) = LogIo::spawn(Box::new(disk.clone()), FatalReason::default()).unwrap();
         let id = LogId { term: 1, node_id: 1, index: 0 };
         io.write(append(0)).await.unwrap();
         io.save_committed(Some(id));

@@ -53,7 +53,7 @@ fn assert_fails(result: io::Result<()>, expected: &str) {
 #[tokio::test]
 async fn a_change_that_breaks_an_invariant_is_not_written() {
     let disk = RecordingDisk::default();
-    let opened = LogStore::open(Box::new(disk.clone()), 0, Arc::default(), watch::Sender::new(None));
+    let opened = LogStore::open(Box::new(disk.clone()), 0, Arc::default(), FatalReason::default());
     let (mut store, thread) = opened.await.unwrap();
 
     assert_fails(store.save_vote(&vote(1)).await, "the term would go from 2 to 1");
@@ -72,7 +72,7 @@ async fn a_change_that_breaks_an_invariant_is_not_written() {
 
 #[tokio::test]
 async fn a_lost_entry_is_an_error_and_a_truncated_one_is_not() {
-    let opened = LogStore::open(Box::new(RecordingDisk::default()), 0, Arc::default(), watch::Sender::new(None));
+    let opened = LogStore::open(Box::new(RecordingDisk::default()), 0, Arc::default(), FatalReason::default());
     let (mut store, _thread) = opened.await.unwrap();
     let mut reader = store.reader();
     assert_fails(reader.read_complete(7, 9).map(drop), "log entry 7 is missing");

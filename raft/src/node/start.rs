@@ -11,6 +11,7 @@ use super::{Node, NodeInner};
 use crate::{
     config::NodeConfig,
     error::StartError,
+    fatal::FatalReason,
     leadership::{disk_stall::DiskWatchdog, failover::Failover},
     log_store::LogStore,
     machine::{Machine, Raft},
@@ -46,7 +47,7 @@ async fn assemble(
     connector: Arc<dyn Connector>,
 ) -> Result<Node, StartError> {
     let raft_config = Arc::new(config.to_raft()?);
-    let (fatal_tx, fatal) = watch::channel(None);
+    let fatal = FatalReason::default();
     let (applied_tx, applied_below) = watch::channel(0);
     let (status_tx, status) = watch::channel(Status::default());
     let (lag_tx, lag) = watch::channel(Lag::default());
@@ -55,10 +56,10 @@ async fn assemble(
     let applied = blocking(|| machine.applied())?.log_id;
     let verifier = machine.snapshot_verifier();
     let observed = Arc::new(Observed::new(DiskStatus::new(disk.blocked_flag())));
-    observed.commit_guard.record(applied.map(Into::into));
+    observed.commit_guard.record_commit(applied.map(Into::into));
 
     let machine = Machine::new(machine, snapshots.clone(), applied_tx, observed.clone());
-    let (store, log_thread) = LogStore::open(disk, config.tail_bytes, observed.clone(), fatal_tx.clone()).await?;
+    let (store, log_thread) = LogStore::open(disk, config.tail_bytes, observed.clone(), fatal.clone()).await?;
     let mut log = store.reader();
     // A vote is persisted before anything is applied and is never removed, so a missing vote means a lost log.
     if applied.is_some() && log.read_vote().await?.is_none() {
@@ -87,7 +88,7 @@ async fn assemble(
         observed,
         status,
         lag,
-        fatal,
+        fatal: fatal.subscribe(),
         applied_below,
         monitor: Mutex::default(),
         log_thread,
@@ -101,7 +102,7 @@ async fn assemble(
         observed: inner.observed.clone(),
         status: status_tx,
         lag: lag_tx,
-        fatal: fatal_tx,
+        fatal,
         stopping: inner.stopping.clone(),
         contact_timeout: inner.config.election_timeout_max,
     };

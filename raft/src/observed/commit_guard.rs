@@ -70,7 +70,7 @@ impl CommitGuard {
     }
 
     /// Records that the entries up to `id` are committed.
-    pub(crate) fn record(&self, id: Option<LogId>) {
+    pub(crate) fn record_commit(&self, id: Option<LogId>) {
         let mut committed = self.committed.lock();
         *committed = id.max(*committed);
     }
@@ -234,8 +234,8 @@ mod tests {
         let vote = SavedVote::default();
         let matching = heartbeat(4, id(2, 2));
         vote.set(matching.vote);
-        guard.record(Some(id(2, 2)));
-        guard.record(None);
+        guard.record_commit(Some(id(2, 2)));
+        guard.record_commit(None);
         assert!(guard.check(&heartbeat(3, id(3, 2)), 0, &vote).is_ok());
         assert!(guard.check(&matching, 0, &vote).is_ok());
         assert!(matches!(

@@ -239,7 +239,9 @@ impl ProposeWorker {
         }
     }
 
-    fn is_leader(&self) -> bool {
+    /// Returns whether this member leads and has contact with a quorum. Unlike [`Node::is_leader`], it is false for a
+    /// leader that is cut off, whose view of the free space may be outdated.
+    fn is_active_leader(&self) -> bool {
         self.node.status().borrow().leader == Some(self.member_id)
     }
 
@@ -278,7 +280,7 @@ impl ProposeWorker {
     }
 
     fn reject_events_without_room(&self, group: &mut Vec<Submission>) {
-        if !group.iter().any(Submission::is_limited_event) || !self.is_leader() {
+        if !group.iter().any(Submission::is_limited_event) || !self.is_active_leader() {
             return;
         }
 
@@ -301,7 +303,7 @@ impl ProposeWorker {
     /// Rejects the puts for which the quota of a prefix has no room, and reserves room for the others.
     fn reject_over_prefix_quotas(&self, group: &mut Vec<Submission>) -> Option<Reservation> {
         let quotas = self.store.prefix_quotas()?;
-        if !self.is_leader() {
+        if !self.is_active_leader() {
             return None;
         }
 
@@ -325,7 +327,7 @@ impl ProposeWorker {
     /// Rejects puts while disk space is low, keeping the reserve for deletes and compaction. No alarm is raised, so
     /// puts resume as soon as there is space.
     fn reject_if_disk_low(&self, group: &mut Vec<Submission>) {
-        if self.node.has_disk_space() || !self.is_leader() {
+        if self.node.has_disk_space() || !self.is_active_leader() {
             return;
         }
         reject_no_space(group, "no space on the disk of the store", |bytes| bytes > 0);
@@ -336,7 +338,7 @@ impl ProposeWorker {
         let bytes: u64 = group.iter().map(Submission::put_bytes).sum();
         let unapplied = self.unapplied_bytes();
         let fits = bytes + unapplied <= self.quota.free_bytes() && !self.quota.is_alarmed();
-        if bytes == 0 || fits || !self.is_leader() {
+        if bytes == 0 || fits || !self.is_active_leader() {
             return;
         }
 

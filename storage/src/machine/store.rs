@@ -160,11 +160,9 @@ impl Store {
             feature_level: state.feature_level,
             history: state.history,
         };
-        self.milestones.send_if_modified(|current| {
-            let changed = *current != reached;
-            *current = reached;
-            changed
-        });
+        if *self.milestones.borrow() != reached {
+            self.milestones.send_replace(reached);
+        }
     }
 
     /// Takes the member out of service if `error` shows that its own data is corrupt.

@@ -129,7 +129,7 @@ impl<'a> Applier<'a> {
                 let txns = batch.txns.into_iter();
                 Ok(CommandResult::Txns(txns.map(|t| self.client_txn(t, space)).collect::<Result<_>>()?))
             }
-            Some(command::Body::Compact(compact)) => Ok(CommandResult::Compacted(self.compact(compact.revision)?)),
+            Some(command::Body::Compact(compact)) => self.compact(compact.revision),
             Some(command::Body::Expire(expire)) => self.expire(expire.keys).map(|()| CommandResult::Done),
             Some(command::Body::Alarm(alarm)) => Ok(CommandResult::Alarms(self.set_alarm(alarm))),
             Some(command::Body::ForgetClients(forget)) => {
@@ -409,18 +409,17 @@ impl<'a> Applier<'a> {
         self.commit(changes).map(|_| ())
     }
 
-    /// Returns the new compact revision, or an inner `Err` with the current revision if `revision` is in the future.
     /// The quota is freed now, and the rows are deleted later, by [`super::clean`].
-    fn compact(&mut self, revision: u64) -> Result<Result<u64, u64>> {
+    fn compact(&mut self, revision: u64) -> Result<CommandResult> {
         if revision > self.state.revision {
-            return Ok(Err(self.state.revision));
+            return Ok(CommandResult::FutureRevision { current: self.state.revision });
         }
 
         if revision > self.state.compact_revision {
             self.state.change_log_floor = self.change_log_bytes_at(revision)?.max(self.state.change_log_floor);
             self.state.compact_revision = revision;
         }
-        Ok(Ok(self.state.compact_revision))
+        Ok(CommandResult::Compacted(self.state.compact_revision))
     }
 
     /// Returns the running total [`MvccState::change_log_bytes`] immediately after `revision`. Each event row has it.

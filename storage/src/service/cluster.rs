@@ -316,8 +316,8 @@ impl ClusterService {
 
     async fn propose_compaction(&self, revision: u64) -> Result<v1::CompactResponse, Unhandled> {
         match propose(&self.node, command::Body::Compact(command::Compact { revision })).await? {
-            CommandResult::Compacted(Ok(compact_revision)) => Ok(v1::CompactResponse { compact_revision }),
-            CommandResult::Compacted(Err(current)) => {
+            CommandResult::Compacted(compact_revision) => Ok(v1::CompactResponse { compact_revision }),
+            CommandResult::FutureRevision { current } => {
                 let message = format!("revision {revision} is in the future (current revision is {current})");
                 Err(Status::out_of_range(message).into())
             }
