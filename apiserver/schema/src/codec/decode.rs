@@ -1,24 +1,24 @@
 //! The typed decoder, which makes a single schema-driven pass over the input.
 
 mod errors;
+mod scalars;
+mod untyped;
 
 use std::borrow::Cow;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use smallvec::SmallVec;
 
 use self::errors::{Problem, StrictError};
+pub(crate) use self::scalars::whole_or_float;
 use super::type_error::TypeError;
 use super::type_meta::json_type_name;
-use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, embedded, raw, scalar};
+use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, embedded, raw};
 use crate::json_text::reader::{NotJson, Reader};
 use crate::json_text::scan;
 use crate::model::depth::{MANAGED_FIELDS_LEVELS, depth_max, too_deep};
-use crate::model::lazy::{custom_resource_number, untyped_number};
 use crate::model::unset::{is_dropped_empty, set_field, set_repeated_field, zero_value};
-use crate::model::{AnyKind, Field, INT_OR_STRING, Node, Object, ScalarKind, Schema, TypeRef, Union};
-use crate::value::{Map, Members, Number, Value};
+use crate::model::{AnyKind, Field, INT_OR_STRING, Node, Object, Schema, TypeRef, Union};
+use crate::value::{Map, Members, Value};
 
 /// Whether the path of an unknown field has the keys of the maps around it.
 #[derive(Clone, Copy, PartialEq)]
@@ -313,120 +313,6 @@ impl<'s, 't> Decoder<'s, 't> {
         Ok(Some(Value::Object(members.into())))
     }
 
-    fn decode_scalar(&mut self, kind: ScalarKind, schema: &'s Schema) -> ValueResult {
-        let first = self.reader.peek();
-        match kind {
-            ScalarKind::String if first == b'"' => Ok(Some(self.reader.string()?.into())),
-            ScalarKind::Bool if first == b't' => {
-                self.reader.literal("true")?;
-                Ok(Some(Value::Bool(true)))
-            }
-            ScalarKind::Bool if first == b'f' => {
-                self.reader.literal("false")?;
-                Ok(Some(Value::Bool(false)))
-            }
-            ScalarKind::Int32 | ScalarKind::Int64 | ScalarKind::Float64 if first == b'-' || first.is_ascii_digit() => {
-                self.decode_number(kind, schema)
-            }
-            ScalarKind::Bytes if first == b'"' => match scalar::canonicalize_base64(self.reader.string()?) {
-                Ok(text) => Ok(Some(text.into())),
-                Err(message) => {
-                    self.type_error.get_or_insert(TypeError::Plain(message));
-                    Ok(None)
-                }
-            },
-            ScalarKind::Bytes if first == b'[' => self.decode_byte_list(),
-            ScalarKind::Time | ScalarKind::MicroTime => {
-                if first != b'"' {
-                    return self.wrong_type_in_unmarshaler("string");
-                }
-
-                let text = self.reader.string()?;
-                let parsed = if kind == ScalarKind::Time {
-                    scalar::canonicalize_time(text)
-                } else {
-                    scalar::canonicalize_micro_time(text)
-                };
-                Ok(parsed.map_err(plain_error)?.map(Value::from))
-            }
-            ScalarKind::Quantity => {
-                let start = self.reader.position();
-                self.reader.skip(self.depth)?;
-                let quantity = scalar::canonicalize_quantity(self.reader.since(start)).map_err(plain_error)?;
-                Ok(Some(quantity.into()))
-            }
-            _ => self.wrong_type(schema),
-        }
-    }
-
-    /// Decodes bytes that are a list of numbers, which Go accepts besides base64.
-    fn decode_byte_list(&mut self) -> ValueResult {
-        self.enter_container()?;
-        let mut bytes = Vec::new();
-        while self.reader.next_element(b']', bytes.is_empty())? {
-            let first = self.reader.peek();
-            let start = self.reader.position();
-            self.reader.skip(self.depth)?;
-
-            let text = self.reader.since(start);
-            let byte = text.parse::<u8>().ok();
-            if byte.is_none() {
-                match json_type_name(first) {
-                    Some("number") => self.record_mismatch(&format!("number {text}"), "uint8"),
-                    Some(json_type) => self.record_mismatch(json_type, "uint8"),
-                    None => {}
-                }
-            }
-            bytes.push(byte.unwrap_or_default());
-        }
-
-        self.depth -= 1;
-        Ok(Some(STANDARD.encode(bytes).into()))
-    }
-
-    fn decode_number(&mut self, kind: ScalarKind, schema: &'s Schema) -> ValueResult {
-        let text = self.reader.number()?;
-        if self.lenient {
-            return Ok(Some(Value::Number(custom_resource_number(text)?)));
-        }
-
-        let number = match kind {
-            ScalarKind::Int32 => text.parse::<i32>().ok().map(Number::from),
-            ScalarKind::Int64 => text.parse::<i64>().ok().or_else(|| self.whole_float(text)).map(Number::from),
-            _ => text.parse::<f64>().ok().and_then(whole_or_float),
-        };
-        if number.is_none() {
-            self.record_mismatch(&format!("number {text}"), &schema.go_type);
-        }
-        Ok(number.map(Value::Number))
-    }
-
-    /// Go prints the metadata of a custom resource before it decodes it, which turns `1.0` into an integer.
-    fn whole_float(&self, text: &str) -> Option<i64> {
-        let Some(PathSegment::Field(_, root)) = self.path.first() else {
-            return None;
-        };
-
-        if root.as_object()?.custom {
-            whole_or_float(text.parse().ok()?)?.as_i64()
-        } else {
-            None
-        }
-    }
-
-    fn decode_int_or_string(&mut self) -> ValueResult {
-        match self.reader.peek() {
-            b'"' => Ok(Some(self.reader.string()?.into())),
-            b'-' | b'0'..=b'9' => {
-                let text = self.reader.number()?;
-                let number: Result<i32, _> = text.parse();
-                let number = number.map_err(|_| FatalError::Type(self.mismatch(&format!("number {text}"), "int32")))?;
-                Ok(Some(Value::Number(number.into())))
-            }
-            _ => self.wrong_type_in_unmarshaler("int32"),
-        }
-    }
-
     fn decode_union(&mut self, union: &'s Union) -> ValueResult {
         let alternative = match self.reader.peek() {
             b'{' => union.object.resolve(),
@@ -469,51 +355,6 @@ impl<'s, 't> Decoder<'s, 't> {
         }
     }
 
-    /// Decodes an untyped value.
-    fn decode_any(&mut self) -> Result<Value, FatalError> {
-        Ok(match self.reader.peek() {
-            b'"' => self.reader.string()?.into(),
-            b't' => {
-                self.reader.literal("true")?;
-                Value::Bool(true)
-            }
-            b'f' => {
-                self.reader.literal("false")?;
-                Value::Bool(false)
-            }
-            b'n' => {
-                self.reader.literal("null")?;
-                Value::Null
-            }
-            b'-' | b'0'..=b'9' if self.lenient => Value::Number(custom_resource_number(self.reader.number()?)?),
-            b'-' | b'0'..=b'9' => Value::Number(untyped_number(self.reader.number()?)?),
-            b'[' => {
-                self.enter_container()?;
-                let mut items = Vec::new();
-                while self.reader.next_element(b']', items.is_empty())? {
-                    items.push(self.decode_any()?);
-                }
-                self.depth -= 1;
-                Value::Array(items.into())
-            }
-            b'{' => {
-                self.enter_container()?;
-                let mut members = Members::default();
-                let mut first = true;
-                while self.reader.next_element(b'}', first)? {
-                    first = false;
-                    let key = self.reader.key()?.into();
-                    let value = self.decode_any()?;
-                    members.insert(key, value);
-                }
-
-                self.depth -= 1;
-                Value::Object(members.into())
-            }
-            _ => return Err(FatalError::NotJson),
-        })
-    }
-
     fn enter_container(&mut self) -> Result<(), FatalError> {
         if self.depth >= self.depth_max {
             return Err(FatalError::TooDeep);
@@ -543,59 +384,9 @@ impl<'s, 't> Decoder<'s, 't> {
         self.record_mismatch(json_type, &schema.go_type);
         Ok(None)
     }
-
-    /// Decodes a mistyped value in a custom resource. The value is kept for validation to report, but its members are
-    /// pruned as unknown fields.
-    fn decode_mistyped_value(&mut self) -> Result<Value, FatalError> {
-        match self.reader.peek() {
-            b'{' => {
-                self.enter_container()?;
-                let mut first = true;
-                while self.reader.next_element(b'}', first)? {
-                    first = false;
-                    let key = self.reader.key()?;
-                    self.record_strict_error(Problem::Unknown, &key);
-                    self.reader.skip(self.depth)?;
-                }
-
-                self.depth -= 1;
-                Ok(Value::Object(Map::new()))
-            }
-            b'[' => {
-                self.enter_container()?;
-                let mut items = Vec::new();
-                while self.reader.next_element(b']', items.is_empty())? {
-                    self.path.push(PathSegment::Index(items.len()));
-                    items.push(self.decode_mistyped_value()?);
-                    self.path.pop();
-                }
-
-                self.depth -= 1;
-                Ok(Value::Array(items.into()))
-            }
-            _ => self.decode_any(),
-        }
-    }
-
-    /// Returns the fatal error for a mistyped value inside a type with a custom `UnmarshalJSON`.
-    fn wrong_type_in_unmarshaler(&mut self, go_type: &str) -> ValueResult {
-        let json_type = json_type_name(self.reader.peek()).ok_or(FatalError::NotJson)?;
-        self.reader.skip(self.depth)?;
-        Err(FatalError::Type(self.mismatch(json_type, go_type)))
-    }
 }
 
 /// Returns a fatal error whose message needs no field path.
 fn plain_error(message: String) -> FatalError {
     FatalError::Type(TypeError::Plain(message))
-}
-
-/// Converts a whole float to an integer, because Go prints both the same way.
-pub(crate) fn whole_or_float(value: f64) -> Option<Number> {
-    /// Floats represent all integers up to this bound exactly.
-    const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
-    if value.fract() == 0.0 && value.abs() <= EXACT_MAX {
-        return Some(Number::from(value as i64));
-    }
-    Number::from_f64(value)
 }
