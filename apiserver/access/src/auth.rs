@@ -15,6 +15,7 @@ mod revocation;
 pub mod setup;
 mod verification;
 
+use std::cell::LazyCell;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
@@ -327,10 +328,11 @@ impl Authenticator {
     ) -> Result<Option<Arc<Authenticated>>, String> {
         // A kubelet's certificate fails the verification as a front proxy, and a failure is cached only briefly. So that
         // verification runs only if its result is needed.
+        let as_proxy = LazyCell::new(|| self.proxied_user(certificate, credentials));
         if !credentials.proxy_headers().is_empty()
-            && let Ok(Some(user)) = self.proxied_user(certificate, credentials)
+            && let Ok(Some(user)) = &*as_proxy
         {
-            return Ok(Some(user));
+            return Ok(Some(user.clone()));
         }
 
         let as_user = self.certificate_user(certificate);
@@ -338,12 +340,11 @@ impl Authenticator {
             return Ok(Some(user));
         }
 
-        let as_proxy = self.proxied_user(certificate, credentials).err();
-        match (as_user, as_proxy) {
-            (Err(as_user), Some(as_proxy)) if as_user != as_proxy => {
+        match (as_user, &*as_proxy) {
+            (Err(as_user), Err(as_proxy)) if as_user != *as_proxy => {
                 Err(format!("{as_user} (as a front proxy: {as_proxy})"))
             }
-            (Ok(None), Some(as_proxy)) => Err(as_proxy),
+            (Ok(None), Err(as_proxy)) => Err(as_proxy.clone()),
             (as_user, _) => as_user,
         }
     }

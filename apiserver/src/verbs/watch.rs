@@ -44,6 +44,11 @@ const GRACE_AFTER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long starting a watch may wait for its resource to be loaded.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Starts a watch. One that cannot start fails in one of three ways, which clients tell apart:
+///
+/// - With an error status, such as 400 for an invalid request. The client retries the 429 of an unavailable store.
+/// - With 200 and one ERROR event, if its resourceVersion cannot be served. The client lists again.
+/// - With 200 and no event, if the cache has closed the watch. The client resumes from the same resourceVersion.
 pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let options = ListOptions::parse_watch(request.query, request.app.features())?;
     let resource = request.app.resource(request.kind)?;

@@ -64,8 +64,8 @@ fn validate_template_update(template: &PodTemplateSpec, old: &Job, features: Fea
     let before = old.spec().template();
     let suspended = old.spec().suspend() == Some(true);
     let never_started = old.status().start_time().is_none();
-    let needs_condition = !never_started || !features.has(Change::MUTABLE_UNSTARTED_JOBS);
-    let has_stopped = !needs_condition || is_condition_true(old, "Suspended");
+    let counts_as_stopped = never_started && features.has(Change::MUTABLE_UNSTARTED_JOBS);
+    let has_stopped = counts_as_stopped || is_condition_true(old, "Suspended");
     let idle = suspended && has_stopped && old.status().active() == 0;
     let may_resize = idle && features.enabled(Gate::MutablePodResourcesForSuspendedJobs);
     let may_reschedule = if features.enabled(Gate::MutableSchedulingDirectivesForSuspendedJobs) {
