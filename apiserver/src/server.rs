@@ -147,8 +147,6 @@ async fn start_and_serve(
     let cpu = app.overload.cpu.clone();
     let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), move |delay| cpu.record_delay(delay))
         .map_err(ServeError::Watchdog)?;
-    let weak_app = Arc::downgrade(&app);
-    monitoring::spawn_upkeep(move || Some(weak_app.upgrade()?.overload.recorders()));
     memory::configure(&app);
     app.store.start();
 

@@ -150,7 +150,7 @@ impl Member {
             keeps_expired_keys: config.keeps_expired_keys,
         }
         .start(&stop);
-        spawn_until(&stop, metrics::run_upkeep(node.status()));
+        spawn_until(&stop, metrics::count_leaders(node.status()));
 
         let history = History::new(node.clone(), store.clone(), fences.clone(), identity.cluster_id);
         spawn_until(&stop, history.clone().assign_ids(connector.clone()));

@@ -6,21 +6,19 @@ mod health;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Once, OnceLock};
-use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::Extensions;
 use axum::routing::get;
+use kuorum_exporter::Exporter;
 use kuorum_proto::release::{SUPPORTED_LEVEL, VERSION};
 use kuorum_raft::{Direction, Node, Status};
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::consensus::Fences;
 use crate::machine::Store;
 use crate::service::Backups;
-use crate::timing::ticks;
 use crate::tls::{Certificates, Identity};
 
 /// Latency buckets in seconds, from a fast SSD's fsync to a failing disk.
@@ -29,24 +27,22 @@ const FSYNC_BUCKETS: &[f64] =
 /// Counts of transactions or entries.
 const COUNT_BUCKETS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0];
 
-/// How often observations are folded into their histograms. They wait in memory until then, scraped or not.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
-
 /// Every metric of a member, one per line: name, type, labels and description, separated by tabs.
 pub const METRICS_TABLE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/metrics.tsv"));
 
-static RECORDER: OnceLock<PrometheusRecorder> = OnceLock::new();
+static RECORDER: OnceLock<Exporter> = OnceLock::new();
 
 /// Returns the recorder that `/metrics` renders. A process with another global recorder must forward to this one.
-pub fn recorder() -> &'static PrometheusRecorder {
-    RECORDER.get_or_init(|| {
-        let builder = PrometheusBuilder::new();
-        let builder = builder.set_buckets_for_metric(Matcher::Suffix("_seconds".into()), FSYNC_BUCKETS);
-        builder
-            .and_then(|b| b.set_buckets(COUNT_BUCKETS))
-            .unwrap_or_default()
-            .build_recorder()
-    })
+pub fn recorder() -> &'static Exporter {
+    RECORDER.get_or_init(|| Exporter::new(bucket_bounds))
+}
+
+fn bucket_bounds(histogram: &str) -> &'static [f64] {
+    if histogram.ends_with("_seconds") {
+        FSYNC_BUCKETS
+    } else {
+        COUNT_BUCKETS
+    }
 }
 
 /// Registers the descriptions with the global recorder, which under `kuorum dev` is the front-end's.
@@ -75,6 +71,8 @@ pub fn install() {
             tracing::debug!("a metrics recorder is installed already");
         }
         describe();
+        // A rate needs a first sample.
+        metrics::counter!("etcd_server_proposals_failed_total").increment(0);
     });
 }
 
@@ -94,24 +92,8 @@ pub fn routes(source: MetricsSource) -> axum::Router {
     health::routes().route("/metrics", get(render)).with_state(source)
 }
 
-/// Runs histogram upkeep and counts leader changes between scrapes.
-pub async fn run_upkeep(status: watch::Receiver<Status>) {
-    // A rate needs a first sample.
-    metrics::counter!("etcd_server_proposals_failed_total").increment(0);
-    let upkeep = async {
-        let mut ticks = ticks(UPKEEP_INTERVAL);
-        loop {
-            ticks.tick().await;
-            if let Some(recorder) = RECORDER.get() {
-                recorder.handle().run_upkeep();
-            }
-        }
-    };
-    tokio::join!(upkeep, count_leaders(status));
-}
-
 /// Counts the leaders that this member sees, until it stops.
-async fn count_leaders(mut status: watch::Receiver<Status>) {
+pub async fn count_leaders(mut status: watch::Receiver<Status>) {
     let seen = metrics::counter!("etcd_server_leader_changes_seen_total");
     let mut last = None;
     loop {
@@ -173,9 +155,7 @@ async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> 
     }
     render_progress(&source.node);
 
-    let handle = recorder().handle();
-    handle.run_upkeep();
-    let text = [handle.render(), kuorum_platform::render_process_metrics(description)].concat();
+    let text = [recorder().render(), kuorum_platform::render_process_metrics(description)].concat();
     if extensions.get::<Identity>().is_none_or(|identity| identity.prefix.is_none()) {
         return text;
     }

@@ -7,8 +7,8 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use kuorum_exporter::Exporter;
 use metrics::{Counter, Histogram, Label, counter, histogram, with_local_recorder};
-use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusRecorder};
 
 use crate::Nanos;
 use crate::queue_set::Reason;
@@ -23,7 +23,7 @@ const WATCH_COUNT: &str = "apiserver_flowcontrol_watch_count_samples";
 
 /// The metrics of one FlowSchema in one priority level. Histograms and rejections are registered on first use.
 pub struct FlowMetrics {
-    pub(crate) recorder: PrometheusRecorder,
+    pub(crate) recorder: Exporter,
     pub(crate) labels: [Label; 2],
     dispatched: Counter,
     /// Rejection counters, indexed by [`Reason`].
@@ -53,8 +53,7 @@ enum WaitEnd {
 
 impl FlowMetrics {
     pub(crate) fn new(schema: &str, level: &str) -> Self {
-        // `recorder_builder` fails only for an empty list of buckets.
-        let recorder = recorder_builder().unwrap_or_default().build_recorder();
+        let recorder = Exporter::new(bucket_bounds);
         let labels = flow_labels(schema, level);
         let dispatched = with_local_recorder(&recorder, || {
             counter!("apiserver_flowcontrol_dispatched_requests_total", labels.iter())
@@ -143,11 +142,12 @@ impl FlowMetrics {
     }
 }
 
-fn recorder_builder() -> Result<PrometheusBuilder, BuildError> {
-    PrometheusBuilder::new()
-        .set_buckets_for_metric(Matcher::Full(ESTIMATED_SEATS.to_owned()), SEATS_BUCKETS)?
-        .set_buckets_for_metric(Matcher::Full(WATCH_COUNT.to_owned()), WATCHERS_BUCKETS)?
-        .set_buckets(SECONDS_BUCKETS)
+fn bucket_bounds(histogram: &str) -> &'static [f64] {
+    match histogram {
+        ESTIMATED_SEATS => SEATS_BUCKETS,
+        WATCH_COUNT => WATCHERS_BUCKETS,
+        _ => SECONDS_BUCKETS,
+    }
 }
 
 /// The gauges of a level that do not come from its queues.
@@ -172,11 +172,7 @@ mod tests {
         [1, 1, 3, 11].into_iter().for_each(|seats| flow.record_seats(seats));
         flow.record_abandoned_wait(3 * MILLISECOND);
 
-        let text = flow
-            .recorder
-            .handle()
-            .render()
-            .replace(r#"flow_schema="s",priority_level="l""#, "flow");
+        let text = flow.recorder.render().replace(r#"flow_schema="s",priority_level="l""#, "flow");
 
         let seats = "h_bucket{flow,le=\"1\"} 2\nh_bucket{flow,le=\"2\"} 2\nh_bucket{flow,le=\"4\"} 3\n\
                      h_bucket{flow,le=\"10\"} 3\nh_bucket{flow,le=\"+Inf\"} 4\nh_sum{flow} 16\nh_count{flow} 4\n";

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use metrics::{Label, gauge};
-use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::engine::Fairness;
 use crate::flow_metrics::LevelMetrics;
@@ -17,9 +16,9 @@ struct FlowGauges {
     seats_executing: u64,
 }
 
-/// Returns the recorders of the current flows. The caller renders them at each scrape and runs their upkeep in between.
-pub fn recorders<D>(fairness: &Fairness<D>) -> Vec<PrometheusHandle> {
-    fairness.flows().iter().map(|flow| flow.metrics.recorder.handle()).collect()
+/// Renders the counters and histograms of each current flow.
+pub fn render_flows<D>(fairness: &Fairness<D>) -> Vec<String> {
+    fairness.flows().iter().map(|flow| flow.metrics.recorder.render()).collect()
 }
 
 /// Sets all gauges in the current recorder.

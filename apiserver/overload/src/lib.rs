@@ -33,7 +33,6 @@ use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use kuorum_platform::steps::Step;
 use kuorum_schema::request::User;
-use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::Instant;
 
 use bodies::BodyMemory;
@@ -178,10 +177,10 @@ impl Overload {
         metrics::gauge!("kuorum_large_responses", "state" => "waiting").set(self.large_responses.waiting() as f64);
     }
 
-    /// The recorders that hold the counters and histograms of each flow.
-    pub fn recorders(&self) -> Vec<PrometheusHandle> {
+    /// Renders the counters and histograms of each flow.
+    pub fn render_flows(&self) -> Vec<String> {
         self.fairness()
-            .map(|fairness| kuorum_fairness::scrape::recorders(&fairness.engine))
+            .map(|fairness| kuorum_fairness::scrape::render_flows(&fairness.engine))
             .unwrap_or_default()
     }
 }

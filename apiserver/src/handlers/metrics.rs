@@ -49,7 +49,7 @@ pub async fn scrape(request: Request) -> HandlerResponse {
                 .for_each(|issuer| issuer.record_metrics());
         }
     })];
-    texts.extend(app.overload.recorders().iter().map(|recorder| recorder.render()));
+    texts.extend(app.overload.render_flows());
     respond_filtered(app, monitoring::render_with(texts))
 }
 

@@ -3,7 +3,6 @@
 
 mod buckets;
 pub mod excluded_time;
-mod exporter;
 mod filter;
 mod owners;
 mod recorders;
@@ -11,25 +10,20 @@ pub mod result_metrics;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{LazyLock, OnceLock};
-use std::time::Duration;
 
+use kuorum_exporter::Exporter;
 use metrics::Recorder;
-use metrics_exporter_prometheus::PrometheusHandle;
 
-use exporter::Exporter;
 pub use filter::MetricsFilter;
 pub use owners::{SeriesGuard, SeriesOwner};
 use recorders::Recorders;
-
-/// How often buffered observations are folded into their histograms, which bounds memory when nothing scrapes.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Every metric of a front-end, one per line: name, type, labels and description, separated by tabs.
 pub const METRICS_TABLE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/metrics.tsv"));
 
 static RECORDERS: OnceLock<Recorders> = OnceLock::new();
 /// The counters of `/metrics/slis`. They are kept apart so that this endpoint is cheap enough for frequent scrapes.
-static SLIS: LazyLock<Exporter> = LazyLock::new(Exporter::default);
+static SLIS: LazyLock<Exporter> = LazyLock::new(new_exporter);
 static GENERATION: AtomicU64 = AtomicU64::new(0);
 
 /// Installs the recorder, unless it is in use already.
@@ -46,17 +40,6 @@ pub fn recorder() -> &'static (dyn Recorder + Sync) {
     RECORDERS.get_or_init(Recorders::default)
 }
 
-/// Folds the observations of `recorders` into their histograms periodically, until it returns `None`.
-pub fn spawn_upkeep(recorders: impl Fn() -> Option<Vec<PrometheusHandle>> + Send + 'static) {
-    tokio::spawn(async move {
-        loop {
-            tokio::time::sleep(UPKEEP_INTERVAL).await;
-            let Some(handles) = recorders() else { return };
-            handles.iter().for_each(PrometheusHandle::run_upkeep);
-        }
-    });
-}
-
 /// Adds a recorder for a custom resource. Must be called before its first series is registered.
 pub fn add_crd(name: String) {
     if let Some(recorders) = RECORDERS.get() {
@@ -65,7 +48,7 @@ pub fn add_crd(name: String) {
     }
 }
 
-/// Drops the series of a custom resource. It must be called on a tokio runtime.
+/// Drops the series of a custom resource.
 pub fn remove_crd(name: &str) {
     if let Some(recorders) = RECORDERS.get() {
         recorders.remove(name);
@@ -106,9 +89,13 @@ pub fn record_sli(record: impl FnOnce()) {
 /// This is for state that is read at each scrape. Series of deleted objects are gone at the next scrape, and servers
 /// in one process do not overwrite each other's values.
 pub fn sample(record: impl FnOnce()) -> String {
-    let recorder = Exporter::default();
+    let recorder = new_exporter();
     metrics::with_local_recorder(&recorder, record);
     recorder.render()
+}
+
+fn new_exporter() -> Exporter {
+    Exporter::new(buckets::for_metric)
 }
 
 fn description(name: &str) -> Option<&'static str> {

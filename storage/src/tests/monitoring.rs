@@ -130,7 +130,7 @@ async fn metrics_include_etcd_alert_series() {
 #[tokio::test(start_paused = true)]
 async fn both_members_count_the_bytes_between_them() {
     // The members run on this thread.
-    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let recorder = kuorum_exporter::Exporter::new(|_| &[]);
     let _guard = metrics::set_default_local_recorder(&recorder);
     let cluster = super::cluster::Cluster::start(2).await;
     cluster.leader().await;
@@ -139,7 +139,7 @@ async fn both_members_count_the_bytes_between_them() {
         .await
         .unwrap();
 
-    let text = recorder.handle().render();
+    let text = recorder.render();
     for name in ["etcd_network_peer_sent_bytes_total{To=", "etcd_network_peer_received_bytes_total{From="] {
         let series = text
             .lines()

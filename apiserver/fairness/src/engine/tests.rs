@@ -152,13 +152,9 @@ fn a_waiting_request_is_woken() {
 }
 
 fn render_metrics<D>(fairness: &Fairness<D>) -> String {
-    let gauges = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let gauges = kuorum_exporter::Exporter::new(|_| &[]);
     metrics::with_local_recorder(&gauges, || scrape::record_gauges(fairness));
-    scrape::recorders(fairness)
-        .iter()
-        .chain([&gauges.handle()])
-        .map(|handle| handle.render())
-        .collect()
+    scrape::render_flows(fairness).concat() + &gauges.render()
 }
 
 #[test]

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use kuorum_exporter::Exporter;
 use metrics::Key;
 use parking_lot::RwLock;
 
-use super::exporter::Exporter;
+use super::new_exporter;
 
 static OWNERS: RwLock<BTreeMap<SeriesOwner, OwnedSeries>> = RwLock::new(BTreeMap::new());
 
@@ -72,7 +73,7 @@ impl SeriesOwner {
         OWNERS
             .read()
             .get(self)
-            .map(|series| series.exporter.get_or_init(Arc::default).clone())
+            .map(|series| series.exporter.get_or_init(|| Arc::new(new_exporter())).clone())
     }
 }
 

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_exporter::Exporter;
 use kuorum_platform::ttl_cache::TtlCache;
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, NoopRecorder, Recorder, SharedString, Unit};
 use parking_lot::Mutex;
 
-use super::exporter::Exporter;
+use super::new_exporter;
 use super::owners::{self, SeriesGuard, SeriesOwner};
 
 /// Much longer than the last requests for a deleted CRD take.
@@ -26,7 +27,7 @@ pub struct Recorders {
 impl Default for Recorders {
     fn default() -> Self {
         Recorders {
-            common: Exporter::default(),
+            common: new_exporter(),
             guards: Mutex::default(),
             deleted_crds: TtlCache::new(DELETED_CRDS_MAX),
         }

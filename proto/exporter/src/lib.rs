@@ -1,6 +1,7 @@
-//! A Prometheus recorder whose histograms count each observation at once.
+//! The Prometheus recorder of front-ends and members.
 //!
-//! Those of `metrics-exporter-prometheus` queue every observation with a timestamp, and a write records about sixty.
+//! Its histograms count each observation at once. Those of `metrics-exporter-prometheus` queue every observation with
+//! a timestamp until a periodic task folds them, and a write records about sixty.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,9 +12,12 @@ use metrics_exporter_prometheus::formatting::{write_help_line, write_metric_line
 use metrics_exporter_prometheus::{LabelSet, PrometheusBuilder, PrometheusRecorder};
 use parking_lot::RwLock;
 
-use super::buckets;
+/// Returns the upper bounds of the named histogram's buckets, in ascending order.
+pub type BucketBounds = fn(&str) -> &'static [f64];
 
+/// A set of series. It cannot remove single ones, so series that must disappear together get an exporter of their own.
 pub struct Exporter {
+    bounds: BucketBounds,
     counters_and_gauges: PrometheusRecorder,
     histograms: RwLock<HashMap<Key, Arc<Buckets>>>,
     histogram_descriptions: RwLock<HashMap<String, SharedString>>,
@@ -28,18 +32,16 @@ struct Buckets {
     sum: AtomicU64,
 }
 
-impl Default for Exporter {
-    fn default() -> Self {
-        let counters_and_gauges = PrometheusBuilder::new().build_recorder();
+impl Exporter {
+    pub fn new(bounds: BucketBounds) -> Self {
         Exporter {
-            counters_and_gauges,
+            bounds,
+            counters_and_gauges: PrometheusBuilder::new().build_recorder(),
             histograms: RwLock::default(),
             histogram_descriptions: RwLock::default(),
         }
     }
-}
 
-impl Exporter {
     /// Renders all series in the Prometheus text format. An empty line ends each metric.
     pub fn render(&self) -> String {
         let mut text = self.counters_and_gauges.handle().render();
@@ -115,7 +117,7 @@ impl Recorder for Exporter {
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
         let known = self.histograms.read().get(key).cloned();
         let series = known.unwrap_or_else(|| {
-            let new = || Arc::new(Buckets::new(buckets::for_metric(key.name())));
+            let new = || Arc::new(Buckets::new((self.bounds)(key.name())));
             self.histograms.write().entry(key.clone()).or_insert_with(new).clone()
         });
         Histogram::from_arc(series)
@@ -125,6 +127,8 @@ impl Recorder for Exporter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const BOUNDS: &[f64] = &[1e3, 1e6, 1e9];
 
     #[test]
     fn histograms_render_as_those_of_the_library() {
@@ -138,11 +142,8 @@ mod tests {
             metrics::counter!("requests").increment(2);
         };
 
-        let ours = Exporter::default();
-        let library = PrometheusBuilder::new()
-            .set_buckets(buckets::for_metric(NAME))
-            .unwrap()
-            .build_recorder();
+        let ours = Exporter::new(|_| BOUNDS);
+        let library = PrometheusBuilder::new().set_buckets(BOUNDS).unwrap().build_recorder();
         metrics::with_local_recorder(&ours, record);
         metrics::with_local_recorder(&library, record);
         assert_eq!(ours.render(), library.handle().render());
@@ -150,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_series_of_a_metric_are_adjacent() {
-        let exporter = Exporter::default();
+        let exporter = Exporter::new(|_| BOUNDS);
         metrics::with_local_recorder(&exporter, || {
             for (name, label) in [("a", "1"), ("b", "1"), ("a", "2"), ("a", "1")] {
                 metrics::histogram!(name, "l" => label).record(1);
