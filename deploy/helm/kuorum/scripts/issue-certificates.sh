@@ -29,6 +29,7 @@ echo "$*" >arguments
 kuorum pki init --dir . --days "$DAYS" "$@"
 
 # The group may read the front-ends' metrics. It is not a role of the store, so members allow nothing else either.
+# `kuorum pki scraper` issues the same pair, but the image of a rollback to 0.5.0 lacks that command.
 for directory in . store; do
     [ ! -e $directory/metrics.crt ] || continue
     issued=$(kuorum kubeconfig --pki-dir $directory --user metrics --group system:monitoring --days "$DAYS")
