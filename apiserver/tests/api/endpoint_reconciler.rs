@@ -3,6 +3,7 @@
 use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_options::Config;
 use kuorum_cache::Txn;
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 use tokio::time::{Duration, Instant};
 
@@ -31,6 +32,24 @@ async fn addresses(server: &Server) -> Vec<String> {
     let ips = texts(&endpoints["subsets"][0]["addresses"], "/ip");
     assert_eq!(ips, texts(&slice["endpoints"], "/addresses/0"));
     ips
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_front_end_leaves_the_endpoints_while_a_resource_is_unloaded() {
+    let one = Server::unbootstrapped(advertising("10.1.0.1"));
+    let two = Server::on_store(advertising("10.1.0.2"), one.store.clone());
+    bootstrap::run(one.app.clone(), 6443).await;
+    bootstrap::run(two.app.clone(), 6443).await;
+    tokio::spawn(bootstrap::reconcile_until_shutdown(one.app.clone(), 6443));
+    let lists_first = |slice: &Value| slice["endpoints"][0]["addresses"][0] == "10.1.0.1";
+
+    let pods = one.store.resource("/registry/core/pods/").unwrap();
+    pods.unload();
+    one.wait_until(SLICE, |slice| !lists_first(slice)).await;
+    assert_eq!(addresses(&two).await, ["10.1.0.2"]);
+
+    one.store.memory_backend().unwrap().reload(&pods);
+    one.wait_until(SLICE, lists_first).await;
 }
 
 #[tokio::test]

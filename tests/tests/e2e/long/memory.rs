@@ -1,5 +1,8 @@
 //! Front-ends at and beyond their memory limit.
 
+use std::os::unix::net::UnixDatagram;
+use std::process::Command;
+
 use anyhow::{Result, ensure};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::kubectl::Kubectl;
@@ -140,6 +143,40 @@ fn a_cluster_starts_with_data_that_does_not_fit_and_the_manual_brings_it_back() 
             .count()
             == 1
     );
+    cluster.check_logs()
+}
+
+#[test]
+fn a_front_end_whose_data_does_not_fit_notifies_systemd_and_loads_it_once_its_limit_is_raised() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start_with(1, 1, &["--disable-admission-plugins=ServiceAccount".to_owned()])?;
+    let admin = cluster.admin(1);
+    for _ in 0..170 {
+        let container = json!({"name": "c", "image": "i", "args": [random_text(OBJECT_BYTES)]});
+        let pod = json!({"metadata": {"generateName": "p-"}, "spec": {"containers": [container]}});
+        ensure!(admin.send("POST", "/api/v1/namespaces/default/pods", &pod)?.code == 201);
+    }
+
+    let socket = cluster.dir().join("notify");
+    let systemd = UnixDatagram::bind(&socket)?;
+    systemd.set_nonblocking(true)?;
+    // Each thread's stack counts against the limit.
+    let environment =
+        ["env", "TOKIO_WORKER_THREADS=2", &format!("NOTIFY_SOCKET={}", socket.display())].map(str::to_owned);
+    let wrapper = [&environment[..], &under_ulimit(&format!("-S -d {}", 240 << 10))].concat();
+    cluster.crash("apiserver-1")?.spawn_under(&wrapper)?;
+
+    wait::until("the notification", || {
+        let mut message = [0; 256];
+        let is_ready = systemd.recv(&mut message).is_ok() && message.starts_with(b"READY=1");
+        Ok(is_ready.then_some(()))
+    })?;
+    cluster.wait_for_log("apiserver-1", "kubectl delete --raw /api/v1/namespaces/NAMESPACE/pods")?;
+    ensure!(admin.get("/readyz")?.code == 500);
+
+    let pid = format!("--pid={}", cluster.pid("apiserver-1")?);
+    ensure!(Command::new("prlimit").args([&pid, "--data=unlimited:"]).status()?.success());
+    cluster.wait_until_usable("apiserver-1")?;
     cluster.check_logs()
 }
 
