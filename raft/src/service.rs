@@ -126,7 +126,7 @@ impl RaftService {
             return Err(Status::permission_denied("the sender's id belongs to another data directory"));
         }
 
-        // A leader that has removed itself still hands over.
+        // A leader that has removed itself still hands over. `reject_removed_in_new_term` limits that to its term.
         if metrics.vote.leader_id.node_id != from {
             self.observed.removals.admit(from)?;
         }
@@ -164,6 +164,15 @@ fn sender_vote(vote: Option<v1::VoteState>, from: NodeId) -> Result<Vote, Status
         return Err(Status::permission_denied("the vote does not belong to the sender"));
     }
     Ok(vote)
+}
+
+/// Rejects a removed member that campaigns or leads in a later term than this member knows. A leader that has removed
+/// itself passes the authentication until it has a successor, and other removed members could elect it again meanwhile.
+fn reject_removed_in_new_term(observed: &Observed, vote: Vote) -> Result<(), Status> {
+    if observed.saved_vote.precedes(vote) {
+        observed.removals.admit(vote.leader_id.node_id)?;
+    }
+    Ok(())
 }
 
 /// Rejects entries that the disk cannot take; the leader resends them. On a full disk a failed log write would be
@@ -254,6 +263,7 @@ impl IncomingAppends {
 
         let prev_digest = message.prev_digest;
         let request = append_from_wire(message, self.from)?;
+        reject_removed_in_new_term(&self.observed, request.vote)?;
         if !request.entries.is_empty() {
             Self::wait_for_apply(&self.observed).await;
         }
@@ -346,7 +356,10 @@ impl v1::raft_server::Raft for RaftService {
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
         let from = self.authenticate(&request)?;
         let message = request.into_inner();
-        let mut rpc = VoteRequest::new(sender_vote(message.vote, from)?, message.last.map(id_from_wire));
+        let vote = sender_vote(message.vote, from)?;
+        reject_removed_in_new_term(&self.observed, vote)?;
+
+        let mut rpc = VoteRequest::new(vote, message.last.map(id_from_wire));
         if message.leader_transfer {
             // The message does not say which leader has asked for the election. openraft needs that only to protect
             // reads under a lease, which kuorum does not serve, so the transfer overrides the lease of any leader.
@@ -380,6 +393,7 @@ impl v1::raft_server::Raft for RaftService {
         let mut stream = request.into_inner();
         let snapshot_header = snapshot::SnapshotHeader::read(&mut stream).await?;
         let vote = sender_vote(Some(snapshot_header.vote), from)?;
+        reject_removed_in_new_term(&self.observed, vote)?;
         check_leader_log(vote, snapshot_header.meta.last_log_id)?;
 
         // Spawned so that it outlives a disconnected sender: the outcome is still recorded, and a fully received

@@ -28,6 +28,11 @@ impl SavedVote {
         Ok(Some(saved).filter(|saved| saved.leader_id > leader.leader_id))
     }
 
+    /// Returns whether the saved vote is for an earlier leader or candidate than `other`.
+    pub(crate) fn precedes(&self, other: Vote) -> bool {
+        self.0.borrow().is_some_and(|saved| saved.leader_id < other.leader_id)
+    }
+
     /// Returns whether the log is open, and this member has voted for nobody later than `leader`.
     pub(crate) fn allows_leader(&self, leader: Vote) -> bool {
         self.newer_than(leader) == Ok(None)
