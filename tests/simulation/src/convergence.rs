@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::network::{cluster_client, member_name};
 use crate::report::{self, Check};
+use crate::scenario::Plan;
 use crate::world::World;
 
 /// Long enough for keepalives to close the connections that lost data, and for the retries after that.
@@ -64,12 +65,16 @@ async fn has_converged(world: &Arc<World>) -> Result<()> {
 async fn query(world: &Arc<World>, member: usize) -> Result<View> {
     let mut client = cluster_client(&world.connections, member).await?;
     let status = client.status(StatusRequest::default()).await?.into_inner();
-    if !status.alarms.is_empty() {
+    let members = client.member_list(MemberListRequest::default()).await?.into_inner().members;
+
+    // The comparison of hashes may find the diverged member before it exits. Its alarm outlasts its replacement.
+    let is_of_a_member = |alarm: &String| members.iter().any(|member| alarm.starts_with(&format!("{}:", member.id)));
+    let is_expected = |alarm: &String| world.scenario.plan == Plan::RepeatedElection && !is_of_a_member(alarm);
+    if !status.alarms.iter().all(is_expected) {
         report::violation(Check::Convergence, format!("member {member} has the alarms {:?}", status.alarms));
     }
     ensure!(status.errors.is_empty(), "reports {:?}", status.errors);
 
-    let members = client.member_list(MemberListRequest::default()).await?.into_inner().members;
     let mut listed: Vec<_> = members.into_iter().map(|member| (member.name, member.learner)).collect();
     listed.sort();
 
