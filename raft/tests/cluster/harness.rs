@@ -211,6 +211,16 @@ impl Cluster {
         &self.members[index]
     }
 
+    /// Returns a Raft message as `from` would send it.
+    pub fn message<T>(&self, from: &TestMember, to: &TestMember, body: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(body);
+        let metadata = request.metadata_mut();
+        metadata.insert(network::header::CLUSTER, self.id.into());
+        metadata.insert(network::header::FROM, from.id.into());
+        metadata.insert(network::header::TO, to.id.into());
+        request
+    }
+
     /// Sets the release that a member announces from its next start.
     pub fn set_release(&mut self, index: usize, release: Release) {
         self.members[index].release = release;

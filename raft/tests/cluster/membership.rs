@@ -10,7 +10,7 @@ use kuorum_raft::{
 use kuorum_test_support::wait::{until_some, until_true};
 use tonic::Code;
 
-use crate::harness::{Cluster, TEST_IDENTITY, TestMember};
+use crate::harness::{Cluster, TestMember};
 
 fn rejection(result: Result<(), AdminError>) -> String {
     match result {
@@ -213,17 +213,6 @@ async fn removed_members_that_return_with_old_logs_stop_and_disturb_nobody() {
     cluster.stop().await;
 }
 
-/// Returns a Raft message as `from` would send it.
-fn message<T>(cluster: &Cluster, from: &TestMember, to: &TestMember, body: T) -> tonic::Request<T> {
-    let mut request = tonic::Request::new(body);
-    let metadata = request.metadata_mut();
-    metadata.insert("kuorum-cluster", cluster.id.into());
-    metadata.insert("kuorum-from", from.id.into());
-    metadata.insert("kuorum-to", to.id.into());
-    metadata.insert(TEST_IDENTITY, from.name.parse().unwrap());
-    request
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_removed_leader_without_a_successor_is_rejected_in_a_later_term() {
     let cluster = Cluster::start_without_timeouts(3).await;
@@ -241,13 +230,13 @@ async fn a_removed_leader_without_a_successor_is_rejected_in_a_later_term() {
     let vote = |committed| Some(VoteState { term: term + 1, node_id: leader.id, committed });
     until_true("the rejection of a pre-vote", async || {
         let pre_vote = VoteRequest { vote: vote(false), pre: true, ..VoteRequest::default() };
-        let response = follower.client().vote(message(&cluster, leader, follower, pre_vote)).await;
+        let response = follower.client().vote(cluster.message(leader, follower, pre_vote)).await;
         response.is_err_and(|status| status.code() == Code::PermissionDenied)
     })
     .await;
 
     let appends = futures_util::stream::iter([AppendRequest { vote: vote(true), ..AppendRequest::default() }]);
-    let responses = follower.client().append(message(&cluster, leader, follower, appends)).await;
+    let responses = follower.client().append(cluster.message(leader, follower, appends)).await;
     let rejection = responses.unwrap().into_inner().message().await.unwrap_err();
     assert_eq!(rejection.code(), Code::PermissionDenied);
     assert_eq!(term_of(follower), term);

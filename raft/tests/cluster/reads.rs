@@ -94,10 +94,9 @@ async fn voters_deny_a_deposed_leader() {
 
     let vote = Some(VoteState { term: status.borrow().term, node_id: old.id, committed: true });
     let ask = async || {
-        let mut request = tonic::Request::new(stream::iter([AppendRequest { vote, ..AppendRequest::default() }]));
-        let ids = [(header::CLUSTER, cluster.id), (header::FROM, old.id), (header::TO, voter.id), (header::READS, 1)];
-        ids.into_iter()
-            .for_each(|(key, value)| drop(request.metadata_mut().insert(key, value.into())));
+        let appends = stream::iter([AppendRequest { vote, ..AppendRequest::default() }]);
+        let mut request = cluster.message(old, voter, appends);
+        request.metadata_mut().insert(header::READS, 1_u64.into());
 
         let mut client = voter.client();
         client

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kuorum_proto::v1::{self, raft_snapshot_chunk};
-use kuorum_raft::{Direction, Lag, Transfer, network::header};
+use kuorum_raft::{Direction, Lag, Transfer};
 use kuorum_test_support::wait::until_true;
 
 use crate::harness::{Cluster, TestMember};
@@ -51,10 +51,7 @@ async fn a_snapshot_that_is_not_needed_is_acknowledged_only_when_its_entries_are
     let membership = Some((*status.borrow().membership).clone().into());
     let meta = Some(v1::SnapshotMeta { last: Some(last.into()), membership, files: Vec::new() });
     let chunk = Some(raft_snapshot_chunk::Chunk::Start(raft_snapshot_chunk::Start { vote, meta }));
-    let mut request = tonic::Request::new(futures_util::stream::iter([v1::RaftSnapshotChunk { chunk }]));
-    for (key, value) in [(header::CLUSTER, cluster.id), (header::FROM, leader.id), (header::TO, follower.id)] {
-        request.metadata_mut().insert(key, value.into());
-    }
+    let request = cluster.message(leader, follower, futures_util::stream::iter([v1::RaftSnapshotChunk { chunk }]));
 
     let mut client = follower.client();
     let mut acknowledged = std::pin::pin!(client.install_snapshot(request));
