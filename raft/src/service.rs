@@ -126,7 +126,7 @@ impl RaftService {
             return Err(Status::permission_denied("the sender's id belongs to another data directory"));
         }
 
-        // A leader that has removed itself still hands over. `reject_removed_in_new_term` limits that to its term.
+        // A leader that has removed itself still hands over. `sender_vote` limits that to its term.
         if metrics.vote.leader_id.node_id != from {
             self.observed.removals.admit(from)?;
         }
@@ -157,22 +157,19 @@ fn metadata_u64(metadata: &MetadataMap, key: &str) -> Result<u64, Status> {
     value.ok_or_else(|| Status::invalid_argument(format!("metadata {key} is missing or not a number")))
 }
 
-/// Decodes a vote and checks that it is for the sender itself.
-fn sender_vote(vote: Option<v1::VoteState>, from: NodeId) -> Result<Vote, Status> {
+/// Decodes a vote, and checks that it is for the sender itself and that the sender may hold it.
+fn sender_vote(observed: &Observed, vote: Option<v1::VoteState>, from: NodeId) -> Result<Vote, Status> {
     let vote = vote_from_wire(vote).map_err(invalid)?;
     if vote.leader_id.node_id != from {
         return Err(Status::permission_denied("the vote does not belong to the sender"));
     }
-    Ok(vote)
-}
 
-/// Rejects a removed member that campaigns or leads in a later term than this member knows. A leader that has removed
-/// itself passes the authentication until it has a successor, and other removed members could elect it again meanwhile.
-fn reject_removed_in_new_term(observed: &Observed, vote: Vote) -> Result<(), Status> {
+    // A leader that has removed itself passes the authentication until it has a successor. Other removed members could
+    // elect it again meanwhile, so it is not admitted in a later term than this member knows.
     if observed.saved_vote.precedes(vote) {
-        observed.removals.admit(vote.leader_id.node_id)?;
+        observed.removals.admit(from)?;
     }
-    Ok(())
+    Ok(vote)
 }
 
 /// Rejects entries that the disk cannot take; the leader resends them. On a full disk a failed log write would be
@@ -195,12 +192,16 @@ fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("the member has stopped: {error}"))
 }
 
-fn append_from_wire(request: v1::AppendRequest, from: NodeId) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+fn append_from_wire(
+    observed: &Observed,
+    request: v1::AppendRequest,
+    from: NodeId,
+) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
     let entry = |entry: v1::LogEntry| {
         let entry = ports::LogEntry::try_from(entry).map_err(invalid)?;
         crate::types::Entry::try_from(entry).map_err(invalid)
     };
-    let vote = sender_vote(request.vote, from)?;
+    let vote = sender_vote(observed, request.vote, from)?;
     let leader_commit = request.commit.map(id_from_wire);
     let prev_log_id = request.prev.map(id_from_wire);
     let entries = request.entries.into_iter().map(entry).collect::<Result<Vec<_>, _>>()?;
@@ -224,7 +225,7 @@ fn confirm_reads(
     observed: Arc<Observed>,
 ) -> impl Stream<Item = Result<v1::AppendResponse, Status>> {
     requests.take_until(observed.saved_vote.closed()).map(move |request| {
-        let vote = sender_vote(request?.vote, from)?;
+        let vote = sender_vote(&observed, request?.vote, from)?;
         let result = match observed.saved_vote.newer_than(vote).map_err(stopped)? {
             Some(newer) => AppendResult::HigherVote(vote_to_wire(newer)),
             None => AppendResult::Matched(v1::append_response::Matched::default()),
@@ -262,8 +263,7 @@ impl IncomingAppends {
         };
 
         let prev_digest = message.prev_digest;
-        let request = append_from_wire(message, self.from)?;
-        reject_removed_in_new_term(&self.observed, request.vote)?;
+        let request = append_from_wire(&self.observed, message, self.from)?;
         if !request.entries.is_empty() {
             Self::wait_for_apply(&self.observed).await;
         }
@@ -356,8 +356,7 @@ impl v1::raft_server::Raft for RaftService {
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
         let from = self.authenticate(&request)?;
         let message = request.into_inner();
-        let vote = sender_vote(message.vote, from)?;
-        reject_removed_in_new_term(&self.observed, vote)?;
+        let vote = sender_vote(&self.observed, message.vote, from)?;
 
         let mut rpc = VoteRequest::new(vote, message.last.map(id_from_wire));
         if message.leader_transfer {
@@ -392,8 +391,7 @@ impl v1::raft_server::Raft for RaftService {
 
         let mut stream = request.into_inner();
         let snapshot_header = snapshot::SnapshotHeader::read(&mut stream).await?;
-        let vote = sender_vote(Some(snapshot_header.vote), from)?;
-        reject_removed_in_new_term(&self.observed, vote)?;
+        let vote = sender_vote(&self.observed, Some(snapshot_header.vote), from)?;
         check_leader_log(vote, snapshot_header.meta.last_log_id)?;
 
         // Spawned so that it outlives a disconnected sender: the outcome is still recorded, and a fully received
@@ -419,7 +417,7 @@ impl v1::raft_server::Raft for RaftService {
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
         let from = self.authenticate(&request)?;
         let message = request.into_inner();
-        let leader = sender_vote(message.from, from)?;
+        let leader = sender_vote(&self.observed, message.from, from)?;
         self.observed.elections.expect_transfer(&message.reason);
         let rpc = TransferLeaderRequest::new(leader, message.to, message.last.map(id_from_wire));
         let outcome = self.raft.handle_transfer_leader(rpc).await.map_err(stopped)?;
@@ -478,6 +476,19 @@ mod tests {
     }
 
     #[test]
+    fn a_removed_leader_is_admitted_only_in_its_own_term() {
+        let vote = |term| Some(v1::VoteState { term, node_id: 7, committed: true });
+        let observed = Observed::default();
+        observed.saved_vote.set(vote_from_wire(vote(3)).unwrap());
+        assert!(sender_vote(&observed, vote(4), 7).is_ok());
+
+        observed.removals.set(&[7]);
+        assert!(sender_vote(&observed, vote(3), 7).is_ok());
+        let rejection = sender_vote(&observed, vote(4), 7).unwrap_err();
+        assert_eq!(rejection.message(), "the sender was removed from the cluster");
+    }
+
+    #[test]
     fn malformed_appends_are_rejected() {
         let vote = Some(v1::VoteState { term: 1, node_id: 7, committed: true });
         let entry = |index| v1::LogEntry {
@@ -493,12 +504,13 @@ mod tests {
             ..Default::default()
         };
 
-        assert!(append_from_wire(good.clone(), 7).is_ok());
+        let observed = Observed::default();
+        assert!(append_from_wire(&observed, good.clone(), 7).is_ok());
 
         let refusal = |change: fn(&mut v1::AppendRequest)| {
             let mut request = good.clone();
             change(&mut request);
-            append_from_wire(request, 7).err().unwrap().message().to_owned()
+            append_from_wire(&observed, request, 7).err().unwrap().message().to_owned()
         };
         assert_eq!(refusal(|r| r.vote = None), "a raft message has no vote");
         assert_eq!(refusal(|r| r.vote.as_mut().unwrap().node_id = 8), "the vote does not belong to the sender");
