@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::try_join_all;
-use kuorum_proto::v1::{HashKvRequest, MemberListRequest, StatusRequest};
+use kuorum_proto::v1::{HashKvRequest, Member, MemberListRequest, StatusRequest};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::network::{cluster_client, member_name};
@@ -62,15 +62,23 @@ async fn has_converged(world: &Arc<World>) -> Result<()> {
     Ok(())
 }
 
+/// A repeated election makes a member diverge, and the comparison of hashes may find it before it exits. That alarm
+/// outlasts the member's replacement.
+fn is_expected_alarm(alarm: &str, plan: Plan, members: &[Member]) -> bool {
+    let Some(id) = alarm.strip_suffix(":CORRUPT") else { return false };
+    plan == Plan::RepeatedElection && members.iter().all(|member| member.id.to_string() != id)
+}
+
 async fn query(world: &Arc<World>, member: usize) -> Result<View> {
     let mut client = cluster_client(&world.connections, member).await?;
     let status = client.status(StatusRequest::default()).await?.into_inner();
     let members = client.member_list(MemberListRequest::default()).await?.into_inner().members;
 
-    // The comparison of hashes may find the diverged member before it exits. Its alarm outlasts its replacement.
-    let is_of_a_member = |alarm: &String| members.iter().any(|member| alarm.starts_with(&format!("{}:", member.id)));
-    let is_expected = |alarm: &String| world.scenario.plan == Plan::RepeatedElection && !is_of_a_member(alarm);
-    if !status.alarms.iter().all(is_expected) {
+    if !status
+        .alarms
+        .iter()
+        .all(|alarm| is_expected_alarm(alarm, world.scenario.plan, &members))
+    {
         report::violation(Check::Convergence, format!("member {member} has the alarms {:?}", status.alarms));
     }
     ensure!(status.errors.is_empty(), "reports {:?}", status.errors);
