@@ -8,12 +8,30 @@ use kuorum_tests::cluster::Cluster;
 use kuorum_tests::kubectl::Kubectl;
 use kuorum_tests::runbook::{self, Operator};
 use kuorum_tests::{lock_machine, paths, script, wait};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::resource_limits::{CONFIG_MAPS, OBJECT_BYTES, create_large, random_text, under_ulimit};
 
 /// The exit status of `tests/memory/run` on a machine where it cannot create cgroups.
 const NO_CGROUPS: i32 = 3;
+
+/// Returns a wrapper that limits the address space to 240 MiB. The limit is soft, so that a test can raise it.
+fn under_data_limit() -> Vec<String> {
+    // Each thread's stack counts against the limit.
+    let two_cores = ["env", "TOKIO_WORKER_THREADS=2"].map(str::to_owned);
+    [&two_cores[..], &under_ulimit(&format!("-S -d {}", 240 << 10))].concat()
+}
+
+/// Pods are never evicted from the cache, so these fill a front-end's memory.
+fn create_large_pods(cluster: &Cluster, namespace: &str, metadata: &Value, count: usize) -> Result<()> {
+    let admin = cluster.admin(1);
+    let container = json!({"name": "c", "image": "i", "args": [random_text(OBJECT_BYTES)]});
+    let pod = json!({"metadata": metadata, "spec": {"nodeName": "n", "containers": [container]}});
+    for _ in 0..count {
+        ensure!(admin.send("POST", &format!("/api/v1/namespaces/{namespace}/pods"), &pod)?.code == 201);
+    }
+    Ok(())
+}
 
 #[test]
 fn a_front_end_serves_more_data_than_its_memory_holds_and_caches_it_again_once_it_fits() -> Result<()> {
@@ -72,10 +90,7 @@ fn large_objects_do_not_use_up_a_limited_address_space() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
 
-    // Each thread's stack counts against the limit.
-    let two_cores = ["env".to_owned(), "TOKIO_WORKER_THREADS=2".to_owned()];
-    let wrapper = [&two_cores[..], &under_ulimit(&format!("-d {}", 240 << 10))].concat();
-    cluster.crash("apiserver-1")?.start_under(&wrapper)?;
+    cluster.crash("apiserver-1")?.start_under(&under_data_limit())?;
 
     let text = "x".repeat(OBJECT_BYTES);
     for index in 0..200 {
@@ -90,7 +105,6 @@ fn large_objects_do_not_use_up_a_limited_address_space() -> Result<()> {
 
 #[test]
 fn a_cluster_starts_with_data_that_does_not_fit_and_the_manual_brings_it_back() -> Result<()> {
-    const NAMESPACE: &str = "/api/v1/namespaces/batch";
     let _machine = lock_machine();
     let flags = ["--memory-limit=64Mi", "--disable-admission-plugins=ServiceAccount"].map(str::to_owned);
     let cluster = Cluster::start_with(1, 1, &flags)?;
@@ -107,13 +121,8 @@ fn a_cluster_starts_with_data_that_does_not_fit_and_the_manual_brings_it_back() 
     );
 
     let create_pods = |job: &str, finalizers: &[&str], count| {
-        let container = json!({"name": "c", "image": "i", "args": [random_text(OBJECT_BYTES)]});
         let metadata = json!({"generateName": "p-", "labels": {"job-name": job}, "finalizers": finalizers});
-        let pod = json!({"metadata": metadata, "spec": {"nodeName": "n", "containers": [container]}});
-        for _ in 0..count {
-            ensure!(admin.send("POST", &format!("{NAMESPACE}/pods"), &pod)?.code == 201);
-        }
-        Ok(())
+        create_large_pods(&cluster, "batch", &metadata, count)
     };
     ensure!(admin.send("POST", "/api/v1/nodes", &json!({"metadata": {"name": "n"}}))?.code == 201);
     create_pods("import", &["batch.kubernetes.io/job-tracking"], 70)?;
@@ -151,19 +160,13 @@ fn a_front_end_whose_data_does_not_fit_notifies_systemd_and_loads_it_once_its_li
     let _machine = lock_machine();
     let cluster = Cluster::start_with(1, 1, &["--disable-admission-plugins=ServiceAccount".to_owned()])?;
     let admin = cluster.admin(1);
-    for _ in 0..170 {
-        let container = json!({"name": "c", "image": "i", "args": [random_text(OBJECT_BYTES)]});
-        let pod = json!({"metadata": {"generateName": "p-"}, "spec": {"containers": [container]}});
-        ensure!(admin.send("POST", "/api/v1/namespaces/default/pods", &pod)?.code == 201);
-    }
+    create_large_pods(&cluster, "default", &json!({"generateName": "p-"}), 170)?;
 
     let socket = cluster.dir().join("notify");
     let systemd = UnixDatagram::bind(&socket)?;
     systemd.set_nonblocking(true)?;
-    // Each thread's stack counts against the limit.
-    let environment =
-        ["env", "TOKIO_WORKER_THREADS=2", &format!("NOTIFY_SOCKET={}", socket.display())].map(str::to_owned);
-    let wrapper = [&environment[..], &under_ulimit(&format!("-S -d {}", 240 << 10))].concat();
+    let with_socket = vec!["env".to_owned(), format!("NOTIFY_SOCKET={}", socket.display())];
+    let wrapper = [with_socket, under_data_limit()].concat();
     cluster.crash("apiserver-1")?.spawn_under(&wrapper)?;
 
     wait::until("the notification", || {
