@@ -75,7 +75,8 @@ def _scrape_after_traffic(plane: ControlPlane) -> str:
         run_into_timeout(server)
         call_slow_webhook(server, webhook)
         webhook.shutdown()
-        with server.stream(Request("GET", f"{TEMPLATES}?watch=1")):
+        # Without a version, upstream waits for a current cache, and ends the watch if etcd reports no progress.
+        with server.stream(Request("GET", f"{TEMPLATES}?watch=1&resourceVersion=0")):
             return scrape(server)
 
 
