@@ -15,11 +15,11 @@ use super::resource_limits::{CONFIG_MAPS, OBJECT_BYTES, create_large, random_tex
 /// The exit status of `tests/memory/run` on a machine where it cannot create cgroups.
 const NO_CGROUPS: i32 = 3;
 
-/// Returns a wrapper that limits the address space to 240 MiB. The limit is soft, so that a test can raise it.
-fn under_data_limit() -> Vec<String> {
+/// Returns a wrapper that limits the address space to 240 MiB, with these options of `ulimit`.
+fn under_data_limit(options: &str) -> Vec<String> {
     // Each thread's stack counts against the limit.
     let two_cores = ["env", "TOKIO_WORKER_THREADS=2"].map(str::to_owned);
-    [&two_cores[..], &under_ulimit(&format!("-S -d {}", 240 << 10))].concat()
+    [&two_cores[..], &under_ulimit(&format!("{options} {}", 240 << 10))].concat()
 }
 
 /// Pods are never evicted from the cache, so these fill a front-end's memory.
@@ -90,7 +90,7 @@ fn large_objects_do_not_use_up_a_limited_address_space() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
 
-    cluster.crash("apiserver-1")?.start_under(&under_data_limit())?;
+    cluster.crash("apiserver-1")?.start_under(&under_data_limit("-d"))?;
 
     let text = "x".repeat(OBJECT_BYTES);
     for index in 0..200 {
@@ -166,7 +166,7 @@ fn a_front_end_whose_data_does_not_fit_notifies_systemd_and_loads_it_once_its_li
     let systemd = UnixDatagram::bind(&socket)?;
     systemd.set_nonblocking(true)?;
     let with_socket = vec!["env".to_owned(), format!("NOTIFY_SOCKET={}", socket.display())];
-    let wrapper = [with_socket, under_data_limit()].concat();
+    let wrapper = [with_socket, under_data_limit("-S -d")].concat();
     cluster.crash("apiserver-1")?.spawn_under(&wrapper)?;
 
     wait::until("the notification", || {
