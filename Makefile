@@ -51,7 +51,7 @@ release: ## Build deploy/out/release for ARCHITECTURES (amd64 arm64), to be uplo
 	deploy/release/build $(STEPS)
 
 .PHONY: release-test
-release-test: ## Install and run the files in RELEASE_DIR (deploy/out/release); needs root and Docker
+release-test: ## Test the release in RELEASE_DIR (deploy/out/release), with CHECKS (files profiles e2e); needs root and Docker
 	deploy/release/verify $(or $(RELEASE_DIR),deploy/out/release) $(ARGS)
 
 .PHONY: publish
@@ -170,7 +170,7 @@ drills: setup-build setup-test ## Cause incidents, and check that the logs, the 
 .PHONY: compose-test
 compose-test: setup-build setup-test ## Follow docs/operations/compose.md on a Compose cluster, under a writer; needs Docker
 	cargo build --release --workspace --bin kuorum --bin kuorum-load
-	deploy/scripts/test --test e2e compose_operations:: -- --ignored --nocapture
+	deploy/scripts/test --test e2e compose_operations:: compose_lost_machine:: -- --ignored --nocapture
 
 .PHONY: checker-test
 checker-test: setup-build setup-test ## Show that the simulation and the torture suite find planted defects; docs/releasing.md

@@ -3,14 +3,14 @@
 mod cpu;
 mod format;
 mod heap;
+mod symbols;
 
-use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
-use std::sync::mpsc;
 
-use kuorum_platform::profile::{Profile, ProfileError, ensure_temporary_directory};
+use kuorum_platform::profile::{Profile, ProfileError};
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 pub use heap::start_sampling as start_heap_sampling;
 
@@ -27,14 +27,12 @@ pub fn take(profile: Profile) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, Pro
             Profile::Heap => HEAP_PROFILES.acquire().await.map_err(io::Error::other)?,
         };
 
-        let (_client_is_waiting, client_has_gone) = mpsc::channel::<Infallible>();
+        let abandoned = CancellationToken::new();
+        let _client_is_waiting = abandoned.clone().drop_guard();
         let taking = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            ensure_temporary_directory()?;
             match profile {
-                Profile::Cpu(duration) => cpu::profile(|| {
-                    let _ = client_has_gone.recv_timeout(duration);
-                }),
+                Profile::Cpu(duration) => cpu::profile(duration, &abandoned),
                 Profile::Heap => heap::profile(),
             }
         });

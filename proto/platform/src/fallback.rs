@@ -1,6 +1,7 @@
 //! The functions of `linux.rs` on other systems. What an operator has to ask for is an error, and tuning is left out.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
@@ -81,6 +82,38 @@ pub fn has_other_listener(_socket: impl AsFd) -> bool {
 /// Fails like [`share_port`].
 pub fn prefer_second_listener(_socket: impl AsFd) -> io::Result<()> {
     needs_linux("port sharing")
+}
+
+/// Cannot be started, because the registers in a signal's context differ between systems.
+pub struct Sampler(Infallible);
+
+impl Sampler {
+    pub fn start(_period: Duration) -> io::Result<Self> {
+        needs_linux("a profile")
+    }
+
+    pub fn receive(&self) -> io::Result<Option<Vec<usize>>> {
+        match self.0 {}
+    }
+
+    pub fn stop(self) -> u32 {
+        match self.0 {}
+    }
+}
+
+/// Fails, because the program is not an ELF file.
+pub fn open_program() -> io::Result<File> {
+    needs_linux("a profile")
+}
+
+/// Returns 0, because there is no ELF file to compare it with.
+pub fn program_entry() -> usize {
+    0
+}
+
+/// Finds none, because no profile is taken.
+pub fn exported_name(_address: usize) -> Option<String> {
+    None
 }
 
 pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {

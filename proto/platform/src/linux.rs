@@ -3,6 +3,8 @@
 mod cgroup;
 mod port_sharing;
 mod process;
+mod program;
+mod sampler;
 
 use std::fs::File;
 use std::io;
@@ -14,6 +16,8 @@ pub use cgroup::cgroup_memory_limit;
 use nix::fcntl::{FallocateFlags, fallocate};
 pub use port_sharing::{has_other_listener, prefer_second_listener, share_port};
 pub use process::{process_metrics, run_queue_waits};
+pub use program::{exported_name, open_program, program_entry};
+pub use sampler::Sampler;
 use socket2::{Protocol, SockRef};
 
 /// A directory that is writable even in a container with a read-only root file system.
@@ -48,7 +52,8 @@ pub fn disable_huge_pages() {
 /// cannot do that.
 pub fn preallocate(file: &File, bytes: u64) -> io::Result<()> {
     let length = bytes.try_into().map_err(|_| io::ErrorKind::FileTooLarge)?;
-    fallocate(file, FallocateFlags::empty(), 0, length).map_err(|error| match error {
+    // On tmpfs, a signal makes the call fail and undo its work.
+    sampler::without_samples(|| fallocate(file, FallocateFlags::empty(), 0, length)).map_err(|error| match error {
         nix::Error::EOPNOTSUPP => io::ErrorKind::Unsupported.into(),
         error => error.into(),
     })

@@ -12,7 +12,7 @@ const CPU_DEFAULT: Duration = Duration::from_secs(30);
 const CPU_MAX: Duration = Duration::from_secs(600);
 
 /// The response for `/debug/pprof/` itself.
-pub const INDEX: &str = "heap\nprofile?seconds=30\n";
+pub const INDEX: &str = "allocs\nheap\nprofile?seconds=30\n";
 pub const CONTENT_TYPE: &str = "application/octet-stream";
 
 /// Takes a profile, and returns it in pprof's format.
@@ -21,7 +21,7 @@ pub type Profiler = fn(Profile) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, P
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
     Cpu(Duration),
-    /// The memory in use.
+    /// The memory in use. As in Go, `allocs` has the same samples as `heap`.
     Heap,
 }
 
@@ -53,8 +53,8 @@ impl Profile {
         match (name, seconds) {
             ("profile", None) => Ok(Profile::Cpu(CPU_DEFAULT)),
             ("profile", Some(seconds)) => parse_duration(seconds).map(Profile::Cpu),
-            ("heap", None) => Ok(Profile::Heap),
-            ("heap", Some(_)) => Err(ProfileError::BadRequest(
+            ("heap" | "allocs", None) => Ok(Profile::Heap),
+            ("heap" | "allocs", Some(_)) => Err(ProfileError::BadRequest(
                 "seconds is not supported for the heap: take two profiles, and compare them with -diff_base".to_owned(),
             )),
             _ => Err(ProfileError::Unknown),
@@ -70,7 +70,7 @@ fn parse_duration(seconds: &str) -> Result<Duration, ProfileError> {
     }
 }
 
-/// Makes sure that temporary files can be created, which profilers need, also on a read-only root file system.
+/// Makes sure that temporary files can be created, which a heap profile needs, also on a read-only root file system.
 pub fn ensure_temporary_directory() -> io::Result<()> {
     let Err(error) = tempfile::NamedTempFile::new() else {
         return Ok(());
@@ -95,6 +95,7 @@ mod tests {
         assert_eq!(parse("profile", Some("3")), Ok(Profile::Cpu(Duration::from_secs(3))));
         assert_eq!(parse("profile", None), Ok(Profile::Cpu(CPU_DEFAULT)));
         assert_eq!(parse("heap", None), Ok(Profile::Heap));
+        assert_eq!(parse("allocs", None), Ok(Profile::Heap));
         for seconds in ["601", "-1", "1.5", "18446744073709551616"] {
             assert_eq!(parse("profile", Some(seconds)), Err(400));
         }

@@ -1,4 +1,4 @@
-//! The log levels, the profiles and the clients' accounts of running servers, and who may see them.
+//! The log levels and the clients' accounts of running servers, and who may see them.
 
 use std::fs;
 use std::process::Command;
@@ -12,20 +12,6 @@ use serde_json::{Value, json};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const SECRET: &str = "open-sesame";
-
-/// Gets `url` with the certificate `name` of the directory `pki`. Returns the status, and the body after gunzip.
-fn get(cluster: &Cluster, pki: &str, name: &str, url: &str) -> Result<(u16, String)> {
-    let file = cluster.dir().join("response");
-    let mut curl = Command::new("curl");
-    curl.current_dir(cluster.dir().join(pki));
-    curl.args(["--silent", "--noproxy", "*", "--cacert", "ca.crt", "--write-out", "%{http_code}", url]);
-    curl.args(["--cert", &format!("{name}.crt"), "--key", &format!("{name}.key"), "--output"])
-        .arg(&file);
-    let code = script::run("curl", &mut curl)?.trim().parse()?;
-
-    let body = Command::new("gzip").arg("-cdf").arg(&file).output()?.stdout;
-    Ok((code, String::from_utf8_lossy(&body).into_owned()))
-}
 
 #[test]
 fn a_running_server_logs_more_on_request_and_never_a_secret() -> Result<()> {
@@ -96,47 +82,5 @@ fn only_administrators_see_clients_whose_text_stays_text() -> Result<()> {
     let page = wait::until("bob's page", || Ok(kubectl.run(&["get", "--raw", "/ui/state", "--as=bob"]).ok()))?;
     ensure!(page.contains("a client is at fault") && !page.contains("evil"), "{page}");
     ensure!(serde_json::from_str::<Value>(&page)?["top"].is_null());
-    Ok(())
-}
-
-#[test]
-fn profiles_name_functions_and_are_for_operators_only() -> Result<()> {
-    let _machine = lock_machine();
-    let cluster = Cluster::start(1, 1)?;
-    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
-    let of_front_end =
-        |name: &str| get(&cluster, "pki", "admin", &format!("{}/debug/pprof/{name}", cluster.admin(1).url));
-    let of_member =
-        |role: &str| get(&cluster, "pki/store", role, &format!("{}/debug/pprof/heap", cluster.endpoints()[0]));
-
-    // Both profiles are samples.
-    kubectl.while_writing(|| {
-        for (name, measure) in [("profile?seconds=1", "nanoseconds"), ("heap", "inuse_space")] {
-            wait::until(format!("a function of the server in {name}"), || {
-                let (code, profile) = of_front_end(name)?;
-                ensure!(code == 200 && profile.contains(measure), "{code}: {profile}");
-                Ok(profile.contains("kuorum_").then_some(()))
-            })?;
-        }
-        Ok(())
-    })?;
-    ensure!(of_front_end("goroutine")?.0 == 404);
-    ensure!(
-        kubectl
-            .fails(&["get", "--raw", "/debug/pprof/heap", "--as=bob"])?
-            .contains("Forbidden")
-    );
-
-    ensure!(of_member("operator")?.0 == 404);
-    let mut member = cluster.crash("storage-1")?;
-    member.set_flag("--enable-pprof", "true");
-    member.start()?;
-    ensure!(of_member("operator")?.1.contains("inuse_space"));
-    ensure!(of_member("front-end")?.0 == 403);
-
-    let mut front_end = cluster.crash("apiserver-1")?;
-    front_end.set_flag("--profiling", "false");
-    front_end.start()?;
-    ensure!(of_front_end("heap")?.0 == 404);
     Ok(())
 }

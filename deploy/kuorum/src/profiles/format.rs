@@ -2,13 +2,14 @@
 //!
 //! A profile holds addresses, names of functions and counts, and so no data of the process.
 
-use std::collections::HashMap;
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::time::{Duration, SystemTime};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use prost::Message;
+
+use super::symbols::Symbols;
 
 /// All locations are in one mapping, which tells pprof that they need no binary to be named.
 const MAPPING_ID: u64 = 1;
@@ -20,117 +21,99 @@ pub struct Measure {
     pub unit: &'static str,
 }
 
-pub struct Builder {
-    profile: Profile,
-    strings: HashMap<String, i64>,
-    /// The IDs of locations by address, and those of functions by symbol. An ID is one more than an index.
-    locations: HashMap<usize, u64>,
-    functions: HashMap<String, u64>,
+/// Compresses a profile piece by piece, so that it is never in memory as a whole. Protobuf merges messages that follow
+/// each other. The ID of a function or a location is one more than its index in the symbols.
+pub struct Writer<'a> {
+    output: BufWriter<GzEncoder<Vec<u8>>>,
+    symbols: &'a Symbols,
+    string_count: i64,
 }
 
-impl Builder {
+impl<'a> Writer<'a> {
     /// `period` is the distance between samples, in the unit of the second measure.
-    pub fn new(measures: [Measure; 2], period: i64, duration: Duration) -> Self {
-        let mut builder = Builder {
-            profile: Profile::default(),
-            strings: HashMap::new(),
-            locations: HashMap::new(),
-            functions: HashMap::new(),
-        };
+    pub fn new(measures: [Measure; 2], period: i64, duration: Duration, symbols: &'a Symbols) -> io::Result<Self> {
+        let output = BufWriter::new(GzEncoder::new(Vec::new(), Compression::fast()));
+        let mut writer = Writer { output, symbols, string_count: 0 };
         // The format reserves the first string.
-        builder.string("");
+        writer.add_string("")?;
 
-        let types = measures.map(|measure| ValueType {
-            name: builder.string(measure.name),
-            unit: builder.string(measure.unit),
-        });
+        let types = [writer.add_type(measures[0])?, writer.add_type(measures[1])?];
         let mapping = Mapping {
             id: MAPPING_ID,
             memory_limit: u64::MAX,
-            filename: builder.string("kuorum"),
+            filename: writer.add_string("kuorum")?,
             has_functions: true,
         };
-
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let profile = &mut builder.profile;
-        profile.sample_type = types.to_vec();
-        profile.period_type = Some(types[1]);
-        profile.period = period;
-        profile.mapping = vec![mapping];
-        profile.time_nanos = now.saturating_sub(duration).as_nanos() as i64;
-        profile.duration_nanos = duration.as_nanos() as i64;
-        builder
+        writer.write(Profile {
+            sample_type: types.to_vec(),
+            period_type: Some(types[1]),
+            period,
+            mapping: vec![mapping],
+            time_nanos: now.saturating_sub(duration).as_nanos() as i64,
+            duration_nanos: duration.as_nanos() as i64,
+            ..Profile::default()
+        })?;
+
+        writer.add_functions()?;
+        writer.add_locations()?;
+        Ok(writer)
     }
 
-    /// `stack` begins with the innermost function.
-    pub fn add_sample(&mut self, stack: &[usize], values: [i64; 2]) {
-        let location_id = stack.iter().map(|address| self.location(*address)).collect();
-        self.profile.sample.push(Sample { location_id, value: values.to_vec() });
-    }
-
-    /// Returns the name of the function that contains the address.
-    pub fn function_at(&mut self, address: usize) -> &str {
-        let location = self.location(address);
-        let profile = &self.profile;
-        let Some(line) = profile.location[location as usize - 1].line.last() else {
-            return "";
+    /// `stack` begins with the innermost function. It ends before a word that has no symbol, which may be data.
+    pub fn add_sample(&mut self, stack: &[usize], values: [i64; 2]) -> io::Result<()> {
+        let locations = stack.iter().map_while(|address| self.symbols.location_at(*address));
+        let sample = Sample {
+            location_id: locations.map(|index| index as u64 + 1).collect(),
+            value: values.to_vec(),
         };
-        &profile.string_table[profile.function[line.function_id as usize - 1].name as usize]
+        self.write(Profile { sample: vec![sample], ..Profile::default() })
     }
 
-    pub fn encode(self) -> io::Result<Vec<u8>> {
-        // The debugging information that has been read can take more memory than the server.
-        backtrace::clear_symbol_cache();
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-        encoder.write_all(&self.profile.encode_to_vec())?;
-        encoder.finish()
+    pub fn finish(self) -> io::Result<Vec<u8>> {
+        self.output.into_inner()?.finish()
     }
 
-    fn location(&mut self, address: usize) -> u64 {
-        if let Some(id) = self.locations.get(&address) {
-            return *id;
+    fn add_functions(&mut self) -> io::Result<()> {
+        for (id, text) in (1..).zip(&self.symbols.functions) {
+            let name = self.add_string(text)?;
+            // pprof demangles a name that equals the system's. It would cut Rust's `<T as Trait>` out as a template.
+            let system_name = if text.starts_with("_Z") { name } else { 0 };
+            let function = Function { id, name, system_name };
+            self.write(Profile { function: vec![function], ..Profile::default() })?;
         }
-
-        // There are several if functions were inlined and the binary has debugging information.
-        let mut line = Vec::new();
-        backtrace::resolve(std::ptr::without_provenance_mut(address), |symbol| {
-            if let Some(name) = symbol.name() {
-                line.push(Line { function_id: self.function(&name) });
-            }
-        });
-
-        let id = self.profile.location.len() as u64 + 1;
-        self.profile
-            .location
-            .push(Location { id, mapping_id: MAPPING_ID, address: address as u64, line });
-        self.locations.insert(address, id);
-        id
+        Ok(())
     }
 
-    /// pprof demangles the names of C++ itself.
-    fn function(&mut self, name: &backtrace::SymbolName<'_>) -> u64 {
-        let symbol = String::from_utf8_lossy(name.as_bytes());
-        if let Some(id) = self.functions.get(&*symbol) {
-            return *id;
+    fn add_locations(&mut self) -> io::Result<()> {
+        for (id, location) in (1..).zip(&self.symbols.locations) {
+            let location = Location {
+                id,
+                mapping_id: MAPPING_ID,
+                address: location.address as u64,
+                line: vec![Line { function_id: location.function as u64 + 1 }],
+            };
+            self.write(Profile { location: vec![location], ..Profile::default() })?;
         }
-
-        let id = self.profile.function.len() as u64 + 1;
-        let function = Function {
-            id,
-            name: self.string(&format!("{name:#}")),
-            system_name: self.string(&symbol),
-        };
-        self.profile.function.push(function);
-        self.functions.insert(symbol.into_owned(), id);
-        id
+        Ok(())
     }
 
-    fn string(&mut self, text: &str) -> i64 {
-        let table = &mut self.profile.string_table;
-        *self.strings.entry(text.to_owned()).or_insert_with(|| {
-            table.push(text.to_owned());
-            table.len() as i64 - 1
+    fn add_type(&mut self, measure: Measure) -> io::Result<ValueType> {
+        Ok(ValueType {
+            name: self.add_string(measure.name)?,
+            unit: self.add_string(measure.unit)?,
         })
+    }
+
+    /// Returns the string's index.
+    fn add_string(&mut self, text: &str) -> io::Result<i64> {
+        self.write(Profile { string_table: vec![text.to_owned()], ..Profile::default() })?;
+        self.string_count += 1;
+        Ok(self.string_count - 1)
+    }
+
+    fn write(&mut self, piece: Profile) -> io::Result<()> {
+        self.output.write_all(&piece.encode_to_vec())
     }
 }
 
@@ -212,4 +195,34 @@ struct Function {
     name: i64,
     #[prost(int64, tag = "3")]
     system_name: i64,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+
+    #[test]
+    fn the_pieces_form_one_profile_without_the_words_that_are_not_code() {
+        const SECRET: usize = 0x5ec2_e75e_c2e7_5ec2;
+        let code = Symbols::of as *const () as usize;
+        let stack = [code + 1, code, SECRET, code];
+        let symbols = Symbols::of(stack.to_vec()).unwrap();
+        let measure = Measure { name: "cpu", unit: "nanoseconds" };
+        let mut writer = Writer::new([measure; 2], 10, Duration::ZERO, &symbols).unwrap();
+        writer.add_sample(&stack, [3, 30]).unwrap();
+
+        let mut bytes = Vec::new();
+        let compressed = writer.finish().unwrap();
+        flate2::read::GzDecoder::new(&compressed[..]).read_to_end(&mut bytes).unwrap();
+        let profile = Profile::decode(&bytes[..]).unwrap();
+
+        assert_eq!(profile.period, 10);
+        assert_eq!(profile.sample[0].value, [3, 30]);
+        assert_eq!(profile.sample[0].location_id, [2, 1]);
+        let addresses: Vec<_> = profile.location.iter().map(|location| location.address as usize).collect();
+        assert_eq!(addresses, [code, code + 1]);
+        assert_eq!(profile.string_table[profile.function[0].name as usize], "kuorum::profiles::symbols::Symbols::of");
+    }
 }

@@ -6,9 +6,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
+use kuorum_platform::profile::ensure_temporary_directory;
 use tikv_jemalloc_ctl::raw;
 
-use super::format::{Builder, Measure};
+use super::format::{Measure, Writer};
+use super::symbols::{Symbols, call_before};
 
 const OBJECTS: Measure = Measure { name: "inuse_objects", unit: "count" };
 const SPACE: Measure = Measure { name: "inuse_space", unit: "bytes" };
@@ -23,21 +25,26 @@ pub fn start_sampling() {
 }
 
 pub fn profile() -> io::Result<Vec<u8>> {
-    let file = tempfile::NamedTempFile::new()?;
-    dump(file.path())?;
-    let text = std::fs::read(file.path())?;
-    let dump =
-        Dump::parse(&String::from_utf8_lossy(&text)).ok_or_else(|| io::Error::other("jemalloc's dump is malformed"))?;
+    let dump = read_dump()?;
+    let symbols = Symbols::of(dump.samples.iter().flat_map(|sample| &sample.stack).copied().collect())?;
 
-    let mut builder = Builder::new([OBJECTS, SPACE], dump.interval_bytes as i64, Duration::ZERO);
+    let mut writer = Writer::new([OBJECTS, SPACE], dump.interval_bytes as i64, Duration::ZERO, &symbols)?;
     for sample in &dump.samples {
         let caller = sample
             .stack
             .iter()
-            .position(|address| !is_in_allocator(builder.function_at(*address)));
-        builder.add_sample(&sample.stack[caller.unwrap_or(0)..], sample.estimate(dump.interval_bytes));
+            .position(|address| !symbols.function_at(*address).is_none_or(is_in_allocator));
+        writer.add_sample(&sample.stack[caller.unwrap_or(0)..], sample.estimate(dump.interval_bytes))?;
     }
-    builder.encode()
+    writer.finish()
+}
+
+fn read_dump() -> io::Result<Dump> {
+    ensure_temporary_directory()?;
+    let file = tempfile::NamedTempFile::new()?;
+    dump(file.path())?;
+    let text = std::fs::read(file.path())?;
+    Dump::parse(&String::from_utf8_lossy(&text)).ok_or_else(|| io::Error::other("jemalloc's dump is malformed"))
 }
 
 #[allow(unsafe_code)]
@@ -90,7 +97,7 @@ impl Dump {
 impl Sample {
     /// `totals` is such as `t*: 3: 4096 [0: 0]`.
     fn parse(stack: &str, totals: &str) -> Option<Self> {
-        let address = |word: &str| usize::from_str_radix(word.strip_prefix("0x")?, 16).ok();
+        let address = |word: &str| usize::from_str_radix(word.strip_prefix("0x")?, 16).ok().map(call_before);
         let (objects, rest) = totals.trim().strip_prefix("t*: ")?.split_once(": ")?;
         Some(Sample {
             stack: stack.split_whitespace().map(address).collect::<Option<_>>()?,
@@ -118,7 +125,7 @@ mod tests {
                     @ 0x11\n  t*: 0: 0 [0: 0]\n\
                     @ 0x12\n  t*: 1: 67108864 [0: 0]\n\nMAPPED_LIBRARIES:\n00400000-00452000 r-xp\n";
         let dump = Dump::parse(text).unwrap();
-        assert_eq!(dump.samples[0], Sample { stack: vec![0x10, 0x2a], objects: 2, bytes: 128 });
+        assert_eq!(dump.samples[0], Sample { stack: vec![0xf, 0x29], objects: 2, bytes: 128 });
 
         let estimates: Vec<_> = dump.samples.iter().map(|sample| sample.estimate(dump.interval_bytes)).collect();
         assert_eq!(estimates, [[32_769, 2_097_216], [1, 67_108_864]]);
