@@ -14,7 +14,7 @@ use kuorum_platform::problems::{Problem, ProblemLog};
 use kuorum_platform::{cpu_shortage, reloading};
 use kuorum_proto::v1::{CertificateExpiry, FrontEndReport};
 
-pub use memory::collection_path;
+pub use memory::deletion_path;
 
 /// How long a front-end that stops tries to say so.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -84,8 +84,8 @@ fn report(app: &App, windows: &Windows) -> FrontEndReport {
         id: lease,
         address,
         problems: problems(app),
-        last_minute: Some(windows.minute.to_wire()),
-        last_five_minutes: Some(windows.five_minutes.to_wire()),
+        last_minute: windows.minute.to_wire(),
+        last_five_minutes: windows.five_minutes.to_wire(),
         ..FrontEndReport::default()
     }
 }

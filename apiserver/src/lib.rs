@@ -14,7 +14,7 @@ pub mod virtual_resources;
 
 // HTTP
 pub mod connection;
-mod diagnosis;
+pub mod diagnosis;
 pub mod handlers;
 pub mod layers;
 mod memory;

@@ -93,8 +93,8 @@ groups:
     annotations:
       summary: A front-end is not ready, because a resource does not fit into its memory.
       description: >-
-        Front-end {{ $labels.instance }} has no memory for {{ $labels.resource }}. Raise its limit, or find the largest data with
-        `kuorum ctl usage`, and delete it with `kubectl delete --raw {{ $labels.path }}`.
+        Front-end {{ $labels.instance }} has no memory for {{ $labels.resource }}. Raise its limit. `kuorum ctl top` says whether
+        deleting objects would help too.
   - alert: KuorumCacheOverBudget
     expr: kuorum_heap_bytes > 0.92 * kuorum_heap_budget_bytes
     for: 10m

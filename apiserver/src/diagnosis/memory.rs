@@ -13,6 +13,8 @@ use crate::memory::describe_limit;
 
 /// How many resources are named.
 const NAMES_MAX: usize = 5;
+/// A deletion only marks these objects. Their controller needs them in memory, and later deletes all that they contain.
+const NEED_CONTROLLER: [&str; 2] = ["namespaces", "customresourcedefinitions.apiextensions.k8s.io"];
 
 type Resources = [(Arc<Kind>, Resource)];
 
@@ -30,22 +32,28 @@ pub fn problems(app: &App) -> Vec<Problem> {
 }
 
 fn does_not_fit(app: &App, kind: &Kind) -> Problem {
-    Problem::new(
-        format!("it is not ready, because it has no memory for {}", kind.qualified_resource()),
+    let resource = kind.qualified_resource();
+    let alternative = if NEED_CONTROLLER.contains(&resource.as_str()) {
+        "Deleting some frees no memory while no front-end is ready".to_owned()
+    } else {
         format!(
-            "{}; raise it, or find the largest data with `kuorum ctl usage`, and delete it with \
+            "Otherwise find the largest data with `kuorum ctl usage`, and delete what you can do without, with \
              `kubectl delete --raw {}`",
-            describe_limit(app),
-            collection_path(kind)
-        ),
+            deletion_path(kind)
+        )
+    };
+    Problem::new(
+        format!("it is not ready, because it has no memory for {resource}"),
+        format!("{}; raise it. {alternative}", describe_limit(app)),
     )
 }
 
-/// Returns the path with which an administrator deletes the objects of a kind. It needs no discovery.
-pub fn collection_path(kind: &Kind) -> String {
+/// Returns the path with which an administrator deletes objects of a kind, without discovery. It has a placeholder, so
+/// that it deletes nothing until the administrator has chosen what.
+pub fn deletion_path(kind: &Kind) -> String {
     match kind.descriptor.scope {
         Scope::Namespaced => kind.collection_path("NAMESPACE"),
-        Scope::Cluster => kind.collection_path(""),
+        Scope::Cluster => format!("{}/NAME", kind.collection_path("")),
     }
 }
 

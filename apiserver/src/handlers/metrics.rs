@@ -121,7 +121,7 @@ fn record_objects((kind, resource): (Arc<Kind>, Resource)) {
     let group = kind.descriptor.group.to_owned();
     let plural = kind.descriptor.plural.to_owned();
     if resource.is_unloaded() {
-        let labels = [("resource", kind.qualified_resource()), ("path", diagnosis::collection_path(&kind))];
+        let labels = [("resource", kind.qualified_resource()), ("path", diagnosis::deletion_path(&kind))];
         return gauge!("kuorum_unloaded_resource", &labels).set(1.0);
     }
 

@@ -140,6 +140,14 @@ fn a_cluster_starts_with_data_that_does_not_fit_and_the_manual_brings_it_back() 
 
     let steps: [_; 3] = runbook::steps("out-of-memory.md", "Delete objects")?;
     for step in &steps {
+        let refusal = operator.run(step, "apiserver-1").err().map(|error| format!("{error:#}"));
+        ensure!(refusal.is_some_and(|text| text.contains("parameter null or not set")), "{step:?} ran as printed");
+    }
+
+    operator.set("NAMESPACE", "batch");
+    operator.set("COLLECTION", "/api/v1/namespaces/batch/configmaps");
+    operator.set("SELECTOR", "job-name=import");
+    for step in &steps {
         operator.run(step, "apiserver-1")?;
     }
 
