@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kuorum_schema::request::Attributes;
 
-use crate::backend::{Sink, Union};
+use crate::backend::{Retention, Sink, Union};
 use crate::policy::{Level, Policy};
 use crate::record::{Record, RequestDetails};
 
@@ -25,6 +25,11 @@ impl Auditor {
         let decision = self.policy.evaluate(request);
         metrics::counter!("apiserver_audit_level_total", "level" => decision.level.as_str()).increment(1);
         (decision.level > Level::None).then(|| Record::new(self.sinks.clone(), decision, request, details()))
+    }
+
+    /// Changes which rotated logs are kept, and deletes the others.
+    pub fn set_retention(&self, retention: Retention) {
+        self.sinks.set_retention(retention);
     }
 
     /// Flushes buffered events. Call it after the last request has completed.

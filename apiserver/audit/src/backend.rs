@@ -10,6 +10,7 @@ mod webhook;
 
 pub use batch::{BatchConfig, Mode, RateLimit};
 pub use log::{Format, LogConfig};
+pub use rotation::Retention;
 pub use sink::Sink;
 pub(crate) use sink::Write;
 pub use truncate::TruncateConfig;

@@ -1,15 +1,27 @@
-//! Creates the files that hold secrets or data, privately and atomically.
+//! Creates and replaces the files that hold secrets or data, and keeps what their owner has set up.
 //!
-//! Content goes to a new file with a random name, which is renamed when it is complete. No existing file or symbolic
-//! link is ever opened, so whoever else can write to the directory can neither read the content nor redirect it.
+//! Content goes to a new file with a random name. That file starts private, takes on the owner, group, mode and extended
+//! attributes of the one that it replaces, and is renamed when it is complete. A symbolic link stays, and its target is
+//! replaced.
+
+mod access;
+mod links;
+
+#[cfg(test)]
+mod tests;
 
 use std::ffi::OsString;
-use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use tempfile::NamedTempFile;
+use nix::libc::O_NOFOLLOW;
+use tempfile::{NamedTempFile, PersistError};
+use tracing::subscriber::NoSubscriber;
+
+use access::{Access, OTHERS};
+pub use links::resolve;
 
 /// The mode of keys, tokens, kubeconfigs and stored data: owner only.
 pub const MODE_SECRET: u32 = 0o600;
@@ -20,23 +32,147 @@ pub const MODE_PUBLIC: u32 = 0o644;
 const SUFFIX: &str = ".part";
 const RANDOM_CHARS: usize = 8;
 
-/// A file that gets its name only when it is committed, and is removed otherwise.
+const CLOSED_TO_OTHERS: &str = "it holds a secret, so it is no longer open to all users";
+
+/// Durably gives an operator's file new content. A new file gets `mode`, less the umask.
+///
+/// An existing file keeps its owner, group, mode, ACL, extended attributes and links, except that a secret is closed to
+/// other users. It is replaced atomically if a rename can keep all that. Otherwise it is overwritten in place: if it has
+/// hard links, is a mount point or is in a read-only directory, or if this process may not change owners. If it is not
+/// writable either, a warning says what the new file lacks.
+///
+/// # Errors
+/// Those of [`AtomicFile`].
+pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    let open_existing = || {
+        File::options()
+            .read(true)
+            .write(true)
+            .custom_flags(O_NOFOLLOW)
+            .open(resolve(path)?)
+    };
+
+    let renamed = match AtomicFile::create(path, mode) {
+        Ok(file) => {
+            if !file.lost.is_empty()
+                && let Ok(existing) = open_existing()
+            {
+                return overwrite(existing, path, content, mode);
+            }
+            file.commit_with(content)
+        }
+        Err(error) => Err(error),
+    };
+
+    if renamed.as_ref().is_err_and(forbids_rename)
+        && let Ok(existing) = open_existing()
+    {
+        return overwrite(existing, path, content, mode);
+    }
+    renamed
+}
+
+/// Whether an error means that the directory cannot be written, or that the file is a mount point.
+fn forbids_rename(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::ResourceBusy)
+}
+
+/// Truncates last, so that the file is never empty, and its old content still fits if the disk is full.
+fn overwrite(mut file: File, path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    let old_mode = file.metadata()?.mode();
+    if is_exposed(old_mode, mode) {
+        match file.set_permissions(Permissions::from_mode(old_mode & !OTHERS)) {
+            Ok(()) => warn(path, CLOSED_TO_OTHERS),
+            Err(_) => warn(path, "it holds a secret, and is open to all users"),
+        }
+    }
+
+    let mut old = Vec::new();
+    file.read_to_end(&mut old)?;
+    let write = |content: &[u8]| {
+        file.write_all_at(content, 0)?;
+        file.set_len(content.len() as u64)?;
+        file.sync_all()
+    };
+    write(content).inspect_err(|_| {
+        if write(&old).is_err() {
+            warn(path, "its previous content could not be restored");
+        }
+    })
+}
+
+/// Whether a file with `old_mode` would show a secret to all users. That is usually the umask's doing, not the owner's.
+fn is_exposed(old_mode: u32, mode: u32) -> bool {
+    mode == MODE_SECRET && old_mode & OTHERS != 0
+}
+
+/// Warns in a server's log, or on the standard error of a command, which has no log.
+fn warn(path: &Path, message: &str) {
+    let path = path.display();
+    if tracing::dispatcher::get_default(|dispatch| dispatch.is::<NoSubscriber>()) {
+        eprintln!("warning: {path}: {message}");
+    } else {
+        tracing::warn!(%path, "a file was replaced: {message}");
+    }
+}
+
+/// A file that gets its name only when it is committed, and is removed otherwise. It is for content that must not
+/// be overwritten in place, such as a snapshot, whose other hard links may be backups.
 #[derive(Debug)]
 pub struct AtomicFile {
     temporary: NamedTempFile,
     path: PathBuf,
+    /// What the file that it replaces has, and this one cannot have.
+    lost: Vec<String>,
+    is_closed_to_others: bool,
 }
 
 impl AtomicFile {
-    /// Starts the file `path`, with `mode` less the umask.
+    /// Starts the file `path`, with the access of the one that is there, or else with `mode` less the umask. A secret is
+    /// closed to other users.
     ///
     /// # Errors
-    /// If the directory cannot be written, or `path` is a directory, a device or the like, which must not be replaced.
+    /// If the directory cannot be written, if [`resolve`] fails, or if `path` is a directory, a device or the like, which
+    /// must not be replaced.
     pub fn create(path: &Path, mode: u32) -> io::Result<Self> {
         if path.metadata().is_ok_and(|existing| !existing.is_file()) {
             return Err(io::Error::new(ErrorKind::InvalidInput, "it exists, and is not a regular file"));
         }
 
+        let path = resolve(path)?;
+        let existing = match path.symlink_metadata() {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Self::start(&path, mode),
+            existing => existing?,
+        };
+
+        let mut access = Access::of(&path, &existing)?;
+        let is_closed_to_others = is_exposed(existing.mode(), mode);
+        if is_closed_to_others {
+            access.close_to_others();
+        }
+
+        let mut file = Self { is_closed_to_others, ..Self::with_access(&path, &access)? };
+        if existing.nlink() > 1 {
+            file.lost.push("hard links".to_owned());
+        }
+        Ok(file)
+    }
+
+    /// Starts the file `path` with exactly the access of `model`, such as a log that it follows or compresses.
+    ///
+    /// # Errors
+    /// If the directory cannot be written, or `model` is not a regular file.
+    pub fn create_like(path: &Path, model: &Path) -> io::Result<Self> {
+        Self::with_access(path, &Access::of(model, &model.symlink_metadata()?)?)
+    }
+
+    fn with_access(path: &Path, access: &Access) -> io::Result<Self> {
+        let file = Self::start(path, MODE_SECRET)?;
+        let lost = access.give_to(file.as_file())?;
+        Ok(Self { lost, ..file })
+    }
+
+    fn start(path: &Path, mode: u32) -> io::Result<Self> {
         let temporary = tempfile::Builder::new()
             .prefix(&temporary_prefix(path)?)
             .rand_bytes(RANDOM_CHARS)
@@ -45,7 +181,12 @@ impl AtomicFile {
             .tempfile_in(parent_of(path))?;
         // Protects it from `remove_abandoned`, which removes nothing on a file system without locks.
         let _ = temporary.as_file().try_lock();
-        Ok(Self { temporary, path: path.to_path_buf() })
+        Ok(Self {
+            temporary,
+            path: path.to_path_buf(),
+            lost: Vec::new(),
+            is_closed_to_others: false,
+        })
     }
 
     /// The name that the file will have.
@@ -57,14 +198,12 @@ impl AtomicFile {
         self.temporary.as_file()
     }
 
-    /// Durably gives the file its name. It replaces a file or a symbolic link of that name.
+    /// Durably gives the file its name, and warns if its access is not that of the file that it replaces.
     ///
     /// # Errors
     /// Failures of the file system.
     pub fn commit(self) -> io::Result<()> {
-        self.as_file().sync_all()?;
-        self.temporary.persist(&self.path)?;
-        File::open(parent_of(&self.path))?.sync_all()
+        self.persist(|temporary, path| temporary.persist(path))
     }
 
     /// Like [`Self::commit`], but replaces nothing.
@@ -72,8 +211,28 @@ impl AtomicFile {
     /// # Errors
     /// [`ErrorKind::AlreadyExists`] if the name is taken.
     pub fn commit_new(self) -> io::Result<()> {
+        self.persist(|temporary, path| temporary.persist_noclobber(path))
+    }
+
+    /// Writes `content`, and commits.
+    ///
+    /// # Errors
+    /// Failures of the file system.
+    pub fn commit_with(mut self, content: &[u8]) -> io::Result<()> {
+        self.write_all(content)?;
+        self.commit()
+    }
+
+    fn persist(self, rename: fn(NamedTempFile, &Path) -> Result<File, PersistError>) -> io::Result<()> {
         self.as_file().sync_all()?;
-        self.temporary.persist_noclobber(&self.path)?;
+        rename(self.temporary, &self.path)?;
+
+        if self.is_closed_to_others {
+            warn(&self.path, CLOSED_TO_OTHERS);
+        }
+        if !self.lost.is_empty() {
+            warn(&self.path, &format!("the new file could not keep the previous one's {}", self.lost.join(", ")));
+        }
         File::open(parent_of(&self.path))?.sync_all()
     }
 }
@@ -88,19 +247,18 @@ impl Write for AtomicFile {
     }
 }
 
-/// Durably replaces `path` with `content`.
+/// Creates `dir` and its parents with mode 0700. Existing directories are unchanged.
 ///
 /// # Errors
-/// Those of [`AtomicFile`].
-pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let mut file = AtomicFile::create(path, mode)?;
-    file.write_all(content)?;
-    file.commit()
+/// Failures of the file system.
+pub fn create_private_dir(dir: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 /// Removes the temporary files that killed writers of `path` have left, as far as that is permitted.
 pub fn remove_abandoned(path: &Path) {
-    let (Ok(prefix), Ok(entries)) = (temporary_prefix(path), fs::read_dir(parent_of(path))) else {
+    let Ok(path) = resolve(path) else { return };
+    let (Ok(prefix), Ok(entries)) = (temporary_prefix(&path), fs::read_dir(parent_of(&path))) else {
         return;
     };
 
@@ -130,73 +288,4 @@ fn temporary_prefix(path: &Path) -> io::Result<OsString> {
         .file_name()
         .ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, "not a file name"))?;
     Ok([".".as_ref(), name, ".".as_ref()].into_iter().collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::symlink;
-    use std::os::unix::net::UnixListener;
-
-    use super::*;
-
-    fn count(directory: &Path) -> usize {
-        fs::read_dir(directory).unwrap().count()
-    }
-
-    #[test]
-    fn existing_files_and_links_neither_receive_the_content_nor_pass_on_their_mode() {
-        let dir = tempfile::tempdir().unwrap();
-        let [victim, open, link] = ["victim", "open", "link"].map(|name| dir.path().join(name));
-        for path in [&victim, &open] {
-            fs::write(path, "old").unwrap();
-            fs::set_permissions(path, Permissions::from_mode(0o666)).unwrap();
-        }
-        for name in ["link", "link.part", "open.part"] {
-            symlink(&victim, dir.path().join(name)).unwrap();
-        }
-
-        for path in [&open, &link] {
-            write_atomic(path, b"secret", MODE_SECRET).unwrap();
-            assert_eq!(fs::read(path).unwrap(), b"secret");
-            assert_eq!(path.symlink_metadata().unwrap().permissions().mode() & 0o777, MODE_SECRET);
-        }
-        assert_eq!(fs::read(&victim).unwrap(), b"old");
-        assert_eq!(count(dir.path()), 5, "no temporary file is left");
-    }
-
-    #[test]
-    fn only_a_commit_leaves_something_behind() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("file");
-        let [first, second, dropped] = [(); 3].map(|()| AtomicFile::create(&path, MODE_SECRET).unwrap());
-        drop(dropped);
-        first.commit_new().unwrap();
-        assert_eq!(second.commit_new().unwrap_err().kind(), ErrorKind::AlreadyExists);
-        assert_eq!(count(dir.path()), 1);
-    }
-
-    #[test]
-    fn directories_and_special_files_are_not_replaced() {
-        let dir = tempfile::tempdir().unwrap();
-        let socket = dir.path().join("socket");
-        let _listener = UnixListener::bind(&socket).unwrap();
-        for path in [dir.path(), &socket] {
-            assert_eq!(write_atomic(path, b"", MODE_SECRET).unwrap_err().kind(), ErrorKind::InvalidInput);
-        }
-    }
-
-    #[test]
-    fn files_of_killed_writers_are_removed_and_those_of_running_ones_stay() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("file");
-        for name in [".file.AbCd1234.part", ".file.old.AbCd1234.part", "file.part"] {
-            fs::write(dir.path().join(name), "").unwrap();
-        }
-
-        let running = AtomicFile::create(&path, MODE_SECRET).unwrap();
-        remove_abandoned(&path);
-        running.commit().unwrap();
-        assert!(!dir.path().join(".file.AbCd1234.part").exists());
-        assert_eq!(count(dir.path()), 3);
-    }
 }

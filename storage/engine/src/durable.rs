@@ -3,13 +3,15 @@
 use std::fs;
 use std::path::Path;
 
-use kuorum_platform::files::{MODE_SECRET, parent_of, write_atomic};
+use kuorum_platform::files::{AtomicFile, MODE_SECRET, parent_of};
 
 use crate::{Error, Result};
 
 /// Atomically and durably replaces a file's content.
 pub fn write_durably(path: &Path, content: &[u8]) -> Result<()> {
-    write_atomic(path, content, MODE_SECRET).map_err(Error::io("write", path))
+    AtomicFile::create(path, MODE_SECRET)
+        .and_then(|file| file.commit_with(content))
+        .map_err(Error::io("write", path))
 }
 
 /// Makes the creation or renaming of `path` durable.

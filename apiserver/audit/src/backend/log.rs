@@ -3,13 +3,12 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::batch::{BatchConfig, Mode};
-use super::rotation::{RotatingFile, RotationLimits};
+use super::rotation::{Cleanup, Retention, RotatingFile, RotationLimits};
 use super::truncate::TruncateConfig;
 use super::webhook::SendError;
 use crate::event::Event;
@@ -53,10 +52,8 @@ pub struct LogConfig {
     pub format: Format,
     /// The rotation size in MiB. 0 disables rotation.
     pub max_size: u64,
-    /// The maximum age of rotated files in days. 0 means unlimited.
-    pub max_age: u64,
-    /// The maximum number of rotated files. 0 means unlimited.
-    pub max_backups: usize,
+    /// It applies until [`Auditor::set_retention`](crate::Auditor::set_retention) is called.
+    pub retention: Retention,
     pub compress: bool,
     pub mode: Mode,
     pub batch: BatchConfig,
@@ -68,6 +65,8 @@ pub struct LogConfig {
 pub struct Writer {
     queue: mpsc::Sender<Pending>,
     room: Arc<Semaphore>,
+    /// Standard output has none.
+    pub cleanup: Option<Cleanup>,
 }
 
 /// Whole lines in the queue.
@@ -81,13 +80,13 @@ impl Writer {
     pub fn open(config: &LogConfig) -> io::Result<Self> {
         let limits = RotationLimits {
             bytes_max: config.max_size.saturating_mul(1 << 20),
-            age_max: Duration::from_secs(config.max_age.saturating_mul(86_400)),
-            backups_max: config.max_backups,
+            retention: config.retention,
             compress: config.compress,
         };
 
         let is_stdout = config.path.as_os_str() == "-";
         let mut file = (!is_stdout).then(|| RotatingFile::open(&config.path, limits)).transpose()?;
+        let cleanup = file.as_ref().map(|file| file.cleanup.clone());
         let write = move |lines: &[u8]| match &mut file {
             Some(file) => file.write(lines),
             None => io::stdout().write_all(lines).and_then(|()| io::stdout().flush()),
@@ -97,7 +96,11 @@ impl Writer {
         std::thread::Builder::new()
             .name("audit-log".to_owned())
             .spawn(|| write_pending(pending, write))?;
-        Ok(Writer { queue, room: Arc::new(Semaphore::new(QUEUED_BYTES_MAX)) })
+        Ok(Writer {
+            queue,
+            room: Arc::new(Semaphore::new(QUEUED_BYTES_MAX)),
+            cleanup,
+        })
     }
 
     /// Writes whole lines. If the queue has room, they take their place in it at the first poll.

@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::batch::{self, BatchConfig, Mode, RateLimit};
 use super::log::{Format, LogConfig, Writer};
+use super::rotation::Retention;
 use super::truncate::{TruncateConfig, encode_within_limit};
 use super::webhook::{self, Sender, WebhookConfig};
 use crate::event::Event;
@@ -87,6 +88,14 @@ impl Sink {
             initial_backoff: config.initial_backoff,
         };
         Self::new(destination, config.mode, config.batch, config.truncate)
+    }
+
+    pub(super) fn set_retention(&self, retention: Retention) {
+        if let Destination::Log { writer, .. } = &self.destination
+            && let Some(cleanup) = &writer.cleanup
+        {
+            cleanup.set_retention(retention);
+        }
     }
 
     fn new(destination: Destination, mode: Mode, batch: BatchConfig, truncate: Option<TruncateConfig>) -> Self {

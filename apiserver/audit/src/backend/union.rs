@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use super::{Sink, Write};
+use super::{Retention, Sink, Write};
 use crate::event::Event;
 
 /// The backends, which clones share.
@@ -20,6 +20,10 @@ impl Union {
     pub fn submit(&self, event: &Event) -> Vec<Write> {
         metrics::counter!("apiserver_audit_event_total").increment(1);
         self.0.iter().filter_map(|sink| sink.submit(event)).collect()
+    }
+
+    pub fn set_retention(&self, retention: Retention) {
+        self.0.iter().for_each(|sink| sink.set_retention(retention));
     }
 
     pub async fn close(&self) {

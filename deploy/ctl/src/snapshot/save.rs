@@ -7,7 +7,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use aws_lc_rs::digest::{self, SHA256};
 use clap::Args;
 use kuorum_diagnostics::format_bytes;
-use kuorum_platform::files::{AtomicFile, MODE_SECRET, parent_of};
+use kuorum_platform::files::{AtomicFile, MODE_SECRET, parent_of, resolve};
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{LocalLog, LogId, PrefixRequest, SnapshotChunk, SnapshotRequest};
@@ -101,7 +101,8 @@ async fn write_file(args: &SaveArgs, fill: impl AsyncFnOnce(&mut AtomicFile) -> 
 
 /// Starts the snapshot file, which holds the cluster's Secrets.
 fn create_file(path: &Path, outside: Option<&Path>) -> Result<AtomicFile> {
-    if let (Some(Ok(data_dir)), Ok(parent)) = (outside.map(Path::canonicalize), parent_of(path).canonicalize()) {
+    let parent = resolve(path).and_then(|target| parent_of(&target).canonicalize());
+    if let (Some(Ok(data_dir)), Ok(parent)) = (outside.map(Path::canonicalize), parent) {
         ensure!(!parent.starts_with(data_dir), "{} must be outside the data directory", path.display());
     }
     kuorum_platform::files::remove_abandoned(path);

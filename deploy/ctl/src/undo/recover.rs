@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use kuorum_backup::format_time;
-use kuorum_platform::files::{MODE_SECRET, write_atomic};
+use kuorum_platform::files::{self, MODE_SECRET};
 use kuorum_recovery::{Action, Error, Options, Plan, Selection, check_cluster, select};
 use kuorum_schema::{json, yaml};
 
@@ -240,7 +240,7 @@ fn save(plan: &Plan, path: &Path) -> Result<()> {
     let manifests = plan.manifests();
     let count = objects(manifests.len());
     let list = json!({"apiVersion": "v1", "kind": "List", "items": manifests});
-    write_atomic(path, yaml::write(&list).as_bytes(), MODE_SECRET)?;
+    files::replace(path, yaml::write(&list).as_bytes(), MODE_SECRET)?;
     eprintln!("Wrote {count} to {}.", path.display());
     Ok(())
 }

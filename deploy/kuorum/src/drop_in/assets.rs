@@ -7,7 +7,7 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use kuorum_cache::kubernetes_version;
-use kuorum_platform::files::write_atomic;
+use kuorum_platform::files;
 use kuorum_schema::features::Release;
 
 use super::{Program, RELEASE_VARIABLE};
@@ -74,7 +74,7 @@ fn write_launcher(kuorum: &Path, dir: &Path, release: Release) -> Result<PathBuf
         .context("the directory's path is not UTF-8")?
         .replace('\'', r"'\''");
     let script = format!("#!/bin/sh\nexport {RELEASE_VARIABLE}={release}\nexec '{quoted}' \"$@\"\n");
-    write_atomic(&launcher, script.as_bytes(), 0o755).with_context(|| format!("create {}", launcher.display()))?;
+    files::replace(&launcher, script.as_bytes(), 0o755).with_context(|| format!("create {}", launcher.display()))?;
     Ok(launcher)
 }
 

@@ -5,14 +5,14 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, parent_of};
+use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, parent_of, replace};
 
 use super::bundle::Bundle;
 use super::ca::{CertificateAuthority, IssuedCertificate, Leaf};
 use super::inspect::inspect;
 use super::issued::record;
 use super::layout::{CertKeyPaths, Layout, replaced_dir};
-use crate::files::{keep_copy, write_keeping_access};
+use crate::files::keep_copy;
 
 /// Waits for other commands that change the directory, such as a timer's, and excludes them until the result is
 /// dropped.
@@ -152,7 +152,7 @@ fn write_files(pair: &CertKeyPaths, issued: &IssuedCertificate, written: &mut Ve
 /// Writes a file unless it has this content, and then adds its path to `written`.
 pub fn write(path: &Path, content: &str, mode: u32, written: &mut Vec<PathBuf>) -> Result<()> {
     if !fs::read(path).is_ok_and(|old| old == content.as_bytes()) {
-        write_keeping_access(path, content.as_bytes(), mode).with_context(|| format!("write {}", path.display()))?;
+        replace(path, content.as_bytes(), mode).with_context(|| format!("write {}", path.display()))?;
         written.push(path.to_path_buf());
     }
     Ok(())

@@ -7,12 +7,10 @@ use std::{fmt, fs, io};
 
 use anyhow::{Context, Result};
 use kuorum_certificates::{Fingerprint, Serial, pem};
-use kuorum_platform::files::MODE_PUBLIC;
+use kuorum_platform::files::{MODE_PUBLIC, replace};
 use rustls_pki_types::CertificateDer;
 use time::OffsetDateTime;
 use x509_parser::parse_x509_certificate;
-
-use crate::files::write_keeping_access;
 
 const BLOCK_END: &str = "-----END CERTIFICATE-----";
 
@@ -98,7 +96,7 @@ pub fn record(dir: &Path, certificates: &[&str]) -> Result<()> {
     let kept = blocks(&text).filter(|block| Record::parse(block).is_none_or(|record| !record.is_obsolete(&records)));
     let content: String = kept.flat_map(|block| [block, "\n"]).collect();
     let path = path_in(dir);
-    write_keeping_access(&path, content.as_bytes(), MODE_PUBLIC).with_context(|| format!("write {}", path.display()))
+    replace(&path, content.as_bytes(), MODE_PUBLIC).with_context(|| format!("write {}", path.display()))
 }
 
 fn path_in(dir: &Path) -> PathBuf {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use kuorum_apiserver_options::Config;
-use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, write_atomic};
+use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, replace};
 
 use super::ca::{CertificateAuthority, Leaf, Usage};
 use super::layout::Layout;
@@ -23,8 +23,8 @@ pub fn serve_from(dir: &Path, config: &mut Config) -> Result<()> {
         let root = CertificateAuthority::create("kuorum-self-signed", DAYS)?;
         let issued = CertificateAuthority::load(&root.cert_pem, &root.key_pem)?.issue(&leaf(config), DAYS)?;
         create_private_dir(dir)
-            .and_then(|()| write_atomic(&pair.key, issued.key_pem.as_bytes(), MODE_SECRET))
-            .and_then(|()| write_atomic(&pair.cert, (issued.cert_pem + &root.cert_pem).as_bytes(), MODE_PUBLIC))
+            .and_then(|()| replace(&pair.key, issued.key_pem.as_bytes(), MODE_SECRET))
+            .and_then(|()| replace(&pair.cert, (issued.cert_pem + &root.cert_pem).as_bytes(), MODE_PUBLIC))
             .with_context(|| format!("--cert-dir: write to {}", dir.display()))?;
         tracing::info!(path = %pair.cert.display(), "serving certificate was missing; generated a self-signed one");
     }
