@@ -13,7 +13,7 @@
 #
 # The service `backup` writes a continuous backup, and `snapshot` saves snapshots and restores both; see
 # docs/operations/backup-and-restore.md. docs/operations/compose.md covers users, encryption, further flags, five
-# members and Prometheus.
+# members, Prometheus and the loss of the machine.
 #
 # KUORUM_PORT (6443) is the load balancer's port on the host, KUORUM_OUT (deploy/out) is the directory for the
 # kubeconfig, and KUORUM_IMAGE (kuorum:latest) is the image. Compose also reads these variables from deploy/.env.
@@ -28,7 +28,6 @@ x-check: &check
 x-pki: &pki
   image: ${KUORUM_IMAGE:-kuorum:latest}
   user: "0:0"
-  network_mode: none
   environment:
     KUORUM_PORT: ${KUORUM_PORT:-6443}
     KUORUM_SAN: ${KUORUM_SAN:-}
@@ -104,6 +103,7 @@ x-apiserver: &apiserver
     store-2: {condition: service_started}
     store-3: {condition: service_started}
   volumes:
+    - ./docker/with-defaults:/with-defaults:ro
     - certs-apiserver:/certs:ro
     - ${KUORUM_OUT:-./out}/operator/apiserver:/settings:ro
   environment:
@@ -129,10 +129,19 @@ x-apiserver: &apiserver
     KUORUM_REQUESTHEADER_EXTRA_HEADERS_PREFIX: X-Remote-Extra-
     # Not a flag, so that the image of a release without it still starts.
     KUORUM_PROXY_PROTOCOL_TRUSTED_SOURCES: haproxy
-    KUORUM_ALLOW_PRIVILEGED: ${KUORUM_ALLOW_PRIVILEGED:-true}
-    KUORUM_CONTROLLERS: ${KUORUM_CONTROLLERS:-*}
     KUORUM_SHUTDOWN_DELAY_DURATION: 2s
-    KUORUM_ENABLE_ADMISSION_PLUGINS: ${KUORUM_ENABLE_ADMISSION_PLUGINS:-NodeRestriction}
+    # An empty variable counts as unset.
+    KUORUM_ALLOW_PRIVILEGED: ${KUORUM_ALLOW_PRIVILEGED:-}
+    KUORUM_CONTROLLERS: ${KUORUM_CONTROLLERS:-}
+    KUORUM_ENABLE_ADMISSION_PLUGINS: ${KUORUM_ENABLE_ADMISSION_PLUGINS:-}
+  entrypoint:
+    - /bin/sh
+    - /with-defaults
+    - /settings/flags.yaml
+    - allow-privileged=true
+    - controllers=*
+    - enable-admission-plugins=NodeRestriction
+    - --
   command: ["apiserver", "--config=/settings/flags.yaml"]
   healthcheck:
     <<: *check
@@ -150,6 +159,8 @@ services:
   # It begins with a renewal, because a reboot restarts this service but not `pki`.
   pki-renew:
     <<: *pki
+    # Only `pki` needs the network, to ask the front-ends for their encryption keys.
+    network_mode: none
     restart: unless-stopped
     depends_on:
       pki: {condition: service_completed_successfully}
@@ -197,6 +208,8 @@ services:
       KUORUM_CACERT: /certs/ca.crt
       KUORUM_CERT: /certs/backup.crt
       KUORUM_KEY: /certs/backup.key
+      # On a new machine, the backup may have recorded an empty cluster before the lost one is restored.
+      KUORUM_FOLLOW_RESTORES: "true"
     volumes: ["certs-backup:/certs:ro", "backup:/data"]
     # The backup exits if it cannot continue. `up --wait` must not wait for the first base of a large store.
     healthcheck:

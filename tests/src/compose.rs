@@ -72,8 +72,8 @@ impl Compose {
             }
         }
 
-        let project = format!("kuorumtest{}", std::process::id());
         let ports = Ports::reserve()?;
+        let project = format!("kuorumtest{}-{}", std::process::id(), ports.base);
         terminal.run(&format!("export DOCKER_CONFIG='{}'", docker_config()?.display()))?;
         terminal.run(&format!("export COMPOSE_PROJECT_NAME={project} KUORUM_PORT={}", ports.base))?;
         Ok(Self { terminal, project, _ports: ports })

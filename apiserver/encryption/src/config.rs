@@ -1,34 +1,29 @@
 //! Parses, defaults and validates an `EncryptionConfiguration` (apiserver.config.k8s.io/v1).
 
+pub(crate) mod file;
+
 use std::collections::HashSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kuorum_schema::configuration::{self, ConfigDecodeError};
 use kuorum_schema::text::decode_base64;
-use kuorum_schema::yaml::YamlError;
 use serde::{Deserialize, Serialize};
 
+use self::file::{ConfigFile, FileKey, FileKms, FileProvider};
 use crate::cipher::Cipher;
 use crate::nonce::NonceKey;
 
+/// The name of the provider that stores plaintext.
+pub const IDENTITY: &str = "identity";
 /// The default timeout for calls to a KMS plugin.
 const KMS_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The accepted `apiVersion` and `kind` pairs. The second dates from before 1.13 and is still common.
-const VERSIONS: [(&str, &str); 2] =
-    [("apiserver.config.k8s.io/v1", "EncryptionConfiguration"), ("v1", "EncryptionConfig")];
 
 /// An invalid configuration. The messages never contain key material.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("cannot read encryption provider configuration {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
-    #[error("error while parsing file: {0}")]
-    Syntax(#[from] YamlError),
-    #[error("error while parsing file: {0}")]
-    Decode(#[from] ConfigDecodeError),
     #[error("error while parsing file: {0}")]
     Malformed(String),
     #[error("{0}")]
@@ -63,7 +58,7 @@ pub enum ProviderConfig {
 }
 
 /// The algorithms whose keys are in the file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Algorithm {
     AesCbc,
     AesGcm,
@@ -88,7 +83,7 @@ impl Algorithm {
         }
     }
 
-    fn field(self) -> &'static str {
+    pub(crate) fn field(self) -> &'static str {
         match self {
             Algorithm::AesCbc => "aescbc",
             Algorithm::AesGcm => "aesgcm",
@@ -141,82 +136,10 @@ impl fmt::Debug for ProviderConfig {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ConfigFile {
-    #[serde(default, rename = "apiVersion")]
-    _api_version: String,
-    #[serde(default, rename = "kind")]
-    _kind: String,
-    #[serde(default)]
-    resources: Vec<FileRule>,
-}
-
-#[derive(Deserialize)]
-struct FileRule {
-    #[serde(default)]
-    resources: Vec<String>,
-    #[serde(default)]
-    providers: Vec<FileProvider>,
-}
-
-#[derive(Deserialize)]
-struct FileProvider {
-    aesgcm: Option<FileKeys>,
-    aescbc: Option<FileKeys>,
-    secretbox: Option<FileKeys>,
-    identity: Option<FileIdentity>,
-    kms: Option<FileKms>,
-}
-
-#[derive(Deserialize)]
-struct FileIdentity {}
-
-#[derive(Deserialize)]
-struct FileKeys {
-    #[serde(default)]
-    keys: Vec<FileKey>,
-}
-
-#[derive(Deserialize)]
-struct FileKey {
-    #[serde(default)]
-    name: String,
-    #[serde(default)]
-    secret: String,
-}
-
-#[derive(Deserialize)]
-struct FileKms {
-    #[serde(default, rename = "apiVersion")]
-    api_version: String,
-    #[serde(default)]
-    name: String,
-    cachesize: Option<i64>,
-    #[serde(default)]
-    endpoint: String,
-    timeout: Option<String>,
-}
-
 impl Config {
     /// Parses and validates a configuration.
     pub fn parse(text: &[u8]) -> Result<Self, ConfigError> {
-        if text.is_empty() {
-            return Err(ConfigError::Malformed("encryption provider configuration file is empty".to_owned()));
-        }
-
-        let file = configuration::File::parse(text)?;
-        let (version, kind) = file.version_and_kind();
-        if !VERSIONS.contains(&(version, kind)) {
-            let expected_kind = VERSIONS[0].1;
-            let expected_version = VERSIONS[0].0;
-            let detail = format!(
-                "no kind {kind:?} is registered for version {version:?}: want {expected_kind} in {expected_version}"
-            );
-            return Err(ConfigError::Malformed(detail));
-        }
-
-        let file = file.decode_strictly::<ConfigFile>()?;
+        let file = ConfigFile::decode(text)?;
         let mut errors = ValidationErrors::default();
         let config = validate(file, &mut errors);
         errors.into_result()?;
@@ -325,6 +248,22 @@ impl ResourcePattern {
             _ => None,
         }
     }
+}
+
+/// Returns the indexes of the rules that apply to a resource, given each rule's patterns. Several rules may name it.
+/// As in kube-apiserver, it then has the providers of all of them.
+pub(crate) fn applicable_rules<'a>(
+    rules: impl Iterator<Item = &'a [ResourcePattern]>,
+    group: &str,
+    resource: &str,
+) -> Vec<usize> {
+    let matches = |pattern: &&ResourcePattern| pattern.matches(group, resource);
+    let rank_of = |patterns: &[ResourcePattern]| patterns.iter().filter(matches).map(ResourcePattern::rank).min();
+    let ranks: Vec<Option<u8>> = rules.map(rank_of).collect();
+    let Some(best) = ranks.iter().flatten().min() else {
+        return Vec::new();
+    };
+    (0..ranks.len()).filter(|index| ranks[*index] == Some(*best)).collect()
 }
 
 impl fmt::Display for ResourcePattern {

@@ -15,8 +15,8 @@ use tokio::task::JoinSet;
 use crate::config::{Config, ConfigError};
 use crate::error::TransformError;
 use crate::key_tag::{KeyTag, KeyTags};
+use crate::keyring::Keyring;
 use crate::transformers::{Decrypted, Provider, Transformers};
-use crate::write_keys::WriteKeys;
 
 /// Encryption at rest of one front-end.
 pub struct Encryption {
@@ -118,8 +118,8 @@ impl Encryption {
         self.current.load().provider(prefix)
     }
 
-    pub fn write_keys(&self) -> WriteKeys {
-        WriteKeys::of(&self.current.load())
+    pub fn keyring(&self) -> Keyring {
+        self.current.load().keyring.clone()
     }
 
     /// If a KMS plugin encrypts a resource, adopts the plugin's current key without waiting for the next status poll.

@@ -2,6 +2,7 @@
 //!
 //! - [`Encryption`]: the active configuration, with reloading and health checks.
 //! - [`config`]: `EncryptionConfiguration` v1.
+//! - [`KeyFile`]: edits of that file, which never drop a key.
 //! - [`kms`]: the KMS v2 provider.
 //! - [`Reencryptor`]: moves values to other keys when a cluster is imported or exported.
 //!
@@ -22,18 +23,22 @@ mod vectors;
 
 // Providers, as a configuration names them.
 pub mod config;
+mod keyring;
 pub mod kms;
 mod transformers;
 mod write_keys;
 
-// What front-ends and imports use.
+// What front-ends, imports and commands use.
 mod encryption;
+mod key_file;
 mod reencryptor;
 
-pub use config::ConfigError;
+pub use config::{ConfigError, IDENTITY};
 pub use encryption::Encryption;
 pub use error::{CallError, TransformError};
+pub use key_file::{EditError, KeyFile};
 pub use key_tag::KeyTag;
+pub use keyring::{Difference, KeyId, Keyring};
 pub use reencryptor::{ReencryptError, Reencryptor, describe};
-pub use transformers::{Decrypted, ENCRYPTED_PREFIX, IDENTITY};
-pub use write_keys::{WriteKey, WriteKeys};
+pub use transformers::{Decrypted, ENCRYPTED_PREFIX};
+pub use write_keys::WriteKeys;

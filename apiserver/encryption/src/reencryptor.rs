@@ -72,7 +72,7 @@ impl Reencryptor {
     pub fn write_keys(&self) -> WriteKeys {
         self.configured
             .as_ref()
-            .map(|(transformers, _)| WriteKeys::of(transformers))
+            .map(|(transformers, _)| transformers.keyring.write_keys())
             .unwrap_or_default()
     }
 

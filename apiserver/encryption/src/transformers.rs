@@ -11,16 +11,15 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use crate::cipher::Cipher;
-use crate::config::{Algorithm, Config, ProviderConfig, ResourcePattern};
+use crate::config::{Algorithm, Config, IDENTITY, ProviderConfig, ResourcePattern, applicable_rules};
 use crate::error::TransformError;
 use crate::key_tag::{KeyTag, KeyTags};
+use crate::keyring::Keyring;
 use crate::kms::Kms;
 use crate::nonce::NonceKey;
 
 /// The prefix of every encrypted value.
 pub const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
-/// The name of the provider that stores plaintext.
-pub const IDENTITY: &str = "identity";
 /// The cache of providers is cleared at this size, which drops the prefixes of deleted CRDs.
 const RESOLVED_MAX: usize = 4096;
 
@@ -30,6 +29,7 @@ pub struct Transformers {
     /// Caches the providers by resource prefix. `None` means that no rule matches.
     resolved: RwLock<HashMap<String, Option<Arc<Vec<Provider>>>>>,
     pub(crate) kms: Vec<Arc<Kms>>,
+    pub(crate) keyring: Keyring,
 }
 
 #[derive(Clone)]
@@ -53,6 +53,7 @@ pub type Decrypted = (Option<Vec<u8>>, KeyTag);
 impl Transformers {
     /// For `arrivals`, see [`Kms::new`].
     pub fn new(config: Config, key_tags: &Arc<KeyTags>, arrivals: &watch::Sender<()>) -> Self {
+        let keyring = Keyring::of(&config);
         let mut kms = Vec::new();
         let mut rules = Vec::new();
         for rule in config.rules {
@@ -80,7 +81,7 @@ impl Transformers {
             });
             rules.push((rule.resources, providers.collect()));
         }
-        Transformers { rules, resolved: RwLock::default(), kms }
+        Transformers { rules, resolved: RwLock::default(), kms, keyring }
     }
 
     /// The providers of a resource, by its store prefix: `/registry/<group>/<plural>/`.
@@ -100,12 +101,9 @@ impl Transformers {
 
     fn find(&self, prefix: &str) -> Option<Arc<Vec<Provider>>> {
         let (group, resource) = group_resource(prefix)?;
-        let matches = |p: &&ResourcePattern| p.matches(group, resource);
-        let rank_of = |patterns: &[ResourcePattern]| patterns.iter().filter(matches).map(ResourcePattern::rank).min();
-        let best = self.rules.iter().filter_map(|(patterns, _)| rank_of(patterns)).min()?;
-        // Several rules may name a resource. As in kube-apiserver, it has the providers of all of them.
-        let rules = self.rules.iter().filter(|(patterns, _)| rank_of(patterns) == Some(best));
-        Some(Arc::new(rules.flat_map(|(_, providers)| providers).cloned().collect()))
+        let rules = applicable_rules(self.rules.iter().map(|(patterns, _)| patterns.as_slice()), group, resource);
+        let providers: Vec<Provider> = rules.into_iter().flat_map(|index| self.rules[index].1.clone()).collect();
+        (!providers.is_empty()).then(|| Arc::new(providers))
     }
 
     /// Encrypts a value. Returns `None` if it is stored as plaintext.

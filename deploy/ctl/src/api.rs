@@ -1,11 +1,11 @@
-//! Calls the Kubernetes API for `ctl recover` and `ctl reencrypt`, as the user of a kubeconfig.
+//! Calls the Kubernetes API for commands such as `ctl recover` and `ctl reencrypt`, as the user of a kubeconfig.
 
 use std::env;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE};
@@ -144,6 +144,13 @@ impl Api for ApiClient {
     fn advance(&self) {
         self.progress.inc(1);
     }
+}
+
+/// Returns the body of a successful response.
+pub(super) fn call(api: &ApiClient, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
+    let response = api.call(method.clone(), path, body)?;
+    ensure!(response.code.is_success(), "{method} {path}: {}", response.message());
+    Ok(response.body)
 }
 
 /// Encodes a body as JSON, or as protobuf where only that fits into a request: JSON has six bytes for a control

@@ -10,10 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use http::Method;
 use kuorum_encryption::Reencryptor;
 use kuorum_kinds::builtin::storagemigration_v1::messages::Succeeded;
-use kuorum_recovery::Api;
 use serde_json::{Value, json};
 
 use self::discovery::StoredResource;
@@ -151,16 +149,4 @@ fn reencrypt(migrator: &Migrator<'_>, Target { resource, provider }: &Target) ->
         attempt += 1;
         std::thread::sleep(RELOAD_PAUSE);
     }
-}
-
-/// Returns the body of a successful response.
-fn call(
-    api: &ApiClient,
-    method: Method,
-    path: &str,
-    body: Option<&kuorum_schema::Value>,
-) -> Result<kuorum_schema::Value> {
-    let response = api.call(method.clone(), path, body)?;
-    ensure!(response.code.is_success(), "{method} {path}: {}", response.message());
-    Ok(response.body)
 }

@@ -10,6 +10,7 @@ mod debugging;
 mod dev;
 mod documents;
 mod drop_in;
+mod encryption;
 mod files;
 mod heap;
 mod kubeconfig;

@@ -33,10 +33,10 @@ pub enum Error {
     NoChain(u32),
     #[error(
         "{location} holds the backup of another cluster ({cluster}), from which this store (history {history}) was not \
-         restored. If the store has lost its data, restore it from there. Otherwise choose another location, or add \
-         this cluster to that one with --take-over"
+         restored. {}",
+        other_cluster_advice(*is_restored)
     )]
-    OtherCluster { location: String, cluster: Id, history: Id },
+    OtherCluster { location: String, cluster: Id, history: Id, is_restored: bool },
     #[error(
         "another backup{} is writing to {location}. Stop it, choose another location, or replace it with --take-over",
         name.as_ref().map(|name| format!(", named {name:?},")).unwrap_or_default()
@@ -68,6 +68,16 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 fn advice(nearest: Option<&Moment>) -> String {
     let advise = |moment: &Moment| format!(". The nearest good moment is {moment}: use --revision {}", moment.revision);
     nearest.map(advise).unwrap_or_default()
+}
+
+/// A store that was restored from elsewhere is a recovery, which a restore from this location would discard.
+fn other_cluster_advice(is_restored: bool) -> &'static str {
+    if is_restored {
+        "Choose another location, or add this cluster to that one with --take-over"
+    } else {
+        "If the store has lost its data, restore it from there. Otherwise choose another location, or add this cluster \
+         to that one with --take-over"
+    }
 }
 
 fn candidate_line(candidate: &TimeCandidate) -> String {

@@ -40,6 +40,7 @@ fn options() -> Options {
         retention: DAY,
         new_base: false,
         take_over: false,
+        follow_restores: false,
     }
 }
 

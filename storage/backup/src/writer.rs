@@ -50,6 +50,8 @@ pub struct Options {
     pub new_base: bool,
     /// Starts even if the location has another cluster or an active writer.
     pub take_over: bool,
+    /// Takes a restored store for the successor of the location's cluster, wherever its data has come from.
+    pub follow_restores: bool,
 }
 
 /// What a writer reports.

@@ -18,7 +18,7 @@ use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::features::Gate;
 use kuorum_schema::request::identity_lease::{
-    ADDRESS_ANNOTATION, IDENTITY_LABEL, READINESS_ANNOTATION, WRITE_KEYS_ANNOTATION,
+    ADDRESS_ANNOTATION, IDENTITY_LABEL, KEYRING_ANNOTATION, READINESS_ANNOTATION, WRITE_KEYS_ANNOTATION,
 };
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::value::name::ITEMS;
@@ -149,13 +149,12 @@ fn readiness(app: &App) -> &'static str {
 
 /// Returns the annotations that change while the front-end runs.
 pub fn state(app: &App) -> Vec<(&'static str, String)> {
-    let write_keys = app
-        .encryption
-        .get()
-        .map(|encryption| encryption.write_keys())
-        .unwrap_or_default();
-    let write_keys = serde_json::to_string(&write_keys).or_report_bug();
-    vec![(READINESS_ANNOTATION, readiness(app).to_owned()), (WRITE_KEYS_ANNOTATION, write_keys)]
+    let keyring = app.encryption.get().map(|encryption| encryption.keyring()).unwrap_or_default();
+    vec![
+        (READINESS_ANNOTATION, readiness(app).to_owned()),
+        (KEYRING_ANNOTATION, serde_json::to_string(&keyring).or_report_bug()),
+        (WRITE_KEYS_ANNOTATION, serde_json::to_string(&keyring.write_keys()).or_report_bug()),
+    ]
 }
 
 /// Resolves when the [`state`] is no longer `published`.

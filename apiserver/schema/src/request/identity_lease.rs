@@ -8,3 +8,5 @@ pub const ADDRESS_ANNOTATION: &str = "kuorum/address";
 pub const READINESS_ANNOTATION: &str = "kuorum/readiness";
 /// The annotation on an identity Lease with the front-end's `kuorum_encryption::WriteKeys`, for `ctl reencrypt`.
 pub const WRITE_KEYS_ANNOTATION: &str = "kuorum/encryption-write-keys";
+/// The annotation on an identity Lease with the front-end's `kuorum_encryption::Keyring`, for `kuorum encryption`.
+pub const KEYRING_ANNOTATION: &str = "kuorum/encryption-keys";

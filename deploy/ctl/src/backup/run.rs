@@ -36,12 +36,16 @@ pub struct RunArgs {
     #[arg(long)]
     new_base: bool,
     /// Name in metrics and on /ui/. A second process with the same name waits until the first stops
-    #[arg(long, value_name = "NAME", default_value = "default")]
+    #[arg(long, value_name = "NAME", default_value = "default", value_parser = kuorum_go_syntax::parse_name)]
     backup_name: String,
     /// Start even if the location has the backup of another cluster or of this copy's original, or an active writer,
     /// which then exits. Only the command line can set this
     #[arg(long = "take-over", id = "command_line_only_take_over")]
     take_over: bool,
+    /// Continue after the store was restored from any cluster's data, as after a restore from this backup. The earlier
+    /// files expire as usual. For a location that only this store can reach
+    #[arg(long)]
+    follow_restores: bool,
 }
 
 fn parse_period(text: &str) -> Result<Duration, String> {
@@ -67,6 +71,7 @@ pub async fn run(args: RunArgs, connection: &ConnectionArgs, out: Output) -> Res
         new_base,
         backup_name,
         take_over,
+        follow_restores,
     } = args;
 
     let location = super::locate(&location)?;
@@ -79,6 +84,7 @@ pub async fn run(args: RunArgs, connection: &ConnectionArgs, out: Output) -> Res
         retention,
         new_base,
         take_over,
+        follow_restores,
     };
 
     let writer = Writer::new(location, options, &report);

@@ -9,8 +9,7 @@ use kuorum_schema::api::apiregistration_v1::APIService;
 use kuorum_schema::api::meta_v1::{APIGroupList, APIResourceList};
 use kuorum_schema::value::name::ITEMS;
 
-use super::call;
-use crate::api::ApiClient;
+use crate::api::{ApiClient, call};
 
 pub struct StoredResource {
     pub group: String,

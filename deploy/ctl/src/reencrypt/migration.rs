@@ -11,9 +11,8 @@ use kuorum_kinds::builtin::storagemigration_v1::migration::{FAILED, RUNNING, SUC
 use kuorum_schema::api::storagemigration_v1::StorageVersionMigration as Migration;
 use kuorum_schema::json;
 
-use super::call;
 use super::discovery::StoredResource;
-use crate::api::ApiClient;
+use crate::api::{ApiClient, call};
 use crate::cli::terminal::printable;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -64,6 +64,27 @@ async fn another_cluster_is_refused_whether_it_is_new_or_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn following_restores_admits_a_store_that_was_restored_from_elsewhere_but_no_empty_one() {
+    let following = || Options { follow_restores: true, ..options() };
+    let own = backed_up("own").await;
+    let before = own.files().await;
+    let empty = Fixture { location: own.location.clone(), ..Fixture::start().await };
+    let error = empty.refusal(following()).await.to_string();
+    assert!(error.contains("If the store has lost its data, restore it from there"), "{error}");
+
+    let restored = Fixture {
+        location: own.location.clone(),
+        ..copy_of(&backed_up("lost").await).await
+    };
+    let error = restored.refusal(options()).await.to_string();
+    assert!(error.contains("was not restored. Choose another location"), "{error}");
+
+    restored.with_writer(following(), restored.base()).await;
+    assert!(own.files().await.starts_with(&before));
+    assert_eq!(chains_in(own.open().await.resolve(When::Latest).await), [2]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_that_takes_over_deletes_nothing_and_must_be_named() {
     let first = backed_up("first").await;
     let before = first.files().await;

@@ -94,11 +94,16 @@ impl Session<'_> {
             cluster = backup.cluster_with_any(&self.current_versions().await?, &candidates).await?;
         }
 
+        if cluster.is_none() && own.restored && self.writer.options.follow_restores {
+            cluster = backup.ranges().last().map(|range| range.identity.cluster);
+        }
+
         match backup.ranges().last() {
             Some(other) if cluster.is_none() && !self.writer.may_take_over.get() => Err(Error::OtherCluster {
                 location: self.writer.location.to_string(),
                 cluster: other.identity.cluster,
                 history: own.history,
+                is_restored: own.restored,
             }),
             _ => Ok(Identity { cluster: cluster.unwrap_or(own.cluster), ..own }),
         }

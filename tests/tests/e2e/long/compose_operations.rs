@@ -150,8 +150,11 @@ fn undo_a_deletion(cluster: &mut Compose, k: &Kubectl) -> Result<()> {
 }
 
 fn run_five_members(cluster: &mut Compose) -> Result<()> {
+    // An editor may leave the last line without a line break.
+    cluster.terminal.run("printf 'KUORUM_SAN=api.example.test' >> deploy/.env")?;
     let [grow] = steps("Run five members")?;
     cluster.terminal.run_all(&grow)?;
+    cluster.terminal.run("grep -x KUORUM_SAN=api.example.test deploy/.env")?;
     wait_for_voters(cluster, 5)
 }
 

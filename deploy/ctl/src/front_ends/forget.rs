@@ -1,0 +1,124 @@
+//! `ctl forget-front-ends`: deletes the identity Leases of front-ends that will not return.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use http::{Method, StatusCode};
+use kuorum_recovery::Api;
+use kuorum_schema::api::Items;
+use kuorum_schema::api::coordination_v1::Lease;
+use kuorum_schema::request::identity_lease::ADDRESS_ANNOTATION;
+use kuorum_schema::value::name::ITEMS;
+use tokio::task::spawn_blocking;
+
+use super::{LEASES, annotation, describe, list};
+use crate::api::ApiClient;
+use crate::cli::terminal::printable;
+use crate::cluster::print_json;
+use crate::confirmation::Confirmation;
+use crate::{ConnectionArgs, Output};
+
+/// Stands for every port of a host.
+const ANY_PORT: u16 = 0;
+
+#[derive(Debug, Args)]
+pub(crate) struct ForgetArgs {
+    /// Comma-separated names or addresses of all front-ends that exist, each with an optional port. This flag is never
+    /// taken from the environment
+    #[arg(
+        long = "except",
+        id = "command_line_only_except",
+        value_name = "HOST",
+        value_delimiter = ',',
+        required = true
+    )]
+    except: Vec<String>,
+    /// Credentials for the API. Defaults to $KUBECONFIG, or ~/.kube/config
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+/// Runs `ctl forget-front-ends`.
+pub(crate) async fn run(args: ForgetArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
+    // The client blocks, while this thread drives its connections.
+    let api = Arc::new(ApiClient::new(connection.kubeconfig(args.kubeconfig))?);
+    let reader = api.clone();
+    let list = spawn_blocking(move || list(&reader)).await??;
+    let gone = select(Items::<&Lease>::of(&list[ITEMS]).iter().collect(), &args.except)?;
+
+    let descriptions: Vec<String> = gone.iter().map(|lease| printable(&describe(lease))).collect();
+    if !gone.is_empty() {
+        args.confirmation
+            .ask(&format!("forgets {}", descriptions.join(", and ")))
+            .await?;
+    }
+
+    for (lease, description) in gone.iter().zip(&descriptions) {
+        let path = format!("{LEASES}/{}", lease.metadata().name());
+        let writer = api.clone();
+        let response = spawn_blocking(move || writer.call(Method::DELETE, &path, None)).await??;
+        let is_gone = response.code.is_success() || response.code == StatusCode::NOT_FOUND;
+        ensure!(is_gone, "{description}: {}", response.message());
+        if out == Output::Table {
+            println!("Forgot {description}.");
+        }
+    }
+
+    if out == Output::Json {
+        let addresses: Vec<&str> = gone.iter().map(|lease| annotation(lease, ADDRESS_ANNOTATION)).collect();
+        print_json(&serde_json::json!({"forgotten": addresses}));
+    }
+    Ok(())
+}
+
+/// Returns the Leases of kuorum's front-ends that are not on any of `hosts`.
+fn select<'a>(leases: Vec<&'a Lease>, hosts: &[String]) -> Result<Vec<&'a Lease>> {
+    let mut gone: Vec<&Lease> = leases.iter().copied().filter(|lease| address(lease).is_some()).collect();
+    for host in hosts {
+        let addresses = resolve(host.trim()).with_context(|| format!("--except {host:?}"))?;
+        let is_on_host = |lease: &&Lease| {
+            address(lease)
+                .is_some_and(|own| addresses.contains(&own) || addresses.contains(&(own.ip(), ANY_PORT).into()))
+        };
+        // Its front-end may advertise another address, and would then be forgotten.
+        ensure!(leases.iter().any(is_on_host), "no front-end has a Lease with an address of {host}");
+        gone.retain(|lease| !is_on_host(lease));
+    }
+    Ok(gone)
+}
+
+fn address(lease: &Lease) -> Option<SocketAddr> {
+    annotation(lease, ADDRESS_ANNOTATION).parse().ok()
+}
+
+fn resolve(host: &str) -> std::io::Result<Vec<SocketAddr>> {
+    let addresses = host.to_socket_addrs().or_else(|_| (host, ANY_PORT).to_socket_addrs())?;
+    Ok(addresses.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_leases_of_other_addresses_are_selected() {
+        let leases = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.2:1", "[::1]:1", ""]
+            .map(|address| json!({"metadata": {"annotations": {ADDRESS_ANNOTATION: address}}}));
+        let gone = |hosts: [&str; 2]| -> Result<Vec<&str>> {
+            let gone = select(leases.iter().map(Lease::of).collect(), &hosts.map(str::to_owned))?;
+            Ok(gone.into_iter().map(|lease| annotation(lease, ADDRESS_ANNOTATION)).collect())
+        };
+
+        assert_eq!(gone(["127.0.0.1", " ::1"]).unwrap(), ["127.0.0.2:1"]);
+        assert_eq!(gone(["127.0.0.1:2", "127.0.0.2"]).unwrap(), ["127.0.0.1:1", "[::1]:1"]);
+        let error = gone(["127.0.0.1", "127.0.0.3"]).unwrap_err();
+        assert_eq!(error.to_string(), "no front-end has a Lease with an address of 127.0.0.3");
+    }
+}

@@ -1,0 +1,210 @@
+//! The scripts of `deploy/compose.yaml`, without Docker: directories stand for the volumes, and no front-end runs.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use kuorum_tests::readme::Terminal;
+use kuorum_tests::{paths, script};
+
+use crate::encryption::{KEY_1, KEY_2};
+
+const HOST_KEYS: &str = "out/operator/encryption.yaml";
+const SERVED_KEYS: &str = "certs/apiserver/encryption.yaml";
+const FLAGS: &str = "out/operator/apiserver/flags.yaml";
+
+/// The volumes of the service `pki`.
+struct Machine(Terminal);
+
+impl Machine {
+    fn new() -> Result<Self> {
+        let machine = Self(Terminal::new()?);
+        for volume in ["pki", "out/operator", "certs/store-1", "certs/apiserver", "certs/backup"] {
+            fs::create_dir_all(machine.path(volume))?;
+        }
+        for program in ["chown", "sleep", "getent"] {
+            symlink("/bin/true", machine.path("bin").join(program))?;
+        }
+
+        let mut script = fs::read_to_string(paths::repository().join("deploy/docker/pki-init"))?;
+        for volume in ["/pki", "/out", "/certs"] {
+            for before in [' ', '"', '='] {
+                script = script.replace(&format!("{before}{volume}"), &format!("{before}.{volume}"));
+            }
+        }
+        machine.write("pki-init", &script)?;
+        Ok(machine)
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        self.0.dir().join(file)
+    }
+
+    fn read(&self, file: &str) -> Result<String> {
+        fs::read_to_string(self.path(file)).context(file.to_owned())
+    }
+
+    fn write(&self, file: &str, text: &str) -> Result<()> {
+        Ok(fs::write(self.path(file), text)?)
+    }
+
+    fn pki(&self, arguments: &str) -> Result<String> {
+        script::run(&format!("pki {arguments}"), &mut self.0.command(&format!("sh pki-init {arguments}")))
+    }
+
+    fn pki_fails(&self, arguments: &str, expected: &str) -> Result<()> {
+        let error = self.pki(arguments).err().context("pki has succeeded")?;
+        ensure!(error.to_string().contains(expected), "{error}");
+        Ok(())
+    }
+
+    /// Returns the names in the front-ends' file, of which the first encrypts.
+    fn served_keys(&self) -> Result<Vec<String>> {
+        let name = |rest: &str| rest.split([',', '\r']).next().unwrap_or_default().replace('"', "");
+        Ok(self.read(SERVED_KEYS)?.split("name: ").skip(1).map(name).collect())
+    }
+}
+
+/// Returns a file as an editor on Windows and a formatter leave it.
+fn saved_file(key: &str) -> String {
+    let lines = [
+        "\u{feff}# Retired: key0",
+        "apiVersion: apiserver.config.k8s.io/v1",
+        "kind: EncryptionConfiguration",
+        "resources:",
+        "    - resources: [secrets]",
+        "      providers:",
+        &format!("          - aesgcm: {{keys: [{key}]}}"),
+    ];
+    lines.join("\r\n")
+}
+
+#[test]
+fn saved_keys_are_adopted_before_or_after_the_first_run_and_survive_a_rotation() -> Result<()> {
+    for has_run in [false, true] {
+        let machine = Machine::new()?;
+        if has_run {
+            machine.pki("")?;
+        }
+        machine.write(HOST_KEYS, &saved_file(KEY_1))?;
+        ensure!(machine.pki("")?.contains("stores secrets with aesgcm:v1:key1"));
+
+        ensure!(machine.pki("new-encryption-key")?.contains("No front-end is running"));
+        machine.write(HOST_KEYS, &saved_file(KEY_2))?;
+        machine.pki("")?;
+        let keys = machine.served_keys()?;
+        ensure!(keys[0].starts_with("key-") && keys[1..] == ["key1", "key2"], "{keys:?}");
+        ensure!(machine.read(HOST_KEYS)? == machine.read(SERVED_KEYS)?);
+        ensure!(machine.read(&format!("{HOST_KEYS}.adopted"))? == saved_file(KEY_2));
+    }
+    Ok(())
+}
+
+#[test]
+fn any_one_copy_of_the_keys_restores_the_others_and_an_invalid_one_is_left_alone() -> Result<()> {
+    let machine = Machine::new()?;
+    machine.pki("new-encryption-key")?;
+    let keys = machine.read(SERVED_KEYS)?;
+
+    let copies = ["pki/encryption.yaml", HOST_KEYS, SERVED_KEYS];
+    for kept in copies {
+        for lost in copies.iter().filter(|copy| **copy != kept) {
+            fs::remove_file(machine.path(lost))?;
+        }
+        machine.pki("")?;
+        for copy in copies {
+            ensure!(machine.read(copy)? == keys, "{copy} differs from {kept}");
+        }
+    }
+
+    let invalid = saved_file(KEY_1).replace("secret:", "secrte:");
+    machine.write(HOST_KEYS, &invalid)?;
+    machine.pki_fails("new-encryption-key", "unknown field")?;
+    ensure!(machine.read(HOST_KEYS)? == invalid && machine.read(SERVED_KEYS)? == keys);
+    Ok(())
+}
+
+#[test]
+fn deleted_settings_return_with_a_warning() -> Result<()> {
+    let machine = Machine::new()?;
+    ensure!(!machine.pki("")?.contains("warning"));
+    machine.write(FLAGS, "audit-policy-file: /settings/audit.yaml")?;
+    machine.write("out/operator/apiserver/audit.yaml", "policy")?;
+    machine.pki("")?;
+
+    fs::remove_dir_all(machine.path("out/operator"))?;
+    ensure!(machine.pki("")?.contains("flags.yaml was missing. It is back"));
+    ensure!(
+        machine.read(FLAGS)?.starts_with("audit") && machine.read("out/operator/apiserver/audit.yaml")? == "policy"
+    );
+
+    fs::remove_file(machine.path(FLAGS))?;
+    fs::remove_file(machine.path("pki/settings.tar"))?;
+    ensure!(machine.pki("")?.contains("flags.yaml was missing, and has the defaults now"));
+    Ok(())
+}
+
+#[test]
+fn an_archive_restores_another_machine_which_keeps_its_own_keys() -> Result<()> {
+    let lost = Machine::new()?;
+    lost.write(HOST_KEYS, &saved_file(KEY_1))?;
+    lost.pki("")?;
+    lost.write(FLAGS, "allow-privileged: false")?;
+    lost.pki("save keys.tar")?;
+    let archive = fs::read(lost.path("out/keys.tar"))?;
+
+    let new = Machine::new()?;
+    new.write(HOST_KEYS, &saved_file(KEY_2))?;
+    new.pki("")?;
+    let own_ca = new.read("pki/ca.key")?;
+    fs::write(new.path("out/keys.tar"), &archive[..archive.len() / 2])?;
+    new.pki_fails("restore keys.tar", "archive of pki save")?;
+    ensure!(new.read("pki/ca.key")? == own_ca);
+
+    fs::write(new.path("out/keys.tar"), &archive)?;
+    new.pki_fails("save keys.tar", "keys.tar exists")?;
+    let output = new.pki("restore keys.tar")?;
+    for file in ["certs/apiserver/ca.crt", "certs/apiserver/sa.key", "certs/store-1/member.key", FLAGS] {
+        ensure!(new.read(file)? == lost.read(file)?, "{file} is not restored");
+    }
+    ensure!(new.served_keys()? == ["key2", "key1"]);
+
+    let previous = output
+        .split(' ')
+        .find(|word| word.starts_with("before-restore-"))
+        .context("a directory")?;
+    ensure!(new.read(&format!("pki/{previous}/ca.key"))? == own_ca);
+    Ok(())
+}
+
+#[test]
+fn flags_yaml_replaces_the_defaults_of_compose_and_a_variable_replaces_both() -> Result<()> {
+    let machine = Machine::new()?;
+    fs::remove_file(machine.path("bin/kuorum"))?;
+    symlink("/usr/bin/env", machine.path("bin/kuorum"))?;
+    let program = paths::repository().join("deploy/docker/with-defaults");
+    let defaults = "allow-privileged=true 'controllers=*' enable-admission-plugins=NodeRestriction";
+    let line = format!("sh {} flags.yaml {defaults} --", program.display());
+
+    for (flags, variable, expected) in [
+        ("", "", "true"),
+        ("# allow-privileged: false\nnot-allow-privileged: 1", "", "true"),
+        ("\u{feff}allow-privileged: false\r\n", "", ""),
+        (r#"{"v": 1, "allow-privileged" : false}"#, "", ""),
+        ("allow_privileged: no", "", ""),
+        ("", "false", "false"),
+    ] {
+        machine.write("flags.yaml", flags)?;
+        let output = script::run(&line, machine.0.command(&line).env("KUORUM_ALLOW_PRIVILEGED", variable))?;
+        for wanted in [&format!("KUORUM_ALLOW_PRIVILEGED={expected}"), "KUORUM_CONTROLLERS=*"] {
+            ensure!(output.lines().any(|line| line == wanted), "{flags:?}: {output}");
+        }
+    }
+
+    for (plugins, starts) in [("AlwaysPullImages", false), ("[AlwaysPullImages, NodeRestriction]", true)] {
+        machine.write("flags.yaml", &format!("enable-admission-plugins: {plugins}"))?;
+        ensure!(machine.0.command(&line).output()?.status.success() == starts, "{plugins}");
+    }
+    Ok(())
+}
