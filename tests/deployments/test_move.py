@@ -96,13 +96,24 @@ esac
 
     def test_the_move_does_not_turn_privileged_containers_on(self) -> None:
         old = self.kubernetes / "manifests/kube-apiserver.yaml"
-        new = self.kubernetes / "move.next/new/kube-apiserver.yaml"
-        self.dry_run()
-        self.assertNotIn("--allow-privileged=false", new.read_text())
-
         old.write_text(old.read_text().replace("--allow-privileged=true", "--profiling=false"))
         self.dry_run()
-        self.assertIn("--allow-privileged=false", new.read_text())
+        self.assertNotIn("--allow-privileged", (self.kubernetes / "move.next/new/kube-apiserver.yaml").read_text())
+
+    def test_a_move_and_a_rollback_keep_the_mode_of_a_manifest_and_the_link_to_it(self) -> None:
+        link = self.kubernetes / "manifests/kube-apiserver.yaml"
+        file = link.rename(self.dir / "managed.yaml")
+        link.symlink_to("../../../managed.yaml")
+        file.chmod(0o640)
+        self.record_an_interrupted_move()
+
+        for arguments, is_moved in (["to-kuorum"], True), (["rollback", "--discard-writes"], False):
+            # Stopping a pod removes its manifest.
+            link.unlink()
+            self.move(*arguments)
+            self.assertEqual(link.resolve(), file)
+            self.assertEqual(file.stat().st_mode & 0o777, 0o640)
+            self.assertEqual("--reported-version" in self.flags("kube-apiserver"), is_moved)
 
     def test_the_compaction_interval_becomes_the_retention_unless_it_is_zero(self) -> None:
         member = self.kubernetes / "move.next/new/etcd.yaml"

@@ -4,10 +4,13 @@
 //! Each expression has one variable of a known type. An expression that fails type checking or has the wrong result
 //! type is rejected before the server starts.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::ast::{Expr, Literal};
 use crate::check::{Scope, Type, check_type};
+use crate::schema::escape;
 use crate::{Budget, Value as Cel};
 use kuorum_schema::Value;
 
@@ -98,6 +101,8 @@ impl Variable {
 pub struct Program {
     program: crate::Program,
     variable: Variable,
+    /// The names in the expression that may be escaped, such as `a__dot__b`.
+    escaped_names: Vec<String>,
 }
 
 impl Program {
@@ -115,7 +120,11 @@ impl Program {
         let typed = [(variable.name(), variable.declared_type())];
         check_type(source, &Scope { typed: &typed, ..Scope::default() }, expected).map_err(CelError::Compile)?;
         let program = crate::Program::parse(source).map_err(CelError::Compile)?;
-        Ok(Program { program, variable })
+        let escaped_names = match variable {
+            Variable::Claims | Variable::User => escaped_names(&program),
+            Variable::Request => Vec::new(),
+        };
+        Ok(Program { program, variable, escaped_names })
     }
 
     pub fn source(&self) -> &str {
@@ -129,10 +138,15 @@ impl Program {
 
     /// Evaluates the expression and returns its result as JSON.
     pub fn evaluate(&self, variable: &Value) -> Result<Value, CelError> {
+        let mut variable = Cow::Borrowed(variable);
+        if !self.escaped_names.is_empty() {
+            add_escaped_keys(variable.to_mut(), &self.escaped_names);
+        }
+
         let budget = Budget::new(Budget::PER_CALL);
         let value = self
             .program
-            .evaluate(&[(self.variable.name(), Cel::dynamic(variable))], &budget);
+            .evaluate(&[(self.variable.name(), Cel::dynamic(&variable))], &budget);
         let value = value.map_err(|error| CelError::Evaluate(error.to_string()))?;
         value.to_json().map_err(CelError::Evaluate)
     }
@@ -142,6 +156,32 @@ impl Program {
         match self.evaluate(variable)? {
             Value::Bool(value) => Ok(value),
             _ => Err(CelError::Evaluate("must evaluate to bool".to_owned())),
+        }
+    }
+}
+
+fn escaped_names(program: &crate::Program) -> Vec<String> {
+    let mut names = Vec::new();
+    program.plan.root.visit(&mut |node| match &node.expr {
+        Expr::Select(select) => names.push(&select.field),
+        Expr::Literal(Literal::String(text)) => names.push(text),
+        _ => {}
+    });
+    names.into_iter().filter(|name| name.contains("__")).cloned().collect()
+}
+
+/// Makes members reachable by their escaped name too, if that is among `names`. Upstream: `unescapeMapper`.
+fn add_escaped_keys(value: &mut Value, names: &[String]) {
+    if let Some(items) = value.as_array_mut() {
+        items.iter_mut().for_each(|item| add_escaped_keys(item, names));
+    } else if let Some(members) = value.as_object_mut() {
+        members.values_mut().for_each(|member| add_escaped_keys(member, names));
+        let aliases: Vec<(String, Value)> = members
+            .iter()
+            .filter_map(|(key, member)| Some((escape(key).filter(|alias| names.contains(alias))?, member.clone())))
+            .collect();
+        for (alias, member) in aliases {
+            members.insert(alias, member);
         }
     }
 }

@@ -4,9 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use kuorum_audit::backend::{BatchConfig, Format, LogConfig, Mode, RateLimit, TruncateConfig};
+use kuorum_audit::backend::{BatchConfig, Format, LogConfig, Mode, RateLimit, Retention, TruncateConfig};
+use kuorum_schema::features::Release;
 
 use crate::{ConfigError, parse_duration};
+
+/// From this release on, kube-apiserver deletes old audit logs by default.
+const DELETES_LOGS_SINCE: Release = Release::new(36);
+const DEFAULT_DAYS: u64 = 366;
+const DEFAULT_BACKUPS: usize = 100;
 
 /// All settings of the audit log. `Default` is every flag's default.
 #[derive(Args, Clone, Debug)]
@@ -21,12 +27,13 @@ pub struct AuditOptions {
     /// Format of the audit log: json, or legacy (one line of text per event).
     #[arg(long, default_value = "json")]
     pub audit_log_format: String,
-    /// Days to keep rotated audit log files; 0 means no limit.
-    #[arg(long, default_value_t = 366)]
-    pub audit_log_maxage: u64,
-    /// Number of rotated audit log files to keep; 0 means no limit.
-    #[arg(long, default_value_t = 100)]
-    pub audit_log_maxbackup: usize,
+    /// Days to keep rotated audit log files; 0 means no limit. Defaults to 366 from Kubernetes 1.36, and to 0 before.
+    #[arg(long)]
+    pub audit_log_maxage: Option<u64>,
+    /// Number of rotated audit log files to keep; 0 means no limit. Defaults to 100 from Kubernetes 1.36, and to 0
+    /// before.
+    #[arg(long)]
+    pub audit_log_maxbackup: Option<usize>,
     /// Rotate the audit log at this size (MiB); 0 disables rotation, for use with an external tool.
     #[arg(long, default_value_t = 100)]
     pub audit_log_maxsize: u64,
@@ -154,13 +161,23 @@ impl AuditOptions {
             path: self.audit_log_path.clone()?,
             format: Format::parse(&self.audit_log_format)?,
             max_size: self.audit_log_maxsize,
-            max_age: self.audit_log_maxage,
-            max_backups: self.audit_log_maxbackup,
+            // The cluster's release is not known yet, and the oldest keeps the most.
+            retention: self.retention(Release::OLDEST),
             compress: self.audit_log_compress,
             mode: Mode::parse(flags.mode)?,
             batch: flags.batch,
             truncate: self.audit_log_truncate_enabled.then_some(flags.truncate),
         })
+    }
+
+    /// Returns which rotated logs are kept while `release` is served.
+    pub fn retention(&self, release: Release) -> Retention {
+        let deletes = release >= DELETES_LOGS_SINCE;
+        let days = self.audit_log_maxage.unwrap_or(if deletes { DEFAULT_DAYS } else { 0 });
+        Retention {
+            age_max: Duration::from_secs(days.saturating_mul(86_400)),
+            backups_max: self.audit_log_maxbackup.unwrap_or(if deletes { DEFAULT_BACKUPS } else { 0 }),
+        }
     }
 
     /// Returns the webhook backend's mode, batching and truncation settings.
@@ -264,6 +281,24 @@ impl BackendFlags<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn logs_are_kept_as_long_as_the_release_keeps_them_unless_a_flag_is_set() {
+        let mut options = AuditOptions {
+            audit_log_path: Some("audit.log".into()),
+            ..AuditOptions::default()
+        };
+        let year = Duration::from_secs(366 * 86_400);
+        assert_eq!(options.log().unwrap().retention, Retention::default());
+        assert_eq!(options.retention(Release::new(35)), Retention::default());
+        assert_eq!(options.retention(Release::new(36)), Retention { age_max: year, backups_max: 100 });
+
+        options.audit_log_maxage = Some(0);
+        options.audit_log_maxbackup = Some(3);
+        for release in Release::all() {
+            assert_eq!(options.retention(release), Retention { age_max: Duration::ZERO, backups_max: 3 });
+        }
+    }
 
     #[test]
     fn invalid_options_are_rejected() {

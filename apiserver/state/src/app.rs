@@ -270,6 +270,9 @@ impl App {
 
         tracing::info!(%release, "serving Kubernetes");
         self.authorization.set_features(features);
+        if let Some(auditor) = self.auditor.get() {
+            auditor.set_retention(self.config.audit.retention(release));
+        }
         // Only `release::run` calls this, and only while the value is unset.
         let _ = self.features.set(features);
         Ok(())

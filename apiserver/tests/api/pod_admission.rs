@@ -1,5 +1,6 @@
 //! Admission plugins for pods and their subresources: ResourceQuota, PodSecurity, AlwaysPullImages and LimitRanger.
 
+use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, json};
 
 use crate::harness::{MERGE, Server, without_service_accounts};
@@ -75,7 +76,7 @@ async fn only_committed_writes_are_charged() {
 
 #[tokio::test]
 async fn ephemeral_containers_obey_the_pod_security_level() {
-    let server = Server::start().await;
+    let server = Server::with_config(Config { allow_privileged: true, ..without_service_accounts() }).await;
     server.post(PODS, &pod("a")).await.is(201);
     let level = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}});
     server.patch("/api/v1/namespaces/default", MERGE, &level).await.is(200);

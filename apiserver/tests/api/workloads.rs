@@ -169,8 +169,8 @@ fn daemon_set(spec: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn privileged_containers_are_rejected_if_the_flag_forbids_them() {
-    let server = Server::with_config(Config { allow_privileged: false, ..emulating(Release::LATEST) }).await;
+async fn privileged_containers_are_rejected_by_default() {
+    let server = Server::with_config(emulating(Release::LATEST)).await;
     for context in [json!({"privileged": true}), json!({"windowsOptions": {"hostProcess": true}})] {
         let spec =
             json!({"hostNetwork": true, "containers": [{"name": "c", "image": "i", "securityContext": context}]});

@@ -44,6 +44,8 @@ apiserver:
   replicas: 2
   # Flags of `kuorum apiserver`. A list repeats the flag, and null removes it.
   flags:
+    # Most network and storage plugins run privileged containers.
+    allow-privileged: true
     controllers: "*"
     service-cluster-ip-range: 10.0.0.0/24
     # The time that the Service has to stop sending new connections.

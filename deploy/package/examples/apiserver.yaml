@@ -23,6 +23,7 @@ requestheader-group-headers: X-Remote-Group
 requestheader-extra-headers-prefix: X-Remote-Extra-
 
 enable-admission-plugins: NodeRestriction
+# Most network and storage plugins run privileged containers.
 allow-privileged: true
 # Time for the load balancer to detect a shutdown.
 shutdown-delay-duration: 3s

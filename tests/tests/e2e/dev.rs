@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use kuorum_tests::dev::{self, Dev};
 use kuorum_tests::kubectl::Kubectl;
 use kuorum_tests::process::{Process, create_log};
-use kuorum_tests::{lock_machine, paths};
+use kuorum_tests::{lock_machine, paths, wait};
 
 /// The limit from exec to the ready message with existing data, including a margin for a busy machine.
 const WARM_START_MAX: Duration = Duration::from_secs(5);
@@ -42,6 +42,26 @@ fn data_survives_restarts() -> Result<()> {
     ensure!(k.run(&["get", "cm", "kept", "-o", "jsonpath={.metadata.uid}"])? == uid, "the object must survive SIGKILL");
     ensure!(server.stop()?.success(), "the exit code after SIGTERM must be 0");
     Ok(())
+}
+
+#[test]
+fn audit_logs_are_kept_as_long_as_the_stored_release_keeps_them() -> Result<()> {
+    let _machine = lock_machine();
+    let dir = tempfile::tempdir()?;
+    let [policy, log, ancient] =
+        ["policy.yaml", "audit.log", "audit-2001-01-01T00-00-00.000.log"].map(|name| dir.path().join(name));
+    std::fs::write(&policy, "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: None}]}")?;
+    std::fs::write(&ancient, "")?;
+    let policy = format!("--audit-policy-file={}", policy.display());
+    let log = format!("--audit-log-path={}", log.display());
+
+    let server = Dev::start(&[&policy, &log, "--emulated-version=1.35"])?;
+    let server = server.restart_with(&[&policy, &log])?;
+    let server = server.restart_with(&["--emulated-version=1.36"])?;
+    ensure!(ancient.exists(), "Kubernetes 1.35 keeps all logs");
+
+    let _server = server.restart_with(&[&policy, &log])?;
+    wait::until("the deletion of the old log", || Ok((!ancient.exists()).then_some(())))
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! An issuer's keys are fetched at startup, and again when a token has an unknown key ID.
 
+mod claims;
 mod config;
 mod fetches;
 mod mapping;
@@ -10,23 +11,20 @@ mod provider;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use kuorum_schema::request::GuardError;
 use kuorum_schema::request::user::User;
-use kuorum_schema::{Map, Value};
-use serde::Deserialize;
+use kuorum_schema::{Map, Value, codec};
 
 use super::{Authenticated, AuthnError, AuthnResult};
-use crate::jwt::{Jwt, has_passed, one_or_many};
+use crate::jwt::{Jwt, LEEWAY_SECONDS, has_passed};
+use claims::Registered;
 use provider::Provider;
 
 pub use config::{AnonymousSpec, AuthenticationConfiguration, ConfigError, Flags, JwtSpec};
 pub use mapping::{ClaimRule, Mapping, Mappings, UserRule};
 
-/// The allowed clock skew for `nbf` in seconds, as in go-oidc.
-const NOT_BEFORE_LEEWAY_SECONDS: i64 = 300;
 /// The delay before discovery is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -86,20 +84,20 @@ impl Oidc {
             .map_err(|error| error.map(|e| format!("oidc: {e}")))?;
 
         let verified = self.verify(&self.provider, &jwt, now).await;
-        let (mut claims, expires) = verified.map_err(|e| invalid(format!("verify token: {e}")))?;
-        self.resolve_distributed_claims(&mut claims, now)
+        let (mut claims, registered) = verified.map_err(|e| invalid(format!("verify token: {e}")))?;
+        self.resolve_distributed_claims(&mut claims, &registered, now)
             .await
             .map_err(|error| error.map(|e| format!("oidc: could not expand distributed claims: {e}")))?;
 
         let user = self.map_user(claims).map_err(invalid)?;
         Ok(Some(Authenticated {
-            expires: Some(expires),
+            expires: Some(registered.expires),
             ..Authenticated::new(user.authenticated())
         }))
     }
 
-    /// Verifies a token's signature, issuer, audience and validity period, and returns its claims and expiry.
-    async fn verify(&self, provider: &Provider, jwt: &Jwt<'_>, now: i64) -> Result<(Map, i64), String> {
+    /// Verifies a token's signature, issuer, audience and validity period, and returns its claims.
+    async fn verify(&self, provider: &Provider, jwt: &Jwt<'_>, now: i64) -> Result<(Map, Registered), String> {
         if !self.spec.signing_algorithms.iter().any(|a| a == jwt.algorithm()) {
             let expected = &self.spec.signing_algorithms;
             let got = jwt.algorithm();
@@ -110,57 +108,51 @@ impl Oidc {
             .verify(jwt)
             .await
             .map_err(|e| format!("failed to verify signature: {e}"))?;
-        let claims: Map =
-            serde_json::from_slice(&payload).map_err(|_| "oidc: failed to unmarshal claims".to_owned())?;
-        let issuer = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
+        let Ok(Value::Object(claims)) = codec::parse(&payload) else {
+            return Err("oidc: failed to unmarshal claims".to_owned());
+        };
+        let registered = Registered::read(&claims)?;
+        let Registered { issuer, audiences, expires, not_before, .. } = &registered;
         if canonical_issuer(issuer) != provider.issuer() {
             let expected = provider.issuer();
             return Err(format!("oidc: id token issued by a different provider, expected {expected:?} got {issuer:?}"));
         }
 
-        let expires = time_claim(&claims, "exp")?.unwrap_or(0);
-        if has_passed(expires, now) {
-            let at = kuorum_schema::time::Timestamp { seconds: expires, nanos: 0 }.to_rfc3339();
+        if has_passed(*expires, now) {
+            let at = kuorum_schema::time::Timestamp { seconds: (*expires).max(0), nanos: 0 }.to_rfc3339();
             return Err(format!("oidc: token is expired (Token Expiry: {at})"));
         }
-        if time_claim(&claims, "nbf")?.is_some_and(|at| now.saturating_add(NOT_BEFORE_LEEWAY_SECONDS) < at) {
+        if not_before.is_some_and(|at| now.saturating_add(LEEWAY_SECONDS) < at) {
             return Err("oidc: current time is before the nbf (not before) time".to_owned());
         }
 
-        let audiences = one_or_many(claims.get("aud").unwrap_or(&Value::Null)).unwrap_or_default();
         if !audiences.iter().any(|a| self.spec.audiences.contains(a)) {
             let expected = &self.spec.audiences;
             return Err(format!("oidc: expected audience in {expected:?} got {audiences:?}"));
         }
-        Ok((claims, expires))
+        Ok((claims, registered))
     }
 
     /// Resolves a distributed groups claim (OpenID Connect Core, section 5.6.2).
-    async fn resolve_distributed_claims(&self, claims: &mut Map, now: i64) -> Result<(), GuardError> {
+    async fn resolve_distributed_claims(
+        &self,
+        claims: &mut Map,
+        registered: &Registered,
+        now: i64,
+    ) -> Result<(), GuardError> {
         let Some(claim) = self.spec.mappings.groups_claim() else {
             return Ok(());
         };
         if claims.contains_key(claim) {
             return Ok(());
         }
-        let Some(names) = claims.get("_claim_names") else { return Ok(()) };
+        if claims.contains_key("_claim_names") && !claims.contains_key("_claim_sources") {
+            return Err("oidc: no claim sources".to_owned().into());
+        }
+        let Some(source) = registered.source_of(claim) else { return Ok(()) };
 
-        let sources = claims.get("_claim_sources").ok_or("oidc: no claim sources".to_owned())?;
-        let names = Option::<HashMap<&str, &str>>::deserialize(names);
-        let names = names.map_err(|e| format!("oidc: error parsing distributed claim names: {e}"))?;
-        let Some(source) = names.and_then(|mut names| names.remove(claim)) else {
-            return Ok(());
-        };
-
-        let endpoint = sources
-            .get(source)
-            .ok_or_else(|| format!("id token _claim_names contained a source {source} missing in _claims_sources"))?;
-        // An aggregated claim embeds its token and has no endpoint.
-        let Some(url) = endpoint["endpoint"].as_str().filter(|u| !u.is_empty()) else {
-            return Ok(());
-        };
-
-        let access = endpoint["access_token"].as_str().filter(|t| !t.is_empty());
+        let url = &source.endpoint;
+        let access = Some(source.access_token.as_str()).filter(|token| !token.is_empty());
         let token = self.provider.fetch_claim(url, access).await;
         let token = token.map_err(|error| error.map(|e| format!("while getting distributed claim {claim:?}: {e}")))?;
         let jwt = Jwt::parse(&token).ok_or("malformed distributed claim token".to_owned())?;
@@ -189,7 +181,8 @@ impl Oidc {
 
     fn map_user(&self, claims: Map) -> Result<User, String> {
         let mappings = &self.spec.mappings;
-        let claims = Value::Object(claims);
+        let mut claims = Value::Object(claims);
+        claims::convert_numbers(&mut claims);
         let user = mappings.user(&claims)?;
         for rule in &self.spec.claim_rules {
             rule.check(&claims)?;
@@ -203,17 +196,6 @@ impl Oidc {
         }
         Ok(user)
     }
-}
-
-/// Parses a NumericDate claim. As in go-oidc, the number may be quoted; anything else is an error.
-fn time_claim(claims: &Map, name: &str) -> Result<Option<i64>, String> {
-    let number = match claims.get(name) {
-        None | Some(Value::Null) => return Ok(None),
-        Some(Value::String(text)) => serde_json::from_str(text).ok(),
-        Some(value) => value.as_f64(),
-    };
-    let seconds = number.ok_or_else(|| format!("oidc: failed to unmarshal claims: {name} is not a number"))?;
-    Ok(Some(seconds as i64))
 }
 
 /// Converts a user to the `user` variable of CEL expressions.

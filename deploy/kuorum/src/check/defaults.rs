@@ -8,9 +8,6 @@ use super::report::Severity::{NotChecked, Warning};
 use super::server::{Server, Word};
 use crate::drop_in::Program;
 
-/// From this minor version on, kube-apiserver deletes old audit logs by default, as kuorum does.
-const PRUNES_AUDIT_LOGS_SINCE: u32 = 36;
-
 /// A default of kube-apiserver that a command line relies on.
 pub struct Difference {
     /// The flag that keeps kube-apiserver's behavior.
@@ -36,23 +33,11 @@ pub fn differences(server: &Server) -> Result<Vec<Difference>> {
     let mut found = Vec::new();
     let mut add = |flag, consequence| found.push(Difference { flag, consequence });
 
-    if !has("allow-privileged") {
-        add("--allow-privileged=false", "admits privileged containers");
-    }
     if !has("authorization-mode") && !has("authorization-config") {
         add("--authorization-mode=AlwaysAllow", "authorizes with Node,RBAC");
     }
     if !has("cert-dir") && !has("tls-cert-file") {
         add("--cert-dir=/var/run/kubernetes", "has no serving certificate, and does not start");
-    }
-
-    if has("audit-log-path") && server.minor_version.is_none_or(|minor| minor < PRUNES_AUDIT_LOGS_SINCE) {
-        if !has("audit-log-maxage") {
-            add("--audit-log-maxage=0", "deletes audit logs after 366 days, as Kubernetes does from 1.36");
-        }
-        if !has("audit-log-maxbackup") {
-            add("--audit-log-maxbackup=0", "keeps 100 audit logs, as Kubernetes does from 1.36");
-        }
     }
     Ok(found)
 }

@@ -4,6 +4,7 @@ use kuorum_cel::identity::Program;
 use kuorum_schema::Value;
 use kuorum_schema::request::user::User;
 
+use super::claims::{string, strings};
 use crate::authn::CREDENTIAL_ID;
 
 /// The source of a user attribute: a claim or a CEL expression.
@@ -39,8 +40,7 @@ impl Mappings {
             Some(Mapping::Claim { name, prefix }) => match claims.get(name) {
                 None => Vec::new(),
                 Some(value) => {
-                    let groups =
-                        string_or_list(value).ok_or_else(|| format!("parse groups claim {name:?}: not a string"))?;
+                    let groups = strings(value).ok_or_else(|| format!("parse groups claim {name:?}: not a string"))?;
                     groups.into_iter().map(|g| [prefix, g.as_str()].concat()).collect()
                 }
             },
@@ -84,10 +84,10 @@ impl Mappings {
                 if name == "email"
                     && let Some(verified) = claims.get("email_verified")
                 {
-                    match verified.as_bool() {
-                        Some(true) => {}
-                        Some(false) => return Err("email not verified".to_owned()),
-                        None => return Err("parse 'email_verified' claim: not a bool".to_owned()),
+                    match verified {
+                        Value::Bool(true) => {}
+                        Value::Bool(false) | Value::Null => return Err("email not verified".to_owned()),
+                        _ => return Err("parse 'email_verified' claim: not a bool".to_owned()),
                     }
                 }
                 Ok([prefix.as_str(), &text].concat())
@@ -113,28 +113,16 @@ fn evaluate(program: &Program, claims: &Value, context: &str) -> Result<Value, S
 }
 
 fn string_claim(claims: &Value, name: &str, context: &str) -> Result<String, String> {
-    match claims.get(name) {
-        Some(Value::String(text)) => Ok(text.to_string()),
-        Some(_) => Err(format!("parse {context} {name:?}: not a string")),
-        None => Err(format!("parse {context} {name:?}: claim not present")),
-    }
-}
-
-/// Reads a claim that is a string or a list of strings.
-fn string_or_list(value: &Value) -> Option<Vec<String>> {
-    match value {
-        Value::String(text) => Some(vec![text.to_string()]),
-        Value::Array(items) => items.iter().map(|i| i.as_str().map(str::to_owned)).collect(),
-        Value::Null => Some(Vec::new()),
-        _ => None,
-    }
+    let failed = |reason| format!("parse {context} {name:?}: {reason}");
+    let value = claims.get(name).ok_or_else(|| failed("claim not present"))?;
+    string(value).ok_or_else(|| failed("not a string"))
 }
 
 /// Converts an expression result to a list of strings, dropping empty strings and null.
 fn result_strings(value: &Value) -> Result<Vec<String>, String> {
     match value {
         Value::String(text) if text.is_empty() => Ok(Vec::new()),
-        Value::Null | Value::String(_) => Ok(string_or_list(value).unwrap_or_default()),
+        Value::Null | Value::String(_) => Ok(strings(value).unwrap_or_default()),
         Value::Array(items) => {
             let mut texts = Vec::new();
             for item in items {
@@ -159,14 +147,16 @@ pub enum ClaimRule {
 impl ClaimRule {
     pub fn check(&self, claims: &Value) -> Result<(), String> {
         match self {
-            ClaimRule::Required { claim, value } => match claims.get(claim) {
-                None => Err(format!("required claim {claim} not present in ID token")),
-                Some(Value::String(got)) if got == value => Ok(()),
-                Some(Value::String(got)) => {
-                    Err(format!("required claim {claim} value does not match. Got = {got}, want = {value}"))
+            ClaimRule::Required { claim, value } => {
+                let got = claims
+                    .get(claim)
+                    .ok_or_else(|| format!("required claim {claim} not present in ID token"))?;
+                let got = string(got).ok_or_else(|| format!("parse claim {claim}: not a string"))?;
+                if got != *value {
+                    return Err(format!("required claim {claim} value does not match. Got = {got}, want = {value}"));
                 }
-                Some(_) => Err(format!("parse claim {claim}: not a string")),
-            },
+                Ok(())
+            }
             ClaimRule::Expression { program, message } => {
                 let context = "error evaluating claim validation expression";
                 check(program, message, claims).map_err(|e| format!("{context}: {e}"))

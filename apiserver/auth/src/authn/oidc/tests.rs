@@ -9,6 +9,8 @@ use super::*;
 use crate::authn::unix_now;
 use crate::jwt::SigningKey;
 
+mod claims;
+
 const RSA: &[u8] = include_bytes!("../../jwt/testdata/rsa.pem");
 const P256: &[u8] = include_bytes!("../../jwt/testdata/p256.pem");
 
@@ -164,11 +166,9 @@ async fn invalid_tokens_are_rejected() {
         ),
         (json!({"exp": now - 10}), "oidc: verify token: oidc: token is expired"),
         (json!({"exp": now}), "oidc: verify token: oidc: token is expired"),
-        (json!({"exp": null}), "oidc: verify token: oidc: token is expired"),
         (json!({"nbf": now + 1000}), "oidc: verify token: oidc: current time is before the nbf (not before) time"),
         (json!({"nbf": (now + 1000).to_string()}), "oidc: verify token: oidc: current time is before the nbf"),
-        (json!({"nbf": "tomorrow"}), "oidc: verify token: oidc: failed to unmarshal claims: nbf is not a number"),
-        (json!({"sub": 5}), "oidc: parse username claims \"sub\": not a string"),
+        (json!({"nbf": "tomorrow"}), "oidc: verify token: oidc: failed to unmarshal claims: nbf has the wrong type"),
         (json!({"team": "blue"}), "oidc: required claim team value does not match. Got = blue, want = red"),
         (json!({"iss": "https://evil.example"}), "token from another issuer"),
     ] {
@@ -216,7 +216,7 @@ async fn malformed_distributed_claims_do_not_drop_the_groups() {
         c["_claim_sources"] = json!({});
     });
     let error = user(&from_flags(issuer.flags()).await, &token).await.unwrap_err();
-    assert!(error.contains("error parsing distributed claim names"), "{error}");
+    assert!(error.contains("_claim_names has the wrong type"), "{error}");
 }
 
 #[tokio::test]
