@@ -76,7 +76,7 @@ struct Draft<'a> {
     object: Value,
     /// The object being replaced, if any.
     old: Option<&'a CurrentObject>,
-    /// Whether the client sent labels, before defaulting added any.
+    /// Whether the client, or the last patch of admission, gave the object labels before defaulting added any.
     had_labels: bool,
     /// Whether the name came from `generateName`.
     generated_name: bool,

@@ -11,8 +11,10 @@ use std::num::ParseIntError;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kuorum_go_syntax::parse_duration;
+use kuorum_go_syntax::{list_items, parse_duration, parse_name};
 use kuorum_proto::DEFAULT_REQUEST_BYTES_MAX;
+
+use crate::DataDir;
 
 pub use prefix_quota::QuotaRule;
 pub use tls::TlsOptions;
@@ -257,13 +259,16 @@ impl Config {
         Ok(members)
     }
 
-    /// Validates the flags without opening any file or socket.
+    /// Validates the flags without writing a file or opening a socket.
     ///
     /// # Errors
     /// The first invalid flag.
     pub fn validate(&self) -> Result<(), Error> {
-        if self.name.is_empty() {
-            return Err(flag_error("name", "must not be empty"));
+        // A member cannot be renamed, so one that has data keeps whatever name it was given.
+        if let Err(message) = parse_member_name(&self.name)
+            && (self.name.is_empty() || DataDir::check_vacant(&self.data_dir).is_ok())
+        {
+            return Err(flag_error("name", message));
         }
         if self.heartbeat_interval == 0 {
             return Err(flag_error("heartbeat-interval", "must be greater than 0 ms"));
@@ -283,8 +288,25 @@ impl Config {
         prefix_quota::check_unique(&self.prefix_quota_bytes)?;
         self.tls.protocols()?;
         self.listeners()?;
+        for url in &self.initial_advertise_peer_urls {
+            Address::parse("initial-advertise-peer-urls", url)?;
+        }
+        for url in &self.advertise_client_urls {
+            Address::parse("advertise-client-urls", url)?;
+        }
         self.initial_members().map(|_| ())
     }
+}
+
+/// Accepts the name of a new member.
+///
+/// # Errors
+/// If `--initial-cluster` could not name the member.
+pub fn parse_member_name(text: &str) -> Result<String, String> {
+    if text.contains([',', '=']) {
+        return Err(format!("the name {text:?} must contain neither ',' nor '='"));
+    }
+    parse_name(text)
 }
 
 /// Parses the value of `--initial-cluster` into the peer URLs of each member.
@@ -293,12 +315,19 @@ impl Config {
 /// If an element is not `name=url`.
 pub fn parse_initial_cluster(text: &str) -> Result<BTreeMap<String, Vec<String>>, Error> {
     let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for part in text.split(',').filter(|part| !part.is_empty()) {
+    for part in list_items(text, ',') {
         let (name, url) = part
             .split_once('=')
             .ok_or_else(|| flag_error("initial-cluster", format!("{part:?} is not of the form name=url")))?;
+        // etcdctl leaves the name of a member empty until that has started.
+        let name = name.trim_end();
+        if !name.is_empty() {
+            parse_member_name(name).map_err(|message| flag_error("initial-cluster", format!("{part:?}: {message}")))?;
+        }
+
+        let url = url.trim_start();
         Address::parse("initial-cluster", url)?;
-        members.entry(name.to_string()).or_default().push(url.to_string());
+        members.entry(name.to_owned()).or_default().push(url.to_owned());
     }
     Ok(members)
 }

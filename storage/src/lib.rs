@@ -7,7 +7,7 @@
 mod timing;
 
 // Settings: certificates, flags, and the errors that stop a member.
-mod tls;
+pub mod tls;
 
 pub mod config;
 

@@ -3,21 +3,22 @@
 mod allowed;
 mod certificate_expiry;
 mod identity;
+mod refusal;
 mod revocable;
 pub mod subject;
+mod verifier;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kuorum_certificates::ciphers::Protocols;
 use kuorum_certificates::expiry::Expiry;
 use kuorum_certificates::tls::RequiredClient;
-use kuorum_certificates::{Purpose, RevocationList, Roots, VerifiedPath};
-use kuorum_platform::clock::unix_now;
-use kuorum_platform::reloading::{ReadError, Reloading, WatchedFiles};
-use kuorum_tls::{GrpcClient, KeyPair, LoadError, pem_text};
+use kuorum_certificates::{Purpose, RevocationList, Roots};
+use kuorum_platform::reloading::{ReadError, Reloading};
+use kuorum_tls::{GrpcClient, KeyPair, LoadError};
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
@@ -30,7 +31,9 @@ use tokio_rustls::server::TlsStream;
 pub use self::allowed::Allowed;
 pub use self::certificate_expiry::Certificates;
 pub use self::identity::{Identity, Role};
+pub use self::refusal::Refusal;
 pub use self::revocable::Revocable;
+pub use self::verifier::{Remote, Verifier};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -56,19 +59,22 @@ pub struct Settings {
     pub default_role: Option<Role>,
 }
 
+impl Settings {
+    /// Loads what verifies the other side, for which no key is needed.
+    ///
+    /// # Errors
+    /// If a file cannot be read or parsed.
+    pub fn verifier(&self) -> Result<Verifier, Error> {
+        Verifier::load(&self.ca, self.allowed.clone(), self.default_role)
+    }
+}
+
 /// The loaded [`Settings`]. Each file is reloaded by itself, so that a bad certificate does not hold up a revocation.
 pub struct Tls {
     settings: Settings,
-    roots: Reloading<Roots>,
+    verifier: Verifier,
     server: Reloading<kuorum_certificates::Identity>,
     client: GrpcClient,
-    revocations: Option<Reloading<RevocationList>>,
-}
-
-/// The verified other side of a connection.
-pub struct Remote {
-    pub identity: Identity,
-    path: VerifiedPath,
 }
 
 impl Tls {
@@ -78,26 +84,13 @@ impl Tls {
     /// If a file cannot be read, or the certificate and key do not match.
     pub fn new(settings: Settings) -> Result<Self, Error> {
         let server = settings.server.load()?;
-        let roots = load("trusted CA", &settings.ca, |content| Roots::from_pem(&pem_text(content)))?;
+        let verifier = settings.verifier()?;
         let client = GrpcClient {
             protocols: settings.protocols.clone(),
-            roots: roots.clone(),
+            roots: verifier.roots.clone(),
             identity: settings.client.load()?,
         };
-
-        let revocations = settings
-            .allowed
-            .crl
-            .as_ref()
-            .map(|path| load("revocation list", path, RevocationList::parse));
-
-        Ok(Self {
-            settings,
-            roots,
-            server,
-            client,
-            revocations: revocations.transpose()?,
-        })
+        Ok(Self { settings, verifier, server, client })
     }
 
     pub fn client(&self) -> &GrpcClient {
@@ -122,9 +115,9 @@ impl Tls {
     fn server_config(self: &Arc<Self>, verified: Arc<Mutex<Option<Remote>>>) -> Result<ServerConfig, rustls::Error> {
         let this = self.clone();
         let verifier = RequiredClient {
-            ca_names: Roots::subjects([&*self.roots.current()]),
+            ca_names: Roots::subjects([&*self.verifier.roots.current()]),
             verify: move |leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]| {
-                let client = this.verify(leaf, intermediates, Purpose::Client)?;
+                let client = this.verifier.verify(leaf, intermediates, Purpose::Client)?;
                 *verified.lock() = Some(client);
                 Ok::<(), rustls::Error>(())
             },
@@ -149,34 +142,14 @@ impl Tls {
     pub fn identify_server(&self, session: &CommonState) -> io::Result<Remote> {
         let chain = session.peer_certificates().unwrap_or_default();
         let (leaf, intermediates) = chain.split_first().ok_or_else(|| io::Error::other("no certificate"))?;
-        self.verify(leaf, intermediates, Purpose::Server)
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-    }
-
-    fn verify(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        side: Purpose,
-    ) -> Result<Remote, rustls::Error> {
-        let path = self.roots.current().verify(leaf, intermediates, side, unix_now())?;
-        let identity = Identity::from_certificate(leaf, &path, self.settings.default_role)?;
-
-        let rejection = |reason| rustls::Error::General(format!("certificate {:?} {reason}", identity.name));
-        self.settings.allowed.check_names(&identity.name, leaf).map_err(rejection)?;
-        if self
-            .revocations
-            .as_ref()
-            .is_some_and(|list| path.is_revoked_by(&list.current()))
-        {
-            return Err(rejection("is revoked"));
-        }
-        Ok(Remote { identity, path })
+        self.verifier
+            .verify(leaf, intermediates, Purpose::Server)
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, rustls::Error::from(error)))
     }
 
     /// Makes the connection to `remote` fail once its certificate is revoked.
     pub fn until_revoked<S>(&self, stream: S, remote: &Remote) -> Revocable<S> {
-        Revocable::new(stream, self.revocations.clone().map(|list| revoked(list, remote)))
+        Revocable::new(stream, self.verifier.revocations.clone().map(|list| revoked(list, remote)))
     }
 
     /// Returns when the first of the member's own certificates expires.
@@ -187,19 +160,8 @@ impl Tls {
     }
 
     fn ca_expiry(&self) -> Option<Expiry> {
-        Expiry::of_bundle(&self.settings.ca, self.roots.current().certificates())
+        Expiry::of_bundle(&self.settings.ca, self.verifier.roots.current().certificates())
     }
-}
-
-fn load<T, E>(subject: &'static str, path: &Path, parse: fn(&[u8]) -> Result<T, E>) -> Result<Reloading<T>, Error>
-where
-    T: Send + Sync + 'static,
-    E: ToString + 'static,
-{
-    let path = path.to_owned();
-    Reloading::load(WatchedFiles::new(subject, [&path]), move |contents, _| {
-        parse(contents.single()?).map_err(|reason| Error::Invalid { path: path.clone(), reason: reason.to_string() })
-    })
 }
 
 fn revoked(list: Reloading<RevocationList>, remote: &Remote) -> BoxFuture<'static, ()> {

@@ -55,6 +55,8 @@ pub struct Review<'a> {
     pub object_kind: (&'a str, &'a str, &'a str),
     /// The DeleteOptions of a delete request.
     pub delete_options: Option<&'a Value>,
+    /// Whether the object had labels before its last defaulting. Even a patch that changes nothing repeats that.
+    pub had_labels: bool,
     pub(super) pass: Pass,
     pub(super) policies: Reinvocation,
     pub(super) webhooks: Reinvocation,
@@ -80,6 +82,7 @@ impl<'a> Review<'a> {
             attributes: request.info.attributes(request.user),
             object_kind: (request.kind.descriptor.group, request.kind.descriptor.version, request.kind.descriptor.kind),
             delete_options: None,
+            had_labels: false,
             pass: Pass::First,
             policies: Reinvocation::default(),
             webhooks: Reinvocation::default(),

@@ -2,8 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
+use kuorum_go_syntax::{Host, ServerUrl};
+
 use super::ranges::IpRange;
-use super::{Config, EndpointReconciler};
+use super::{Config, ConfigError, EndpointReconciler};
 
 /// Addresses that are reserved for documentation, so that only a default route leads to them.
 const REMOTE_IPV4: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
@@ -54,6 +56,21 @@ impl Config {
                  {family} address of this host, as the first --service-cluster-ip-range is {family}"
             )
         })
+    }
+
+    /// Returns the host of `--external-hostname`, which may also have a port.
+    pub fn external_host(&self) -> Result<Option<Host>, ConfigError> {
+        let text = self.external_hostname.as_str();
+        if text.is_empty() {
+            return Ok(None);
+        }
+
+        let host = match text.parse::<ServerUrl>() {
+            Ok(url) if !text.contains(['/', '@']) => Ok(url.host),
+            _ => text.parse(),
+        };
+        host.map(Some)
+            .map_err(|reason| ConfigError::Invalid { flag: "external-hostname", reason })
     }
 
     /// Returns the `host:port` for URLs that clients outside the cluster use.

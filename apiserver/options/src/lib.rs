@@ -27,6 +27,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use kuorum_go_syntax::{Scheme, ServerUrl};
 use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::messages::with_causes;
 
@@ -142,8 +143,8 @@ pub struct Config {
     /// Seconds that a pod tolerates an unreachable node, unless the pod has its own toleration.
     #[arg(long, default_value_t = 300, allow_negative_numbers = true, help_heading = "Admission")]
     pub default_unreachable_toleration_seconds: i64,
-    /// Allow privileged containers.
-    #[arg(long, value_name = "BOOL", default_value_t = true, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    /// Allow privileged containers, which most network and storage plugins need.
+    #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     #[arg(help_heading = "Admission")]
     pub allow_privileged: bool,
 
@@ -289,16 +290,19 @@ impl Config {
 
     /// Returns `--storage-servers` as URLs. As in etcd's client, an address without a scheme uses TLS if a CA is given.
     pub fn storage_urls(&self) -> Result<Vec<String>, ConfigError> {
-        let scheme = if self.storage_cafile.is_some() { "https" } else { "http" };
-        let url = |server: &String| match server.split_once(':') {
-            Some(("http" | "https", _)) => Ok(server.clone()),
-            Some((_, rest)) if rest.starts_with('/') || server.starts_with("unix:") => {
-                let reason = format!("{server}: only https:// and http:// are supported, not Unix sockets or kine");
-                Err(ConfigError::Invalid { flag: "storage-servers", reason })
-            }
-            _ => Ok(format!("{scheme}://{server}")),
+        let scheme = if self.storage_cafile.is_some() {
+            Scheme::Https
+        } else {
+            Scheme::Http
         };
-        self.storage_servers.iter().map(url).collect()
+        let url = |server: &String| match server.split_once(':') {
+            Some(("unix" | "unixs", _)) => {
+                Err(format!("{server}: only https:// and http:// are supported, not Unix sockets or kine"))
+            }
+            _ => server.parse().map(|url: ServerUrl| url.with_default_scheme(scheme)),
+        };
+        let urls: Result<_, _> = self.storage_servers.iter().map(url).collect();
+        urls.map_err(|reason| ConfigError::Invalid { flag: "storage-servers", reason })
     }
 
     pub fn gates(&self) -> Result<FeatureGates, ConfigError> {
@@ -359,6 +363,7 @@ impl Config {
             return invalid("service-account-signing-endpoint", reason.into());
         }
 
+        self.storage_urls()?;
         self.serving.validate()?;
         self.metrics.validate()?;
         self.gates()?;

@@ -95,7 +95,9 @@ impl AllowLists {
             bail!("{key:?} is not of the form metric,label");
         }
 
-        let values = values.split(',').map(str::to_owned).collect();
+        // An empty item counts, because a label may be empty. A block scalar may have a value on each line.
+        let values = values.split(',').flat_map(|item| item.trim().split('\n'));
+        let values = values.map(|value| value.trim().to_owned()).collect();
         self.0.entry(metric.to_owned()).or_default().insert(label.to_owned(), values);
         Ok(())
     }
@@ -134,6 +136,15 @@ mod tests {
 
         assert_eq!(flag(&[r#""a,code=200,201","a,verb=","b,size=1.30""#]).unwrap(), repeated);
         assert_eq!(manifest("\"a,code\": \"200,201\"\na,verb:\nb,size: 1.30").unwrap(), repeated);
+    }
+
+    #[test]
+    fn white_space_hides_no_value() {
+        let expected = flag(&["a,code=200,404"]).unwrap();
+        assert_eq!(flag(&["a,code= 200, 404\r"]).unwrap(), expected);
+        for values in ["200, 404", "|\n  200,404\n", ">-\n  200,\n  404", "|\n  200,\n  404\n", "|\n  200\n  404\n"] {
+            assert_eq!(manifest(&format!("a,code: {values}")).unwrap(), expected, "{values}");
+        }
     }
 
     #[test]

@@ -79,7 +79,7 @@ impl ServingOptions {
 
         for pair in &self.tls_sni_cert_key {
             if let Err(reason) = sni::SniCertKey::parse(pair) {
-                return invalid("tls-sni-cert-key", reason);
+                return invalid("tls-sni-cert-key", format!("{pair:?}: {reason}"));
             }
         }
 

@@ -1,9 +1,8 @@
 //! The entries of `--proxy-protocol-trusted-sources`.
 
-use std::net::IpAddr;
 use std::str::FromStr;
 
-use kuorum_schema::names::validate_dns1123_subdomain_with_underscore;
+use kuorum_go_syntax::Host;
 
 use crate::ranges::IpRange;
 
@@ -19,11 +18,12 @@ impl FromStr for TrustedSource {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let range = match text.parse::<IpAddr>() {
-            Ok(address) => IpRange::from(address),
+        let range = match text.parse::<Host>() {
+            Ok(Host::Address(address)) => IpRange::from(address),
+            // The name keeps a final dot, without which the resolver would try its search domains.
+            Ok(Host::Name(_)) => return Ok(TrustedSource::Host(text.to_owned())),
             Err(_) if text.contains('/') => IpRange::parse(text)?,
-            Err(_) if is_host_name(text) => return Ok(TrustedSource::Host(text.to_owned())),
-            Err(_) => return Err(format!("{text:?} is not an IP address, a CIDR range or a lower-case host name")),
+            Err(_) => return Err(format!("{text:?} is not an IP address, a CIDR range or a host name")),
         };
 
         let first = range.nth(0);
@@ -38,13 +38,6 @@ impl FromStr for TrustedSource {
         }
         Ok(TrustedSource::Range(range))
     }
-}
-
-/// The resolver would read a mistyped address such as `10.0.1` as another address.
-fn is_host_name(text: &str) -> bool {
-    let last_label = text.rsplit('.').next().unwrap_or(text);
-    let is_numeric = last_label.bytes().all(|byte| byte.is_ascii_digit());
-    !is_numeric && validate_dns1123_subdomain_with_underscore(text).is_empty()
 }
 
 #[cfg(test)]

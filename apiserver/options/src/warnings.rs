@@ -1,8 +1,11 @@
-//! Finds the flags that are valid, but probably do not do what the operator wants. kube-apiserver warns about them too.
+//! Finds the flags that are valid, but probably do not do what the operator wants. kube-apiserver starts with them too.
 
 use std::time::Duration;
 
+use kuorum_go_syntax::HostPattern;
+
 use crate::Config;
+use crate::sni::SniCertKey;
 
 /// The lifetime of a token that `--service-account-extend-token-expiration` extends.
 const EXTENDED_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -16,6 +19,8 @@ impl Config {
         }
         warnings.extend(self.token_lifetime_warning());
         warnings.extend(self.ignored_cache_sizes());
+        warnings.extend(self.external_host().err().map(|error| error.to_string()));
+        warnings.extend(self.unmatchable_sni_names());
         warnings
     }
 
@@ -32,6 +37,23 @@ impl Config {
             }
         }
         warnings
+    }
+
+    fn unmatchable_sni_names(&self) -> impl Iterator<Item = String> {
+        let pairs = self
+            .serving
+            .tls_sni_cert_key
+            .iter()
+            .filter_map(|text| SniCertKey::parse(text).ok());
+        pairs
+            .flat_map(|pair| pair.names)
+            .filter_map(|name| match name.parse::<HostPattern>() {
+                Ok(pattern) if pattern.as_str() == name => None,
+                Ok(pattern) => {
+                    Some(format!("--tls-sni-cert-key: clients ask for {:?}, not {name:?}", pattern.as_str()))
+                }
+                Err(reason) => Some(format!("--tls-sni-cert-key: {reason}")),
+            })
     }
 
     fn token_lifetime_warning(&self) -> Option<String> {
@@ -71,6 +93,9 @@ mod tests {
             ("--requestheader-group-headers", "X-Remote-Group", "A", "lacks X-Remote-Group"),
             ("--requestheader-extra-headers-prefix", "X-Remote-Extra-", "A", "lacks X-Remote-Extra-"),
             ("--service-account-max-token-expiration", "8760h", "2h", "valid for a year"),
+            ("--external-hostname", "[fd00::1]:443", "https://a", "\"https://a\" is neither"),
+            ("--tls-sni-cert-key", "c,k:A, *.b", "c,k:a:443", "\"a:443\" is neither"),
+            ("--tls-sni-cert-key", "c,k:10.0.0.1", "c,k:a.", "clients ask for \"a\""),
             ("--watch-cache-sizes", "secrets#0", "secrets#100", "does not limit secrets"),
         ] {
             let warnings = |value| Cli::try_parse_from(["kuorum", flag, value]).unwrap().config.warnings().concat();

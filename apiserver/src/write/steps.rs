@@ -93,7 +93,10 @@ impl<'a> Draft<'a> {
             return admission.admit(&mut review, Some(&mut self.object), old.as_ref()).await;
         }
 
+        review.had_labels = self.had_labels;
         admission.admit(&mut review, Some(&mut self.object), old).await?;
+        self.had_labels = review.had_labels;
+
         // The chain runs a second time exactly if a webhook or a policy has changed the object.
         self.mutated = review.is_reinvocation();
         if self.mutated {

@@ -92,3 +92,27 @@ async fn built_in_params_have_no_kind_and_no_managed_fields() {
     enforce(&server, "mutating", policy, binding).await;
     assert_eq!(server.post(CONFIG_MAPS, &config_map("c")).await.is(201).json()["data"]["seen"], "false");
 }
+
+#[tokio::test]
+async fn a_patched_job_gets_the_generated_labels_only_if_the_patch_leaves_it_none() {
+    let changes_nothing = || add("/spec/suspend", "false");
+    let remove = json!({"expression": "[JSONPatch{op: 'remove', path: '/metadata/labels'}]"});
+    let removes_labels = || json!({"patchType": "JSONPatch", "jsonPatch": remove});
+    for (mutations, template_labels, count) in [
+        (vec![changes_nothing()], json!({"a": "b"}), 1),
+        (vec![changes_nothing()], Value::Null, 4),
+        (vec![add("/metadata/labels", "{'c': 'd'}")], Value::Null, 1),
+        (vec![removes_labels()], json!({"a": "b"}), 5),
+        (vec![removes_labels(), changes_nothing()], json!({"a": "b"}), 1),
+    ] {
+        let server = Server::start().await;
+        mutate_if(&server, "request.name == 'j'", mutations).await;
+        let spec = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]});
+        let template = json!({"metadata": {"labels": template_labels}, "spec": spec});
+        let job = json!({"metadata": {"name": "j"}, "spec": {"template": template}});
+
+        let created = server.post("/apis/batch/v1/namespaces/default/jobs", &job).await.is(201).json();
+        let labels = &created["metadata"]["labels"];
+        assert_eq!(labels.as_object().unwrap().len(), count, "{labels}");
+    }
+}

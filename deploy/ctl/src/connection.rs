@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Args;
+use kuorum_go_syntax::{List, Scheme, ServerUrl};
 
 use super::target::{Credentials, Target, Transport};
 use super::{local, parse_duration};
@@ -17,8 +18,8 @@ const DEFAULT_PKI: &str = "pki/store";
 #[derive(Clone, Debug, Args)]
 pub struct ConnectionArgs {
     /// Comma-separated client URLs of store members. Defaults to 127.0.0.1:2379
-    #[arg(long, value_name = "URL", value_delimiter = ',', global = true)]
-    endpoints: Vec<String>,
+    #[arg(long, value_name = "URL", global = true)]
+    endpoints: Vec<List<ServerUrl>>,
     /// CA bundle (PEM) that verifies the store members. Defaults to pki/store/ca.crt
     #[arg(long, value_name = "FILE", global = true)]
     cacert: Option<PathBuf>,
@@ -53,19 +54,11 @@ impl ConnectionArgs {
             return local::open(&directory);
         }
 
-        let url = |endpoint: &String| {
-            let endpoint = endpoint.trim_end_matches('/');
-            if endpoint.contains("://") {
-                endpoint.to_owned()
-            } else {
-                format!("https://{endpoint}")
-            }
-        };
-
+        let url = |endpoint: &ServerUrl| endpoint.with_default_scheme(Scheme::Https).trim_end_matches('/').to_owned();
         let endpoints = if self.endpoints.is_empty() {
             vec![DEFAULT_ENDPOINT.to_owned()]
         } else {
-            self.endpoints.iter().map(url).collect()
+            List::concat(&self.endpoints).iter().map(url).collect()
         };
         Ok(Target { endpoints, transport: Transport::Tcp(self.credentials()) })
     }

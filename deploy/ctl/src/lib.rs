@@ -10,6 +10,7 @@ mod connection;
 mod dial;
 mod failure;
 mod feature_level;
+mod front_ends;
 mod history;
 mod kubernetes_version;
 mod local;
@@ -28,10 +29,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand, ValueEnum};
+use kuorum_go_syntax::List;
 use kuorum_proto::v1::MemberAddRequest;
+use kuorum_storage::config::parse_member_name;
 
 use self::client::{Client, Targets};
 use self::connection::ConnectionArgs;
+pub use self::front_ends::wait_for_keys;
 pub use self::local::{COPY_DIRECTORY, STORE_SOCKET};
 pub use self::snapshot::MomentArgs;
 pub use self::snapshot::inspection::{ClusterData, Survey};
@@ -125,6 +129,11 @@ enum CtlCommand {
     /// objects were written with the first key in the file, and every front-end writes with that key. After an
     /// interruption, run the command again.
     Reencrypt(reencrypt::ReencryptArgs),
+    /// Delete the Leases of front-ends that are gone for good, such as those of a lost machine
+    ///
+    /// Until it expires after an hour, such a Lease blocks the rotation of encryption keys. The command names the Leases
+    /// and asks. A front-end that still runs creates its Lease again.
+    ForgetFrontEnds(front_ends::forget::ForgetArgs),
     /// Show which resources, namespaces and objects fill the store, and which are written most
     Usage(usage::UsageArgs),
 }
@@ -149,14 +158,14 @@ enum MemberCommand {
     /// Add a member, and print the flags to start it with
     Add {
         /// Name of the new member
-        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        #[arg(value_parser = parse_member_name)]
         name: String,
         /// URLs at which other members reach the new member
-        #[arg(long, value_name = "URL", value_delimiter = ',', required = true)]
-        peer_urls: Vec<String>,
+        #[arg(long, value_name = "URL", value_parser = member::parse_urls, required = true)]
+        peer_urls: Vec<List<String>>,
         /// URLs at which front-ends reach the new member
-        #[arg(long, value_name = "URL", value_delimiter = ',')]
-        client_urls: Vec<String>,
+        #[arg(long, value_name = "URL", value_parser = member::parse_urls)]
+        client_urls: Vec<List<String>>,
         /// Add the member as a learner, which does not vote until it is promoted
         #[arg(long)]
         learner: bool,
@@ -166,8 +175,8 @@ enum MemberCommand {
         /// ID (hexadecimal) or name of the member that moves
         member: String,
         /// New peer URLs, which the member must advertise from its next start
-        #[arg(long, value_name = "URL", value_delimiter = ',', required = true)]
-        peer_urls: Vec<String>,
+        #[arg(long, value_name = "URL", value_parser = member::parse_urls, required = true)]
+        peer_urls: Vec<List<String>>,
     },
     /// Remove a member permanently. Its ID is never reused
     Remove {
@@ -196,9 +205,13 @@ enum AlarmCommand {
 
 /// Runs `kuorum ctl`, on a runtime of its own.
 pub fn run(args: CtlArgs) -> Result<()> {
+    block_on(dispatch(args))
+}
+
+fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     // `ctl` mostly waits for responses, so a single thread is enough.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("start the runtime")?.block_on(dispatch(args))
+    runtime.context("start the runtime")?.block_on(work)
 }
 
 async fn dispatch(args: CtlArgs) -> Result<()> {
@@ -210,6 +223,7 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
         CtlCommand::History(history) => return undo::history::run(history, &args.connection, out).await,
         CtlCommand::Recover(recover) => return undo::recover::run(recover, &args.connection, out).await,
         CtlCommand::Reencrypt(reencrypt) => return reencrypt::run(reencrypt, &args.connection, out).await,
+        CtlCommand::ForgetFrontEnds(forget) => return front_ends::forget::run(forget, &args.connection, out).await,
         command => command,
     };
 
@@ -228,10 +242,12 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
         CtlCommand::Hashkv { members, rev } => cluster::hashkv(&client, members.targets(), rev, out).await,
         CtlCommand::Member(MemberCommand::List) => member::list(&client, out).await,
         CtlCommand::Member(MemberCommand::Add { name, peer_urls, client_urls, learner }) => {
+            let peer_urls = List::concat(&peer_urls);
+            let client_urls = List::concat(&client_urls);
             member::add(&client, MemberAddRequest { name, peer_urls, client_urls, learner }, out).await
         }
         CtlCommand::Member(MemberCommand::Update { member, peer_urls }) => {
-            member::update(&client, &member, peer_urls, out).await
+            member::update(&client, &member, List::concat(&peer_urls), out).await
         }
         CtlCommand::Member(MemberCommand::Remove { member }) => member::remove(&client, &member, out).await,
         CtlCommand::Member(MemberCommand::Replace { member }) => member::replace(&client, &member, out).await,
@@ -258,6 +274,7 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
         | CtlCommand::History(_)
         | CtlCommand::Recover(_)
         | CtlCommand::Reencrypt(_)
+        | CtlCommand::ForgetFrontEnds(_)
         | CtlCommand::Backup(_) => Ok(()),
     }
 }

@@ -1,8 +1,10 @@
 //! `ctl member`: lists and changes the members. A change that has been made already is not made again.
 
 use anyhow::{Result, bail};
+use kuorum_go_syntax::List;
 use kuorum_proto::v1::{Member, MemberAddRequest, MemberIdRequest, MemberListResponse};
 use kuorum_storage::NO_DIRECTORY;
+use kuorum_storage::config::Address;
 use serde_json::{Value, json};
 use tonic::{Response, Status};
 
@@ -10,6 +12,11 @@ use super::Output;
 use super::client::{Client, Connection, list_members, rpc_error};
 use super::cluster::{member_json, print_json};
 use crate::cli::table::Table;
+
+/// Accepts the URLs of a member. They keep their spelling, because the member compares them with those of its flags.
+pub fn parse_urls(text: &str) -> Result<List<String>, String> {
+    List::parse(text, |url| url.parse::<Address>().map(|_| url.to_owned()))
+}
 
 /// Sends a change to the leader unless its member list `is_done`, and returns the resulting list.
 async fn change(

@@ -1,5 +1,6 @@
 //! `kuorum check`: reports what would not work, or would differ, if a cluster ran on kuorum. It changes nothing.
 
+mod certificates;
 mod data;
 mod defaults;
 mod flags;
@@ -88,13 +89,21 @@ async fn check(args: &CheckArgs, parse: flags::Parser) -> Result<Report> {
     let servers = read_servers(args, &mut report)?;
 
     let mut front_ends: Vec<(&Server, Config)> = Vec::new();
+    let mut members = Vec::new();
     for server in &servers {
         report.servers.push(CheckedServer {
             program: server.program.name(),
             origin: server.origin.clone(),
         });
         attributed(server, &servers, &mut report, |report| {
-            front_ends.extend(flags::check(server, parse, report).map(|config| (server, config)));
+            match flags::check(server, parse, report) {
+                Some(Settings::FrontEnd(config)) => front_ends.push((server, *config)),
+                Some(Settings::Member(config)) => {
+                    certificates::check_member(&config, report);
+                    members.push(*config);
+                }
+                None => {}
+            }
             defaults::check(server, report);
         });
     }
@@ -109,7 +118,10 @@ async fn check(args: &CheckArgs, parse: flags::Parser) -> Result<Report> {
     }
 
     for (server, config) in &front_ends {
-        attributed(server, &servers, &mut report, |report| flags::check_features(server, config, release, report));
+        attributed(server, &servers, &mut report, |report| {
+            certificates::check_front_end(config, &members, report);
+            flags::check_features(server, config, release, report);
+        });
     }
     Ok(report)
 }

@@ -13,8 +13,8 @@ use kuorum_schema::features::Release;
 use crate::command_line::usage_message;
 use crate::drop_in::{self, Program, assets, tables, unsupported};
 use crate::runtime::{self, serve};
-use crate::settings::Environment;
-use crate::{check, completion, dev, kubeconfig, manual, pki, probe, servers, settings, standalone};
+use crate::settings::{Environment, Variable};
+use crate::{check, completion, dev, encryption, kubeconfig, manual, pki, probe, servers, settings, standalone};
 
 /// A Kubernetes API server: stateless front-ends and a Raft store in one binary
 ///
@@ -47,6 +47,8 @@ pub enum Command {
     Check(check::CheckArgs),
     /// Create, list, rotate and revoke certificates
     Pki(pki::PkiArgs),
+    /// Create, adopt and rotate the keys that encrypt Secrets at rest
+    Encryption(encryption::EncryptionArgs),
     /// Write a kubeconfig file, or merge into an existing one
     Kubeconfig(kubeconfig::KubeconfigArgs),
     /// Create a directory for KUBEBUILDER_ASSETS with kube-apiserver and etcd linked to this binary, and print its path
@@ -106,7 +108,7 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         Some((server, position)) => {
             drop_in::server_arguments(&command, server, program, arguments.split_at(position + 1), env, &mut warnings)
         }
-        None => settings::merge_sources(command.clone(), arguments, |name| env.get(name).cloned()),
+        None => settings::merge_sources(command.clone(), arguments, |name| Variable::find(env, name), &mut warnings),
     };
 
     let matches = command
@@ -223,6 +225,11 @@ fn find_server<'a>(command: &'a clap::Command, arguments: &[OsString]) -> Option
 /// Runs a subcommand to completion.
 pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
     runtime::configure_cores(matches!(command, Command::Dev(_)))?;
+    // A server has a log for them.
+    if !matches!(command, Command::Dev(_) | Command::Standalone(_) | Command::Apiserver(_) | Command::Storage(_)) {
+        warnings.iter().for_each(|warning| eprintln!("Warning: {warning}."));
+    }
+
     match command {
         Command::Dev(args) => serve(runtime::front_end(), dev::run(*args, &warnings)),
         Command::Standalone(args) => serve(runtime::member(), standalone::run(*args, &warnings)),
@@ -233,6 +240,7 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
         Command::Assets(args) => assets::run(args),
         Command::Man(args) => manual::run(&args, self::command()),
         Command::Pki(args) => pki::run(args),
+        Command::Encryption(args) => encryption::run(args),
         Command::Kubeconfig(args) => kubeconfig::run(args),
         Command::Probe(args) => probe::run(&args),
         Command::Version(args) => {

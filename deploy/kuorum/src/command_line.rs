@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, Command};
-use kuorum_go_syntax::{parse_bool, parse_integer};
+use kuorum_go_syntax::{list_items, parse_bool, parse_integer};
 
 /// kwok disables admission with an empty list.
 const SELECTIONS: [&str; 2] = ["admission-control", "controllers"];
@@ -173,7 +173,7 @@ impl<'a> Flag<'a> {
             let number = value.parse().ok().or_else(|| parse_integer(value));
             Some(number.map_or_else(|| value.to_owned(), |value| value.to_string()))
         } else if let Some(delimiter) = self.arg.get_value_delimiter() {
-            let items: Vec<_> = value.split(delimiter).map(str::trim).filter(|item| !item.is_empty()).collect();
+            let items: Vec<_> = list_items(value, delimiter).collect();
             (!items.is_empty() || is_selection(self.name())).then(|| items.join(&delimiter.to_string()))
         } else {
             (!value.is_empty() || self.keeps_empty_value()).then(|| value.to_owned())

@@ -15,6 +15,7 @@ use kuorum_apiserver::server;
 use kuorum_apiserver_options::Config;
 use kuorum_ctl::cli::signals;
 use kuorum_ctl::{COPY_DIRECTORY, ClusterData, MomentArgs, STORE_SOCKET};
+use kuorum_go_syntax::{Host, HostPattern};
 use kuorum_storage::config::Retention;
 use kuorum_storage::{Config as MemberConfig, Embedded};
 use tokio::sync::oneshot;
@@ -70,6 +71,7 @@ pub fn adapt_flags(command: clap::Command) -> clap::Command {
     moment
         .get_arguments()
         .fold(command, |command, of_moment| command.mut_arg(of_moment.get_id(), |arg| arg.requires(FROM)))
+        .mut_arg("allow_privileged", |arg| arg.default_value("true"))
         .mut_arg("bind_address", |arg| arg.default_value("127.0.0.1"))
         .mut_arg("controllers", |arg| arg.default_value("*"))
         .mut_arg("leader_elect", |arg| arg.default_value("false"))
@@ -87,6 +89,7 @@ pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
     if args.from.is_some() {
         args.config.restrict_to_reading()?;
     }
+    let spec = pki_spec(&args.config)?;
 
     files::create_private_dir(&args.data_dir).with_context(|| format!("create {}", args.data_dir.display()))?;
     let dir = args
@@ -114,7 +117,7 @@ pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
         |error| tracing::warn!(%error, "cannot create {STORE_SOCKET}, so `kuorum ctl` cannot reach the store"),
     );
 
-    let result = serve(&dir, args.config, &store, shutdown, start).await;
+    let result = serve(&dir, &spec, args.config, &store, shutdown, start).await;
     drop(socket);
     store.shutdown().await;
     result
@@ -137,13 +140,14 @@ async fn restore_copy(args: &DevArgs, dir: &Path, store: &Path) -> Result<Option
 
 async fn serve(
     dir: &Path,
+    spec: &pki::PkiSpec,
     mut config: Config,
     store: &Embedded,
     shutdown: CancellationToken,
     start: Instant,
 ) -> Result<()> {
     let layout = Layout::new(dir.join("pki"));
-    configure_certificates(&layout, &mut config)?;
+    configure_certificates(&layout, spec, &mut config)?;
 
     let connector = store.connector();
     let members = vec!["http://embedded".to_owned()];
@@ -192,33 +196,30 @@ async fn serve(
     Err(failure)
 }
 
-/// Generates or renews the certificates, and uses them for the flags that the user has not set.
-fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
-    let mut sans: Vec<String> = Vec::new();
-    sans.extend(
-        [Some(config.bind_address), config.advertise_address]
-            .into_iter()
-            .flatten()
-            .filter(|address| !address.is_unspecified())
-            .map(|address| address.to_string()),
-    );
-    if !config.external_hostname.is_empty() {
-        sans.push(config.external_hostname.clone());
-    }
+/// Returns what the serving certificate must be valid for.
+fn pki_spec(config: &Config) -> Result<pki::PkiSpec> {
+    let addresses = [config.bind_address].into_iter().chain(config.advertise_address);
+    let hosts = addresses.filter(|address| !address.is_unspecified()).map(Host::Address);
+    let service_addresses: Result<_, String> =
+        config.service_cluster_ip_range.iter().map(|range| range.parse()).collect();
 
-    let spec = pki::PkiSpec {
-        sans,
+    Ok(pki::PkiSpec {
+        sans: hosts.chain(config.external_host()?).map(HostPattern::from).collect(),
         members: Vec::new(),
-        service_cluster_ip_range: config.service_cluster_ip_range.join(","),
+        service_addresses: service_addresses.map_err(|reason| anyhow!("--service-cluster-ip-range: {reason}"))?,
         days: CERTIFICATE_DAYS,
-    };
+    })
+}
+
+/// Generates or renews the certificates, and uses them for the flags that the user has not set.
+fn configure_certificates(layout: &Layout, spec: &pki::PkiSpec, config: &mut Config) -> Result<()> {
     for path in pki::renew::renew_invalid_cas(layout)? {
         tracing::warn!(path = %path.display(), "CA had expired or was not yet valid; renewed it");
     }
 
-    pki::init(layout, &spec, pki::ExistingFiles::Keep)?;
+    pki::init(layout, spec, pki::ExistingFiles::Keep)?;
     renew(layout, &[])?;
-    pki::ensure_serving_names(layout, &spec)?;
+    pki::ensure_serving_names(layout, spec)?;
     pki::defaults::front_end(layout, config);
     if config.service_account_key_file.is_empty() {
         pki::defaults::token_signer(layout, config, layout.service_account_public_key());

@@ -20,7 +20,7 @@ use kuorum_cache::kubernetes_version;
 use kuorum_schema::features::Release;
 
 use crate::command_line::{self, CommandLine, Flag};
-use crate::settings::{self, Environment};
+use crate::settings::{self, Environment, Variable};
 
 /// The variable of `--emulated-version`.
 const RELEASE_VARIABLE: &str = "KUORUM_EMULATED_VERSION";
@@ -108,23 +108,22 @@ pub fn server_arguments(
     apply_config_file(server, &mut line, &mut variables, warnings)?;
 
     let variable = |name: &str| {
-        if let Some(own) = env.get(name)
-            && !own.is_empty()
-        {
-            return Some(own.clone());
+        if let Some(own) = Variable::find(env, name) {
+            return Some(own);
         }
-        if is_etcd
-            && name == "KUORUM_CONFIG"
-            && let Some(settings_file) = env.get(etcd::SETTINGS_VARIABLE)
-        {
-            return Some(settings_file.clone());
+        if is_etcd && name == "KUORUM_CONFIG" {
+            return Variable::find(env, etcd::SETTINGS_VARIABLE);
         }
         let of_etcd = variables.iter().find(|flag| settings::env_variable(flag.name()) == name)?;
-        Some(of_etcd.value.clone().into())
+        (!of_etcd.value.is_empty()).then(|| Variable {
+            name: name.replacen("KUORUM_", "ETCD_", 1),
+            value: of_etcd.value.clone().into(),
+        })
     };
     warnings.extend(tolerated::warnings(&line));
 
-    let merged = settings::merge_sources(command.clone(), [prefix, &line.into_arguments()].concat(), variable)?;
+    let arguments = [prefix, &line.into_arguments()].concat();
+    let merged = settings::merge_sources(command.clone(), arguments, variable, warnings)?;
     // The added settings may use Go's spellings too.
     let mut line = CommandLine::parse(server, &merged[prefix.len()..]);
     let added: Vec<_> = tolerated::warnings(&line)

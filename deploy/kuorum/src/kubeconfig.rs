@@ -7,7 +7,8 @@ use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use kuorum_platform::files::{MODE_SECRET, parent_of, write_atomic};
+use kuorum_go_syntax::{Scheme, ServerUrl, parse_name};
+use kuorum_platform::files::{MODE_SECRET, parent_of, replace};
 use kuorum_schema::yaml;
 use kuorum_schema::{Map, Value, json};
 
@@ -24,19 +25,20 @@ use crate::pki::layout::Layout;
 #[derive(Debug, Args)]
 pub struct KubeconfigArgs {
     /// URL of the API server
-    #[arg(long, value_name = "URL", default_value = "https://127.0.0.1:6443")]
+    #[arg(long, value_name = "URL", default_value = "https://127.0.0.1:6443", value_parser = parse_server)]
     server: String,
     /// Directory of certificates and keys, as created by `kuorum pki init`
     #[arg(long, value_name = "DIR", default_value = "pki")]
     pki_dir: PathBuf,
     /// Name of the cluster and of the context in the kubeconfig
-    #[arg(long, default_value = "kuorum")]
+    #[arg(long, default_value = "kuorum", value_parser = parse_name)]
     name: String,
     /// Issue a client certificate for this user instead of using the administrator's
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
     user: Option<String>,
-    /// Group of the user given with --user
-    #[arg(long, value_name = "NAME", requires = "user")]
+    /// The one group of the user given with --user. A name with a comma needs double quotes around it, unless it is a
+    /// distinguished name such as cn=dev,dc=example
+    #[arg(long, value_name = "NAME", requires = "user", value_parser = parse_group)]
     group: Option<String>,
     /// Validity in days of the certificate issued with --user
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
@@ -48,6 +50,33 @@ pub struct KubeconfigArgs {
     /// $KUBECONFIG, else ~/.kube/config
     #[arg(long)]
     merge: bool,
+}
+
+fn parse_server(text: &str) -> Result<String, String> {
+    let url: ServerUrl = text.trim().parse()?;
+    if url.scheme == Some(Scheme::Http) {
+        return Err("a client certificate needs https://".to_owned());
+    }
+    Ok(url.with_default_scheme(Scheme::Https))
+}
+
+/// Rejects what looks like a list. Splitting it would give other rights to a group that does have a comma in its name.
+fn parse_group(text: &str) -> Result<String, String> {
+    if text.is_empty() {
+        return Ok(String::new());
+    }
+    if text.contains(',')
+        && let Some(quoted) = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
+        && !quoted.contains('"')
+    {
+        return parse_name(quoted);
+    }
+
+    let is_distinguished_name = text.replace("\\,", "").split(',').all(|part| part.contains('='));
+    if text.contains(',') && !is_distinguished_name {
+        return Err(format!("a certificate gets one group. If this is the name of one, write '\"{text}\"'"));
+    }
+    parse_name(text)
 }
 
 /// The credentials of a kubeconfig user.
@@ -167,7 +196,7 @@ pub fn write(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
             keep_copy(path, &parent_of(path))?;
         }
     }
-    write_atomic(path, yaml::write(config).as_bytes(), MODE_SECRET).with_context(|| format!("write {}", path.display()))
+    replace(path, yaml::write(config).as_bytes(), MODE_SECRET).with_context(|| format!("write {}", path.display()))
 }
 
 /// Adds the entries of `config` to the file at `path`, which need not exist; entries of the same name are replaced.
@@ -242,6 +271,18 @@ mod tests {
             key_pem: "key".into(),
         };
         build(name, server, "ca", &client)
+    }
+
+    #[test]
+    fn a_comma_never_makes_a_second_group_or_goes_unnoticed() {
+        for group in ["dev", "", "cn=dev,ou=groups, dc=example", r"cn=Doe\, Jane,dc=example"] {
+            assert_eq!(parse_group(group).as_deref(), Ok(group));
+        }
+        assert_eq!(parse_group("\"Sales, Europe\"").as_deref(), Ok("Sales, Europe"));
+
+        for list in ["dev,ops", "dev, ops", "dev,", "cn=dev,ops", "\"dev\",\"ops\""] {
+            assert!(parse_group(list).unwrap_err().contains("gets one group"), "{list}");
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ pub mod inspect;
 pub mod issued;
 pub mod layout;
 mod list;
+pub mod names;
 pub mod renew;
 mod replace;
 mod revoke;
@@ -22,17 +23,17 @@ pub mod self_signed;
 mod signer;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::path::PathBuf;
-use std::str::FromStr;
 
 use anyhow::{Context, Result, bail, ensure};
 use ca::{CertificateAuthority, Leaf, Usage, client_leaf};
 use clap::{ArgGroup, Args, Subcommand};
 use directory::{ensure_leaf, issue_leaf, load_ca, lock, pair_exists, read, write_leaf, write_signer};
+use kuorum_go_syntax::{Host, HostPattern, List};
 use kuorum_proto::Prefix;
 use kuorum_storage::subject;
 use layout::{FRONT_PROXY_CLIENT, Layout};
+use names::{MemberHosts, ServiceAddress, parse_file_name};
 use replace::Phase;
 pub use revoke::UnknownFingerprint;
 use revoke::{Audience, Selector};
@@ -93,15 +94,16 @@ struct InitArgs {
     /// Directory of certificates and keys
     #[arg(long, value_name = "DIR", default_value = "pki")]
     dir: PathBuf,
-    /// Host name or IP address of the front-ends, added to the serving certificate. Can be repeated
-    #[arg(long = "san", value_name = "HOST", value_delimiter = ',')]
-    sans: Vec<String>,
+    /// Comma-separated host names, wildcards or IP addresses of the front-ends, added to the serving certificate. Can
+    /// be repeated
+    #[arg(long = "san", value_name = "HOST")]
+    sans: Vec<List<HostPattern>>,
     /// Name of a store member, and its host names or IP addresses. Can be repeated
     #[arg(long = "member", value_name = "NAME=HOST[,HOST...]")]
     members: Vec<MemberHosts>,
     /// Service CIDR. Its first address, that of the `kubernetes` Service, is added to the serving certificate
     #[arg(long, value_name = "CIDR", default_value = "10.0.0.0/24")]
-    service_cluster_ip_range: String,
+    service_cluster_ip_range: List<ServiceAddress>,
     /// Validity in days of leaf certificates
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
@@ -113,7 +115,7 @@ struct InitArgs {
 #[derive(Debug, Args)]
 struct FrontEndArgs {
     /// Name of the cluster. The files are store/front-end-NAME.crt and store/front-end-NAME.key
-    #[arg(value_parser = parse_name)]
+    #[arg(value_parser = parse_file_name)]
     name: String,
     /// The only prefix that the certificate may read, write and watch. Defaults to /NAME
     #[arg(long, value_name = "PREFIX")]
@@ -211,52 +213,33 @@ struct Kubeconfigs {
     paths: Vec<PathBuf>,
 }
 
-/// A store member and its hosts, parsed from `NAME=HOST[,HOST...]`. Loopback is always included.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberHosts {
-    /// The member's name, which is its certificate's common name.
-    pub name: String,
-    /// DNS names and addresses.
-    pub hosts: Vec<String>,
-}
-
-impl FromStr for MemberHosts {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (name, hosts) = text.split_once('=').unwrap_or((text, ""));
-        parse_name(name).map_err(|reason| format!("member {reason}"))?;
-        if ["ca", "front-end", "operator"].contains(&name) {
-            return Err(format!("member name {name:?} is reserved for another certificate"));
-        }
-
-        Ok(Self {
-            name: name.to_owned(),
-            hosts: hosts.split(',').filter(|host| !host.is_empty()).map(str::to_owned).collect(),
-        })
-    }
-}
-
-/// Accepts a name that becomes a file name, and so must not contain a path.
-fn parse_name(name: &str) -> Result<String, String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.' || c == '_';
-    if name.is_empty() || name.starts_with('.') || !name.chars().all(plain) {
-        return Err(format!("name {name:?} must consist of letters, digits, '-', '_' and '.'"));
-    }
-    Ok(name.to_owned())
-}
-
 /// The parameters for generating a cluster's certificates.
 #[derive(Clone, Debug)]
 pub struct PkiSpec {
     /// The front-ends' names and addresses, in addition to loopback and those of the `kubernetes` Service.
-    pub sans: Vec<String>,
+    pub sans: Vec<HostPattern>,
     /// Store members.
     pub members: Vec<MemberHosts>,
-    /// The Service CIDRs, separated by commas.
-    pub service_cluster_ip_range: String,
+    /// One for each Service CIDR.
+    pub service_addresses: Vec<ServiceAddress>,
     /// The validity of leaf certificates, in days.
     pub days: u32,
+}
+
+impl InitArgs {
+    fn spec(&self) -> Result<PkiSpec> {
+        let mut names = BTreeSet::new();
+        if let Some(repeated) = self.members.iter().find(|member| !names.insert(&member.name)) {
+            bail!("--member {} is given twice: name all of its hosts in one flag", repeated.name);
+        }
+
+        Ok(PkiSpec {
+            sans: List::concat(&self.sans),
+            members: self.members.clone(),
+            service_addresses: self.service_cluster_ip_range.clone().into(),
+            days: self.days,
+        })
+    }
 }
 
 /// Runs `kuorum pki`.
@@ -264,18 +247,17 @@ pub fn run(args: PkiArgs) -> Result<()> {
     let print = |verb: &str, paths: Vec<PathBuf>| paths.iter().for_each(|path| println!("{verb} {}", path.display()));
     match args.command {
         PkiCommand::Init(args) => {
-            let spec = PkiSpec {
-                sans: args.sans,
-                members: args.members,
-                service_cluster_ip_range: args.service_cluster_ip_range,
-                days: args.days,
-            };
+            let layout = Layout::new(&args.dir);
+            let spec = args.spec()?;
             let existing = if args.overwrite {
                 ExistingFiles::Overwrite
             } else {
                 ExistingFiles::Keep
             };
-            print("wrote", init(&Layout::new(args.dir), &spec, existing)?);
+            print("wrote", init(&layout, &spec, existing)?);
+            for warning in missing_hosts(&layout, &spec)? {
+                eprintln!("Warning: {warning}.");
+            }
         }
         PkiCommand::FrontEnd(args) => print("wrote", issue_confined(&args)?),
         PkiCommand::Scraper(args) => print("wrote", scraper::issue(&Layout::new(args.dir), args.days)?),
@@ -311,7 +293,7 @@ pub enum ExistingFiles {
 ///
 /// # Errors
 ///
-/// Fails if a file cannot be written, a host name is invalid, or only one of a certificate and its key exists.
+/// Fails if a file cannot be written, or only one of a certificate and its key exists.
 pub fn init(layout: &Layout, spec: &PkiSpec, existing: ExistingFiles) -> Result<Vec<PathBuf>> {
     let overwrite = existing == ExistingFiles::Overwrite;
     let mut written = Vec::new();
@@ -322,7 +304,7 @@ pub fn init(layout: &Layout, spec: &PkiSpec, existing: ExistingFiles) -> Result<
     let store = ensure_ca(layout, Signer::StoreCa, overwrite, &mut written)?;
     let front_proxy = ensure_ca(layout, Signer::FrontProxyCa, overwrite, &mut written)?;
     let mut leaves = vec![
-        (&cluster, layout.apiserver(), serving_leaf(spec)?),
+        (&cluster, layout.apiserver(), serving_leaf(spec)),
         (&cluster, layout.admin(), client_leaf("kubernetes-admin", "system:masters")),
         (&cluster, layout.kubelet_client(), client_leaf("kube-apiserver-kubelet-client", "system:masters")),
         (&front_proxy, layout.front_proxy_client(), client_leaf(FRONT_PROXY_CLIENT, "")),
@@ -340,7 +322,7 @@ pub fn init(layout: &Layout, spec: &PkiSpec, existing: ExistingFiles) -> Result<
     }
 
     for member in &spec.members {
-        let hosts = with_loopback(member.hosts.iter().map(String::as_str));
+        let hosts = with_loopback(&[], &member.hosts);
         let leaf = Leaf {
             common_name: member.name.clone(),
             organization: Some(ROLE_PEER.to_owned()),
@@ -391,7 +373,7 @@ fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
 pub fn ensure_serving_names(layout: &Layout, spec: &PkiSpec) -> Result<bool> {
     let _lock = lock(layout)?;
     let pair = layout.apiserver();
-    let mut leaf = serving_leaf(spec)?;
+    let mut leaf = serving_leaf(spec);
     let info = inspect::inspect(&read(&pair.cert)?).with_context(|| format!("read {}", pair.cert.display()))?;
     let existing: BTreeSet<&String> = info.leaf.hosts.iter().collect();
     if leaf.hosts.iter().all(|host| existing.contains(host)) {
@@ -411,56 +393,43 @@ pub fn ensure_serving_names(layout: &Layout, spec: &PkiSpec) -> Result<bool> {
     Ok(true)
 }
 
-fn serving_leaf(spec: &PkiSpec) -> Result<Leaf> {
-    let mut hosts: Vec<String> = SERVICE_NAMES.iter().map(|name| (*name).to_owned()).collect();
-    hosts.extend(with_loopback(spec.sans.iter().map(String::as_str)));
-    for range in spec.service_cluster_ip_range.split(',').filter(|range| !range.is_empty()) {
-        let first = first_address(range)?.to_string();
-        if !hosts.contains(&first) {
-            hosts.push(first);
+/// Returns a warning for each certificate that `init` has kept, although it lacks a host of `spec`.
+fn missing_hosts(layout: &Layout, spec: &PkiSpec) -> Result<Vec<String>> {
+    let members = spec.members.iter().map(|member| (layout.member(&member.name), &member.hosts));
+    let mut warnings = Vec::new();
+    for (pair, wanted) in members.chain([(layout.apiserver(), &spec.sans)]) {
+        let Ok(info) = inspect::inspect(&read(&pair.cert)?) else { continue };
+        let is_missing = |host: &&str| !info.leaf.hosts.iter().any(|own| own.eq_ignore_ascii_case(host));
+        let missing: Vec<&str> = wanted.iter().map(HostPattern::as_str).filter(is_missing).collect();
+        if !missing.is_empty() {
+            let path = pair.cert.display();
+            let hosts = missing.join(", ");
+            warnings.push(format!("{path} is kept, and lacks {hosts}: delete it and its key to have it issued again"));
         }
     }
+    Ok(warnings)
+}
 
-    Ok(Leaf {
+fn serving_leaf(spec: &PkiSpec) -> Leaf {
+    let service_addresses = spec.service_addresses.iter().map(|address| Host::Address(address.0).into());
+    let hosts: Vec<HostPattern> = spec.sans.iter().cloned().chain(service_addresses).collect();
+    Leaf {
         common_name: "kube-apiserver".to_owned(),
         organization: None,
-        hosts,
+        hosts: with_loopback(&SERVICE_NAMES, &hosts),
         usage: Usage::Server,
-    })
-}
-
-/// Returns the loopback names followed by `hosts`, without duplicates.
-fn with_loopback<'a>(hosts: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let mut all: Vec<String> = Vec::new();
-    for host in LOOPBACK.into_iter().chain(hosts) {
-        // Canonicalize IP addresses so that duplicates are detected.
-        let host = host
-            .parse::<IpAddr>()
-            .map_or_else(|_| host.to_owned(), |address| address.to_string());
-        if !all.contains(&host) {
-            all.push(host);
-        }
     }
-    all
 }
 
-/// Returns the first host address of a CIDR, such as `10.0.0.1` for `10.0.0.0/24`.
-fn first_address(range: &str) -> Result<IpAddr> {
-    let (base, bits) = range.split_once('/').with_context(|| format!("{range:?} is not a CIDR"))?;
-    let base: IpAddr = base.parse().with_context(|| format!("{range:?} is not a CIDR"))?;
-    let bits: u32 = bits.parse().with_context(|| format!("{range:?} is not a CIDR"))?;
-    Ok(match base {
-        IpAddr::V4(v4) => {
-            ensure!(bits <= 30, "{range:?} is too small");
-            let mask = u32::MAX.checked_shl(32 - bits).unwrap_or(0);
-            IpAddr::from(((u32::from(v4) & mask) + 1).to_be_bytes())
-        }
-        IpAddr::V6(v6) => {
-            ensure!(bits <= 126, "{range:?} is too small");
-            let mask = u128::MAX.checked_shl(128 - bits).unwrap_or(0);
-            IpAddr::from(((u128::from(v6) & mask) + 1).to_be_bytes())
-        }
-    })
+/// Returns `names`, the loopback names and `hosts`, without duplicates.
+fn with_loopback(names: &[&str], hosts: &[HostPattern]) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let all = names
+        .iter()
+        .copied()
+        .chain(LOOPBACK)
+        .chain(hosts.iter().map(HostPattern::as_str));
+    all.filter(|host| seen.insert(*host)).map(str::to_owned).collect()
 }
 
 fn ensure_ca(

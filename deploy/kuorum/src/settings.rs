@@ -19,6 +19,7 @@ use kuorum_ctl::cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
 use kuorum_go_syntax::parse_bool;
 
 use self::file::SettingsFile;
+use crate::command_line::Flag;
 
 /// The environment variables of the process.
 pub type Environment = BTreeMap<String, OsString>;
@@ -26,7 +27,37 @@ pub type Environment = BTreeMap<String, OsString>;
 /// The flag that names the file.
 const CONFIG: &str = "config";
 
-/// Returns the command line with the settings from the environment and the configuration file added.
+/// An environment variable that sets a flag.
+pub struct Variable {
+    pub name: String,
+    pub value: OsString,
+}
+
+impl Variable {
+    /// A blank variable counts as unset, because Compose files pass unset variables as empty.
+    pub fn find(env: &Environment, name: &str) -> Option<Self> {
+        let value = env
+            .get(name)
+            .filter(|value| !value.as_encoded_bytes().trim_ascii().is_empty())?;
+        Some(Self { name: name.to_owned(), value: value.clone() })
+    }
+
+    /// Returns the value for a flag. Text and paths would take the end of a Windows line for a part of themselves.
+    fn text_for(&self, arg: &Arg) -> Result<&str> {
+        let name = &self.name;
+        let text = self.value.to_str().with_context(|| format!("{name} is not UTF-8"))?;
+
+        let flag = Flag { arg, value: String::new() };
+        let is_verbatim = (flag.has_type::<String>() || flag.has_type::<PathBuf>()) && !flag.is_list();
+        if is_verbatim && text.ends_with('\r') {
+            bail!("{name} is {text:?}, which ends with a carriage return: save its file with Unix line endings");
+        }
+        Ok(text)
+    }
+}
+
+/// Returns the command line with the settings from the environment and the configuration file added. Each setting of
+/// the file that is overridden gets a warning, without the values, which may be secret.
 ///
 /// # Errors
 ///
@@ -34,7 +65,8 @@ const CONFIG: &str = "config";
 pub fn merge_sources(
     command: Command,
     arguments: Vec<OsString>,
-    env: impl Fn(&str) -> Option<OsString>,
+    env: impl Fn(&str) -> Option<Variable>,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<OsString>> {
     let mut command = command.ignore_errors(true);
     // Propagate global flags to the subcommands, so that the leaf command lists every flag that it accepts.
@@ -44,10 +76,9 @@ pub fn merge_sources(
     };
     let (leaf, matches) = leaf(&command, &matches);
 
-    // An empty variable counts as unset, because Compose files pass unset variables as empty.
-    let variable = |long: &str| env(&env_variable(long)).filter(|value| !value.is_empty());
+    let variable = |long: &str| env(&env_variable(long));
     let named_file = matches.try_get_one::<PathBuf>(CONFIG).ok().flatten().cloned();
-    let file = match named_file.or_else(|| variable(CONFIG).map(PathBuf::from)) {
+    let file = match named_file.or_else(|| variable(CONFIG).map(|variable| PathBuf::from(variable.value))) {
         Some(path) => SettingsFile::read(path, leaf)?,
         None => SettingsFile::default(),
     };
@@ -56,12 +87,10 @@ pub fn merge_sources(
     for arg in leaf.get_arguments().filter(|arg| is_setting(arg)) {
         let Some(long) = arg.get_long() else { continue };
         if matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine) {
-            continue;
-        }
-
-        if let Some(value) = variable(long) {
-            let value = value.to_str().with_context(|| format!("{} is not UTF-8", env_variable(long)))?;
-            added.extend(argument(arg, value)?);
+            warnings.extend(file.overridden(arg, &format!("the flag --{long}")));
+        } else if let Some(variable) = variable(long) {
+            warnings.extend(file.overridden(arg, &format!("the variable {}", variable.name)));
+            added.extend(argument(arg, variable.text_for(arg)?)?);
         } else {
             added.extend(file.arguments(arg)?);
         }

@@ -1,17 +1,21 @@
-//! Booleans, integers, durations, hosts, proxy variables and escaped strings as Go's standard library reads and writes
+//! Booleans, integers, durations, hosts, URLs, lists, proxy variables and escaped strings as Go programs read and write
 //! them. Kubernetes and etcd use these spellings in flags, configuration files, requests and messages.
 
 mod host;
+mod list;
 mod percent;
 mod proxy;
 mod quote;
+mod url;
 
 use std::time::Duration;
 
-pub use host::is_loopback_host;
+pub use host::{Host, HostPattern, is_loopback_host};
+pub use list::{List, list_items, parse_name};
 pub use percent::{percent_decode, percent_encode};
 pub use proxy::{NoProxy, ProxyVariables};
 pub use quote::{quote, quote_list};
+pub use url::{Scheme, ServerUrl};
 
 /// Parses a boolean. Upstream: `strconv.ParseBool`.
 pub fn parse_bool(text: &str) -> Option<bool> {

@@ -127,6 +127,26 @@ fn initial_cluster_must_name_this_member() {
 }
 
 #[test]
+fn only_a_member_with_data_may_have_a_name_that_others_cannot_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config {
+        name: "a,b".into(),
+        data_dir: dir.path().into(),
+        ..Config::defaults()
+    };
+    assert!(
+        config
+            .validate()
+            .unwrap_err()
+            .to_string()
+            .starts_with("--name: the name \"a,b\"")
+    );
+
+    drop(DataDir::open(dir.path()).unwrap());
+    config.validate().unwrap();
+}
+
+#[test]
 fn prefix_quotas_are_unambiguous() {
     let rules = parse("--prefix-quota-bytes=blue/=1,/*=2,/blue/*=0").unwrap().prefix_quota_bytes;
     let rules: Vec<_> = rules

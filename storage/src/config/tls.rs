@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use kuorum_certificates::ciphers::{self, Protocols};
+use kuorum_go_syntax::Host;
 use kuorum_tls::KeyPair;
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
@@ -62,8 +63,8 @@ pub enum Version {
     Tls13,
 }
 
-fn parse_host(text: &str) -> Result<ServerName<'static>, &'static str> {
-    ServerName::try_from(text.to_owned()).map_err(|_| "neither a host name nor an IP address")
+fn parse_host(text: &str) -> Result<ServerName<'static>, String> {
+    ServerName::try_from(text.parse::<Host>()?.to_string()).map_err(|error| error.to_string())
 }
 
 impl TlsOptions {

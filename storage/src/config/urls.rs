@@ -2,8 +2,9 @@
 
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::str::FromStr;
 
-use tonic::transport::Uri;
+use kuorum_go_syntax::{Scheme, ServerUrl};
 
 use super::{Config, Error, flag_error};
 use crate::tls::Allowed;
@@ -20,27 +21,30 @@ impl Address {
     /// Parses a URL from the value of `flag`.
     ///
     /// # Errors
-    /// If the scheme is neither `http` nor `https`, or there is no port.
+    /// If the scheme is neither `http` nor `https`, the host is invalid, or there is no port.
     pub fn parse(flag: &'static str, url: &str) -> Result<Self, Error> {
-        let secure = match url.split_once("://") {
-            Some(("https", _)) => true,
-            Some(("http", _)) => false,
-            _ => return Err(flag_error(flag, format!("{url:?} must begin with https:// or http://"))),
-        };
-
-        let uri: Uri = url.parse().map_err(|e| flag_error(flag, format!("{url:?}: {e}")))?;
-        let host = uri
-            .host()
-            .unwrap_or_default()
-            .trim_start_matches('[')
-            .trim_end_matches(']')
-            .to_string();
-        let port = uri.port_u16().ok_or_else(|| flag_error(flag, format!("{url:?} has no port")))?;
-        Ok(Self { secure, host, port })
+        url.parse().map_err(|message: String| flag_error(flag, message))
     }
 
     pub fn is_loopback(&self) -> bool {
         kuorum_go_syntax::is_loopback_host(&self.host)
+    }
+}
+
+impl FromStr for Address {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let url: ServerUrl = text.parse()?;
+        let scheme = url
+            .scheme
+            .ok_or_else(|| format!("{text:?} must begin with https:// or http://"))?;
+        let port = url.port.ok_or_else(|| format!("{text:?} has no port"))?;
+        Ok(Self {
+            secure: scheme == Scheme::Https,
+            host: url.written_host,
+            port,
+        })
     }
 }
 

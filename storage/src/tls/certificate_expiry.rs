@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_certificates::expiry::Expiry;
+use kuorum_platform::clock::unix_now;
 use kuorum_proto::v1;
 
-use super::{Tls, unix_now};
+use super::Tls;
 use crate::timing::ticks;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

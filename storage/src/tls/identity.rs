@@ -2,10 +2,10 @@
 
 use kuorum_certificates::VerifiedPath;
 use kuorum_proto::Prefix;
-use rustls::CertificateError;
 use x509_parser::certificate::X509Certificate;
 
-use super::subject::{self, Malformed};
+use super::Refusal;
+use super::subject::{self, Malformed, PREFIX_ORGANIZATION};
 
 /// The role that a certificate grants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,26 +48,52 @@ impl Identity {
         Self { role: Some(Role::Local), name: "local".into(), prefix: None }
     }
 
+    /// Checks that the connection may act in one of `roles`.
+    ///
+    /// # Errors
+    /// The message for the denied caller.
+    pub fn require_role(&self, roles: &[Role]) -> Result<(), String> {
+        let name = &self.name;
+        match self.role {
+            Some(Role::Local) => Ok(()),
+            Some(Role::AnyPeer) if roles.contains(&Role::Peer) => Ok(()),
+            Some(Role::Client) if roles.contains(&Role::FrontEnd) || roles.contains(&Role::Operator) => Ok(()),
+            Some(role) if roles.contains(&role) => Ok(()),
+            Some(Role::Malformed) => Err(format!(
+                "certificate {name:?} has a malformed role: a confined front-end has one organization, \
+                 {PREFIX_ORGANIZATION}/PREFIX"
+            )),
+            role => {
+                let actual = role.map_or_else(|| "no role".to_owned(), |role| format!("role {role:?}"));
+                Err(format!("certificate {name:?} has {actual}, but this call requires one of {roles:?}"))
+            }
+        }
+    }
+
+    /// Whether the certificate may stand for the member `name`.
+    pub fn may_be_member(&self, name: &str) -> bool {
+        self.role == Some(Role::AnyPeer) || (self.role == Some(Role::Peer) && self.name == name)
+    }
+
     /// Identifies the leaf of `path`. It gets `default_role` if its subject specifies none.
     pub(super) fn from_certificate(
         der: &[u8],
         path: &VerifiedPath,
         default_role: Option<Role>,
-    ) -> Result<Self, rustls::Error> {
-        let (_, certificate) = x509_parser::parse_x509_certificate(der).map_err(|_| CertificateError::BadEncoding)?;
+    ) -> Result<Self, Refusal> {
+        let (_, certificate) = x509_parser::parse_x509_certificate(der).map_err(|_| Refusal::Malformed)?;
         let claimed = Self::from_subject(&certificate);
-        let reject = |reason| Err(rustls::Error::General(format!("certificate {:?} {reason}", claimed.name)));
 
         // Such a constraint may be all that keeps a tenant's CA from issuing other roles.
         if path.has_ignored_constraints {
-            return reject("has a CA with name constraints that cannot be enforced");
+            return Err(Refusal::ConstrainedCa { name: claimed.name });
         }
 
         // `openssl req -x509` marks every certificate as a CA, and some clusters of etcd use one of these for
         // everything.
         let is_self_trusted = path.is_pinned && claimed.role.is_none() && default_role.is_some();
         if certificate.is_ca() && !is_self_trusted {
-            return reject("belongs to a CA, and has no role");
+            return Err(Refusal::IsCa { name: claimed.name });
         }
         Ok(Self { role: claimed.role.or(default_role), ..claimed })
     }
@@ -139,7 +165,7 @@ mod tests {
                 assert!(
                     role(CA, organization, default_role, |_| {})
                         .unwrap_err()
-                        .contains("belongs to a CA")
+                        .contains("marked as a CA")
                 );
             }
         }
@@ -148,10 +174,10 @@ mod tests {
     #[test]
     fn a_ca_gets_the_default_role_only_if_it_is_in_the_ca_file() {
         assert_eq!(role(CA, "etcd", Some(Role::Client), |_| {}), Ok(Some(Role::Client)));
-        assert!(role(CA, "etcd", None, |_| {}).unwrap_err().contains("belongs to a CA"));
+        assert!(role(CA, "etcd", None, |_| {}).unwrap_err().contains("marked as a CA"));
 
         let issued = role(CA, "etcd", Some(Role::Client), |path| path.is_pinned = false);
-        assert!(issued.unwrap_err().contains("belongs to a CA"));
+        assert!(issued.unwrap_err().contains("marked as a CA"));
     }
 
     #[test]

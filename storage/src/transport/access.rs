@@ -5,7 +5,6 @@ use kuorum_raft::ports::PeerIdentity;
 use tokio::sync::watch;
 use tonic::{Request, Status};
 
-use crate::tls::subject::PREFIX_ORGANIZATION;
 use crate::tls::{Identity, Role};
 
 /// Checks that the request's connection has one of `roles`.
@@ -17,22 +16,7 @@ pub fn require_role<T>(request: &Request<T>, roles: &[Role]) -> Result<(), Statu
         return Err(Status::permission_denied("connection without an identity"));
     };
 
-    match identity.role {
-        Some(Role::Local) => Ok(()),
-        Some(Role::AnyPeer) if roles.contains(&Role::Peer) => Ok(()),
-        Some(Role::Client) if roles.contains(&Role::FrontEnd) || roles.contains(&Role::Operator) => Ok(()),
-        Some(role) if roles.contains(&role) => Ok(()),
-        Some(Role::Malformed) => Err(Status::permission_denied(format!(
-            "certificate {:?} has a malformed role: a confined front-end has one organization, {PREFIX_ORGANIZATION}/PREFIX",
-            identity.name
-        ))),
-        role => {
-            let actual = role.map_or_else(|| "no role".to_owned(), |role| format!("role {role:?}"));
-            let message =
-                format!("certificate {:?} has {actual}, but this call requires one of {roles:?}", identity.name);
-            Err(Status::permission_denied(message))
-        }
-    }
+    identity.require_role(roles).map_err(Status::permission_denied)
 }
 
 /// Returns an interceptor for the raft service that admits only peers and attaches the member name from their

@@ -11,7 +11,7 @@ use kuorum_raft::ports::{Connector, Member, NodeId};
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::platform::{Platform, Stream};
-use crate::tls::{Role, Tls};
+use crate::tls::Tls;
 
 /// The head start of each of a member's URLs over the next.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(100);
@@ -121,15 +121,11 @@ async fn connect(
 
     let server = tls.identify_server(session);
     let server = server.map_err(|error| io::Error::other(format!("{target}: {error}")))?;
-    if let Some(name) = name {
-        let identity = &server.identity;
-        let is_named = identity.role == Some(Role::Peer) && identity.name == name;
-        if !is_named && identity.role != Some(Role::AnyPeer) {
-            return Err(io::Error::other(format!(
-                "{target} has the certificate of {:?}, not of member {name:?}",
-                identity.name
-            )));
-        }
+    if let Some(name) = name
+        && !server.identity.may_be_member(name)
+    {
+        let actual = &server.identity.name;
+        return Err(io::Error::other(format!("{target} has the certificate of {actual:?}, not of member {name:?}")));
     }
     Ok(Box::new(tls.until_revoked(stream, &server)))
 }

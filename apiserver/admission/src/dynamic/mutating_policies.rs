@@ -168,7 +168,11 @@ impl<'a> MutationPass<'a> {
     }
 
     /// Applies the policy's mutations and returns whether the object changed.
-    async fn apply(&mut self, review: &Review<'_>, invocation: &Invocation<'a, Mutations>) -> Result<bool, ApiError> {
+    async fn apply(
+        &mut self,
+        review: &mut Review<'_>,
+        invocation: &Invocation<'a, Mutations>,
+    ) -> Result<bool, ApiError> {
         let mut changed = false;
         for CompiledMutation { expression, patcher } in &invocation.policy.rules.mutations {
             let started = Instant::now();

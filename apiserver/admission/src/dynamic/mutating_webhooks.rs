@@ -110,7 +110,7 @@ impl MutatingWebhooks {
     async fn mutate(
         &self,
         hook: &Arc<Hook>,
-        review: &Review<'_>,
+        review: &mut Review<'_>,
         versions: &mut VersionedRequests,
         versioned: &VersionedRequest,
         object: Option<&mut Value>,

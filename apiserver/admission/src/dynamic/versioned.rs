@@ -11,6 +11,7 @@ use kuorum_apiserver_state::conversion;
 use kuorum_apiserver_state::objects::omit_empty;
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::authentication_v1::UserInfo;
 use kuorum_schema::api::meta_v1::{GroupVersionKind, GroupVersionResource, PartialObjectMetadata};
@@ -61,11 +62,13 @@ impl VersionedRequests {
     /// Replaces `object` with `mutated`, which was derived from `versioned`. Returns whether the object changed.
     pub async fn apply_mutation(
         &mut self,
-        review: &Review<'_>,
+        review: &mut Review<'_>,
         versioned: &VersionedRequest,
         mut mutated: Value,
         object: &mut Value,
     ) -> Result<bool, ApiError> {
+        review.had_labels = !object_meta(&mutated).labels().is_empty();
+
         let is_custom = versioned.version.is_unstructured();
         if versioned.object
             == if is_custom {

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use kuorum_encryption::Reencryptor;
+use kuorum_go_syntax::List;
 use kuorum_migration::{Error, OnUnreadable, Options, Records, Report, ResourceName};
 use kuorum_proto::Record;
 use kuorum_proto::prefix::Prefix;
@@ -24,8 +25,8 @@ pub struct ConversionArgs {
     #[arg(long, value_name = "PREFIX")]
     etcd_prefix: Option<Prefix>,
     /// Resources that kube-apiserver keeps in another etcd, each with the file or URL of that etcd
-    #[arg(long, value_name = "GROUP/RESOURCE#FILE", value_delimiter = ',', value_parser = parse_override)]
-    etcd_servers_overrides: Vec<(ResourceName, String)>,
+    #[arg(long, value_name = "GROUP/RESOURCE#FILE", value_parser = parse_overrides)]
+    etcd_servers_overrides: Vec<List<(ResourceName, String)>>,
     /// Report what would be converted, and every value that cannot be, without writing a result
     #[arg(long)]
     pub dry_run: bool,
@@ -66,7 +67,7 @@ impl ConversionArgs {
     /// Returns each further etcd with its resources.
     pub fn overrides(&self) -> Result<Vec<(&str, Vec<ResourceName>)>> {
         let mut etcds: Vec<(&str, Vec<ResourceName>)> = Vec::new();
-        for (resource, location) in &self.etcd_servers_overrides {
+        for (resource, location) in self.etcd_servers_overrides.iter().flat_map(List::as_slice) {
             if etcds
                 .iter()
                 .any(|(other, resources)| other != location && resources.contains(resource))
@@ -88,6 +89,10 @@ pub fn load_keys(encryption_provider_config: Option<&Path>) -> Result<Reencrypto
         return Ok(Reencryptor::without_keys());
     };
     Reencryptor::load(path).context("--encryption-provider-config")
+}
+
+fn parse_overrides(text: &str) -> Result<List<(ResourceName, String)>, String> {
+    List::parse(text, parse_override)
 }
 
 fn parse_override(text: &str) -> Result<(ResourceName, String), String> {

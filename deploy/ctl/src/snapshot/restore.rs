@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use kuorum_storage::config::parse_initial_cluster;
+use kuorum_go_syntax::List;
+use kuorum_storage::config::{parse_initial_cluster, parse_member_name};
 use kuorum_storage::snapshot::{self, RestoreOptions};
 
 use super::conversion::ConversionArgs;
@@ -14,6 +15,7 @@ use super::import::{Job, Target};
 use super::moment::{self, MomentArgs};
 use super::print_info;
 use crate::cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
+use crate::member::parse_urls;
 use crate::{ConnectionArgs, Output};
 
 /// A member's default peer URL.
@@ -28,7 +30,7 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
     data_dir: Option<PathBuf>,
     /// Name of the member that will use the data directory
-    #[arg(long, default_value = "default")]
+    #[arg(long, default_value = "default", value_parser = parse_member_name)]
     name: String,
     /// All members of the new cluster. Defaults to this member alone
     #[arg(long, value_name = "NAME=PEER-URL", value_delimiter = ',')]
@@ -37,8 +39,8 @@ pub struct RestoreArgs {
     #[arg(long, default_value = "kuorum-cluster")]
     initial_cluster_token: String,
     /// This member's peer URLs, which must agree with --initial-cluster. This flag is never taken from the environment
-    #[arg(long = "initial-advertise-peer-urls", id = COMMAND_LINE_ONLY, value_name = "URL", value_delimiter = ',')]
-    peer_urls: Vec<String>,
+    #[arg(long = "initial-advertise-peer-urls", id = COMMAND_LINE_ONLY, value_name = "URL", value_parser = parse_urls)]
+    peer_urls: Vec<List<String>>,
     #[command(flatten)]
     moment: MomentArgs,
     #[command(flatten)]
@@ -108,21 +110,22 @@ fn restore(file: &Path, options: &RestoreOptions, out: Output) -> Result<()> {
 impl RestoreArgs {
     /// Returns the peer URLs of each member.
     fn initial_cluster(&self) -> Result<BTreeMap<String, Vec<String>>> {
+        let peer_urls = List::concat(&self.peer_urls);
         let mut members = parse_initial_cluster(&self.initial_cluster.join(","))?;
         if members.is_empty() {
-            let urls = if self.peer_urls.is_empty() {
+            let urls = if peer_urls.is_empty() {
                 vec![DEFAULT_PEER_URL.to_owned()]
             } else {
-                self.peer_urls.clone()
+                peer_urls.clone()
             };
             members.insert(self.name.clone(), urls);
         }
 
-        if !self.peer_urls.is_empty()
+        if !peer_urls.is_empty()
             && let Some(urls) = members.get(&self.name)
         {
             ensure!(
-                BTreeSet::from_iter(urls) == BTreeSet::from_iter(&self.peer_urls),
+                BTreeSet::from_iter(urls) == BTreeSet::from_iter(&peer_urls),
                 "--initial-advertise-peer-urls differs from the URLs of {} in --initial-cluster",
                 self.name
             );

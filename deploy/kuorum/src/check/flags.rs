@@ -9,6 +9,7 @@ use kuorum_apiserver_options::Config;
 use kuorum_apiserver_options::sni::SniCertKey;
 use kuorum_schema::features::Release;
 use kuorum_schema::messages::with_causes;
+use kuorum_tls::{GrpcClient, KeyPair};
 use nix::unistd::{AccessFlags, access};
 
 use super::defaults;
@@ -45,34 +46,33 @@ pub enum Settings {
     Member(Box<kuorum_storage::Config>),
 }
 
-/// Checks all that does not depend on the release. Returns the settings of a front-end, without the refused flags.
-pub fn check(server: &Server, parser: Parser, report: &mut Report) -> Option<Config> {
+/// Checks all that does not depend on the release. Returns the settings, without the refused flags.
+pub fn check(server: &Server, parser: Parser, report: &mut Report) -> Option<Settings> {
     let source = server.program.name();
     let mut check = Check { server, source, parser, report, is_partial: false };
 
     let flags = check.resolved_flags();
-    let Parsed { settings, warnings, files } = check.parse_accepted(&flags)?;
+    let Parsed { mut settings, warnings, files } = check.parse_accepted(&flags)?;
     for warning in warnings {
         check.report.add(Warning, source, warning);
     }
 
-    match settings {
+    match &mut settings {
         Settings::FrontEnd(config) => {
-            if let Err(error) = check.front_end(Config::clone(&config), files) {
+            if let Err(error) = check.front_end(Config::clone(config), files) {
                 check.refuse(error);
             }
-            Some(*config)
         }
         Settings::Member(config) => {
             if !check.is_partial {
-                defaults::check_member(&config, check.report);
+                defaults::check_member(config, check.report);
             }
-            if let Err(error) = check.member(*config) {
+            if let Err(error) = check.member(config) {
                 check.refuse(with_causes(&error));
             }
-            None
         }
     }
+    Some(settings)
 }
 
 /// The check of one server.
@@ -158,14 +158,20 @@ impl<'a> Check<'a> {
         files.extend(config.authentication.client_ca_crl_file.clone());
 
         if self.can_read(&files) {
+            if let (Some(ca), Some(certificate), Some(key)) =
+                (&config.storage_cafile, &config.storage_certfile, &config.storage_keyfile)
+                && !config.storage_urls()?.iter().any(|url| url.starts_with("http://"))
+            {
+                GrpcClient::load(ca, &KeyPair::from_files(certificate, key))?;
+            }
             server::check::files(config)?;
             files.iter().for_each(|file| self.report.add_file(file));
         }
         Ok(())
     }
 
-    fn member(&mut self, mut config: kuorum_storage::Config) -> anyhow::Result<()> {
-        for warning in pki::defaults::member_lists(&mut config) {
+    fn member(&mut self, config: &mut kuorum_storage::Config) -> anyhow::Result<()> {
+        for warning in pki::defaults::member_lists(config) {
             self.report.add(Warning, self.source, warning);
         }
         config.validate()?;

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
+pub use self::files::read_start;
 use self::manifest::Manifests;
 use super::report::Severity::NotChecked;
 use super::report::{INPUT, Report};

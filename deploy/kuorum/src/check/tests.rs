@@ -1,5 +1,7 @@
 //! Tests the findings for manifests and command lines.
 
+mod certificates;
+
 use clap::FromArgMatches;
 use serde_json::{Value, json};
 
@@ -193,10 +195,9 @@ fn a_default_differs_only_without_its_flag() {
             .collect()
     };
 
-    assert_eq!(needed("kube-apiserver --cert-dir=a"), ["--allow-privileged=false", "--authorization-mode=AlwaysAllow"]);
-    let explicit = "kube-apiserver --allow_privileged --authorization-config a --tls-cert-file=a";
+    assert_eq!(needed("kube-apiserver --cert-dir=a"), ["--authorization-mode=AlwaysAllow"]);
+    let explicit = "kube-apiserver --authorization_config a --tls-cert-file=a";
     assert!(needed(explicit).is_empty());
-    assert_eq!(needed(&format!("{explicit} --audit-log-path=a --audit-log-maxage=3")), ["--audit-log-maxbackup=0"]);
 }
 
 #[test]
@@ -278,6 +279,41 @@ async fn an_unreadable_file_of_a_directory_is_a_blocker_unless_it_is_plainly_unr
         assert_eq!(report.blockers(), blockers, "{name}: {report}");
         assert!(report.findings.iter().any(|finding| finding.message.contains(name)), "{name}: {report}");
     }
+}
+
+#[tokio::test]
+async fn a_manifest_that_is_cut_off_anywhere_is_never_passed_over() {
+    let manifest =
+        "apiVersion: v1\nkind: Pod\nmetadata:\n  name: a\nspec:\n  containers:\n  - command:\n    - kube-apiserver";
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("b.yaml"), pod(&["etcd"]).to_string()).unwrap();
+    std::fs::write(dir.path().join("etcd-service.yaml"), "apiVersion: v1\nkind: Service").unwrap();
+    std::fs::write(dir.path().join("kube-scheduler.yaml"), "apiVersion: v1\nkind: Pod").unwrap();
+
+    for length in 0..manifest.len() {
+        std::fs::write(dir.path().join("kube-apiserver.yaml"), &manifest[..length]).unwrap();
+        let report = report_of(dir.path()).await.unwrap();
+
+        assert_eq!(report.blockers(), 1, "{length}: {report}");
+        assert!(report.findings[0].message.contains("kube-apiserver.yaml may describe a server"), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn what_yaml_does_not_read_as_a_string_is_a_blocker_that_shows_it() {
+    let manifest = r"
+kind: Pod
+spec:
+  containers:
+  - command:
+    - kube-apiserver
+    - --oidc-username-prefix=oidc:
+    - --oidc-groups-prefix=a: b
+    args: [--secure-port, 443]
+    env: [{name: A, value: true}]
+";
+    let expected = ["`--oidc-username-prefix=oidc:` in quotes", "`--oidc-groups-prefix=a: b`", "`443`", "`true`"];
+    assert_findings(manifest, &expected.map(|text| (Blocker, text))).await;
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Tests the files that `pki init` and `pki rotate` write.
 
 mod clocks;
+mod hosts;
 mod replacement;
 mod revocation;
 
@@ -15,9 +16,9 @@ use super::*;
 
 fn spec() -> PkiSpec {
     PkiSpec {
-        sans: vec!["api.example.com".into(), "192.0.2.7".into()],
+        sans: vec!["api.example.com".parse().unwrap(), "192.0.2.7".parse().unwrap()],
         members: vec!["store-1=store-1,192.0.2.1".parse().unwrap(), "store-2".parse().unwrap()],
-        service_cluster_ip_range: "10.96.0.0/12".into(),
+        service_addresses: vec!["10.96.0.0/12".parse().unwrap()],
         days: 30,
     }
 }
@@ -81,7 +82,7 @@ fn a_new_name_reissues_the_serving_certificate() {
     init(&layout, &spec(), ExistingFiles::Keep).unwrap();
     assert!(!ensure_serving_names(&layout, &spec()).unwrap());
 
-    let more = PkiSpec { sans: vec!["other.example.com".into()], ..spec() };
+    let more = PkiSpec { sans: vec!["other.example.com".parse().unwrap()], ..spec() };
     assert!(ensure_serving_names(&layout, &more).unwrap());
     let serving = hosts(&layout.apiserver().cert);
     assert!(serving.contains(&"other.example.com".to_owned()) && serving.contains(&"192.0.2.7".to_owned()));
@@ -115,7 +116,7 @@ fn member_names_cannot_leave_the_directory() {
 #[test]
 fn the_first_address_of_a_service_cidr_is_computed() {
     for (range, first) in [("10.0.0.0/24", "10.0.0.1"), ("10.96.3.0/12", "10.96.0.1"), ("fd00::/108", "fd00::1")] {
-        assert_eq!(first_address(range).unwrap().to_string(), first);
+        assert_eq!(range.parse::<ServiceAddress>().unwrap().0.to_string(), first);
     }
     for (bad, expected) in [
         ("10.0.0.0", "is not a CIDR"),
@@ -124,7 +125,7 @@ fn the_first_address_of_a_service_cidr_is_computed() {
         ("x/8", "is not a CIDR"),
         ("fd00::/127", "too small"),
     ] {
-        let error = first_address(bad).map(drop).unwrap_err().to_string();
+        let error = bad.parse::<ServiceAddress>().unwrap_err();
         assert!(error.contains(expected), "{bad}: {error}");
     }
 }

@@ -31,10 +31,20 @@ impl SettingsFile {
 
     /// Returns the arguments with which the file sets a flag.
     pub fn arguments(&self, arg: &Arg) -> Result<Vec<OsString>> {
-        let Some(setting) = self.settings.iter().find(|entry| arg.get_long() == Some(entry.key.as_str())) else {
-            return Ok(Vec::new());
-        };
+        let Some(setting) = self.setting(arg) else { return Ok(Vec::new()) };
         arguments(arg, &setting.value).with_context(|| self.path.display().to_string())
+    }
+
+    /// Returns a warning if the file sets a flag that `source` sets too.
+    pub fn overridden(&self, arg: &Arg, source: &str) -> Option<String> {
+        let Entry { key, line, .. } = self.setting(arg)?;
+        Some(format!("{key} in line {line} of {} is ignored, because {source} overrides it", self.path.display()))
+    }
+
+    /// A key without a value sets nothing.
+    fn setting(&self, arg: &Arg) -> Option<&Entry> {
+        let entry = self.settings.iter().find(|entry| arg.get_long() == Some(entry.key.as_str()))?;
+        (!matches!(entry.value.content, Content::Null)).then_some(entry)
     }
 }
 
@@ -88,7 +98,6 @@ fn values(arg: &Arg, node: &Node) -> Result<Vec<Written>, SourceError> {
     let is_repeatable = matches!(arg.get_action(), ArgAction::Append);
 
     match &node.content {
-        Content::Null => Ok(Vec::new()),
         Content::List(items) if items.is_empty() && is_selection(name) => {
             Ok(vec![Written { line: node.line, text: String::new() }])
         }
@@ -138,11 +147,18 @@ fn spelling(arg: &Arg, text: &str, value: &Value) -> String {
     let flag = Flag { arg, value: text.trim_end_matches('\n').to_owned() };
 
     let is_boolean = value.is_boolean() && (flag.has_type::<bool>() || MAPS_OF_BOOLEANS.contains(&flag.name()));
+    let is_number = value.is_number() && !may_separate_thousands(text);
     // As in a flag, `010` is decimal.
-    let is_integer = value.is_number() && flag.is_integer() && text.parse::<i128>().is_err();
-    let is_other_number = value.is_number() && flag.validate().is_err();
+    let is_integer = is_number && flag.is_integer() && text.parse::<i128>().is_err();
+    let is_other_number = is_number && flag.validate().is_err();
     if is_boolean || is_integer || is_other_number {
         return value.to_string();
     }
     flag.value
+}
+
+/// In many countries `1.000` is a thousand, whereas YAML reads 1.
+fn may_separate_thousands(text: &str) -> bool {
+    text.split_once('.')
+        .is_some_and(|(_, digits)| digits.len() == 3 && digits.bytes().all(|byte| byte.is_ascii_digit()))
 }

@@ -1,6 +1,7 @@
 //! Tests the precedence of the sources, and what a file's spellings mean.
 
 mod equivalence;
+mod typed_values;
 
 use super::*;
 use crate::cli::{self, ParseError};
@@ -22,10 +23,17 @@ fn command() -> Command {
         )
 }
 
+fn environment(variables: &[(&str, &str)]) -> Environment {
+    variables
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), value.into()))
+        .collect()
+}
+
 fn merged(line: &str, env: &[(&str, &str)]) -> Result<Vec<String>> {
     let arguments = line.split(' ').map(OsString::from).collect();
-    let env = |name: &str| env.iter().find(|(key, _)| *key == name).map(|(_, value)| OsString::from(value));
-    Ok(merge_sources(command(), arguments, env)?
+    let env = environment(env);
+    Ok(merge_sources(command(), arguments, |name| Variable::find(&env, name), &mut Vec::new())?
         .into_iter()
         .map(|arg| arg.into_string().unwrap())
         .collect())
@@ -53,6 +61,35 @@ fn flag_then_environment_then_file() {
 
     let from_flag = merged("kuorum serve --secure-port=3", &[config, ("KUORUM_SECURE_PORT", "2")]).unwrap();
     assert!(!from_flag.iter().any(|arg| arg.ends_with("=2") || arg.ends_with("=1")), "{from_flag:?}");
+}
+
+#[test]
+fn an_overridden_setting_gets_a_warning_without_its_values() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "name: a\ninitial-cluster-token: secret\ndata-dir: a\nlog-level:\nsnapshot-count: 9")
+        .unwrap();
+    let path = file.path().display();
+    let line = format!("etcd --config={path} --name=b --log-level=warn");
+    let env = environment(&[("KUORUM_INITIAL_CLUSTER_TOKEN", "secret"), ("ETCD_DATA_DIR", "b")]);
+
+    let Ok(invocation) = cli::parse(line.split(' ').map(OsString::from).collect(), &env) else {
+        panic!("rejected: {line}");
+    };
+
+    let warning = |setting, source| format!("{setting} of {path} is ignored, because the {source} overrides it");
+    let expected = [
+        warning("name in line 1", "flag --name"),
+        warning("data-dir in line 3", "variable ETCD_DATA_DIR"),
+        warning("initial-cluster-token in line 2", "variable KUORUM_INITIAL_CLUSTER_TOKEN"),
+    ];
+    assert_eq!(invocation.warnings, expected);
+}
+
+#[test]
+fn the_end_of_a_windows_line_is_no_part_of_a_variable() {
+    let error = merged("kuorum serve", &[("KUORUM_KEY", "a\r")]).unwrap_err().to_string();
+    assert!(error.starts_with(r#"KUORUM_KEY is "a\r", which ends with a carriage return"#), "{error}");
+    assert_eq!(merged("kuorum serve", &[("KUORUM_KEY", "\r")]).unwrap(), ["kuorum", "serve"]);
 }
 
 #[test]
@@ -93,6 +130,7 @@ fn a_file_means_what_its_flags_mean() {
         ("apiserver", "admission-control: []", "--admission-control="),
         ("apiserver", "logging-format: json\nsecure_port: 010", "--log-format=json --secure-port=10"),
         ("apiserver", "audit-log-path: >\n  /a.log\n", "--audit-log-path=/a.log"),
+        ("apiserver", "secure-port: 443.0\ngoaway-chance: 0.001", "--secure-port=443 --goaway-chance=0.001"),
         ("dev", "controllers: []", "--controllers="),
         ("storage", "name: no\ninitial-cluster-token: 007", "--name=no --initial-cluster-token=007"),
         ("storage", "quota-backend-bytes: 8e+09", "--quota-backend-bytes=8000000000"),
@@ -110,6 +148,7 @@ fn what_cannot_take_effect_is_an_error_with_its_line() {
         ("v: 1\nsecure-prt: 1", "line 2: unknown key \"secure-prt\""),
         ("[1]", "line 1: expected a map"),
         ("v: 1\nanonymous-auth: 7", "line 2: invalid value '7' for anonymous-auth"),
+        ("v: 1\nmax-requests-inflight: 1.000", "line 2: invalid value '1.000' for max-requests-inflight"),
         ("v: 1\nsecure-port: 70000", "line 2: invalid value '70000' for secure-port"),
         (
             "storage-servers: a:1\netcd-servers: b:1",

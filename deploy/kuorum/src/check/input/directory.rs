@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow};
 use kuorum_schema::text::to_utf8_bytes;
 
 use super::files;
-use super::manifest::{Manifests, resembles_manifest};
+use super::manifest::{Manifests, mentions_server, resembles_manifest};
 use crate::check::report::Severity::{Blocker, NotChecked};
 use crate::check::report::{INPUT, Report};
 use crate::check::server::Server;
@@ -66,8 +66,4 @@ fn is_plainly_unrelated(file: &Path) -> bool {
     let text = String::from_utf8_lossy(&content);
     let may_start_a_program = resembles_manifest(&text) || text.contains("ExecStart") || text.contains(" --");
     !(may_start_a_program && mentions_server(&text))
-}
-
-fn mentions_server(text: &str) -> bool {
-    text.contains("apiserver") || text.contains("etcd")
 }

@@ -7,10 +7,13 @@ use kuorum_schema::yaml::{self, YamlError};
 use kuorum_schema::{Value, catalog, codec};
 
 use super::shell;
-use crate::check::report::Severity::{NotChecked, Warning};
+use crate::check::report::Severity::{Blocker, NotChecked, Warning};
 use crate::check::report::{INPUT, Report};
 use crate::check::server::{Server, Word};
 use crate::drop_in::Program;
+
+/// The kinds that are a Pod or have a template for one.
+const WORKLOADS: [&str; 6] = ["Pod", "Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job"];
 
 /// What can be read of a file with manifests.
 #[derive(Default)]
@@ -93,21 +96,78 @@ fn servers(object: &Value, file: &str, report: &mut Report) -> Vec<Server> {
         None => file.to_owned(),
     };
     let template = &object["spec"]["template"];
-    let pod = Pod::of(if template.is_set() { template } else { object });
+    let pod = if template.is_set() { template } else { object };
 
+    let earlier_findings = report.findings.len();
     let mut all = Vec::new();
-    for container in pod.spec().containers().iter() {
+    for written in pod["spec"]["containers"].as_array().into_iter().flatten() {
+        let mut quoted = written.clone();
+        let unquoted = quote_texts(&mut quoted);
+        let container = Container::of(&quoted);
         let found = servers_of_container(container, &origin);
-        if found.is_empty()
-            && let Some(program) = suggested_program(container)
-        {
+
+        if let Some(server) = found.first() {
+            for text in unquoted {
+                let message = format!("{origin}: put `{text}` in quotes, because YAML does not read it as a string");
+                report.add(Blocker, server.program.name(), message);
+            }
+        } else if let Some(program) = suggested_program(container) {
             let message =
                 format!("{origin}, because the command of {:?} is not understood: use --pid", container.name());
             report.add(NotChecked, program.name(), message);
         }
         all.extend(found);
     }
+
+    let is_unmentioned = all.is_empty() && report.findings.len() == earlier_findings;
+    let file_name = file.rsplit('/').next().unwrap_or(file);
+    if is_unmentioned && is_cut_off(object, Pod::of(pod)) && mentions_server(&format!("{file_name} {object}")) {
+        let message = format!("{origin} may describe a server, but has no container with an image: is it cut off?");
+        report.add(Blocker, INPUT, message);
+    }
     all
+}
+
+/// Whether an object begins like a workload, and ends before it names an image. Any beginning of a manifest is YAML.
+fn is_cut_off(object: &Value, pod: &Pod) -> bool {
+    let kind = object["kind"].as_str().unwrap_or_default();
+    let is_manifest = !kind.is_empty() || object.get("apiVersion").is_some();
+    let has_image = pod.spec().containers().iter().any(|container| !container.image().is_empty());
+    is_manifest && WORKLOADS.iter().any(|workload| workload.starts_with(kind)) && !has_image
+}
+
+pub fn mentions_server(text: &str) -> bool {
+    text.contains("apiserver") || text.contains("etcd")
+}
+
+/// Turns a container's arguments and variables into the strings that were meant, and returns those that were none.
+/// Without quotes, `- 443` is a number and `- --prefix=oidc:` a map, and the kubelet rejects the Pod.
+fn quote_texts(container: &mut Value) -> Vec<String> {
+    let mut unquoted = Vec::new();
+    let mut quote = |value: &mut Value| {
+        if !value.is_null() && value.as_str().is_none() {
+            let text = as_written(value);
+            *value = text.clone().into();
+            unquoted.push(text);
+        }
+    };
+
+    for list in ["command", "args"] {
+        let items = container.get_mut(list).and_then(Value::as_array_mut);
+        items.into_iter().flatten().for_each(&mut quote);
+    }
+    let variables = container.get_mut("env").and_then(Value::as_array_mut);
+    let values = variables.into_iter().flatten().filter_map(|variable| variable.get_mut("value"));
+    values.for_each(quote);
+    unquoted
+}
+
+fn as_written(value: &Value) -> String {
+    match value.as_object().and_then(|map| map.iter().next()) {
+        Some((key, value)) if value.is_null() => format!("{key}:"),
+        Some((key, value)) => format!("{key}: {}", as_written(value)),
+        None => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+    }
 }
 
 fn servers_of_container(container: &Container, origin: &str) -> Vec<Server> {
