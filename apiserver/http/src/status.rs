@@ -394,6 +394,11 @@ impl ApiError {
         }
     }
 
+    /// Converts the error of a step that only this server can fail, so that no failure policy applies to it.
+    pub fn into_undecided(self) -> Undecided {
+        self.undecided().unwrap_or_else(|| Undecided::Unavailable(self.to_string()))
+    }
+
     /// Wraps an error in another, unless the client should retry it.
     pub fn map_final(self, wrap: impl FnOnce(ApiError) -> ApiError) -> ApiError {
         if self.undecided().is_some() { self } else { wrap(self) }

@@ -18,6 +18,7 @@ use kuorum_cache::Resource;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
+use kuorum_schema::request::Undecided;
 use tokio::time::Instant;
 
 use crate::app::App;
@@ -69,6 +70,32 @@ pub async fn wait_for_discovery(request: &Request) -> Result<(), ApiError> {
     request.app.check_apis_known()?;
     try_catch_up(&request.app, request.deadline).await;
     request.check_no_unload()
+}
+
+/// Finds the built-in or custom kind that a guard was told to look at. `None` means that the cluster has no such kind,
+/// because whatever keeps this front-end from knowing is an error to retry.
+pub async fn find_kind(
+    request: &Request,
+    group: &str,
+    version: &str,
+    kind: &str,
+) -> Result<Option<Arc<Kind>>, Undecided> {
+    let app = &request.app;
+    let find = || app.kinds.load().registry.kind(group, version, kind).cloned();
+    if let found @ Some(_) = find() {
+        return Ok(found);
+    }
+
+    // CRDs that are loaded again after this check would not be served yet, so it precedes the wait for them.
+    app.check_apis_known().map_err(ApiError::into_undecided)?;
+    catch_up(app, request.deadline).await.map_err(ApiError::into_undecided)?;
+    if let found @ Some(_) = find() {
+        return Ok(found);
+    }
+
+    app.check_apis_readable()?;
+    request.check_no_unload().map_err(ApiError::into_undecided)?;
+    Ok(None)
 }
 
 /// Waits until at least `changes` CRD changes have been applied.

@@ -68,20 +68,33 @@ async fn populate(server: &Server) {
     let level = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}});
     server.patch(CORE, MERGE, &level).await.is(200);
 
-    let policy = json!({"metadata": {"name": "p"}, "spec": {
-        "failurePolicy": "Ignore", "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
-        "matchConstraints": {"resourceRules": [rule("CREATE", "podtemplates")]},
-        "validations": [{"expression": "params.data.k != 'v'"}],
-    }});
-    create(&format!("{ADMISSION}/validatingadmissionpolicies"), policy).await;
-    let binding = json!({"metadata": {"name": "p"}, "spec": {
-        "policyName": "p", "validationActions": ["Deny"],
-        "paramRef": {"name": "owner", "namespace": "default", "parameterNotFoundAction": "Allow"},
-    }});
-    create(&format!("{ADMISSION}/validatingadmissionpolicybindings"), binding).await;
+    forbid_creates(server, "podtemplates", "Ignore", &owner).await;
+    forbid_creates(server, "serviceaccounts", "Ignore", &custom).await;
 }
 
-fn forbidden_writes() -> [(&'static str, Value); 4] {
+/// Creates a policy that denies each create of `resource`, provided that it finds its parameter `param`.
+pub async fn forbid_creates(server: &Server, resource: &str, failure_policy: &str, param: &Value) {
+    let policy = json!({"metadata": {"name": resource}, "spec": {
+        "failurePolicy": failure_policy, "paramKind": {"apiVersion": param["apiVersion"], "kind": param["kind"]},
+        "matchConstraints": {"resourceRules": [rule("CREATE", resource)]},
+        "validations": [{"expression": "params.metadata.name == ''"}],
+    }});
+    server
+        .post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy)
+        .await
+        .is(201);
+
+    let binding = json!({"metadata": {"name": resource}, "spec": {
+        "policyName": resource, "validationActions": ["Deny"],
+        "paramRef": {"name": param["metadata"]["name"], "namespace": "default", "parameterNotFoundAction": "Allow"},
+    }});
+    server
+        .post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
+        .await
+        .is(201);
+}
+
+fn forbidden_writes() -> [(&'static str, Value); 5] {
     let mut large = pod("large");
     large["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "2"}});
     let mut on_host = pod("on-host");
@@ -91,6 +104,7 @@ fn forbidden_writes() -> [(&'static str, Value); 4] {
         ("pods", large),
         ("pods", on_host),
         ("secrets", json!({"metadata": {"name": "s"}})),
+        ("serviceaccounts", json!({"metadata": {"name": "a"}})),
         ("podtemplates", json!({"metadata": {"name": "t"}, "template": {"spec": pod("")["spec"]}})),
     ]
 }
@@ -105,6 +119,7 @@ async fn whichever_resource_is_unloaded_nothing_is_deleted_admitted_or_denied_be
     let controllers = server.run_controllers("*");
     tokio::spawn(kuorum_apiserver_controllers::address_repair::run(server.app.clone()));
     tokio::spawn(kuorum_apiserver_controllers::api_services::run(server.app.clone()));
+    tokio::spawn(kuorum_apiserver::diagnosis::run(server.app.clone()));
     populate(&server).await;
     sleep(Duration::from_secs(120)).await;
 
@@ -134,6 +149,15 @@ async fn whichever_resource_is_unloaded_nothing_is_deleted_admitted_or_denied_be
         for code in [allowed, custom, discovery] {
             assert!([200, 429].contains(&code), "without {name}: {allowed}, {custom} and {discovery}");
         }
+
+        // The revision shows below that the advice deletes nothing if it is followed as it is printed.
+        let problems = server.get("/debug/clients").await.is(200).json()["problems"].to_string();
+        match problems.split_once("`kubectl delete --raw ") {
+            Some((_, command)) => drop(server.delete(command.split_once('`').unwrap().0).await),
+            None => assert!(problems.contains("Deleting some frees no memory"), "without {name}: {problems}"),
+        }
+        let holds_others = ["namespaces", "customresourcedefinitions"].contains(&kind.descriptor.plural);
+        assert_eq!(problems.contains("kubectl delete"), !holds_others, "{problems}");
 
         let collection = kind.collection_path("");
         server.get(&format!("{collection}?limit=1")).await.is(200);
@@ -237,6 +261,51 @@ async fn a_write_fails_if_a_resource_is_unloaded_while_its_guards_decide() {
     };
     tokio::join!(create, unload).0.is(429);
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_crds_a_guard_that_needs_a_custom_kind_neither_admits_nor_denies() {
+    let config = Config {
+        authorization_mode: vec!["RBAC".into()],
+        enable_admission_plugins: vec!["OwnerReferencesPermissionEnforcement".into()],
+        ..without_service_accounts()
+    };
+    let server = Server::with_config(config).await;
+    create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
+    let custom = server.post(WIDGETS, &widget("w", json!({}))).await.is(201).json();
+    forbid_creates(&server, "secrets", "Ignore", &custom).await;
+    forbid_creates(&server, "serviceaccounts", "Fail", &custom).await;
+
+    let rules = json!([{"apiGroups": ["*"], "resources": ["configmaps", "widgets/finalizers"], "verbs": ["*"]}]);
+    let role = json!({"metadata": {"name": "r"}, "rules": rules});
+    server.post(&format!("{RBAC}/clusterroles"), &role).await.is(201);
+    let binding = json!({
+        "metadata": {"name": "r"}, "subjects": [{"kind": "User", "name": "alice"}],
+        "roleRef": {"kind": "ClusterRole", "name": "r"},
+    });
+    server.post(&format!("{RBAC}/clusterrolebindings"), &binding).await.is(201);
+
+    let mut owned = with_owners(config_map("owned"), &[&custom]);
+    owned["metadata"]["ownerReferences"][0]["blockOwnerDeletion"] = true.into();
+    let codes = async || {
+        let object = json!({"metadata": {"name": "a"}});
+        let alice = [("authorization", "Bearer alice-token")];
+        let path = format!("{CONFIG_MAPS}?dryRun=All");
+        [
+            server.post(&format!("{CORE}/secrets"), &object).await.code,
+            server.post(&format!("{CORE}/serviceaccounts"), &object).await.code,
+            server.call_with("POST", &path, &alice, Some(owned.to_string())).await.code,
+        ]
+    };
+    assert_eq!(codes().await, [422, 422, 201]);
+
+    let crds = resource(&server, "apiextensions.k8s.io/customresourcedefinitions");
+    crds.unload();
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(codes().await, [429; 3]);
+
+    load_again(&server, &crds);
+    assert_eq!(codes().await, [422, 422, 201]);
 }
 
 #[tokio::test]

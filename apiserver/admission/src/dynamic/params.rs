@@ -1,8 +1,11 @@
 //! Resolves the parameter objects of a policy binding.
 
+mod extension;
+
 use std::sync::Arc;
 
 use kuorum_apiserver_http::request::info::group_version;
+use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::backends::webhook::format_gvk;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::{LabelView, ObjectStorage};
@@ -17,6 +20,7 @@ use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::request::{GuardError, Undecided};
 use kuorum_schema::selector::Selector;
 
+use self::extension::ExtensionKind;
 use super::matching::parse_selector;
 use crate::Review;
 
@@ -28,24 +32,32 @@ pub struct ParamRef {
     required: bool,
 }
 
-/// Resolves a policy's `paramKind`.
-pub async fn param_kind(request: &ResourceRequest<'_>, reference: &ParamKind) -> Result<Arc<Kind>, GuardError> {
-    let (group, version) = group_version(reference.api_version()).unwrap_or_default();
-    let find = || {
-        request
-            .app
-            .kinds
-            .load()
-            .registry
-            .kind(group, version, reference.kind())
-            .cloned()
-    };
-    if let Some(kind) = find() {
-        return Ok(kind);
+/// Where the objects of a policy's `paramKind` are.
+pub enum ParamSource {
+    Store(Arc<Kind>),
+    Extension(ExtensionKind),
+}
+
+impl ParamSource {
+    pub async fn resolve(request: &ResourceRequest<'_>, reference: &ParamKind) -> Result<Self, GuardError> {
+        let (group, version) = group_version(reference.api_version()).unwrap_or_default();
+        if let Some(kind) = custom::find_kind(request.base, group, version, reference.kind()).await? {
+            return Ok(ParamSource::Store(kind));
+        }
+
+        match ExtensionKind::find(request.app, group, version, reference.kind())? {
+            Some(kind) => Ok(ParamSource::Extension(kind)),
+            None => Err(format!("failed to find resource referenced by paramKind: '{}'", format_gvk(reference)).into()),
+        }
     }
 
-    custom::catch_up(request.app, request.deadline).await?;
-    find().ok_or_else(|| format!("failed to find resource referenced by paramKind: '{}'", format_gvk(reference)).into())
+    /// Whether expressions see the objects without a schema.
+    pub fn is_unstructured(&self) -> bool {
+        match self {
+            ParamSource::Store(kind) => kind.is_unstructured(),
+            ParamSource::Extension(_) => true,
+        }
+    }
 }
 
 impl ParamRef {
@@ -59,22 +71,37 @@ impl ParamRef {
     }
 
     /// Returns the parameter objects. The policy is evaluated once for each of them.
-    pub async fn collect(&self, review: &Review<'_>, kind: &Arc<Kind>) -> Result<Vec<Value>, GuardError> {
+    pub async fn collect(&self, review: &Review<'_>, source: &ParamSource) -> Result<Vec<Value>, GuardError> {
+        let params = match source {
+            ParamSource::Store(kind) => self.collect_stored(review, kind).await?,
+            ParamSource::Extension(kind) => {
+                let namespace = self.namespace(review, kind.is_namespaced)?;
+                self.check_selector()?;
+                let mut candidates = kind.read(review.request, namespace, &self.name).await?;
+                candidates.retain(|param| self.selects(param));
+                candidates
+            }
+        };
+
+        if params.is_empty() && self.required {
+            return Err("no params found for policy binding with `Deny` parameterNotFoundAction"
+                .to_owned()
+                .into());
+        }
+        Ok(params)
+    }
+
+    async fn collect_stored(&self, review: &Review<'_>, kind: &Arc<Kind>) -> Result<Vec<Value>, GuardError> {
         let request = ResourceRequest { kind, ..*review.request };
         let loaded = tokio::time::timeout_at(request.deadline, request.app.resource_when_loaded(kind)).await;
-        let resource = loaded.map_err(|_| Undecided::Deadline)??;
-        let objects = ObjectStorage::new(&request)?;
-        let mut params = self.read(review, &objects, &resource).await?;
-        let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);
+        let resource = loaded.map_err(|_| Undecided::Deadline)?.map_err(ApiError::into_undecided)?;
+        let objects = ObjectStorage::new(&request).map_err(ApiError::into_undecided)?;
+        let params = self.read(review, &objects, &resource).await?;
 
+        let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);
         if params.is_empty() && (self.required || is_named()) {
-            objects.fence().await?;
-            params = self.read(review, &objects, &resource).await?;
-            if params.is_empty() && self.required {
-                return Err("no params found for policy binding with `Deny` parameterNotFoundAction"
-                    .to_owned()
-                    .into());
-            }
+            objects.fence().await.map_err(ApiError::into_undecided)?;
+            return self.read(review, &objects, &resource).await;
         }
         Ok(params)
     }
@@ -92,7 +119,7 @@ impl ParamRef {
 
         let mut params = Vec::with_capacity(candidates.len());
         for object in &candidates {
-            let mut param = objects.as_serialized(object)?;
+            let mut param = objects.as_serialized(object).map_err(ApiError::into_undecided)?;
             if !self.selects(&param) {
                 continue;
             }
@@ -104,6 +131,25 @@ impl ParamRef {
             params.push(param);
         }
         Ok(params)
+    }
+
+    /// Returns the namespace of the parameters, which is empty for a cluster-scoped kind.
+    fn namespace<'a>(&'a self, review: &'a Review<'_>, is_namespaced: bool) -> Result<&'a str, String> {
+        match (is_namespaced, self.namespace.as_str()) {
+            (true, "") if review.namespace.is_empty() => {
+                Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources".to_owned())
+            }
+            (true, "") => Ok(review.namespace),
+            (true, named) | (false, named @ "") => Ok(named),
+            (false, _) => Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`".to_owned()),
+        }
+    }
+
+    fn check_selector(&self) -> Result<(), String> {
+        match &self.selector {
+            Err(error) if self.name.is_empty() => Err(error.clone()),
+            _ => Ok(()),
+        }
     }
 
     fn selects(&self, param: &Value) -> bool {
@@ -122,20 +168,7 @@ impl ParamRef {
         kind: &Kind,
         resource: &Resource,
     ) -> Result<Vec<Arc<Object>>, GuardError> {
-        let namespace = match (resource.spec().namespaced, self.namespace.as_str()) {
-            (true, "") if review.namespace.is_empty() => {
-                return Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
-                    .to_owned()
-                    .into());
-            }
-            (true, "") => review.namespace,
-            (true, named) | (false, named @ "") => named,
-            (false, _) => {
-                return Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`"
-                    .to_owned()
-                    .into());
-            }
-        };
+        let namespace = self.namespace(review, resource.spec().namespaced)?;
 
         // A parameter that this front-end cannot decrypt is no failure of the policy.
         let unreadable = |error: StoreError| Undecided::Unavailable(error.to_string());

@@ -25,7 +25,7 @@ use super::configuration::{ConfigurationCache, Index, Matched};
 use super::expressions::{EvaluationError, Expression, Inputs};
 use super::manifests::{Manifests, Source};
 use super::matching::{MatchCriteria, RequestLabels, get_namespace, object_labels};
-use super::params::{ParamRef, param_kind};
+use super::params::{ParamRef, ParamSource};
 use super::versioned::VersionedRequest;
 use crate::Review;
 use crate::settings::decode_strict;
@@ -236,11 +236,11 @@ impl<'a, R> EvaluationPlan<'a, R> {
             return Ok(());
         }
 
-        let kind = match &policy.param_kind {
-            Some(reference) => Some(param_kind(review.request, ParamKind::of(reference)).await?),
+        let source = match &policy.param_kind {
+            Some(reference) => Some(ParamSource::resolve(review.request, ParamKind::of(reference)).await?),
             None => None,
         };
-        let has_custom_params = kind.as_ref().is_some_and(|kind| kind.is_unstructured());
+        let has_custom_params = source.as_ref().is_some_and(ParamSource::is_unstructured);
         let namespace = if policy.reads_namespace {
             namespace_object(review).await?
         } else {
@@ -252,10 +252,10 @@ impl<'a, R> EvaluationPlan<'a, R> {
             .iter()
             .filter(|binding| binding.criteria.matching_version(review).is_some())
         {
-            let params = match (binding.criteria.matches_selectors(labels).await, &binding.params, &kind) {
+            let params = match (binding.criteria.matches_selectors(labels).await, &binding.params, &source) {
                 (Err(error), ..) => Err(error.into()),
                 (Ok(false), ..) => continue,
-                (Ok(true), Some(params), Some(kind)) => params.collect(review, kind).await,
+                (Ok(true), Some(params), Some(source)) => params.collect(review, source).await,
                 (Ok(true), ..) => Ok(vec![Value::Null]),
             };
 

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 
 use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::custom;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::equality;
 use kuorum_kinds::metadata::object_meta;
@@ -75,9 +76,8 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
     for owner in blocking {
         let api_version = owner.api_version();
         let kind = owner.kind();
-        let served = review.request.app.kinds.load_full();
         let (group, version) = group_version(api_version).unwrap_or_default();
-        let Some(kind) = served.registry.kind(group, version, kind) else {
+        let Some(kind) = custom::find_kind(review.request.base, group, version, kind).await? else {
             return forbid(format!(
                 "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for APIVersion {api_version} Kind {kind}: no matches for kind {kind:?} in version {api_version:?}"
             ));

@@ -4,6 +4,7 @@
 use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::custom;
 use kuorum_apiserver_state::objects::fence;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
@@ -88,13 +89,8 @@ async fn may_read(
         .as_str()
         .and_then(group_version)
         .unwrap_or(("*", "*"));
-    let resource = request
-        .app
-        .kinds
-        .load()
-        .registry
-        .kind(group, version, kind.kind())
-        .map_or("*", |kind| kind.descriptor.plural);
+    let found = custom::find_kind(request.base, group, version, kind.kind()).await?;
+    let resource = found.map_or("*", |kind| kind.descriptor.plural);
 
     let attributes = Attributes {
         version,

@@ -88,6 +88,14 @@ impl App {
         Ok(self.check_none_unloaded(&API_DEFINITIONS)?)
     }
 
+    /// Fails if a CRD or an APIService cannot be decrypted, so that its API would seem not to exist.
+    pub fn check_apis_readable(&self) -> Result<(), Undecided> {
+        let mut definitions = API_DEFINITIONS.iter().filter_map(|prefix| self.store.resource(prefix));
+        definitions
+            .try_for_each(|resource| resource.check_all_readable(""))
+            .map_err(|error| Undecided::Unavailable(error.to_string()))
+    }
+
     /// Fails if one of the resources with these key prefixes is unloaded, so that its objects would seem to be missing.
     pub fn check_none_unloaded(&self, prefixes: &[&str]) -> Result<(), Undecided> {
         if !self.store.has_unloaded() {

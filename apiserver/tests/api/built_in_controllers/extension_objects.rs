@@ -1,4 +1,4 @@
-//! The garbage collector and the quota controller with the objects of an extension API server.
+//! The garbage collector, the quota controller and policies with the objects of an extension API server.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -6,6 +6,7 @@ use kuorum_schema::{Value, json};
 
 use super::extension_server::{ExtensionServer, WIDGETS};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
+use crate::unloading::forbid_creates;
 
 const COLLECTOR: &str = "garbage-collector-controller";
 const QUOTA: &str = "/api/v1/namespaces/default/resourcequotas/widgets";
@@ -212,4 +213,19 @@ async fn a_resource_that_exceeds_the_memory_budget_is_not_counted_until_it_has_s
     });
     wait_for_usage(&server, "1").await;
     controllers.stop().await;
+}
+
+#[tokio::test]
+async fn a_policy_takes_its_parameter_from_the_server_and_is_not_skipped_if_that_is_busy() {
+    let (server, extension) = start().await;
+    let param = server.post(WIDGETS, &widget("param")).await.is(201).json();
+    forbid_creates(&server, "configmaps", "Ignore", &param).await;
+    server.post(CONFIG_MAPS, &config_map("a")).await.is(422);
+
+    extension.inject(|request| request.ends_with("/param").then(|| (429, String::new())));
+    server.post(CONFIG_MAPS, &config_map("a")).await.is(503);
+
+    extension.inject(|_| None);
+    server.delete(&format!("{WIDGETS}/param")).await.is(200);
+    server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
 }
