@@ -9,6 +9,8 @@ use kuorum_cache::MemberState;
 use kuorum_proto::v1::{AccountWindow, Diagnosis, Election, FrontEndReport};
 use kuorum_proto::{Prefix, REPORT_LIFETIME};
 use kuorum_schema::{Value, json};
+use prost::bytes::Bytes;
+use prost::{DecodeError, Message};
 
 use crate::cost::{self, Dimension};
 use crate::findings::{StoreSpace, client_problems};
@@ -45,18 +47,20 @@ pub struct Costs {
 }
 
 impl Costs {
-    pub fn to_wire(&self) -> AccountWindow {
-        AccountWindow {
+    /// Returns an encoded [`AccountWindow`].
+    pub fn to_wire(&self) -> Bytes {
+        let window = AccountWindow {
             duration_ms: self.duration.as_millis() as u64,
             accounts: self.table.to_wire(),
-        }
+        };
+        window.encode_to_vec().into()
     }
 
-    fn add(&mut self, window: Option<&AccountWindow>) {
-        if let Some(window) = window {
-            self.duration = self.duration.max(Duration::from_millis(window.duration_ms));
-            self.table.merge_wire(&window.accounts);
-        }
+    fn add(&mut self, encoded: &[u8]) -> Result<(), DecodeError> {
+        let window = AccountWindow::decode(encoded)?;
+        self.duration = self.duration.max(Duration::from_millis(window.duration_ms));
+        self.table.merge_wire(&window.accounts);
+        Ok(())
     }
 }
 
@@ -112,8 +116,12 @@ impl Overview {
         let problems = report.problems.iter().map(|problem| format!("front-end {address}: {problem}"));
         self.server_problems.extend(problems);
         self.front_ends.push(address.clone());
-        self.minute.add(report.last_minute.as_ref());
-        self.five_minutes.add(report.last_five_minutes.as_ref());
+
+        let added = self.minute.add(&report.last_minute);
+        if let Err(error) = added.and_then(|()| self.five_minutes.add(&report.last_five_minutes)) {
+            self.server_problems
+                .push(format!("front-end {address}: its report is invalid: {error}"));
+        }
     }
 
     /// Adds a front-end that has stopped renewing its Lease. Its last report is lost if its member has failed with it.

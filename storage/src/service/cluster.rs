@@ -428,6 +428,7 @@ impl Cluster for ClusterService {
         if !prefix.is_empty() {
             status.diagnosis.get_or_insert_default().reports = self.reports.list(prefix, &restriction)?;
         }
+        restriction.reserve_response(&status)?;
         Ok(Response::new(status))
     }
 

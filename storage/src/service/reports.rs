@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kuorum_proto::v1::FrontEndReport;
 use kuorum_proto::{Prefix, REPORT_BYTES_MAX, REPORT_LIFETIME};
 use parking_lot::Mutex;
@@ -16,6 +15,8 @@ use crate::tenant::PrefixRestriction;
 /// The reports of all callers that are not confined, and those of each tenant. The oldest makes room for a new one.
 const UNCONFINED_REPORTS_MAX: usize = 256;
 const TENANT_REPORTS_MAX: usize = 16;
+/// The problems that are kept of a report. An empty one takes two bytes in a message, and far more in memory.
+const PROBLEMS_MAX: usize = 256;
 
 /// The reports, the oldest first. Clones share state.
 #[derive(Clone, Default)]
@@ -24,32 +25,32 @@ pub struct Reports(Arc<Mutex<Vec<Entry>>>);
 struct Entry {
     tenant: Option<Prefix>,
     prefix: Prefix,
-    id: String,
-    /// Encoded, because a decoded message can be many times larger.
-    report: Bytes,
+    report: FrontEndReport,
     received_at: Instant,
 }
 
 impl Reports {
     /// # Errors
     /// If the caller may not use the report's prefix, or the report is too large.
-    pub(super) fn put(&self, report: FrontEndReport, caller: &PrefixRestriction) -> Result<(), Status> {
+    pub(super) fn put(&self, mut report: FrontEndReport, caller: &PrefixRestriction) -> Result<(), Status> {
         let prefix = permitted_prefix(&report.prefix, caller)?;
         if report.encoded_len() > REPORT_BYTES_MAX {
             return Err(Status::out_of_range(format!("a report may have at most {REPORT_BYTES_MAX} bytes")));
         }
 
+        report.problems.truncate(PROBLEMS_MAX);
+        report.problems.shrink_to_fit();
         let new = Entry {
             tenant: caller.prefix().cloned(),
             prefix,
-            report: report.encode_to_vec().into(),
-            id: report.id,
+            report,
             received_at: Instant::now(),
         };
 
         let mut entries = self.0.lock();
         entries.retain(|old| {
-            old.received_at.elapsed() < REPORT_LIFETIME && (&old.prefix, &old.id) != (&new.prefix, &new.id)
+            let is_replaced = old.prefix == new.prefix && old.report.id == new.report.id;
+            old.received_at.elapsed() < REPORT_LIFETIME && !is_replaced
         });
         let reports_max = if new.tenant.is_some() {
             TENANT_REPORTS_MAX
@@ -74,18 +75,16 @@ impl Reports {
         let current = entries
             .iter()
             .filter(|entry| entry.prefix == prefix && entry.received_at.elapsed() < REPORT_LIFETIME);
-        current.map(Entry::to_wire).collect()
+        Ok(current.map(Entry::to_wire).collect())
     }
 }
 
 impl Entry {
-    fn to_wire(&self) -> Result<FrontEndReport, Status> {
-        let report =
-            FrontEndReport::decode(self.report.clone()).map_err(|error| Status::internal(error.to_string()))?;
-        Ok(FrontEndReport {
+    fn to_wire(&self) -> FrontEndReport {
+        FrontEndReport {
             age_ms: self.received_at.elapsed().as_millis() as u64,
-            ..report
-        })
+            ..self.report.clone()
+        }
     }
 }
 
@@ -144,6 +143,23 @@ mod tests {
 
         tokio::time::advance(REPORT_LIFETIME).await;
         assert_eq!(ages(), [0; 0]);
+    }
+
+    #[tokio::test]
+    async fn a_report_takes_about_as_much_memory_as_its_message() {
+        let reports = Reports::default();
+        let tenant = confined("/a");
+        let empty_accounts = bytes::Bytes::from([0x12, 0].repeat(100_000));
+        let inflating = FrontEndReport {
+            problems: vec![String::new(); 100_000],
+            last_minute: empty_accounts.clone(),
+            ..report("/a", 1)
+        };
+        reports.put(inflating, &tenant).unwrap();
+        assert_eq!(reports.0.lock()[0].report.problems.capacity(), PROBLEMS_MAX);
+
+        let listed = reports.list("/a", &tenant).unwrap();
+        assert_eq!(listed[0].last_minute.as_ptr(), empty_accounts.as_ptr(), "the accounts are not even copied");
     }
 
     #[tokio::test]

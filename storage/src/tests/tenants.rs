@@ -224,3 +224,40 @@ async fn streams_and_connections_are_limited_per_prefix() {
     late.commit(vec![], vec![put("/a/x", "")]).await.unwrap();
     fixture.cluster.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn unread_reports_count_towards_the_buffers_of_their_prefix() {
+    let fixture = Fixture::start(1 << 30).await;
+    let connect = || ClusterClient::new(fixture.channel("kuorum:front-end:/a"));
+    for id in 0..16 {
+        let report = v1::FrontEndReport {
+            prefix: "/a".to_owned(),
+            id: id.to_string(),
+            last_minute: [0x12, 0].repeat(250_000).into(),
+            ..Default::default()
+        };
+        connect().report(report).await.unwrap();
+    }
+
+    // A unary call would read its response, so the status is requested as a stream.
+    let mut unread = Vec::new();
+    let refusal = loop {
+        let mut client = tonic::client::Grpc::new(fixture.channel("kuorum:front-end:/a"));
+        client.ready().await.unwrap();
+        let request = tonic::Request::new(v1::StatusRequest { reports_of: "/a".to_owned() });
+        let codec = kuorum_proto::codec::Codec::<_, v1::StatusResponse>::default();
+        match client
+            .server_streaming(request, "/kuorum.v1.Cluster/Status".parse().unwrap(), codec)
+            .await
+        {
+            Ok(response) => unread.push(response),
+            Err(status) => break status,
+        }
+        assert!(unread.len() * 8 * MIB <= 256 * MIB);
+    };
+    assert_eq!(refusal.message(), "the prefix /a has reached its limit of buffered messages");
+
+    fixture.confined("/b").commit(vec![], vec![put("/b/x", "")]).await.unwrap();
+    drop(unread);
+    fixture.cluster.shutdown().await;
+}

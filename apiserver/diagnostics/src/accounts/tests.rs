@@ -1,5 +1,4 @@
 use kuorum_proto::REPORT_BYTES_MAX;
-use prost::Message;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -85,7 +84,7 @@ fn the_largest_report_fits_its_limit() {
     }
 
     let Windows { minute, five_minutes } = accounts.windows();
-    assert!(minute.to_wire().encoded_len() + five_minutes.to_wire().encoded_len() < REPORT_BYTES_MAX * 3 / 4);
+    assert!(minute.to_wire().len() + five_minutes.to_wire().len() < REPORT_BYTES_MAX * 3 / 4);
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn report(address: &str, age_seconds: u64, lists: u32) -> FrontEndReport {
     FrontEndReport {
         id: address.to_owned(),
         address: address.to_owned(),
-        last_minute: Some(accounts.windows().minute.to_wire()),
+        last_minute: accounts.windows().minute.to_wire(),
         age_ms: age_seconds * 1000,
         ..FrontEndReport::default()
     }
