@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from servers import duration, row, table
 from usage import Usage
 
+from quiet.stacked import ENTRANCES, MACHINES, RATE, StackedResult
 from quiet.turns import ROWS, Result, Results
 
 PARTS = {"front-end": slice(0, 1), "store": slice(1, None)}
@@ -23,7 +24,7 @@ def ratio(figure: float, base: float) -> str:
     return f"{figure / base:.2f} ×" if min(figure, base) > 0 else ""
 
 
-def start_comparison(title: str, servers: list[Result], *last_heads: str) -> None:
+def start_comparison(title: str, servers: Sequence[Result | StackedResult], *last_heads: str) -> None:
     ours, *others = servers
     table(title, ours.name, *(head for other in others for head in (other.name, "ratio")), *last_heads)
 
@@ -54,6 +55,17 @@ def print_latency(servers: list[Result]) -> None:
         row(f"{each}: p99", *compared([server.costs[each].p99 for server in servers]))
 
 
+def print_stacked(servers: list[StackedResult]) -> None:
+    start_comparison(f"a front-end on each member: write, {RATE} /s", servers)
+    for entrance in ENTRANCES:
+        costs = [server.costs[entrance] for server in servers]
+        for part, processes in {"front-ends": slice(MACHINES), "store": slice(MACHINES, None)}.items():
+            times = [cpu_seconds(cost.processes[processes]) for cost in costs]
+            row(f"beside {entrance}: CPU time of the {part}", *compared(times))
+        row(f"beside {entrance}: median", *compared([cost.p50 for cost in costs]))
+        row(f"beside {entrance}: p99", *compared([cost.p99 for cost in costs]))
+
+
 def process_cells(processes: Sequence[Usage]) -> list[str]:
     return [f"{duration(usage.cpu_seconds)}; {usage.switches:.1f}" for usage in processes]
 
@@ -69,7 +81,8 @@ def print_processes(results: Results) -> None:
         row("an idle second", server.name, *process_cells(server.idle))
 
 
-def report(results: Results) -> None:
+def report(results: Results, stacked: list[StackedResult]) -> None:
     print_cpu(results)
     print_latency(results.servers)
+    print_stacked(stacked)
     print_processes(results)

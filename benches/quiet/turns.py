@@ -5,10 +5,12 @@ import statistics
 import sys
 import time
 from collections import defaultdict
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import Protocol
 
 from peer import Peer
-from servers import Cluster, Figures
+from servers import Cluster, Figures, Server
 from usage import Interval, Meter, Usage, means
 
 from quiet import floor
@@ -48,20 +50,32 @@ class Turn:
     interval: Interval
     latency: Figures
 
+    def __sub__(self, short: "Turn") -> "Turn":
+        """Subtracts a short run, because each run also connects, and creates its Lease."""
+        return Turn(self.requests - short.requests, self.interval - short.interval, self.latency)
+
 
 @dataclass
 class Cost:
-    """That of one request. The processes are the front-end, the leader, the busier follower and the other one."""
+    """That of one request."""
 
     processes: list[Usage]
     p50: float
     p99: float
 
+    @staticmethod
+    def of(turns: list[Turn], idle: list[Usage], order: Callable[[list[Usage]], list[Usage]] = list) -> "Cost":
+        return Cost(
+            means(order(turn.interval.per_request(turn.requests, idle)) for turn in turns),
+            p50=statistics.median(turn.latency.p50 for turn in turns),
+            p99=statistics.median(turn.latency.p99 for turn in turns),
+        )
+
 
 @dataclass
 class Result:
     name: str
-    # For one second, and in the order of `Cost.processes`.
+    # For one second. Here and in the costs, the processes are the front-end, the leader and the followers.
     idle: list[Usage]
     costs: dict[Row, Cost]
 
@@ -79,12 +93,29 @@ def busier_follower_first(processes: list[Usage]) -> list[Usage]:
     return [front_end, leader, *sorted(followers, key=lambda usage: usage.cpu_seconds, reverse=True)]
 
 
-def cost(turns: list[Turn], idle: list[Usage]) -> Cost:
-    return Cost(
-        means(busier_follower_first(turn.interval.per_request(turn.requests, idle)) for turn in turns),
-        p50=statistics.median(turn.latency.p50 for turn in turns),
-        p99=statistics.median(turn.latency.p99 for turn in turns),
-    )
+def send(client: Server, request: str, count: int, rate: int) -> Figures:
+    return client.load(f"traffic --row {request} -n {count} --rate {rate} -c 1 --connections 1")
+
+
+def run_turn(client: Server, pids: list[int], request: str, count: int, rate: int) -> Turn:
+    def run(requests: int) -> Turn:
+        meter = Meter(pids)
+        latency = send(client, request, requests, rate)
+        time.sleep(TRAILING_SECONDS)
+        return Turn(requests, meter.read(), latency)
+
+    short = run(1)
+    return run(1 + count) - short
+
+
+def check_leader(name: str, server: Cluster | Peer, leader: int) -> None:
+    if server.leader() != leader:
+        sys.exit(f"lone: the store of {name} has changed its leader; is the machine idle?")
+
+
+class Metered(Protocol):
+    pids: list[int]
+    idle: list[Interval]
 
 
 class Subject:
@@ -97,37 +128,23 @@ class Subject:
         self.turns: dict[Row, list[Turn]] = defaultdict(list)
 
         for request in "renew-lease", "get-lease":
-            self.load(request, WARM_UP_REQUESTS, rate=0)
+            send(server, request, WARM_UP_REQUESTS, rate=0)
 
         front_end, *members = server.pids
         self.leader = server.leader()
         self.pids = [front_end, self.leader, *(pid for pid in members if pid != self.leader)]
 
-    def load(self, request: str, count: int, rate: int) -> Figures:
-        return self.server.load(f"traffic --row {request} -n {count} --rate {rate} -c 1 --connections 1")
-
-    def run(self, row: Row, count: int) -> Turn:
-        meter = Meter(self.pids)
-        latency = self.load(row.request, count, row.rate)
-        time.sleep(TRAILING_SECONDS)
-        return Turn(count, meter.read(), latency)
-
     def take_turn(self, row: Row, count: int) -> None:
-        """Subtracts a run of one request, because each run also connects, and creates its Lease."""
-        short = self.run(row, 1)
-        long = self.run(row, 1 + count)
-        self.turns[row].append(Turn(count, long.interval - short.interval, long.latency))
+        self.turns[row].append(run_turn(self.server, self.pids, row.request, count, row.rate))
 
     def result(self) -> Result:
-        if self.server.leader() != self.leader:
-            sys.exit(f"lone: the store of {self.name} has changed its leader; is the machine idle?")
-
+        check_leader(self.name, self.server, self.leader)
         idle = means(interval.per_second() for interval in self.idle)
-        costs = {row: cost(turns, idle) for row, turns in self.turns.items()}
+        costs = {row: Cost.of(turns, idle, busier_follower_first) for row, turns in self.turns.items()}
         return Result(self.name, busier_follower_first(idle), costs)
 
 
-def measure_idle(subjects: list[Subject], seconds: float) -> None:
+def measure_idle(subjects: Sequence[Metered], seconds: float) -> None:
     meters = [Meter(subject.pids) for subject in subjects]
     time.sleep(seconds)
     for subject, meter in zip(subjects, meters, strict=True):

@@ -1,4 +1,4 @@
-//! The metadata and the messages with which a follower forwards a write stream to the leader.
+//! The metadata and the messages with which a member refuses a write stream, or forwards it to the leader.
 
 use prost::Message;
 use tonic::Status;
@@ -8,6 +8,8 @@ use crate::{codec, compression};
 
 /// In a request of `Store.Write`, allows a follower to forward the stream. In the response, says that it does.
 pub const FORWARD_KEY: &str = "kuorum-forward";
+/// In the response to either stream, says that the member takes no transaction from it. Its one message has the reason.
+pub const REFUSED_KEY: &str = "kuorum-refused";
 /// In a request of `Forwarding.Forward`, the prefix to which the front-end's certificate is confined.
 pub const PREFIX_KEY: &str = "kuorum-prefix-bin";
 

@@ -76,6 +76,11 @@ impl NodeConfig {
         }
     }
 
+    /// Returns for how long after a quorum's acknowledgement a leader accepts proposals.
+    pub(crate) fn lease(&self) -> Duration {
+        self.election_timeout_max / 2
+    }
+
     /// Converts to openraft's configuration.
     pub(crate) fn to_raft(&self) -> Result<openraft::Config, ConfigError> {
         if self.id == 0 || self.cluster_id == 0 {
@@ -85,7 +90,7 @@ impl NodeConfig {
         let millis = |time: Duration| time.as_millis().try_into().unwrap_or(u64::MAX);
         // In openraft a follower waits for the leader lease (`election_timeout_max`) and then for its election timeout,
         // so the effective timeout lies between min + max and 2 * max.
-        let lease = millis(self.election_timeout_max) / 2;
+        let lease = millis(self.lease());
         let wait = millis(self.election_timeout_min)
             .checked_sub(lease)
             .ok_or_else(|| ConfigError("election_timeout_min is less than half of election_timeout_max".into()))?;

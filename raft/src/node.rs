@@ -39,7 +39,7 @@ use crate::{
         transfer::{Direction, Transfer, TransferCount},
     },
     ports::{DiskStatus, NodeId},
-    read::ReadIndex,
+    read::{self, ReadIndex},
     service::{LocalIds, RaftService, WithProgress},
     snapshot::SnapshotStore,
     status::{Leader, Status, leader_of},
@@ -127,12 +127,7 @@ impl Node {
         self.inner.reads.any().await
     }
 
-    /// Sends `follower` the committed entries and the commit index at once, and not with its next batch.
-    pub fn hurry_commit(&self, follower: NodeId) {
-        self.inner.observed.reads(follower).notify_one();
-    }
-
-    /// Asks the leader to tell this member of commits within 50 ms, for as long as the result lives. Otherwise that may
+    /// Asks the leader to tell this member of each commit at once, for as long as the result lives. Otherwise that may
     /// take until the next heartbeat.
     pub fn subscribe_to_commits(&self) -> CommitSubscription {
         self.inner.observed.subscribers.subscribe()
@@ -240,6 +235,11 @@ impl Node {
         let metrics = self.inner.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         metrics.current_leader == Some(self.id()) && self.inner.observed.leader.announced(metrics.vote.into()).is_none()
+    }
+
+    /// Returns whether a quorum has acknowledged this leader recently enough for it to accept proposals.
+    pub fn has_lease(&self) -> bool {
+        read::has_lease(&self.inner.raft.metrics().borrow_watched(), self.config().lease())
     }
 
     /// Becomes `Some(reason)` after a fatal error such as a disk failure or a broken invariant. The member no longer

@@ -96,6 +96,13 @@ async fn run_rounds(round: ReadRound, mut queue: mpsc::Receiver<Waiter>) {
     }
 }
 
+/// Returns whether a quorum has acknowledged a leader within `lease`, or has yet to acknowledge a new one.
+pub(crate) fn has_lease(metrics: &RaftMetrics<TypeConfig>, lease: Duration) -> bool {
+    // A sole voter is its own quorum, however old the last acknowledgement is.
+    let is_sole_voter = metrics.membership_config.voter_ids().all(|voter| voter == metrics.id);
+    is_sole_voter || metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() < lease)
+}
+
 struct ReadRound {
     raft: Raft,
     transport: Arc<Transport>,
@@ -204,13 +211,7 @@ impl ReadRound {
         let has_committed = metrics
             .local_committed
             .is_some_and(|entry| entry.leader_id == metrics.vote.leader_id);
-        if !has_committed {
-            return false;
-        }
-
-        let has_lease = metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() < self.lease);
-        // A sole voter is its own quorum, however old the last acknowledgement is.
-        has_lease || metrics.membership_config.voter_ids().all(|voter| voter == id)
+        has_committed && has_lease(metrics, self.lease)
     }
 
     async fn read_as_leader(&self, confirmer: &mut Confirmer, deadline: Instant) -> Result<u64, ReadError> {

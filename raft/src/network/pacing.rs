@@ -1,5 +1,6 @@
-//! Decides when one follower is sent entries and the commit index. A write waits only until a majority has its entry.
-//! The other followers can therefore get entries in batches, and every follower can apply them in batches.
+//! Decides when one follower is sent entries and the commit index. A follower with *subscribers* gets both at once,
+//! because its front-ends authorize and send events from what it has applied. Nobody waits for another follower, unless
+//! a majority needs it. Such a follower can get entries in batches, and applies them in batches.
 //!
 //! A follower is *redundant* if its last entries were committed before it acknowledged them. It gets the next ones once
 //! per interval, or earlier if one stays uncommitted. Once a commit has needed it, it gets each entry at once again.
@@ -15,8 +16,6 @@ use tokio::time::Instant;
 
 /// The interval between the batches of a follower whose events nobody waits for.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval for a follower with subscribers, such as a front-end's session.
-const SUBSCRIBED_INTERVAL: Duration = Duration::from_millis(25);
 /// If a follower of the committing majority stalls, writes wait this long for a redundant one.
 const HEDGE_DELAY: Duration = Duration::from_millis(25);
 /// A batch of this size is sent at once, so that a follower catches up at full speed.
@@ -35,7 +34,7 @@ pub(super) enum Role {
 #[derive(Default)]
 pub(super) struct Pacer {
     role: Role,
-    /// As the follower has last reported. A member of release 0.5 does not, and counts as having subscribers.
+    /// As the follower has last reported. Until its first response, it counts as having subscribers.
     has_no_subscribers: bool,
     /// Whether a read on the follower waits for the commit index.
     is_urgent: bool,
@@ -109,12 +108,11 @@ impl Pacer {
     pub(super) fn due_at(&self) -> Option<Instant> {
         let held = self.held.as_ref()?;
         let at_once = Some(held.progress_at);
-        if self.is_urgent || held.bytes >= BATCH_BYTES {
+        if self.is_awaited() || held.bytes >= BATCH_BYTES {
             return at_once;
         }
         if !held.has_entries() {
-            let has_subscribers = !self.has_no_subscribers;
-            return has_subscribers.then(|| held.progress_at + SUBSCRIBED_INTERVAL);
+            return None;
         }
 
         if self.role == Role::Needed {
@@ -123,7 +121,7 @@ impl Pacer {
         let Some(sent_at) = self.entries_sent_at else { return at_once };
 
         // Entries that stay uncommitted show that a follower of the usual majority has stalled, so they are sent early.
-        let batch_at = sent_at + self.interval();
+        let batch_at = sent_at + BATCH_INTERVAL;
         if held.is_committed() {
             Some(batch_at)
         } else {
@@ -157,16 +155,13 @@ impl Pacer {
     }
 
     fn is_announcement_due(&self, now: Instant) -> bool {
-        let is_recent = self.announced_at.is_some_and(|at| now < at + self.interval());
-        self.is_urgent || !is_recent || self.unannounced_bytes >= APPLY_BATCH_BYTES
+        let is_recent = self.announced_at.is_some_and(|at| now < at + BATCH_INTERVAL);
+        self.is_awaited() || !is_recent || self.unannounced_bytes >= APPLY_BATCH_BYTES
     }
 
-    fn interval(&self) -> Duration {
-        if self.has_no_subscribers {
-            BATCH_INTERVAL
-        } else {
-            SUBSCRIBED_INTERVAL
-        }
+    /// Returns whether a subscriber or a read waits for what the follower applies.
+    fn is_awaited(&self) -> bool {
+        self.is_urgent || !self.has_no_subscribers
     }
 }
 

@@ -176,7 +176,7 @@ impl Node {
             .await
             .map_err(|_| AdminError::Stopped)?;
         // The successor needs the whole log before it can stand for election.
-        self.hurry_commit(to);
+        self.observed().reads(to).notify_one();
 
         // The status names the new leader even if the Raft core is blocked on a stalled disk.
         let mut status = self.status();

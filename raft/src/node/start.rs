@@ -79,7 +79,7 @@ async fn assemble(
         })?;
 
     let inner = NodeInner {
-        reads: ReadIndex::spawn(raft.clone(), transport.clone(), config.election_timeout_max / 2),
+        reads: ReadIndex::spawn(raft.clone(), transport.clone(), config.lease()),
         config,
         raft,
         transport,

@@ -1,4 +1,4 @@
-//! Counts who waits for the entries that this member applies. The leader sends a follower's batches more often while
+//! Counts who waits for the entries that this member applies. The leader holds nothing back from a follower while
 //! anyone does.
 
 use std::sync::Arc;

@@ -69,7 +69,7 @@ async fn write_for_a_second(cluster: &Cluster) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_slower_follower_syncs_more_often_while_it_has_subscribers() {
+async fn the_slower_follower_syncs_in_batches_unless_it_has_subscribers() {
     let cluster = Cluster::start_without_timeouts(3).await;
     let slower = cluster.member(2);
     let count_syncs = async || {
@@ -83,12 +83,12 @@ async fn the_slower_follower_syncs_more_often_while_it_has_subscribers() {
 
     let _subscription = slower.node().subscribe_to_commits();
     let syncs = count_syncs().await;
-    assert!((30..=45).contains(&syncs), "{syncs} syncs with a subscriber");
+    assert!((88..=101).contains(&syncs), "{syncs} syncs with a subscriber");
     cluster.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscriber_learns_of_a_commit_within_50_ms() {
+async fn a_subscriber_learns_of_a_commit_at_once() {
     let cluster = Cluster::start_without_timeouts(3).await;
     let followers = [cluster.member(1).node(), cluster.member(2).node()];
     let _subscriptions = followers.map(|follower| follower.subscribe_to_commits());
@@ -98,7 +98,7 @@ async fn a_subscriber_learns_of_a_commit_within_50_ms() {
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         let (index, _) = cluster.member(0).node().propose("a".into()).await.unwrap().await.unwrap();
         let applied = try_join_all(followers.map(|follower| follower.wait_applied(index)));
-        tokio::time::timeout(Duration::from_millis(50), applied).await.unwrap().unwrap();
+        tokio::time::timeout(Duration::from_millis(5), applied).await.unwrap().unwrap();
     }
     cluster.stop().await;
 }

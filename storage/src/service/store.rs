@@ -176,7 +176,7 @@ impl StoreApi for StoreService {
             return Ok(forwarder.serve(request).await);
         }
         let arrivals = Arrivals::of(&request);
-        Ok(Response::new(write::serve(self.clone(), restriction, None, arrivals, request.into_inner().boxed())))
+        Ok(write::serve(self.clone(), restriction, arrivals, request.into_inner().boxed()))
     }
 
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<Self::RangeStream>, Status> {

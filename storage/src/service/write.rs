@@ -5,16 +5,17 @@ mod measure;
 mod progress;
 mod submit;
 
-use futures_util::FutureExt;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt};
+use kuorum_proto::forwarding::REFUSED_KEY;
 use kuorum_proto::v1::txn_result::Outcome;
 use kuorum_proto::v1::txn_result::rejected::Code;
 use kuorum_proto::v1::{Leader, TxnResult, WriteRequest, WriteResponse};
-use kuorum_raft::ports::NodeId;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tonic::metadata::MetadataValue;
+use tonic::{Response, Status};
 
 pub use self::forward::{Forwarder, Peering};
 pub use self::progress::{Arrivals, observe_arrivals};
@@ -38,10 +39,13 @@ type Requests = BoxStream<'static, Result<WriteRequest, Status>>;
 pub(super) fn serve(
     service: StoreService,
     restriction: PrefixRestriction,
-    follower: Option<NodeId>,
     arrivals: Arrivals,
     requests: Requests,
-) -> Responses<WriteResponse> {
+) -> Response<Responses<WriteResponse>> {
+    if !is_leader(&service) || !service.node.has_lease() {
+        return refuse(referral(&service));
+    }
+
     let (responses, receiver) = restriction.channel(MESSAGES_AHEAD);
     // The channel closes when the submitter has ended and every transaction has its reply.
     let (replies, decided) = mpsc::unbounded_channel();
@@ -49,7 +53,6 @@ pub(super) fn serve(
     let stream = WriteStream {
         service,
         restriction,
-        follower,
         responses,
         not_leader: CancellationToken::new(),
     };
@@ -62,14 +65,33 @@ pub(super) fn serve(
 
     // The submitter holds one sender of replies, and each pending transaction holds another.
     let has_pending_txns = move || senders.strong_count() > 1;
-    arrivals.report_in(receiver, has_pending_txns)
+    Response::new(arrivals.report_in(receiver, has_pending_txns))
+}
+
+/// Refuses a stream in its headers, for which a front-end waits before it sends its transactions.
+fn refuse(reason: WriteResponse) -> Response<Responses<WriteResponse>> {
+    let mut response = Response::new(stream::iter([Ok(reason)]).boxed());
+    response.metadata_mut().insert(REFUSED_KEY, MetadataValue::from(1));
+    response
+}
+
+fn is_leader(service: &StoreService) -> bool {
+    service.node.status().borrow().leader == Some(service.member_id)
+}
+
+/// Returns the last message of a member that cannot propose, which therefore must not name itself as the leader.
+fn referral(service: &StoreService) -> WriteResponse {
+    let mut leader = service.leader();
+    if leader.member_id == service.member_id {
+        leader = Leader::default();
+    }
+    let history = Some(service.history.identity());
+    WriteResponse { not_leader: Some(leader), history, ..Default::default() }
 }
 
 struct WriteStream {
     service: StoreService,
     restriction: PrefixRestriction,
-    /// The member that forwards the stream.
-    follower: Option<NodeId>,
     responses: Sender<WriteResponse>,
     /// Cancelled once this member is not the leader, or cannot report outcomes. The stream then submits nothing more,
     /// and ends after the pending transactions.
@@ -93,19 +115,11 @@ impl WriteStream {
         if !not_leader.is_cancelled() {
             return submitted.unwrap_or(Ok(()));
         }
-
-        // A member that cannot propose must not name itself as the leader.
-        let mut leader = service.leader();
-        if leader.member_id == service.member_id {
-            leader = Leader::default();
-        }
-        let history = Some(service.history.identity());
-        self.send(WriteResponse { not_leader: Some(leader), history, ..Default::default() })
-            .await
+        self.send(referral(service)).await
     }
 
     fn check_leader(&self) {
-        if self.service.node.status().borrow().leader != Some(self.service.member_id) {
+        if !is_leader(&self.service) {
             self.not_leader.cancel();
         }
     }
@@ -165,11 +179,6 @@ impl WriteStream {
 
         if results.is_empty() {
             return Ok(());
-        }
-
-        // The front-end gets its events from that follower, and its next write may build on this one.
-        if let Some(follower) = self.follower {
-            self.service.node.hurry_commit(follower);
         }
         self.send(WriteResponse { results, ..Default::default() }).await
     }

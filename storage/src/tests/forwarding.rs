@@ -1,12 +1,13 @@
 //! A follower forwards writes, and the leader treats them as if the front-end had sent them itself.
 
 use futures_util::{StreamExt, stream};
-use kuorum_proto::forwarding::FORWARD_KEY;
+use kuorum_proto::forwarding::{FORWARD_KEY, REFUSED_KEY};
 use kuorum_proto::v1::forwarding_client::ForwardingClient;
 use kuorum_proto::v1::txn_result::Outcome;
 use kuorum_proto::v1::{ForwardedWrite, Op, WriteRequest, WriteResponse};
 use kuorum_raft::network::header;
 use kuorum_storage_testing::{Client, compare, put};
+use kuorum_test_support::wait::until_true;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::cluster::Cluster;
@@ -160,4 +161,34 @@ async fn a_forwarded_stream_ends_with_its_leader() {
 
     cluster.leader().await;
     assert_eq!(outcome(&forwarded, &request).await, first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_cannot_take_writes_says_so_before_any_is_sent() {
+    let is_refused = async |client: &Client, forward: bool| {
+        let mut request = Request::new(stream::pending());
+        if forward {
+            request.metadata_mut().insert(FORWARD_KEY, 1.into());
+        }
+        client
+            .member(0)
+            .write(request)
+            .await
+            .unwrap()
+            .metadata()
+            .contains_key(REFUSED_KEY)
+    };
+
+    // The last member is first the leader, which goes on calling itself that without a quorum, and then a follower.
+    for last in [0, 1] {
+        let (mut cluster, names) = start().await;
+        let survivor = client(&cluster, &names[last], TRUSTED);
+        assert!(!is_refused(&survivor, true).await);
+        assert_eq!(is_refused(&survivor, false).await, last != 0);
+
+        for name in names.iter().rev().filter(|name| **name != names[last]) {
+            cluster.stop(name).await;
+        }
+        until_true("a refusal", async || is_refused(&survivor, true).await).await;
+    }
 }

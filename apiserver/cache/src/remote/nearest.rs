@@ -181,6 +181,11 @@ impl Reports {
         self.0.get(url)?.distance()
     }
 
+    /// Returns whether the member has a leader, is current, and has not failed lately.
+    pub fn is_usable(&self, url: &str) -> bool {
+        self.0.get(url).is_some_and(Report::is_usable)
+    }
+
     pub fn is_far(&self, url: &str) -> bool {
         self.distance(url).is_some_and(|distance| distance >= FAR)
     }

@@ -30,7 +30,7 @@ use super::nearest::MemberAddress;
 use super::position::Position;
 use super::read_client::read_client;
 use super::rotation::Rotation;
-use super::survey::{SEARCH_INTERVAL, SILENCE};
+use super::survey::{self, SEARCH_INTERVAL, SILENCE};
 use super::write::TxnWriter;
 use crate::inner::StoreInner;
 use crate::invariants::{Violation, check_event_order};
@@ -74,6 +74,8 @@ enum SessionEnd {
     Incomplete,
     #[error("the member lags or has lost the leader")]
     Lagging { leader: String },
+    #[error("the member is silent, and {other} has responded")]
+    Silent { other: String },
     /// To this member, or else to the leader.
     #[error("the session is moving to another member")]
     Move(Option<String>),
@@ -136,6 +138,11 @@ pub(crate) async fn run(
             SessionEnd::Lagging { leader } => {
                 members.reports().avoid(&url);
                 chosen = Some(leader.clone());
+            }
+            SessionEnd::Silent { other } => {
+                members.reports().avoid(&url);
+                members.clear_leader_hint(&url);
+                chosen = Some(other.clone());
             }
             SessionEnd::Compacted => session.loaded = false,
             SessionEnd::Invalid(violation) => {
@@ -226,12 +233,22 @@ impl Session {
         }
     }
 
+    /// Runs a step of opening a session with the member at `url`. A frozen or cut-off member takes seconds to time out,
+    /// so the others are dialed meanwhile.
+    async fn unless_overtaken<T>(&self, url: &str, step: impl Future<Output = T>) -> Result<T, SessionEnd> {
+        let other_responds = async {
+            tokio::time::sleep(SILENCE).await;
+            survey::find_usable(&self.members, &self.contact, &self.position, url).await
+        };
+        tokio::select! {
+            biased;
+            output = self.members.unless_superseded(url, step) => output.ok_or(SessionEnd::Move(None)),
+            other = other_responds => Err(SessionEnd::Silent { other }),
+        }
+    }
+
     async fn try_follow(&mut self, url: &str) -> Result<std::convert::Infallible, SessionEnd> {
-        let channel = self
-            .members
-            .unless_superseded(url, self.members.channel(url))
-            .await
-            .ok_or(SessionEnd::Move(None))??;
+        let channel = self.unless_overtaken(url, self.members.channel(url)).await??;
         let mut client = read_client(channel.clone(), &self.contact);
         if !self.loaded {
             self.check_resumable(&mut client).await?;
@@ -247,12 +264,7 @@ impl Session {
             sends_reports: true,
         };
         let opening = client.session(Negotiation::request(self.fences.open(open)));
-        let response = self
-            .members
-            .unless_superseded(url, opening)
-            .await
-            .ok_or(SessionEnd::Move(None))??;
-
+        let response = self.unless_overtaken(url, opening).await??;
         let mut responses = Negotiation::accept(response);
 
         let opened_at = Instant::now();

@@ -72,6 +72,26 @@ pub(super) async fn run(
     }
 }
 
+/// Asks all members but the one at `url` at once, and again and again. Returns the first that could serve a session.
+pub(super) async fn find_usable(members: &Members, contact: &LeaderContact, position: &Position, url: &str) -> String {
+    let others = members.urls().into_iter().filter(|other| other != url);
+    let mut searches: FuturesUnordered<_> = others.map(|url| until_usable(members, contact, position, url)).collect();
+    match searches.next().await {
+        Some(url) => url,
+        None => std::future::pending().await,
+    }
+}
+
+async fn until_usable(members: &Members, contact: &LeaderContact, position: &Position, mut url: String) -> String {
+    loop {
+        url = ask(members, contact, position, url, Purpose::Search).await;
+        if members.reports().is_usable(&url) {
+            return url;
+        }
+        tokio::time::sleep(SEARCH_INTERVAL).await;
+    }
+}
+
 /// Records what the member at `url` says, unless it belongs to another cluster. Returns the URL.
 async fn ask(members: &Members, contact: &LeaderContact, position: &Position, url: String, purpose: Purpose) -> String {
     let revision = position.revision();

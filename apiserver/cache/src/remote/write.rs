@@ -64,6 +64,9 @@ struct WriterState {
     sent_through: u64,
     /// The stream generation. Request streams of earlier generations end.
     stream: u64,
+    /// Whether a member has accepted the current stream. Without a leader, a stream is refused many times a second, and
+    /// each would otherwise carry all pending transactions.
+    is_accepted: bool,
     waker: Option<Waker>,
     batcher: Batcher,
     /// When a transaction was last decided.
@@ -301,13 +304,23 @@ impl TxnWriter {
         }
     }
 
-    /// Starts a stream. All pending transactions are sent on it.
+    /// Starts a stream. All pending transactions are sent on it after [`TxnWriter::start_sending`].
     fn open(self: &Arc<Self>) -> WriteRequests {
         let mut state = self.state.lock();
         state.stream += 1;
         state.sent_through = 0;
+        state.is_accepted = false;
         state.waker = None;
         WriteRequests { writer: self.clone(), stream: state.stream, is_first: true }
+    }
+
+    /// Records that a member has accepted the stream.
+    fn start_sending(&self) {
+        let mut state = self.state.lock();
+        state.is_accepted = true;
+        let waker = state.waker.take();
+        drop(state);
+        waker.into_iter().for_each(Waker::wake);
     }
 
     /// Ends the stream. The next one sends the pending transactions again.
@@ -460,7 +473,8 @@ impl Stream for WriteRequests {
         }
 
         let state = &mut *state;
-        let is_due = state.unsent() > 0
+        let is_due = state.is_accepted
+            && state.unsent() > 0
             && (state.has_complete_batch() || state.batcher.poll_elapsed(cx, BATCH_INTERVAL).is_ready());
         if !is_due {
             state.waker = Some(cx.waker().clone());

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use hyper_util::rt::TokioIo;
 use kuorum_cache::{ConnectError, endpoint, until_silent};
-use kuorum_proto::forwarding::FORWARD_KEY;
+use kuorum_proto::forwarding::{FORWARD_KEY, REFUSED_KEY};
 use kuorum_proto::v1;
 use kuorum_proto::v1::session_request::Request as RequestKind;
 use kuorum_proto::v1::session_response::Response as ResponseKind;
@@ -49,6 +49,8 @@ struct ClusterState {
     /// Members that accept connections and fail their reads.
     read_faults: HashMap<usize, ReadFault>,
     duplicates: usize,
+    /// The transactions that have arrived on refused streams.
+    refused_txns: usize,
     /// The first key of each range that was read.
     range_starts: Vec<Bytes>,
     /// The member that received the last session request.
@@ -197,6 +199,10 @@ impl Cluster {
     /// How often a transaction that was already applied arrived again.
     pub fn duplicate_count(&self) -> usize {
         self.data.lock().unwrap().duplicates
+    }
+
+    pub fn refused_txn_count(&self) -> usize {
+        self.data.lock().unwrap().refused_txns
     }
 
     pub fn range_count(&self, start: &str) -> usize {
@@ -431,7 +437,13 @@ impl Store for Member {
             !is_leader && cluster.data.lock().unwrap().forwards && request.metadata().contains_key(FORWARD_KEY);
         let refusal = v1::WriteResponse { not_leader: Some(leader), ..Default::default() };
         if !is_leader && !forwards {
-            return Ok(Response::new(Box::pin(stream::iter([Ok(refusal)]))));
+            let mut response: Response<Self::WriteStream> = Response::new(Box::pin(stream::iter([Ok(refusal)])));
+            response.metadata_mut().insert(REFUSED_KEY, 1.into());
+            tokio::spawn(request.into_inner().for_each(move |request| {
+                cluster.data.lock().unwrap().refused_txns += request.map_or(0, |request| request.txns.len());
+                std::future::ready(())
+            }));
+            return Ok(response);
         }
 
         let mut requests = request.into_inner();

@@ -120,3 +120,39 @@ async fn a_fence_waits_behind_an_event_that_takes_longer_than_any_timeout() {
     assert_eq!(store.fence(deadline()).await, Ok(revision));
     assert!((12..15).contains(&start.elapsed().as_secs()), "sent once, and not in {:?}", start.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_is_not_sent_to_members_that_refuse_it() {
+    let cluster = Cluster::new();
+    (0..3).for_each(|member| cluster.set_link(member, FAR));
+    let (store, _) = front_end(&cluster);
+    wait_for_entrance(&cluster, &store, 0).await;
+
+    cluster.set_down(&[0]);
+    let (written, ()) = tokio::join!(put(&store), async {
+        sleep(Duration::from_secs(3)).await;
+        cluster.set_leader(2);
+    });
+    assert!(matches!(written, Ok(CommitOutcome::Committed(_))), "{written:?}");
+    assert_eq!(cluster.refused_txn_count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_front_end_without_a_member_does_not_wait_for_one_that_is_frozen() {
+    const FROZEN: Link = Link { delay: Duration::from_secs(3600), bytes_per_second: None };
+
+    let cluster = Cluster::new();
+    let (store, resource) = front_end(&cluster);
+    wait_for_entrance(&cluster, &store, 0).await;
+    let mut watcher = watch(&resource, WatchStart::After(store.revision())).await;
+
+    // The leader is tried first. The one member that responds is a follower, so no news of a leader ends that attempt.
+    [0, 1].into_iter().for_each(|member| cluster.set_link(member, FROZEN));
+    (0..3).for_each(|member| cluster.disconnect(member));
+    let start = Instant::now();
+    cluster.put(KEY, packed("a"));
+
+    read(&mut watcher, 1).await;
+    assert!(start.elapsed() < Duration::from_millis(700), "{:?}", start.elapsed());
+    assert_eq!(cluster.session_member(), 2);
+}

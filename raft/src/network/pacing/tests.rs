@@ -73,28 +73,35 @@ impl Leader {
 }
 
 #[test]
-fn only_a_follower_with_subscribers_gets_a_commit_update() {
-    let mut subscribed = Leader::new(Role::Needed, true);
-    assert_eq!(subscribed.commit(), None);
-    assert_eq!(subscribed.wait(SUBSCRIBED_INTERVAL).unwrap().commit, id(1));
+fn a_follower_with_subscribers_gets_each_entry_and_each_commit_at_once() {
+    for role in [Role::Needed, Role::Redundant] {
+        let mut leader = Leader::new(role, true);
+        assert_eq!(leader.commit().unwrap().commit, id(1));
+        assert_eq!(leader.append(1).unwrap().entries.len(), 1);
+        assert_eq!(leader.commit().unwrap().commit, id(2));
+    }
+}
 
-    let mut other = Leader::new(Role::Needed, false);
-    other.commit();
-    assert_eq!(other.pacer.due_at(), None);
+#[test]
+fn a_commit_update_is_held_until_the_follower_reports_a_subscriber() {
+    let mut leader = Leader::new(Role::Needed, false);
+    leader.commit();
+    assert_eq!(leader.pacer.due_at(), None);
+
+    leader.pacer.set_no_subscribers(false);
+    assert_eq!(leader.wait(Duration::ZERO).unwrap().commit, id(1));
 }
 
 #[test]
 fn commit_index_is_announced_once_per_interval_or_batch() {
-    for (has_subscribers, interval) in [(true, SUBSCRIBED_INTERVAL), (false, BATCH_INTERVAL)] {
-        let mut leader = Leader::new(Role::Needed, has_subscribers);
-        leader.wait(interval - MS);
-        assert!(!leader.announces(1));
+    let mut leader = Leader::new(Role::Needed, false);
+    leader.wait(BATCH_INTERVAL - MS);
+    assert!(!leader.announces(1));
 
-        leader.wait(MS);
-        assert!(leader.announces(1));
-        assert!(!leader.announces(APPLY_BATCH_BYTES));
-        assert!(leader.announces(1));
-    }
+    leader.wait(MS);
+    assert!(leader.announces(1));
+    assert!(!leader.announces(APPLY_BATCH_BYTES));
+    assert!(leader.announces(1));
 }
 
 #[test]
@@ -150,7 +157,7 @@ fn generated_histories_send_each_entry_once_in_order_and_in_time() {
     for seed in 0..200 {
         let mut random = StdRng::seed_from_u64(seed);
         let has_subscribers = random.random();
-        let interval = if has_subscribers { SUBSCRIBED_INTERVAL } else { BATCH_INTERVAL };
+        let interval = if has_subscribers { Duration::ZERO } else { BATCH_INTERVAL };
         let mut leader = Leader::new(Role::Redundant, has_subscribers);
         let mut sent = leader.last;
         let mut unsent_since = None;

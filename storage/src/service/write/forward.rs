@@ -6,22 +6,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use kuorum_proto::MESSAGE_BYTES_MAX;
 use kuorum_proto::error::failure_reason;
-use kuorum_proto::forwarding::{FORWARD_KEY, PREFIX_KEY};
+use kuorum_proto::forwarding::{FORWARD_KEY, PREFIX_KEY, REFUSED_KEY};
 use kuorum_proto::v1::forwarding_client::ForwardingClient;
 use kuorum_proto::v1::forwarding_server::Forwarding;
 use kuorum_proto::v1::{self, ForwardedWrite, WriteRequest, WriteResponse};
 use kuorum_raft::Leader;
 use kuorum_raft::network::header;
-use kuorum_raft::ports::{Connector, NodeId};
+use kuorum_raft::ports::Connector;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Arrivals, disconnected, shutting_down};
+use super::{Arrivals, disconnected, refuse, shutting_down};
 use crate::service::StoreService;
 use crate::service::range::{Responses, Sender};
 use crate::tenant::PrefixRestriction;
@@ -80,7 +80,7 @@ impl Forwarder {
             Ok(from_leader) => from_leader,
             Err(status) => {
                 tracing::debug!("{}", self.explain(&status));
-                return Response::new(stream::iter([Ok(self.refusal(&status))]).boxed());
+                return refuse(self.refusal(&status));
             }
         };
         tracing::debug!(leader = self.leader.member.name, "forwarding a front-end's writes");
@@ -117,7 +117,11 @@ impl Forwarder {
 
         let channel = connector.channel(self.leader.id, &self.leader.member)?;
         let mut client = ForwardingClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        Ok(client.forward(request).await?.into_inner())
+        let response = client.forward(request).await?;
+        if response.metadata().contains_key(REFUSED_KEY) {
+            return Err(Status::unavailable("it has lost its quorum or its leadership"));
+        }
+        Ok(response.into_inner())
     }
 
     /// Names no leader, so that the front-end tries this member again.
@@ -188,8 +192,10 @@ impl Forwarding for StoreService {
         request: Request<Streaming<ForwardedWrite>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
         let restriction = self.check_access(&request, &[Role::Peer])?;
-        let follower = sender(self, &request)
-            .ok_or_else(|| Status::permission_denied("the sender is not a member of this cluster"))?;
+        if !is_from_member(self, &request) {
+            return Err(Status::permission_denied("the sender is not a member of this cluster"));
+        }
+
         let arrivals = Arrivals::of(&request);
         let caller = restriction.clone();
         let requests = request.into_inner().map(move |forwarded| {
@@ -197,24 +203,19 @@ impl Forwarding for StoreService {
             caller.reserve_request(forwarded.request.len())?;
             forwarded.into_request()
         });
-        Ok(Response::new(super::serve(self.clone(), restriction, Some(follower), arrivals, requests.boxed())))
+        Ok(super::serve(self.clone(), restriction, arrivals, requests.boxed()))
     }
 }
 
-/// Returns the current member that has sent `request`.
-fn sender<T>(service: &StoreService, request: &Request<T>) -> Option<NodeId> {
-    if !is_raft_message(request, service.peering.cluster_id) {
-        return None;
-    }
-
-    let id = metadata_number(request, header::FROM)?;
+/// Returns whether a current member has sent `request`.
+fn is_from_member<T>(service: &StoreService, request: &Request<T>) -> bool {
     let stored = service.node.status().borrow().membership.clone();
-    let member = stored.membership.members.get(&id)?;
-    let identity = request.extensions().get::<Identity>()?;
+    let member = metadata_number(request, header::FROM).and_then(|id| stored.membership.members.get(&id));
+    let (Some(member), Some(identity)) = (member, request.extensions().get::<Identity>()) else {
+        return false;
+    };
 
     // Only a certificate with the role of a peer names a member. The other callers that get here may act as any.
-    if identity.role == Some(Role::Peer) && identity.name != member.name {
-        return None;
-    }
-    Some(id)
+    let may_act_as_member = identity.role != Some(Role::Peer) || identity.name == member.name;
+    may_act_as_member && is_raft_message(request, service.peering.cluster_id)
 }

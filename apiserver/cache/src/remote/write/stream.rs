@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_proto::error::failure_reason;
-use kuorum_proto::forwarding::FORWARD_KEY;
+use kuorum_proto::forwarding::{FORWARD_KEY, REFUSED_KEY};
 use kuorum_proto::v1;
 use kuorum_proto::v1::store_client::StoreClient;
 use tonic::metadata::MetadataValue;
@@ -166,6 +166,10 @@ impl Attempt<'_> {
             Some(Err(end)) => return end,
             None => return StreamEnd::Superseded,
         };
+        if !response.metadata().contains_key(REFUSED_KEY) {
+            self.writer.start_sending();
+        }
+
         // A follower notices a new leader by itself.
         if response.metadata().contains_key(FORWARD_KEY) {
             return self.receive(response).await;
