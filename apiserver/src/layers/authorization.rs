@@ -28,12 +28,15 @@ impl<N: Stage<Request>> Stage<Request> for Authorization<N> {
     }
 }
 
-/// Whether this is a health probe before bootstrap has finished, or while RBAC objects are unloaded. The default RBAC
+/// Whether this is a health probe before bootstrap has finished, or while RBAC objects are missing. The default RBAC
 /// policy allows the health endpoints to everyone, but probes must also pass while that policy cannot be read.
 fn is_early_probe(request: &Request) -> bool {
     let app = &request.app;
     let info = request.info();
-    let lacks_policy =
-        || !app.bootstrapped.load(Ordering::Acquire) || app.authorization.has_unloaded_source(&request.user);
-    info.verb == Verb::Get && health::PATHS.contains(&info.path) && lacks_policy()
+    if info.verb != Verb::Get || !health::PATHS.contains(&info.path) {
+        return false;
+    }
+    !app.bootstrapped.load(Ordering::Acquire)
+        || app.authorization.has_unloaded_source(&request.user)
+        || app.authorization.has_unreadable_source("")
 }

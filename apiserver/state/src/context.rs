@@ -252,11 +252,17 @@ impl Request {
         let is_reliable = self.app.can_authorize(attributes.user);
         let decision = timeout_at(self.deadline, self.app.authorization.authorize(attributes)).await;
         let decision = decision.unwrap_or(Err(Undecided::Deadline))?;
-        if decision.is_allowed() || (is_reliable && !self.has_seen_unload()) {
-            Ok(decision)
-        } else {
-            Err(self.app.not_loaded(self.priority()))
+        if decision.is_allowed() {
+            return Ok(decision);
         }
+
+        if !is_reliable || self.has_seen_unload() {
+            return Err(self.app.not_loaded(self.priority()));
+        }
+        if self.app.authorization.has_unreadable_source(attributes.namespace) {
+            return Err(Undecided::Unavailable("an RBAC object that may allow this cannot be decrypted".to_owned()));
+        }
+        Ok(decision)
     }
 }
 

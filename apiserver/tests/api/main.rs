@@ -75,6 +75,7 @@ mod traces;
 mod trust_bundles;
 mod unauthenticated;
 mod undecided;
+mod undecryptable;
 mod unloading;
 mod unverifiable_credentials;
 mod versions;

@@ -15,7 +15,7 @@ use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
 use crate::garbage_collection::with_owners;
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map, without_service_accounts};
 
-const CORE: &str = "/api/v1/namespaces/default";
+pub const CORE: &str = "/api/v1/namespaces/default";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
@@ -43,7 +43,7 @@ fn annotation(bytes: usize) -> Value {
 }
 
 /// Creates objects that depend on others for their survival, and guards that each refuse one of [`forbidden_writes`].
-async fn populate(server: &Server) {
+pub async fn populate(server: &Server) {
     let create = async |path: &str, object: Value| server.post(path, &object).await.is(201).json();
     create_crd(server, &widget_crd(json!({"type": "object"}))).await;
 
@@ -94,7 +94,7 @@ pub async fn forbid_creates(server: &Server, resource: &str, failure_policy: &st
         .is(201);
 }
 
-fn forbidden_writes() -> [(&'static str, Value); 5] {
+pub fn forbidden_writes() -> [(&'static str, Value); 5] {
     let mut large = pod("large");
     large["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "2"}});
     let mut on_host = pod("on-host");

@@ -145,6 +145,17 @@ impl Authorization {
         }
     }
 
+    /// Whether an RBAC object cannot be decrypted that could grant a permission in `namespace`, or outside of all.
+    pub fn has_unreadable_source(&self, namespace: &str) -> bool {
+        self.rbac_sources.iter().any(|source| {
+            if source.spec().namespaced {
+                !namespace.is_empty() && source.check_all_readable(namespace).is_err()
+            } else {
+                source.check_all_readable("").is_err()
+            }
+        })
+    }
+
     /// Whether a resource is unloaded whose objects could grant `user` a permission.
     pub fn has_unloaded_source(&self, user: &User) -> bool {
         let has_unloaded = |sources: &[Resource]| sources.iter().any(Resource::is_unloaded);

@@ -9,6 +9,8 @@ use rand::seq::SliceRandom;
 
 use crate::app::App;
 
+const SERVICES: &str = "/registry/core/services/";
+const SLICES: &str = "/registry/discovery.k8s.io/endpointslices/";
 /// The label that links an EndpointSlice to its Service.
 pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
@@ -34,9 +36,15 @@ impl ServiceRef {
         format!("{}.{}.svc", self.name, self.namespace)
     }
 
-    /// Fails while Services or their endpoints are unloaded, so that any Service would seem to be missing.
-    pub fn check_resolvable(app: &App) -> Result<(), Undecided> {
-        app.check_none_unloaded(&["/registry/core/services/", "/registry/discovery.k8s.io/endpointslices/"])
+    /// Fails if the Service or its endpoints would only seem to be missing: they are unloaded, or cannot be decrypted.
+    pub fn check_resolvable(&self, app: &App) -> Result<(), Undecided> {
+        app.check_none_unloaded(&[SERVICES, SLICES])?;
+        let services = app.store.resource(SERVICES);
+        let slices = app.store.resource(SLICES);
+        services
+            .map_or(Ok(()), |services| services.check_readable(&self.namespace, &self.name))
+            .and(slices.map_or(Ok(()), |slices| slices.check_all_readable(&self.namespace)))
+            .map_err(|error| Undecided::Unavailable(error.to_string()))
     }
 
     pub fn service(&self, app: &App) -> Option<Value> {

@@ -102,8 +102,8 @@ impl Webhook {
         span: &Span,
     ) -> Result<Value, GuardError<WebhookCallError>> {
         // That is no failure of the webhook, which its failure policy could ignore.
-        if self.target.service.is_some() {
-            ServiceRef::check_resolvable(&request.app)?;
+        if let Some(service) = &self.target.service {
+            service.check_resolvable(&request.app)?;
         }
 
         let time_left = move || timeout.min(deadline.saturating_duration_since(Instant::now()));

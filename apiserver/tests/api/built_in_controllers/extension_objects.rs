@@ -225,6 +225,10 @@ async fn a_policy_takes_its_parameter_from_the_server_and_is_not_skipped_if_that
     extension.inject(|request| request.ends_with("/param").then(|| (429, String::new())));
     server.post(CONFIG_MAPS, &config_map("a")).await.is(503);
 
+    // A policy with `Ignore` must not block what would repair a broken server.
+    extension.inject(|request| request.ends_with("/param").then(|| (500, String::new())));
+    server.post(CONFIG_MAPS, &config_map("b")).await.is(201);
+
     extension.inject(|_| None);
     server.delete(&format!("{WIDGETS}/param")).await.is(200);
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);

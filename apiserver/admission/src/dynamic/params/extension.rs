@@ -3,11 +3,13 @@
 
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::backends::service::ServiceRef;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::loopback::Client;
 use kuorum_schema::Value;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;
-use kuorum_schema::request::Undecided;
+use kuorum_schema::api::apiregistration_v1::APIServiceSpec;
+use kuorum_schema::request::{GuardError, Undecided};
 use kuorum_schema::value::name::ITEMS;
 
 pub struct ExtensionKind {
@@ -21,13 +23,13 @@ impl ExtensionKind {
     /// Returns `None` if no server has the kind, or if its APIService is unavailable. The failure policy applies then,
     /// because the policy could otherwise block the Pods that would bring the server back.
     pub fn find(app: &App, group: &str, version: &str, kind: &str) -> Result<Option<Self>, Undecided> {
-        let Some(extension) = app
-            .extensions
-            .serving(group, version)
-            .filter(|extension| extension.is_available())
-        else {
+        let Some(extension) = app.extensions.serving(group, version) else {
             return Ok(None);
         };
+        ServiceRef::from_value(&extension.spec[APIServiceSpec::SERVICE]).check_resolvable(app)?;
+        if !extension.is_available() {
+            return Ok(None);
+        }
 
         let documents = extension.documents.load();
         let mut resources = documents.resources.iter().map(APIResourceDiscovery::of);
@@ -42,14 +44,14 @@ impl ExtensionKind {
         }
     }
 
-    /// Returns the object with this name if there is one, or all of the namespace if `name` is empty. A failure is no
-    /// failure of the policy, because a client can provoke it by keeping the server busy.
+    /// Returns the object with this name if there is one, or all of the namespace if `name` is empty. The server's error
+    /// is the policy's failure, unless the server is only busy, which a client can provoke.
     pub async fn read(
         &self,
         request: &ResourceRequest<'_>,
         namespace: &str,
         name: &str,
-    ) -> Result<Vec<Value>, Undecided> {
+    ) -> Result<Vec<Value>, GuardError> {
         let mut path = self.api_path.clone();
         if self.is_namespaced {
             path += &format!("/namespaces/{}", escape_segment(namespace));
@@ -65,7 +67,13 @@ impl ExtensionKind {
             Ok(list) if name.is_empty() => Ok(list[ITEMS].as_array().cloned().unwrap_or_default()),
             Ok(object) => Ok(vec![object]),
             Err(error) if error.code == 404 && !name.is_empty() => Ok(Vec::new()),
-            Err(error) => Err(Undecided::Unavailable(format!("a policy's parameters cannot be read: {error}"))),
+            Err(error) => {
+                let reason = format!("a policy's parameters cannot be read: {error}");
+                match error.code {
+                    429 | 504 => Err(Undecided::Unavailable(reason).into()),
+                    _ => Err(reason.into()),
+                }
+            }
         }
     }
 }
