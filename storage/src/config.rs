@@ -264,9 +264,10 @@ impl Config {
     /// # Errors
     /// The first invalid flag.
     pub fn validate(&self) -> Result<(), Error> {
-        // A member cannot be renamed, so one that has data keeps whatever name it was given.
+        // The cluster has recorded the name and the URLs of a member that has data, so that must start whatever they are.
+        let is_new = DataDir::check_vacant(&self.data_dir).is_ok();
         if let Err(message) = parse_member_name(&self.name)
-            && (self.name.is_empty() || DataDir::check_vacant(&self.data_dir).is_ok())
+            && (self.name.is_empty() || is_new)
         {
             return Err(flag_error("name", message));
         }
@@ -288,11 +289,13 @@ impl Config {
         prefix_quota::check_unique(&self.prefix_quota_bytes)?;
         self.tls.protocols()?;
         self.listeners()?;
-        for url in &self.initial_advertise_peer_urls {
-            Address::parse("initial-advertise-peer-urls", url)?;
-        }
-        for url in &self.advertise_client_urls {
-            Address::parse("advertise-client-urls", url)?;
+        if is_new {
+            for url in &self.initial_advertise_peer_urls {
+                Address::parse("initial-advertise-peer-urls", url)?;
+            }
+            for url in &self.advertise_client_urls {
+                Address::parse("advertise-client-urls", url)?;
+            }
         }
         self.initial_members().map(|_| ())
     }

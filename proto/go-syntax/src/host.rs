@@ -100,7 +100,9 @@ fn dns_name(text: &str) -> Result<String, &'static str> {
 
     // A resolver would read a mistyped address such as `10.0.1` as another address.
     let last_label = name.rsplit('.').next().unwrap_or(name);
-    if last_label.bytes().all(|byte| byte.is_ascii_digit()) {
+    // Docker names a container with twelve hexadecimal digits, which may all be decimal, and are too many for an address.
+    let is_container = name.len() == 12 && last_label == name;
+    if last_label.bytes().all(|byte| byte.is_ascii_digit()) && !is_container {
         return Err("an IPv4 address has four numbers from 0 to 255, without leading zeros");
     }
     Ok(name.to_ascii_lowercase())
@@ -130,6 +132,7 @@ mod tests {
             ("API.Example.com.", "api.example.com"),
             ("project_store_1", "project_store_1"),
             ("1.example", "1.example"),
+            ("123456789012", "123456789012"),
             ("xn--bcher-kva.example", "xn--bcher-kva.example"),
             ("*.Example.com.", "*.example.com"),
             ("[FD00:0::1]", "fd00::1"),

@@ -138,6 +138,9 @@ impl Certificate<'_> {
     fn report(&self, problem: &Problem, report: &mut Report) {
         let certificate = format!("--{} {}", self.flag, self.file.display());
         let cause = match &problem.cause {
+            Cause::Refused(refusal @ Refusal::Chain(VerificationError::IncompatibleUsage)) => {
+                format!("{refusal}: reissue it with the extended key usage clientAuth, and serverAuth too for a peer")
+            }
             Cause::Refused(refusal @ Refusal::Chain(_)) => {
                 format!("{refusal}: reissue it from a CA that they trust, and append any intermediate CA to the file")
             }

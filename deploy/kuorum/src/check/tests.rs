@@ -297,6 +297,10 @@ async fn a_manifest_that_is_cut_off_anywhere_is_never_passed_over() {
         assert_eq!(report.blockers(), 1, "{length}: {report}");
         assert!(report.findings[0].message.contains("kube-apiserver.yaml may describe a server"), "{report}");
     }
+
+    std::fs::write(dir.path().join("kube-apiserver.yaml"), format!("{manifest}\n    - --v=1")).unwrap();
+    let report = report_of(dir.path()).await.unwrap();
+    assert!(report.to_string().contains("is it cut off?") && report.blockers() == 1, "{report}");
 }
 
 #[tokio::test]

@@ -107,6 +107,11 @@ fn servers(object: &Value, file: &str, report: &mut Report) -> Vec<Server> {
         let found = servers_of_container(container, &origin);
 
         if let Some(server) = found.first() {
+            // kubeadm writes the command first.
+            if object.get("apiVersion").is_some() && container.name().is_empty() && container.image().is_empty() {
+                let message = format!("{origin} ends before the name and the image of its container: is it cut off?");
+                report.add(Blocker, server.program.name(), message);
+            }
             for text in unquoted {
                 let message = format!("{origin}: put `{text}` in quotes, because YAML does not read it as a string");
                 report.add(Blocker, server.program.name(), message);
