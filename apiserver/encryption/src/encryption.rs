@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use crate::config::{Config, ConfigError};
 use crate::error::TransformError;
 use crate::key_tag::{KeyTag, KeyTags};
-use crate::keyring::Keyring;
+use crate::keyring::{Difference, Keyring};
 use crate::transformers::{Decrypted, Provider, Transformers};
 
 /// Encryption at rest of one front-end.
@@ -76,6 +76,11 @@ impl Encryption {
     pub async fn reload(&self, text: &[u8]) -> Result<(), ReloadError> {
         let config = Config::parse(text).map_err(ReloadError::invalid)?;
         let transformers = self.build_transformers(config).await.map_err(ReloadError::transient)?;
+
+        if let Some(Difference { resources, key }) = transformers.keyring.missing_key(&self.keyring()) {
+            // The caches hide the loss until the next start.
+            tracing::warn!(%resources, %key, "a key has left the file; values that still have it are now unreadable");
+        }
 
         self.current.store(Arc::new(transformers));
         self.changed.send_replace(());

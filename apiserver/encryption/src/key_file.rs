@@ -22,13 +22,13 @@ const DEFAULT_ALGORITHM: Algorithm = Algorithm::Secretbox;
 pub enum EditError {
     #[error(transparent)]
     Config(#[from] ConfigError),
-    #[error("line {0}: a further YAML document begins here, which front-ends ignore: move it to a file of its own")]
-    FurtherDocument(usize),
+    #[error("it has a further YAML document, which front-ends ignore: move that to a file of its own")]
+    FurtherDocument,
     #[error("no rule lists {0}: add one whose provider is identity")]
     NoRule(String),
     #[error("no rule encrypts with a key of the file, and none stores Secrets as plaintext: name the --resources")]
     NoDefaultRule,
-    #[error("there is no key or provider named {0:?}")]
+    #[error("there is no key or provider named {0:?}: add it, and give the file to all front-ends first")]
     UnknownName(String),
     #[error("a rule has different keys named {0:?}: add a key with a new name")]
     AmbiguousName(String),
@@ -92,8 +92,8 @@ impl KeyFile {
 
     pub fn parse(text: &[u8]) -> Result<Self, EditError> {
         let keyring = Keyring::of(&Config::parse(text)?);
-        if let Some(Ok(further)) = yaml::documents(text).get(1) {
-            return Err(EditError::FurtherDocument(further.line));
+        if yaml::documents(text).len() > 1 {
+            return Err(EditError::FurtherDocument);
         }
         let rules = format::rules_of(ConfigFile::decode(text)?);
         Ok(Self { rules, format: Format::of(text), keyring })

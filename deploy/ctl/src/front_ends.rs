@@ -66,8 +66,8 @@ pub(crate) fn wait(
 
         ensure!(
             started.elapsed() < timeout,
-            "{}. Keep the old key, give every front-end this file, and run this again. If a front-end is gone for good, \
-             see `kuorum ctl forget-front-ends`",
+            "{}. Give every front-end this file only if it has all of their keys that are in use; `kuorum encryption \
+             adopt` adds them. Then run this again. If a front-end is gone for good, see `kuorum ctl forget-front-ends`",
             problems.join("; ")
         );
         std::thread::sleep(POLL_INTERVAL);

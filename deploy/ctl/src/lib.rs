@@ -132,7 +132,7 @@ enum CtlCommand {
     /// Delete the Leases of front-ends that are gone for good, such as those of a lost machine
     ///
     /// Until it expires after an hour, such a Lease blocks the rotation of encryption keys. The command names the Leases
-    /// and asks. A front-end that still runs creates its Lease again.
+    /// and asks. It then waits 15 s, and deletes none if one of them is renewed.
     ForgetFrontEnds(front_ends::forget::ForgetArgs),
     /// Show which resources, namespaces and objects fill the store, and which are written most
     Usage(usage::UsageArgs),

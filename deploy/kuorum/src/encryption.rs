@@ -7,11 +7,12 @@ mod file;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use kuorum_ctl::cli::terminal::printable;
 use kuorum_encryption::config::ResourcePattern;
 use kuorum_encryption::{Difference, KeyFile, Keyring};
+use kuorum_kinds::registry::Registry;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
@@ -59,8 +60,7 @@ struct InitArgs {
 struct AddKeyArgs {
     /// The EncryptionConfiguration to change
     file: PathBuf,
-    /// Name of the key. If the file has it already, nothing changes. Defaults to key-DATE-TIME. This flag is never
-    /// taken from the environment
+    /// Name of the key, which must be new. Defaults to key-DATE-TIME. This flag is never taken from the environment
     #[arg(long = "name", id = "command_line_only_name", value_name = "NAME", value_parser = parse_name)]
     name: Option<String>,
     /// Add the key to the rules that list these comma-separated resources. Defaults to the rules that encrypt with a
@@ -131,6 +131,14 @@ fn parse_resource(text: &str) -> Result<ResourcePattern, String> {
     if text.is_empty() || !text.chars().all(is_allowed) {
         return Err("expected a resource such as secrets, deployments.apps or *.*".to_owned());
     }
+
+    // A misspelt resource would leave the one that was meant unencrypted. Only those of the core group are all known.
+    if !text.contains(['.', '*']) {
+        let registry = Registry::builtin().map_err(|error| error.to_string())?;
+        if registry.known_resource("", "v1", text).is_none() {
+            return Err("expected the plural of a core resource, such as secrets, or RESOURCE.GROUP".to_owned());
+        }
+    }
     Ok(ResourcePattern::parse(text))
 }
 
@@ -165,11 +173,9 @@ fn add_key(AddKeyArgs { file, name, resources }: AddKeyArgs) -> Result<()> {
     let loaded = load(&file)?;
     let name = name.map_or_else(|| unused_name(&loaded.keys), Ok)?;
 
-    if loaded.keys.has_name(&name) {
-        eprintln!("{} has a key named {name} already, and is unchanged.", file.display());
-    } else {
-        loaded.replace(&loaded.keys.add_key(&name, &resources).with_context(|| unchanged(&file))?)?;
-    }
+    // Otherwise a second rotation under the same name would seem to succeed.
+    ensure!(!loaded.keys.has_name(&name), "{} has a key named {name} already: choose another name", file.display());
+    loaded.replace(&loaded.keys.add_key(&name, &resources).with_context(|| unchanged(&file))?)?;
     println!("{name}");
     Ok(())
 }
@@ -233,7 +239,7 @@ fn adopt(AdoptArgs { file, from, encrypt }: &AdoptArgs) -> Result<()> {
 fn read_problem(own: &Keyring, wanted: &Keyring) -> Option<String> {
     // This comes first, because giving the file to that front-end would lose the key.
     if let Some(Difference { resources, key }) = wanted.missing_key(own) {
-        return Some(format!("reads {resources} with {key}, which this file lacks: if it is needed, adopt it first"));
+        return Some(format!("reads {resources} with {key}, which this file lacks"));
     }
     let Difference { resources, key } = own.missing_key(wanted)?;
     Some(format!("cannot read {resources} with {key}"))

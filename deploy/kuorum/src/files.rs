@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -19,7 +20,12 @@ pub fn keep_copy(path: &Path, dir: &Path) -> Result<()> {
 fn numbered_copy(path: &Path, dir: &Path) -> io::Result<PathBuf> {
     let content = fs::read(path)?;
     let mut number = 0_u64;
-    create_private_dir(dir)?;
+    if !dir.exists() {
+        create_private_dir(dir)?;
+        // If root has made the first copy, the file's owner must still be able to make the next.
+        let file = path.metadata()?;
+        let _is_not_root = chown(dir, Some(file.uid()), Some(file.gid()));
+    }
 
     loop {
         number += 1;

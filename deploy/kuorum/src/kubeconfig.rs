@@ -178,8 +178,8 @@ pub fn build(name: &str, server: &str, ca_pem: &str, client: &ClientCredentials)
     })
 }
 
-/// Writes `config` at `path`, readable by its owner only. The previous file is kept if it has a key that would be lost,
-/// and that the CAs in `ca_pem` have not certified, or if it cannot be parsed.
+/// Writes `config` at `path`, readable by its owner only. The previous file is kept if it cannot be parsed, or has a
+/// credential that would be lost, other than a key that the CAs in `ca_pem` have certified.
 pub fn write(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
     let cas = Bundle::parse(ca_pem);
     let remaining = users(config);
@@ -189,7 +189,7 @@ pub fn write(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
 
     if let Ok(previous) = fs::read(path) {
         let may_lose_a_key = match crate::documents::parse_kubeconfig(&previous) {
-            Ok(previous) => users(&previous).iter().any(is_lost),
+            Ok(previous) => users(&previous).iter().any(is_lost) || loses_other_credential(&previous, config),
             Err(_) => true,
         };
         if may_lose_a_key {
@@ -199,24 +199,36 @@ pub fn write(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
     replace(path, yaml::write(config).as_bytes(), MODE_SECRET).with_context(|| format!("write {}", path.display()))
 }
 
+/// Whether a user has something besides an embedded certificate, such as a token, and `next` lacks that user.
+fn loses_other_credential(previous: &Value, next: &Value) -> bool {
+    let remaining = next["users"].as_array().map_or(&[][..], Vec::as_slice);
+    let mut lost = previous["users"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|user| !remaining.contains(user));
+    lost.any(|entry| {
+        let mut fields = entry["user"].as_object().into_iter().flat_map(Map::keys);
+        fields.any(|field| !["client-certificate-data", "client-key-data"].contains(&field.as_str()))
+    })
+}
+
 /// Adds the entries of `config` to the file at `path`, which need not exist; entries of the same name are replaced.
 fn merge_into(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
-    // Resolve symlinks, because the rename would otherwise replace the link with a file.
-    let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
-    let merged = match fs::read(&path) {
+    let merged = match fs::read(path) {
         Ok(text) if text.iter().any(|byte| !byte.is_ascii_whitespace()) => {
             let existing = crate::documents::parse_kubeconfig(&text).with_context(|| path.display().to_string())?;
             merge(existing, config).with_context(|| format!("{} is not a kubeconfig", path.display()))?
         }
         Ok(_) => config.clone(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let parent = parent_of(&path);
+            let parent = parent_of(path);
             create_private_dir(&parent).with_context(|| format!("create {}", parent.display()))?;
             config.clone()
         }
         Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
     };
-    write(&path, &merged, ca_pem)
+    write(path, &merged, ca_pem)
 }
 
 /// Merges the entries and the current context of `added` into `existing`.
@@ -229,7 +241,7 @@ fn merge(existing: Value, added: &Value) -> Result<Value> {
         let entries = entries(&mut existing, list)?;
         for entry in added[list].as_array().into_iter().flatten() {
             match entries.iter_mut().find(|existing| existing["name"] == entry["name"]) {
-                Some(existing) => *existing = entry.clone(),
+                Some(existing) => *existing = with_preferences(entry.clone(), existing),
                 None => entries.push(entry.clone()),
             }
         }
@@ -240,6 +252,16 @@ fn merge(existing: Value, added: &Value) -> Result<Value> {
     }
     existing.insert("current-context".to_owned(), added["current-context"].clone());
     Ok(Value::Object(existing))
+}
+
+/// Carries over the fields that are the user's choice, and say nothing about who may do what on which server.
+fn with_preferences(mut entry: Value, replaced: &Value) -> Value {
+    for (part, field) in [("context", "namespace"), ("cluster", "proxy-url")] {
+        if let Some(value) = replaced[part].get(field) {
+            entry[part][field] = value.clone();
+        }
+    }
+    entry
 }
 
 fn entries<'a>(config: &'a mut Map, list: &str) -> Result<&'a mut Vec<Value>> {
@@ -319,6 +341,21 @@ mod tests {
         let before = read(&path).unwrap();
         assert_eq!(add(&second, "a"), 2);
         assert_eq!(read(&dir.path().join("config.1")).unwrap(), before);
+    }
+
+    #[test]
+    fn merging_keeps_the_chosen_namespace_and_a_copy_of_a_replaced_token() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config");
+        let new = config("a", "https://a");
+        let mut old = new.clone();
+        old["contexts"][0]["context"]["namespace"] = "shop".into();
+        old["users"][0]["user"] = json!({"token": "only-here"});
+        fs::write(&path, old.to_string()).unwrap();
+
+        merge_into(&path, &new, "").unwrap();
+        assert!(fs::read_to_string(&path).unwrap().contains("namespace: shop"));
+        assert!(fs::read_to_string(dir.path().join("config.1")).unwrap().contains("only-here"));
     }
 
     #[test]

@@ -80,7 +80,7 @@ fn forbids_rename(error: &io::Error) -> bool {
 /// Truncates last, so that the file is never empty, and its old content still fits if the disk is full.
 fn overwrite(mut file: File, path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let old_mode = file.metadata()?.mode();
-    if is_exposed(old_mode, mode) {
+    if is_exposed(path, old_mode, mode) {
         match file.set_permissions(Permissions::from_mode(old_mode & !OTHERS)) {
             Ok(()) => warn(path, CLOSED_TO_OTHERS),
             Err(_) => warn(path, "it holds a secret, and is open to all users"),
@@ -102,8 +102,14 @@ fn overwrite(mut file: File, path: &Path, content: &[u8], mode: u32) -> io::Resu
 }
 
 /// Whether a file with `old_mode` would show a secret to all users. That is usually the umask's doing, not the owner's.
-fn is_exposed(old_mode: u32, mode: u32) -> bool {
-    mode == MODE_SECRET && old_mode & OTHERS != 0
+/// Below a private directory it is the owner's, so that a container's user can read the file through a mount.
+fn is_exposed(path: &Path, old_mode: u32, mode: u32) -> bool {
+    if mode != MODE_SECRET || old_mode & OTHERS == 0 {
+        return false;
+    }
+    let Ok(path) = path.canonicalize() else { return true };
+    let mut directories = path.ancestors().skip(1).filter_map(|directory| directory.metadata().ok());
+    directories.all(|directory| directory.mode() & OTHERS != 0)
 }
 
 /// Warns in a server's log, or on the standard error of a command, which has no log.
@@ -146,7 +152,7 @@ impl AtomicFile {
         };
 
         let mut access = Access::of(&path, &existing)?;
-        let is_closed_to_others = is_exposed(existing.mode(), mode);
+        let is_closed_to_others = is_exposed(&path, existing.mode(), mode);
         if is_closed_to_others {
             access.close_to_others();
         }

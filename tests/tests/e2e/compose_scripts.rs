@@ -164,17 +164,45 @@ fn an_archive_restores_another_machine_which_keeps_its_own_keys() -> Result<()> 
 
     fs::write(new.path("out/keys.tar"), &archive)?;
     new.pki_fails("save keys.tar", "keys.tar exists")?;
+    for elsewhere in ["../keys.tar", "/mnt/keys.tar", "--help"] {
+        new.pki_fails(&format!("save {elsewhere}"), "is not the plain name of a file")?;
+    }
     let output = new.pki("restore keys.tar")?;
     for file in ["certs/apiserver/ca.crt", "certs/apiserver/sa.key", "certs/store-1/member.key", FLAGS] {
         ensure!(new.read(file)? == lost.read(file)?, "{file} is not restored");
     }
-    ensure!(new.served_keys()? == ["key2", "key1"]);
+    ensure!(new.served_keys()? == ["key1", "key2"], "the archive must be able to read what is written from now on");
 
     let previous = output
         .split(' ')
         .find(|word| word.starts_with("before-restore-"))
         .context("a directory")?;
     ensure!(new.read(&format!("pki/{previous}/ca.key"))? == own_ca);
+    Ok(())
+}
+
+#[test]
+fn an_older_archive_undoes_no_revocation() -> Result<()> {
+    let machine = Machine::new()?;
+    machine.pki("add-user eve")?;
+    machine.pki("save keys.tar")?;
+    machine.pki("revoke --user eve")?;
+    let revoked = machine.read("certs/apiserver/ca.crl")?;
+
+    machine.pki("restore keys.tar")?;
+    ensure!(machine.read("certs/apiserver/ca.crl")? == revoked);
+    Ok(())
+}
+
+#[test]
+fn a_new_key_reaches_the_target_of_a_link_on_the_host() -> Result<()> {
+    let machine = Machine::new()?;
+    machine.pki("")?;
+    fs::rename(machine.path(HOST_KEYS), machine.path("out/vault.yaml"))?;
+    symlink("../vault.yaml", machine.path(HOST_KEYS))?;
+
+    machine.pki("new-encryption-key")?;
+    ensure!(machine.read("out/vault.yaml")? == machine.read(SERVED_KEYS)?);
     Ok(())
 }
 

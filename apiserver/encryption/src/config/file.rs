@@ -92,7 +92,7 @@ impl ConfigFile {
 
 /// Hides whatever could be a key in a parser's error. Without its space, `secret: KEY` is an unknown field's name.
 fn malformed(error: impl Display) -> ConfigError {
-    let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/';
+    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"+/-_".contains(c);
     let original = error.to_string();
     let mut message = original.clone();
     for word in original.split(is_separator).filter(|word| word.len() >= SECRET_CHARS_MIN) {

@@ -63,7 +63,7 @@ fn impossible_edits_name_their_cause() {
     let kms = file(&[("secrets", &[VAULT])]);
     assert!(error(kms.add_key("new", &[])).ends_with("name the --resources"));
     assert!(error(kms.add_key("new", &[ResourcePattern::parse("pods")])).starts_with("no rule lists pods"));
-    assert_eq!(error(kms.rotate_to("new")), r#"there is no key or provider named "new""#);
+    assert!(error(kms.rotate_to("new")).starts_with(r#"there is no key or provider named "new""#));
 
     let namesake = file(&[("secrets", &[&VAULT.replace("kms.sock", "other.sock")])]);
     assert!(error(kms.adopt(&namesake)).contains("duplicate KMS provider name vault"));
@@ -72,13 +72,18 @@ fn impossible_edits_name_their_cause() {
     let [own, saved] = [A, B].map(|secret| file(&[("secrets", &[&key("aescbc", "key1", secret)])]));
     assert!(error(own.adopt(&saved)).starts_with(r#"there are two aescbc keys named "key1""#));
 
-    let two_documents = format!("{}---\n{}", kms.text(), twins.text());
-    assert!(error(KeyFile::parse(two_documents.as_bytes())).contains("a further YAML document"));
+    for further in [twins.text(), twins.text().replace("  -", "\t-")] {
+        let two_documents = format!("{}---\n{further}", kms.text());
+        assert!(error(KeyFile::parse(two_documents.as_bytes())).contains("a further YAML document"));
+    }
 }
 
 #[test]
 fn a_mistyped_file_does_not_put_its_key_into_the_error() {
-    for mistake in [format!("secret:{A}"), A.to_owned(), format!("secret: *{A}"), format!("secret: !!int {A}")] {
+    let url_safe = format!("secret:{}-{}_{}", &A[..14], &A[15..28], &A[29..]);
+    for mistake in
+        [url_safe, format!("secret:{A}"), A.to_owned(), format!("secret: *{A}"), format!("secret: !!int {A}")]
+    {
         let text = format!("{HEAD}- {{resources: [secrets], providers: [aesgcm: {{keys: [{{name: a, {mistake}}}]}}]}}");
         let error = KeyFile::parse(text.as_bytes()).map(drop).unwrap_err();
         let message = format!("{error} {error:?}");

@@ -1,12 +1,11 @@
 //! Reads and replaces the certificates that a kubeconfig embeds. Those that it names by their paths are left alone.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kuorum_platform::files::MODE_SECRET;
+use kuorum_platform::files::{MODE_SECRET, resolve};
 use kuorum_schema::{Value, yaml};
 
 use super::bundle::Bundle;
@@ -58,8 +57,8 @@ fn decode(data: &Value) -> Option<String> {
 impl Kubeconfig {
     /// Reads a file, which must embed one of the cluster's `cas` or a certificate from one.
     pub fn open(path: &Path, cas: &Bundle) -> Result<Self> {
-        // Resolve symlinks, because the rename would otherwise replace the link with a file.
-        let path = fs::canonicalize(path).with_context(|| format!("read {}", path.display()))?;
+        // A refused link must fail the command before it has changed any file.
+        let path = resolve(path).with_context(|| format!("read {}", path.display()))?;
         let config = parse_kubeconfig(read(&path)?.as_bytes()).with_context(|| path.display().to_string())?;
         let kubeconfig = Self { path, config, is_changed: false };
         let mut clusters = kubeconfig.config["clusters"].as_array().into_iter().flatten();

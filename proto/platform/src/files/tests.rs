@@ -54,6 +54,18 @@ fn the_mode_stays_except_that_a_secret_is_closed_to_others() {
 }
 
 #[test]
+fn a_secret_below_a_private_directory_stays_readable_for_whoever_mounts_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("mounted/key");
+    fs::create_dir(parent_of(&path)).unwrap();
+    install(&path, 0o644);
+    set_mode(dir.path(), 0o700);
+
+    replace_secret(&path);
+    assert_eq!(mode_of(&path), 0o644);
+}
+
+#[test]
 fn symbolic_links_stay_and_their_target_is_replaced_or_created() {
     let dir = tempfile::tempdir().unwrap();
     let [first, second, target] = ["first", "sub/second", "target"].map(|name| dir.path().join(name));

@@ -50,7 +50,7 @@ fn a_key_encrypts_only_once_every_front_end_can_read_with_it() -> Result<()> {
     let mut output = operator.run(&init, "")? + &operator.run(&add, "")?;
     let added = fs::read_to_string(&file)?;
     expect_failure(&operator, &init[0], "exists")?;
-    output += &operator.shell(&add[1], "")?;
+    expect_failure(&operator, &add[1], "has a key named key2 already")?;
 
     give_to(&first)?;
     expect_failure(&operator, &format!("{} --timeout=1s", rotate[0]), "cannot read secrets with secretbox:v1:key2")?;
