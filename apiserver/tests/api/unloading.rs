@@ -309,6 +309,13 @@ async fn without_crds_a_guard_that_needs_a_custom_kind_neither_admits_nor_denies
 }
 
 #[tokio::test]
+async fn without_service_accounts_a_pod_is_to_be_retried_and_not_forbidden() {
+    let server = Server::with_config(Config::default()).await;
+    resource(&server, "core/serviceaccounts").unload();
+    server.post(PODS, &pod("a")).await.is(429);
+}
+
+#[tokio::test]
 async fn a_webhook_whose_service_is_unloaded_is_not_ignored() {
     let server = Server::start().await;
     let webhook = json!({

@@ -85,9 +85,9 @@ impl Plugin for ServiceAccount {
 
         let name = pod.spec().service_account_name().to_owned();
         Some(Box::pin(async move {
-            let account = get_account(review, &name)
-                .await
-                .map_err(|reason| review.forbidden_for(pod, reason))?;
+            let account = get_account(review, &name).await.map_err(|error| {
+                error.map_final(|error| review.forbidden_for(pod, lookup_failure(review, &name, &error)))
+            })?;
             apply_account(pod, &account);
             check_secrets(pod, &account).map_err(|reason| review.forbidden_for(pod, reason))
         }))
@@ -127,7 +127,9 @@ impl Plugin for ServiceAccount {
         }
 
         Some(Box::pin(async move {
-            let account = get_account(review, name).await.map_err(|reason| review.forbidden(reason))?;
+            let account = get_account(review, name)
+                .await
+                .map_err(|error| error.map_final(|error| review.forbidden(lookup_failure(review, name, &error))))?;
             check(&account).map_err(|reason| review.forbidden(reason))
         }))
     }
@@ -137,19 +139,21 @@ fn cached_account(request: &ResourceRequest<'_>, namespace: &str, name: &str) ->
     ACCOUNTS.get_in(request, namespace, name)
 }
 
+fn lookup_failure(review: &Review<'_>, name: &str, error: &ApiError) -> String {
+    format!("error looking up service account {}/{name}: {error}", review.namespace)
+}
+
 /// Looks up a service account, waiting briefly if it is the default one.
-async fn get_account(review: &Review<'_>, name: &str) -> Result<Account, String> {
+async fn get_account(review: &Review<'_>, name: &str) -> Result<Account, ApiError> {
     let request = review.request;
     let namespace = review.namespace;
-    let failed =
-        |reason: &dyn std::fmt::Display| format!("error looking up service account {namespace}/{name}: {reason}");
-    let lookup = || cached_account(request, namespace, name).map_err(|e| failed(&e));
+    let lookup = || cached_account(request, namespace, name);
     if let Some(account) = lookup()? {
         return Ok(account);
     }
 
     // The account may have just been created through another front-end.
-    let mut revision = fence(request.app, request.deadline).await.map_err(|e| failed(&e))?;
+    let mut revision = fence(request.app, request.deadline).await?;
     let until = if name == DEFAULT_ACCOUNT {
         (Instant::now() + DEFAULT_WAIT).min(request.deadline)
     } else {
@@ -161,7 +165,7 @@ async fn get_account(review: &Review<'_>, name: &str) -> Result<Account, String>
             return Ok(account);
         }
         if !request.app.store.wait_for_revision(revision + 1, until).await {
-            return Err(failed(&format_args!("serviceaccount {name:?} not found")));
+            return Err(ApiError::not_found("", "serviceaccount", name));
         }
         revision = request.app.store.revision();
     }

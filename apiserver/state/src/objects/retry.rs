@@ -39,8 +39,8 @@ use crate::conversion;
 /// Maximum number of conflicts before the client is told to retry. Conflicts with other writers of the same object
 /// count only after the request's deadline: as in upstream's `GuaranteedUpdate`, nothing else limits them.
 const ATTEMPTS_MAX: usize = 256;
-/// How long a write waits for the event of the previous one. A follower that serves a front-end trails the leader by at
-/// most this much.
+/// How long a write waits for the event of the previous one. That follows the write's result closely, unless a link
+/// or the follower is slow.
 const OWN_WRITE_WAIT: Duration = Duration::from_millis(50);
 
 /// The state of the object that one attempt is based on.
@@ -87,17 +87,13 @@ impl<'a> Observed<'a> {
         }
     }
 
-    /// Starts without reading an object, for a create. If the resource is not loaded, [`retry`] begins with a fence.
+    /// Starts without reading an object, for a create. Its commit checks that the key is free.
     pub fn for_create(objects: &'a ObjectStorage<'a>) -> Self {
         Observed {
             objects,
             namespaced_name: None,
             object: None,
-            certainty: if objects.resource.is_loaded() {
-                Certainty::Confirmed
-            } else {
-                Certainty::Unread
-            },
+            certainty: Certainty::Confirmed,
             epoch: AdmissionEpoch::default(),
             lock: None,
         }

@@ -29,8 +29,9 @@ pub fn admit_pod(review: &Review<'_>, node: &str, pod: &Pod, old: Option<&Pod>) 
         Operation::Create => {
             let uid = mirror_pod_owner_uid(node, pod).map_err(forbid)?;
             let node_object = NODES.get::<PartialObject>(review.request, node);
-            let node_object =
-                node_object.map_err(|e| forbid(format!("error looking up node {node} to verify uid: {e}")))?;
+            let node_object = node_object.map_err(|error| {
+                error.map_final(|error| forbid(format!("error looking up node {node} to verify uid: {error}")))
+            })?;
             let node_uid = node_object.ok_or_else(|| ApiError::not_found("", "node", node))?.metadata.uid;
             if uid != node_uid {
                 return Err(forbid(format!("node {node} UID mismatch: expected {uid} got {node_uid}")));
