@@ -60,6 +60,11 @@ impl Resource {
 
     /// A resource that is not loaded yet skips the events, because its load covers them.
     fn receive(&self, events: &[&v1::Event]) {
+        // That load holds the lock while it builds indexes. Only this task can finish it, so the check needs no lock.
+        if !self.is_loaded() {
+            return;
+        }
+
         let _writer = self.shared.writer.lock();
         if self.is_cached() {
             self.apply(events);

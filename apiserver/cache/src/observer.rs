@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
-use crate::memory::{TooLarge, cached_bytes};
+use crate::memory::{MemoryBudget, TooLarge, cached_bytes};
 use crate::object::Object;
 
-/// The size of the objects in one step of [`replace_in_steps`].
-const STEP_BYTES: usize = 256 << 10;
+/// The size of the objects in one step of [`replace_in_steps`], under a small memory limit.
+const STEP_BYTES_MIN: usize = 256 << 10;
 
 /// Receives every change of a resource, in order. With [`Resource::observe`](crate::Resource::observe) it is notified
 /// before readers see the change, so a fence also covers the observer. With
@@ -57,15 +57,19 @@ impl Observers {
         self.0.write().push(observer);
     }
 
-    pub fn replaced(&self, objects: &[Arc<Object>]) {
-        self.0.read().iter().for_each(|observer| observer.replaced(objects));
+    /// Puts `observer` in the place of its backlog.
+    pub fn take_over(&self, backlog: &Arc<Backlog>, observer: Arc<dyn Observer>) {
+        backlog.pass_to(&*observer);
+        let mut observers = self.0.write();
+        observers.retain(|other| !std::ptr::addr_eq(Arc::as_ptr(other), Arc::as_ptr(backlog)));
+        observers.push(observer);
     }
 
-    pub fn replace_in_steps(&self, objects: &[Arc<Object>], has_room: impl Fn(usize) -> bool) -> Result<(), TooLarge> {
+    pub fn replace_in_steps(&self, objects: &[Arc<Object>], budget: Option<&MemoryBudget>) -> Result<(), TooLarge> {
         let observers = self.0.read();
         observers
             .iter()
-            .try_for_each(|observer| replace_in_steps(&**observer, objects, &has_room))
+            .try_for_each(|observer| replace_in_steps(&**observer, objects, budget))
     }
 
     pub fn changed(&self, changes: &[Change]) {
@@ -77,24 +81,68 @@ impl Observers {
     }
 }
 
-/// Passes `objects` to an observer, whose index can be several times as large as they are. After each step but the
-/// last, `has_room` gets the size of those that have been passed.
+/// Keeps what happens to a resource while a new observer reads its objects.
+#[derive(Default)]
+pub(crate) struct Backlog(Mutex<Vec<Notification>>);
+
+enum Notification {
+    Replaced(Vec<Arc<Object>>),
+    ReplacedMore(Vec<Arc<Object>>),
+    Changed(Option<Arc<Object>>, Option<Arc<Object>>),
+}
+
+impl Backlog {
+    pub fn pass_to(&self, observer: &dyn Observer) {
+        let notifications = std::mem::take(&mut *self.0.lock());
+        for notification in notifications {
+            match notification {
+                Notification::Replaced(objects) => observer.replaced(&objects),
+                Notification::ReplacedMore(objects) => observer.replaced_more(&objects),
+                Notification::Changed(before, after) => observer.changed(before.as_ref(), after.as_ref()),
+            }
+        }
+    }
+}
+
+impl Observer for Backlog {
+    fn replaced(&self, objects: &[Arc<Object>]) {
+        self.0.lock().push(Notification::Replaced(objects.to_vec()));
+    }
+
+    fn replaced_more(&self, objects: &[Arc<Object>]) {
+        self.0.lock().push(Notification::ReplacedMore(objects.to_vec()));
+    }
+
+    fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
+        self.0.lock().push(Notification::Changed(before.cloned(), after.cloned()));
+    }
+}
+
+/// Passes `objects` to an observer, whose index can be several times as large as they are. With a `budget`, it does so
+/// in steps, and gives up if memory runs out.
 pub(crate) fn replace_in_steps(
     observer: &dyn Observer,
     objects: &[Arc<Object>],
-    has_room: impl Fn(usize) -> bool,
+    budget: Option<&MemoryBudget>,
 ) -> Result<(), TooLarge> {
-    let mut passed = step_len(objects);
+    let Some(budget) = budget else {
+        observer.replaced(objects);
+        return Ok(());
+    };
+
+    // To measure the heap takes longer than a small step.
+    let step_bytes = STEP_BYTES_MIN.max(budget.shares().significant_resource());
+    let mut passed = step_len(objects, step_bytes);
     let mut passed_bytes = cached_bytes(objects[..passed].iter());
     observer.replaced(&objects[..passed]);
 
     while passed < objects.len() {
-        if !has_room(passed_bytes) {
+        if !budget.has_room_for(passed_bytes) {
             return Err(TooLarge);
         }
 
         let rest = &objects[passed..];
-        let step = &rest[..step_len(rest)];
+        let step = &rest[..step_len(rest, step_bytes)];
         observer.replaced_more(step);
         passed += step.len();
         passed_bytes += cached_bytes(step.iter());
@@ -102,10 +150,10 @@ pub(crate) fn replace_in_steps(
     Ok(())
 }
 
-fn step_len(objects: &[Arc<Object>]) -> usize {
+fn step_len(objects: &[Arc<Object>], step_bytes: usize) -> usize {
     let mut bytes = 0;
     let has_space = |object: &&Arc<Object>| {
-        let has_space = bytes < STEP_BYTES;
+        let has_space = bytes < step_bytes;
         bytes += cached_bytes([*object].into_iter());
         has_space
     };

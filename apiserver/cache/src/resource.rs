@@ -19,10 +19,10 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::StoreError;
-use crate::memory::{Subtotal, TooLarge};
+use crate::memory::{MemoryBudget, Subtotal, TooLarge};
 use crate::node_index::NodeIndex;
 use crate::object::{Field, Object};
-use crate::observer::{Observer, Observers, replace_in_steps};
+use crate::observer::{Backlog, Observer, Observers, replace_in_steps};
 use crate::pinned::{Account, Pinned, UNPINNED_BYTES_MAX};
 use crate::policy::{CachePolicy, Evictable};
 use crate::resource_metrics::ResourceMetrics;
@@ -242,23 +242,36 @@ impl Resource {
         self.register(handler, &self.shared.event_handlers);
     }
 
+    /// The observer reads the current objects without a lock, so that events and fences go on meanwhile.
     fn register(&self, observer: Arc<dyn Observer>, list: &Observers) {
-        let mut outcome = Ok(());
-        // The hub's lock keeps changes out, so that the observer misses none between these objects and its first event.
-        self.shared.hub.publish(&[], || {
-            let objects: Vec<Arc<Object>> = self.shared.state.load().objects.iter().cloned().collect();
-            outcome = replace_in_steps(&*observer, &objects, |bytes| self.has_room_for(bytes));
-            list.add(observer);
-        });
+        let backlog = Arc::new(Backlog::default());
+        let state = {
+            let _writer = self.shared.writer.lock();
+            list.add(backlog.clone());
+            self.shared.state.load_full()
+        };
+
+        let objects: Vec<Arc<Object>> = state.objects.iter().cloned().collect();
+        let outcome = self.with_budget(|budget| replace_in_steps(&*observer, &objects, budget));
+        // Few changes are then left for the time under the lock.
+        backlog.pass_to(&*observer);
+        {
+            let _writer = self.shared.writer.lock();
+            list.take_over(&backlog, observer);
+        }
 
         if let Err(TooLarge) = outcome {
             self.unload();
         }
     }
 
-    fn has_room_for(&self, bytes: usize) -> bool {
+    /// Passes the budget within which indexes must be built, unless the resource is kept even if they exceed it.
+    fn with_budget<T>(&self, build: impl FnOnce(Option<&MemoryBudget>) -> T) -> T {
         let store = self.shared.store.upgrade();
-        !self.may_be_unloaded() || store.is_none_or(|store| store.memory.has_room_for(bytes))
+        match &store {
+            Some(store) if self.may_be_unloaded() => build(Some(&store.memory)),
+            _ => build(None),
+        }
     }
 
     /// The index of a selectable field, for [`Object::field`].

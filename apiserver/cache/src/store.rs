@@ -78,12 +78,15 @@ impl Store {
     /// [`Resource::add_event_handler`]. `factory` must not register resources.
     pub fn add_event_handlers(&self, factory: impl Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync + 'static) {
         let mut factories = self.inner.handler_factories.lock();
-        for resource in self.inner.resources() {
-            if let Some(handler) = factory(&resource) {
-                resource.add_event_handler(handler);
-            }
-        }
+        let with_handler = |resource: Resource| Some((factory(&resource)?, resource));
+        let handlers: Vec<_> = self.inner.resources().into_iter().filter_map(with_handler).collect();
         factories.push(Box::new(factory));
+
+        // The handlers read all objects, which must not delay the registration of a resource.
+        drop(factories);
+        for (handler, resource) in handlers {
+            resource.add_event_handler(handler);
+        }
     }
 
     /// Drops a resource's cache and ends its watches. The prefix can then be registered with other settings. The stored

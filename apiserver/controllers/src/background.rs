@@ -9,7 +9,7 @@ use kuorum_apiserver_state::{custom, warm_up};
 use kuorum_auth::authn::service_account::LegacyTokenUse;
 use tokio::sync::mpsc;
 
-use crate::selection::{self, Selection};
+use crate::selection::{Controllers, Selection};
 use crate::{
     address_repair, api_services, bootstrap, coordinated_election, crds, extension_servers, extension_trust,
     flow_control, legacy_tokens, service_ranges, storage_versions,
@@ -44,6 +44,13 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     tasks.spawn_supervised("warm-up", app, warm_up::run);
     tracing::info!("all built-in resources are loaded");
     tasks.spawn_until_drain(Box::pin(run_once("legacy-token-tracking", legacy_tokens::run(app.clone(), token_uses))));
+    // The bootstrap ends with readiness, and indexes must not compete with the clients that then arrive.
+    let shared = app.clone();
+    let subscribing = tokio::task::spawn_blocking(move || Controllers::subscribe(shared, &selection));
+    let selected = subscribing
+        .await
+        .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+
     if !bootstrap::run(app.clone(), port).await {
         tasks.spawn_until_drain(Box::pin(bootstrap::retry_until_complete(app.clone(), port)));
     }
@@ -59,10 +66,7 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
         supervise("endpoint-and-identity-leases", || bootstrap::reconcile_until_shutdown(app.clone(), port));
     let shared = app.clone();
     let controllers = async move {
-        tokio::join!(
-            selection::run(shared.clone(), &selection, &identity),
-            coordinated_election::run(&shared, &identity)
-        );
+        tokio::join!(selected.run(&identity), coordinated_election::run(&shared, &identity));
     };
     tokio::join!(app.executor.background("controllers", controllers), registration);
 }

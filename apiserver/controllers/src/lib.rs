@@ -41,4 +41,4 @@ mod storage_versions;
 
 pub use background::start;
 use error::ControllerError;
-pub use selection::{LEASE, Selection, run};
+pub use selection::{Controllers, LEASE, Selection};

@@ -8,6 +8,7 @@ use kuorum_apiserver_state::loopback::Term;
 use kuorum_apiserver_state::tasks::supervise;
 
 use crate::context::{Built, Context};
+use crate::runtime::Runner;
 use crate::{
     cluster_role_aggregation, expiry, garbage_collector, leader, namespace, pod_collector, policy_status, protection,
     resource_quota, root_ca, secret_tokens, service_account, service_cidr, storage_migration,
@@ -157,35 +158,51 @@ impl Selection {
     }
 }
 
-/// Runs the selected controllers while this front-end is the leader, until it drains. `identity` identifies the
-/// front-end and is stable across restarts.
-pub async fn run(app: Arc<App>, selection: &Selection, identity: &str) {
-    let term = Term::default();
+/// The selected controllers, with their indexes.
+pub struct Controllers {
+    app: Arc<App>,
+    term: Term,
+    runners: Vec<(&'static str, Runner)>,
+}
 
-    // Every front-end subscribes to the caches at startup, so that a new leader does not have to read everything first.
-    let mut runners = Vec::new();
-    for ControllerDescriptor { name, build, .. } in CONTROLLERS.iter().filter(|known| selection.enabled(known.name)) {
-        match build(&Context {
-            app: app.clone(),
-            term: term.clone(),
-            is_named: selection.on.contains(name),
-        }) {
-            Ok(built) => runners.extend(built.into_iter().map(|runner| (name, runner))),
-            Err(error) => tracing::error!(controller = name, %error, "a controller cannot run in this front-end"),
+impl Controllers {
+    /// Reads all objects that the controllers watch. Every front-end does so before it is ready, so that a new leader
+    /// need not.
+    pub fn subscribe(app: Arc<App>, selection: &Selection) -> Self {
+        let term = Term::default();
+        let mut runners = Vec::new();
+        for &ControllerDescriptor { name, build, .. } in
+            CONTROLLERS.iter().filter(|known| selection.enabled(known.name))
+        {
+            let context = Context {
+                app: app.clone(),
+                term: term.clone(),
+                is_named: selection.on.contains(&name),
+            };
+            match build(&context) {
+                Ok(built) => runners.extend(built.into_iter().map(|runner| (name, runner))),
+                Err(error) => tracing::error!(controller = name, %error, "a controller cannot run in this front-end"),
+            }
         }
+        Controllers { app, term, runners }
     }
 
-    if runners.is_empty() {
-        return;
-    }
+    /// Runs while this front-end is the leader, until it drains. `identity` identifies the front-end and is stable
+    /// across restarts.
+    pub async fn run(self, identity: &str) {
+        let Controllers { app, term, runners } = self;
+        if runners.is_empty() {
+            return;
+        }
 
-    let work = || async {
-        join_all(runners.iter().map(|(name, runner)| supervise(name, || runner.run(&app)))).await;
-    };
-    if app.config.leader_elect {
-        leader::run(&app, LEASE, identity, &term, work).await
-    } else {
-        work().await
+        let work = || async {
+            join_all(runners.iter().map(|(name, runner)| supervise(name, || runner.run(&app)))).await;
+        };
+        if app.config.leader_elect {
+            leader::run(&app, LEASE, identity, &term, work).await
+        } else {
+            work().await
+        }
     }
 }
 

@@ -187,7 +187,7 @@ impl Server {
         let task = tokio::spawn(async move {
             tokio::select! {
                 () = evict_and_restore(app.store.clone()) => {}
-                () = kuorum_apiserver_controllers::run(app, &selection, "test") => {}
+                () = kuorum_apiserver_controllers::Controllers::subscribe(app, &selection).run("test") => {}
             }
         });
         Controllers { app: self.app.clone(), task }

@@ -78,19 +78,17 @@ impl Resource {
         let replaced = self.shared.state.load_full();
         self.shared.pins.release_all();
 
-        let mut outcome = Ok(());
+        // The writer's lock keeps events out. The hub's is also taken by the task that applies those of other resources.
+        let observed = self.show_all(&self.shared.observers, &objects);
         under_hub_lock(Box::new(|| {
-            let observed = self.show_all(&self.shared.observers, &objects);
-            {
-                let mut current = self.shared.index.write();
-                let mut current_nodes = self.shared.nodes.write();
-                *current = index;
-                *current_nodes = nodes;
-                self.shared.unreadable.replace(unreadable);
-                self.shared.state.store(state.clone());
-            }
-            outcome = observed.and_then(|()| self.show_all(&self.shared.event_handlers, &objects));
+            let mut current = self.shared.index.write();
+            let mut current_nodes = self.shared.nodes.write();
+            *current = index;
+            *current_nodes = nodes;
+            self.shared.unreadable.replace(unreadable);
+            self.shared.state.store(state.clone());
         }));
+        let outcome = observed.and_then(|()| self.show_all(&self.shared.event_handlers, &objects));
 
         self.shared.subtotal.set(cached_bytes(objects.iter()));
         self.shared.pins.record(replaced.objects.iter(), objects.iter());
@@ -102,10 +100,9 @@ impl Resource {
     /// cannot, because the observers' indexes are in use and must never look incomplete.
     fn show_all(&self, observers: &Observers, objects: &[Arc<Object>]) -> Result<(), TooLarge> {
         if self.is_loaded() {
-            observers.replaced(objects);
-            Ok(())
+            observers.replace_in_steps(objects, None)
         } else {
-            observers.replace_in_steps(objects, |bytes| self.has_room_for(bytes))
+            self.with_budget(|budget| observers.replace_in_steps(objects, budget))
         }
     }
 

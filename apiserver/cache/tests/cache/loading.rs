@@ -1,13 +1,14 @@
 //! Resources that are loaded in the background, while the others are served, and loads that are short of memory.
 
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
 
 use kuorum_cache::{
     CachePolicy, Config, Evictable, MemoryShares, Object, Observer, Resource, ResourceSpec, Store, value,
 };
 use kuorum_test_support::wait;
+use parking_lot::Mutex;
 use tokio::time::{Duration, sleep};
 
 use crate::failover::{deadline, packed};
@@ -256,5 +257,61 @@ async fn an_index_that_does_not_fit_is_never_built_whole() {
         assert!(secrets.is_unloaded());
         assert!(index.peak_bytes.load(Ordering::Relaxed) < MEMORY_BYTES);
         assert_eq!(index.bytes.load(Ordering::Relaxed), 0);
+    }
+}
+
+/// Records the names that it is told, and blocks in its first call with objects until it is released.
+struct SlowIndex {
+    names: Mutex<Vec<String>>,
+    has_begun: AtomicBool,
+    release: Mutex<mpsc::Receiver<()>>,
+}
+
+impl Observer for SlowIndex {
+    fn replaced(&self, objects: &[Arc<Object>]) {
+        if !objects.is_empty() && !self.has_begun.swap(true, Ordering::SeqCst) {
+            let _released = self.release.lock().recv();
+        }
+        self.replaced_more(objects);
+    }
+
+    fn changed(&self, _: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
+        self.names.lock().extend(after.map(|object| object.name().to_owned()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_and_fences_go_on_while_an_index_is_built_and_it_misses_none() {
+    for observes_late in [false, true] {
+        let cluster = Cluster::new();
+        let mut names: Vec<String> = (100..400).map(|number| number.to_string()).collect();
+        names.iter().for_each(|name| _ = put(&cluster, PODS, name));
+        let (release, released) = mpsc::channel();
+        let index = Arc::new(SlowIndex {
+            names: Mutex::default(),
+            has_begun: AtomicBool::new(false),
+            release: Mutex::new(released),
+        });
+
+        let store = connect(&cluster);
+        let [_, pods] = [LEASES, PODS].map(|prefix| register(&store, prefix));
+        store.defer(&[PODS]);
+        if observes_late {
+            store.start();
+            pods.loaded().await;
+            let (pods, index) = (pods.clone(), index.clone());
+            tokio::task::spawn_blocking(move || pods.observe(index));
+        } else {
+            pods.observe(index.clone());
+            store.start();
+        }
+        wait::until_true("the index to begin", async || index.has_begun.load(Ordering::SeqCst)).await;
+
+        let revision = put(&cluster, PODS, "late");
+        assert_eq!(store.fence(deadline()).await, Ok(revision));
+
+        drop(release);
+        names.push("late".to_owned());
+        wait::until_true("the index to catch up", async || *index.names.lock() == names).await;
     }
 }

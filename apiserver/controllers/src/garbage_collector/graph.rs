@@ -39,6 +39,8 @@ struct Links {
     references: HashMap<Arc<str>, Vec<Link>>,
     /// The owners that have dependents, by their UID.
     owners: HashMap<Box<str>, Owner>,
+    /// Those of them that are gone.
+    deleted: HashMap<Box<str>, DeletedOwner>,
 }
 
 #[derive(PartialEq)]
@@ -66,7 +68,6 @@ struct Owner {
     waiting: Option<Box<str>>,
     /// Whether a dependent has been created since the owner began to wait, and has not been queued.
     has_latecomer: bool,
-    deleted: Option<Box<DeletedOwner>>,
 }
 
 impl Owner {
@@ -104,15 +105,20 @@ impl OwnerGraph {
 
     /// Remembers the deletion of an owner until its last dependent is gone.
     pub fn record_deletion(&self, uid: &str, describe: impl FnOnce() -> Option<DeletedOwner>) {
-        self.with_owner(uid, |owner| owner.deleted = describe().map(Box::new));
+        let mut links = self.links.lock();
+        if links.owners.contains_key(uid)
+            && let Some(deleted) = describe()
+        {
+            links.deleted.insert(uid.into(), deleted);
+        }
     }
 
     pub fn forget_deletion(&self, uid: &str) {
-        self.with_owner(uid, |owner| owner.deleted = None);
+        self.links.lock().deleted.remove(uid);
     }
 
     pub fn has_deletions(&self) -> bool {
-        self.links.lock().owners.values().any(|owner| owner.deleted.is_some())
+        !self.links.lock().deleted.is_empty()
     }
 
     /// Whether this front-end has seen the deletion of exactly the object that a dependent in `namespace` references.
@@ -123,7 +129,7 @@ impl OwnerGraph {
                 && (deleted.namespace.is_empty() || deleted.namespace == namespace)
                 && deleted.name == reference.name
         };
-        self.with_owner(&reference.uid, |owner| owner.deleted.as_deref().is_some_and(is_referenced)) == Some(true)
+        self.links.lock().deleted.get(&*reference.uid).is_some_and(is_referenced)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -212,6 +218,7 @@ impl Links {
     fn release(&mut self, removed: &Link) -> Option<Box<str>> {
         let owner = self.owners.get_mut(&removed.uid)?;
         if owner.dependents.is_empty() {
+            self.deleted.remove(&removed.uid);
             return self.owners.remove(&removed.uid)?.waiting;
         }
         // The owner will register anew, which queues its dependents.

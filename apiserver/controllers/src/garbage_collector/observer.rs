@@ -54,7 +54,9 @@ impl Observer for GraphObserver {
         // Links that still hold are never removed, not even briefly: an owner that appeared to have no dependents would
         // lose its `orphan` finalizer, and the dependents would then be deleted.
         objects.iter().for_each(|object| self.update(None, Some(object)));
-        self.unlink_all_but(objects);
+        if had_objects {
+            self.unlink_all_but(objects);
+        }
         self.recheck(objects);
     }
 
