@@ -198,7 +198,10 @@ class Helm(Case):
         kubectl += ["--server=https://127.0.0.1:6443", "--warnings-as-errors"]
         until("the default namespace", lambda: succeeds(*kubectl, "get", "namespace", "default"))
         run(*kubectl, "create", "namespace", "plugins")
-        until("a privileged Pod", lambda: succeeds(*kubectl, "--namespace=plugins", "run", "a", "--image=a", "--privileged"))
+        until(
+            "a privileged Pod",
+            lambda: succeeds(*kubectl, "--namespace=plugins", "run", "a", "--image=a", "--privileged"),
+        )
         run(*kubectl, "label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted")
         secrets = (self.dir / "job/work/secrets.yaml").read_text()
         for text in template(), template(*UNUSUAL, release="x" * 37), extended(), secrets:
