@@ -28,13 +28,13 @@ pub fn wait_for_keys(
     timeout: Duration,
     problem: impl Fn(&Keyring) -> Option<String> + Send + 'static,
 ) -> Result<Vec<String>> {
-    let judge = move |lease: &Lease| match serde_json::from_str(annotation(lease, KEYRING_ANNOTATION)) {
+    let lease_problem = move |lease: &Lease| match serde_json::from_str(annotation(lease, KEYRING_ANNOTATION)) {
         Ok(keyring) => problem(&keyring),
         Err(_) => Some(UNPUBLISHED.to_owned()),
     };
     crate::block_on(async {
         let api = ApiClient::new(kubeconfig)?;
-        tokio::task::spawn_blocking(move || wait(&api, timeout, judge)).await?
+        tokio::task::spawn_blocking(move || wait(&api, timeout, lease_problem)).await?
     })
 }
 

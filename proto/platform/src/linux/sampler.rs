@@ -21,7 +21,7 @@ use nix::unistd::Pid;
 const DEPTH_MAX: usize = 128;
 /// On arm64, the bits above these can hold a signature of the return address.
 const ADDRESS_MASK: usize = (1 << 48) - 1;
-const PATIENCE: Duration = Duration::from_millis(50);
+const RECEIVE_TIMEOUT: Duration = Duration::from_millis(50);
 
 type Word = [u8; size_of::<usize>()];
 
@@ -43,7 +43,7 @@ impl Sampler {
     pub fn start(period: Duration) -> io::Result<Self> {
         let (sender, receiver) = UnixDatagram::pair()?;
         sender.set_nonblocking(true)?;
-        receiver.set_read_timeout(Some(PATIENCE))?;
+        receiver.set_read_timeout(Some(RECEIVE_TIMEOUT))?;
         let sampler = Sampler(CHANNEL.get_or_init(|| Channel { sender, receiver, lost: AtomicU32::new(0) }));
         sampler.discard_earlier_samples()?;
 

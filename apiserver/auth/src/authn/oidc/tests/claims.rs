@@ -1,4 +1,4 @@
-//! How unusual claims are judged. The expected results are those of kube-apiserver 1.34.3.
+//! How unusual claims are validated. The expected results are those of kube-apiserver 1.34.3.
 
 use super::*;
 
