@@ -247,8 +247,14 @@ async fn serve_http2(
         }
         let app = app.clone();
         let client = shared_client.clone();
+        let going_away = going_away.clone();
         async move {
-            let response = app.handle(client, request.map(Payload::from_http2)).await;
+            let mut response = app.handle(client, request.map(Payload::from_http2)).await;
+            // HTTP/2 forbids this header. As in Go's server, it stands for GOAWAY.
+            if response.status() == StatusCode::TOO_MANY_REQUESTS && response.headers_mut().remove(CONNECTION).is_some()
+            {
+                going_away.cancel();
+            }
             Ok::<_, Infallible>(outgoing::track(&app, response))
         }
     });

@@ -12,9 +12,9 @@ use kuorum_cache::MemberState;
 use kuorum_diagnostics::{Overview, StoreSpace, TICK, Windows, certificate_problem, client_problems, reload_problem};
 use kuorum_platform::problems::{Problem, ProblemLog};
 use kuorum_platform::{cpu_shortage, reloading};
-use kuorum_proto::v1::{CertificateExpiry, FrontEndReport};
+use kuorum_proto::v1::{CertificateExpiry, FrontEndReport, UsageReport};
 
-pub use memory::deletion_path;
+pub use memory::{deletion_path, too_large};
 
 /// How long a front-end that stops tries to say so.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,12 +25,13 @@ pub async fn run(app: Arc<App>) {
     let mut of_clients = ProblemLog::default();
     let _ = tokio::time::timeout(TICK, app.store.wait_ready()).await;
 
+    let mut usage = memory::Usage::default();
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let windows = app.diagnostics.accounts.tick();
-        let found = check(&app);
+        let found = check(&app, usage.current(&app));
         app.diagnostics.problems.lock().update(found);
 
         let space = deliver(&app, report(&app, &windows)).await;
@@ -116,13 +117,13 @@ pub fn certificates(app: &App) -> Vec<CertificateExpiry> {
     expiries.collect()
 }
 
-fn check(app: &App) -> Vec<Problem> {
+fn check(app: &App, usage: Option<&UsageReport>) -> Vec<Problem> {
     let cpu = cpu_queues(app);
     if cpu.is_some() || cpu_shortage::distorts_latencies() {
         app.diagnostics.webhooks.discard();
     }
     cpu.into_iter()
-        .chain(memory::problems(app))
+        .chain(memory::problems(app, usage))
         .chain(app.diagnostics.webhooks.tick())
         .collect()
 }

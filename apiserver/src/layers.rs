@@ -5,6 +5,7 @@ mod aggregation;
 mod audit;
 mod authentication;
 mod authorization;
+mod closed;
 mod common_headers;
 mod compression;
 mod cpu_isolation;

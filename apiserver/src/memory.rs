@@ -49,15 +49,23 @@ pub fn describe_limit(app: &App) -> String {
     format!("{source} is {} MiB", bytes / MIB)
 }
 
-fn shares(limit: Limit, config: &Config) -> MemoryShares {
+/// Returns the limit in MiB that `docs/hardware.md` recommends for data that takes `bytes`.
+pub fn limit_for(bytes: u64, config: &Config) -> u64 {
+    (2 * (base_bytes(config) + bytes)).div_ceil(MIB)
+}
+
+fn base_bytes(config: &Config) -> u64 {
     // A member's caches and write buffers take about twice as much.
-    let base = if config.observability.process.has_member {
+    if config.observability.process.has_member {
         3 * BASE_BYTES
     } else {
         BASE_BYTES
-    };
+    }
+}
+
+fn shares(limit: Limit, config: &Config) -> MemoryShares {
     // Even a very small limit leaves half of it for data.
-    let base = base.min(limit.bytes / 2);
+    let base = base_bytes(config).min(limit.bytes / 2);
 
     let data = usize::try_from(limit.bytes - base).unwrap_or(usize::MAX);
     MemoryShares::of(data).with_base(base.saturating_sub(OUTSIDE_HEAP_BYTES) as usize)

@@ -19,7 +19,7 @@ use kuorum_apiserver_overload::cpu_isolation::watchdog::Watchdog;
 use kuorum_apiserver_state::app::background::Background;
 use kuorum_apiserver_state::app::diagnostics::FrontEndIdentity;
 use kuorum_apiserver_state::app::release::{self, ReleaseError};
-use kuorum_apiserver_state::app::{App, AppError, epoch_key, health};
+use kuorum_apiserver_state::app::{App, AppError, epoch_key, health, loading};
 use kuorum_apiserver_state::audit_setup::AuditError;
 use kuorum_apiserver_state::{audit_setup, encryption};
 use kuorum_apiserver_telemetry::monitoring;
@@ -154,6 +154,7 @@ async fn start_and_serve(
     background.spawn_blocking("memory-limit", &app, memory::follow_limit);
     background.spawn_blocking("memory-pressure", &app, memory::relieve_pressure);
     background.spawn_supervised("cache-return", &app, memory::restore_evicted);
+    background.spawn_supervised("opening", &app, loading::open_when_whole);
     background.spawn_supervised("diagnosis", &app, diagnosis::run);
     reload::watch_files(&background, certificates);
     kuorum_apiserver_controllers::start(&background, address.port(), selection, authentication.legacy_uses);
@@ -232,7 +233,7 @@ fn bind(config: &Config) -> Result<Port, ServeError> {
 
 async fn when_ready(app: Arc<App>, ready: ReadyCallback) {
     // A service manager must let the start end, or the units after it would never run, such as a load balancer.
-    let is_short_of_memory = || app.is_loaded() && app.store.has_unloaded();
+    let is_short_of_memory = || app.is_loaded() && app.store.is_closed();
     while !health::is_ready(&app) && !is_short_of_memory() {
         tokio::time::sleep(serving::READY_POLL).await;
     }

@@ -58,7 +58,7 @@ fn list(c: &mut Criterion) {
     group.throughput(Throughput::Elements(5_000));
     group.bench_function("walk 5,000 objects", |b| {
         b.iter(|| {
-            let mut walk = fixture.resource.snapshot().cursor("bench", "");
+            let mut walk = fixture.resource.view().unwrap().snapshot().cursor("bench", "");
             let mut bytes = 0;
             while let Some(object) = walk.next_object() {
                 bytes += object.json_len();
@@ -71,7 +71,9 @@ fn list(c: &mut Criterion) {
 
 fn get(c: &mut Criterion) {
     let fixture = Fixture::new(5_000);
-    c.bench_function("get one of 5,000", |b| b.iter(|| fixture.resource.get("bench", black_box("o002500"))));
+    c.bench_function("get one of 5,000", |b| {
+        b.iter(|| fixture.resource.view().unwrap().get("bench", black_box("o002500")))
+    });
 }
 
 fn drain(watchers: &mut [Watcher]) -> usize {

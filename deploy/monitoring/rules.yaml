@@ -91,17 +91,25 @@ groups:
     expr: kuorum_unloaded_resource == 1
     labels: {severity: critical}
     annotations:
-      summary: A front-end is not ready, because a resource does not fit into its memory.
+      summary: A front-end is closed, because the data does not fit into its memory.
       description: >-
-        Front-end {{ $labels.instance }} has no memory for {{ $labels.resource }}. Raise its limit. `kuorum ctl top` says whether
-        deleting objects would help too.
+        Front-end {{ $labels.instance }} has no memory for {{ $labels.resource }}. Raise its limit. `kuorum ctl top` says by how
+        much, and whether deleting objects would help too.
+  - alert: KuorumGrowthRefused
+    expr: max without (instance, pod) (kuorum_growth_refused) == 1
+    labels: {severity: critical}
+    annotations:
+      summary: A namespace or a cluster-scoped resource has filled the cluster, and may not grow.
+      description: >-
+        Writes that add to the {{ $labels.kind }} {{ $labels.name }} get 507, because the {{ $labels.limit }} is nearly used up. Stop
+        what creates its objects, and delete some. `kuorum ctl usage` shows which.
   - alert: KuorumCacheOverBudget
-    expr: kuorum_heap_bytes > 0.92 * kuorum_heap_budget_bytes
+    expr: kuorum_heap_bytes > 0.95 * kuorum_heap_budget_bytes
     for: 10m
     labels: {severity: critical}
     annotations:
       summary: The resources that must be cached are outgrowing a front-end's memory.
-      description: Front-end {{ $labels.instance }} will soon reject new objects. Add memory, or see `kuorum ctl usage`.
+      description: Front-end {{ $labels.instance }} will soon refuse growth in the largest namespace. Add memory, or see `kuorum ctl usage`.
   - alert: KuorumFeatureGateNotBuilt
     expr: kuorum_feature_gate_not_built == 1
     labels: {severity: warning}

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from . import cgroup
-from .plan import draw_plan
+from .plan import LARGE_LIMIT_MIB, capacity_plans, draw_plan
 from .trial import Settings, run_trial
 
 NO_CGROUP_STATUS = 3
@@ -43,6 +43,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--jobs", type=positive, default=2, help="seeds to play at once (%(default)s)")
     add("--limit-mib", type=positive, help="the limit of the front-end that takes the writes, instead of the seed's")
     add("--quick", action="store_true", help="draw shorter histories")
+    add("--capacity", action="store_true", help="measure how much of some kinds fits, instead of playing seeds")
     add("--keep", action="store_true", help="keep the logs and the data, and print their directory")
     add("--verbose", action="store_true", help="print each step with its duration")
     add("--plan", action="store_true", help="print the plans instead of playing them")
@@ -67,6 +68,8 @@ def prepare_worker() -> None:
 def main() -> int:
     args = parse_arguments()
     plans = [draw_plan(seed, is_quick=args.quick, limit_mib=args.limit_mib) for seed in args.seeds]
+    if args.capacity:
+        plans = capacity_plans(args.limit_mib or LARGE_LIMIT_MIB)
     if args.plan:
         print(*(plan.in_full() for plan in plans), sep="\n\n")
         return 0

@@ -5,7 +5,9 @@ import ssl
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, Self
 
-TOKEN = "memory"
+ADMINISTRATOR = "administrator"
+# This user may do anything too, but the server takes it for an ordinary one.
+TENANT = "tenant"
 JSON = "application/json"
 # Longer than a server's own timeout for requests.
 TIMEOUT_SECONDS = 90
@@ -21,11 +23,15 @@ class Request(NamedTuple):
     body: bytes = b""
     content_type: str = JSON
     accept: str = JSON
+    token: str = ADMINISTRATOR
+
+    def by_tenant(self) -> "Request":
+        return self._replace(token=TENANT)
 
     def encode(self) -> bytes:
         head = (
             f"{self.method} {self.path} HTTP/1.1\r\nHost: localhost\r\nUser-Agent: generator\r\n"
-            f"Authorization: Bearer {TOKEN}\r\nAccept: {self.accept}\r\n"
+            f"Authorization: Bearer {self.token}\r\nAccept: {self.accept}\r\n"
             f"Content-Type: {self.content_type}\r\nContent-Length: {len(self.body)}\r\n\r\n"
         )
         return head.encode() + self.body
@@ -51,13 +57,21 @@ class Stream(NamedTuple):
 
 
 class Connection:
-    """A connection to a port on loopback. It raises OSError when it breaks, and cannot be used after that."""
+    """A connection to a port on loopback. It raises OSError when it breaks, and must then reconnect."""
 
     def __init__(self, port: int) -> None:
-        plain = socket.create_connection(("127.0.0.1", port), TIMEOUT_SECONDS)
+        self.port = port
+        self._connect()
+
+    def _connect(self) -> None:
+        plain = socket.create_connection(("127.0.0.1", self.port), TIMEOUT_SECONDS)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
         self.socket = TLS.wrap_socket(plain)
         self.reader = self.socket.makefile("rb", buffering=1 << 16)
+
+    def reconnect(self) -> None:
+        self.__exit__()
+        self._connect()
 
     def __enter__(self) -> Self:
         return self

@@ -22,10 +22,13 @@ class Kind:
     base_bytes: int
     is_evictable: bool = False
     has_protobuf: bool = True
+    is_namespaced: bool = True
+    # What follows the number in a name.
+    name_suffix: str = ""
 
-    @property
-    def path(self) -> str:
-        return f"{self.group_path}/namespaces/{NAMESPACE}/{self.plural}"
+    def path(self, namespace: str = NAMESPACE) -> str:
+        scope = f"/namespaces/{namespace}" if self.is_namespaced else ""
+        return f"{self.group_path}{scope}/{self.plural}"
 
 
 def pod_spec() -> Content:
@@ -110,20 +113,95 @@ def service_account() -> Content:
     return annotated({})
 
 
+def workload() -> Content:
+    labels = {"app": f"web-{NUMBER}"}
+    return {"spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, **pod()}}}
+
+
+def job() -> Content:
+    return {"spec": {"template": {"spec": pod_spec() | {"restartPolicy": "Never"}}}}
+
+
+def claim() -> Content:
+    return annotated({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+
+
+def headless_service() -> Content:
+    return annotated({"spec": {"clusterIP": "None", "ports": [{"port": 80}]}})
+
+
+def role() -> Content:
+    return annotated({"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"], "resourceNames": [NUMBER]}]})
+
+
+def definition(part: Content, parts: int) -> Content:
+    schema = {"type": "object", "description": FILLER, "properties": {f"part{n}": part for n in range(parts)}}
+    return {
+        "spec": {
+            "group": f"bulk.{GROUP}",
+            "scope": "Namespaced",
+            "names": {"plural": f"gen-{NUMBER}", "kind": f"Gen{NUMBER}"},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}],
+        }
+    }
+
+
+def large_definition() -> Content:
+    field = {"type": "string", "description": f"One sentence about this field of the kind {NUMBER}."}
+    return definition({"type": "object", "properties": {f"field{n}": field for n in range(12)}}, parts=40)
+
+
+def definition_with_rules() -> Content:
+    name = {"type": "string", "maxLength": 63, "pattern": f"^[a-z0-9]+(-{NUMBER})?$"}
+    rules = [{"rule": f"!has(self.name) || self.name != 'n{NUMBER}'"}]
+    return definition({"type": "object", "properties": {"name": name}, "x-kubernetes-validations": rules}, parts=40)
+
+
 CORE = "/api/v1"
+RBAC = "/apis/rbac.authorization.k8s.io/v1"
 PODS = Kind("pods", CORE, pod, 4500)
 CONFIG_MAPS = Kind("configmaps", CORE, config_map, 500, is_evictable=True)
 SERVICE_ACCOUNTS = Kind("serviceaccounts", CORE, service_account, 500)
 WIDGETS = Kind("widgets", f"/apis/{GROUP}/v1", widget, 600, is_evictable=True, has_protobuf=False)
+ROLE_BINDINGS = Kind("rolebindings", RBAC, role_binding, 800)
+LEASES = Kind("leases", "/apis/coordination.k8s.io/v1", lease, 600)
+EVENTS = Kind("events", CORE, event, 800, is_evictable=True)
+# The server never changes these by itself, so a model can follow each version.
 KINDS = [
     PODS,
     CONFIG_MAPS,
     SERVICE_ACCOUNTS,
     WIDGETS,
     Kind("secrets", CORE, secret, 500, is_evictable=True),
-    Kind("events", CORE, event, 800, is_evictable=True),
+    EVENTS,
     Kind("endpoints", CORE, endpoints, 1200),
     Kind("podtemplates", CORE, pod_template, 3000),
-    Kind("rolebindings", "/apis/rbac.authorization.k8s.io/v1", role_binding, 800),
-    Kind("leases", "/apis/coordination.k8s.io/v1", lease, 600),
+    ROLE_BINDINGS,
+    LEASES,
+]
+
+
+def definitions(content: Callable[[], Content], base_bytes: int) -> Kind:
+    group_path = "/apis/apiextensions.k8s.io/v1"
+    suffix = f".bulk.{GROUP}"
+    return Kind("customresourcedefinitions", group_path, content, base_bytes, is_namespaced=False, name_suffix=suffix)
+
+
+LARGE_DEFINITIONS = definitions(large_definition, 50_000)
+DEFINITIONS_WITH_RULES = definitions(definition_with_rules, 10_000)
+NAMESPACES = Kind("namespaces", CORE, service_account, 500, is_namespaced=False)
+# Any of these can run away.
+BULK_KINDS = [
+    *KINDS,
+    LARGE_DEFINITIONS,
+    DEFINITIONS_WITH_RULES,
+    NAMESPACES,
+    Kind("nodes", CORE, service_account, 900, is_namespaced=False),
+    Kind("clusterroles", RBAC, role, 700, is_namespaced=False),
+    Kind("roles", RBAC, role, 700),
+    Kind("jobs", "/apis/batch/v1", job, 4000),
+    Kind("deployments", "/apis/apps/v1", workload, 4000),
+    Kind("replicasets", "/apis/apps/v1", workload, 4000, is_evictable=True),
+    Kind("persistentvolumeclaims", CORE, claim, 700),
+    Kind("services", CORE, headless_service, 900),
 ]

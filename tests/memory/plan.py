@@ -7,11 +7,11 @@ from enum import Enum
 
 from . import steps
 from .formats import FORMATS, PROTOBUF
-from .kinds import CONFIG_MAPS, KINDS, PODS, Kind
+from .kinds import BULK_KINDS, CONFIG_MAPS, DEFINITIONS_WITH_RULES, EVENTS, KINDS, LARGE_DEFINITIONS, NAMESPACES, PODS, ROLE_BINDINGS, Kind
 from .pods import STATUS_WRITERS
 from .population import SLICES, Likeness, Population
 
-LARGE_LIMIT_MIB = 512
+LARGE_LIMIT_MIB = 256
 # Annotations may take 256 KiB. One part of that is for the filler, and one for updates.
 FILLER_BYTES_MAX = 150_000
 GROWTH_BYTES_MAX = 100_000
@@ -31,12 +31,13 @@ class Effort:
 
     writes_per_step: int
     writes_per_fill: int
+    writes_per_runaway: int
     # Before and after the fill.
     steps_per_phase: int
 
 
-FULL = Effort(writes_per_step=24_000, writes_per_fill=200_000, steps_per_phase=3)
-QUICK = Effort(writes_per_step=6_000, writes_per_fill=30_000, steps_per_phase=2)
+FULL = Effort(writes_per_step=24_000, writes_per_fill=200_000, writes_per_runaway=70_000, steps_per_phase=3)
+QUICK = Effort(writes_per_step=6_000, writes_per_fill=30_000, writes_per_runaway=10_000, steps_per_phase=2)
 
 
 @dataclass(frozen=True)
@@ -70,22 +71,39 @@ class Plan:
 def draw_plan(seed: int, *, is_quick: bool, limit_mib: int | None) -> Plan:
     rng = random.Random(seed)
     topology = rng.choice([Topology.SINGLE, Topology.SINGLE, Topology.PAIR, Topology.STANDALONE])
-    # By the seed's number, so that every range of twelve has one.
-    drawn_mib = draw_limit(rng, topology, is_large=seed % 12 == 0 and not is_quick)
+    # By the seed's number, so that every range of five has one.
+    drawn_mib = draw_limit(rng, topology, is_large=seed % 5 == 0 and not is_quick)
     limits_mib = [limit_mib or drawn_mib]
     if topology == Topology.PAIR:
         limits_mib.append(max(limits_mib[0] // 2, min(limits_mib[0], 64)))
 
     populations = draw_populations(rng, limits_mib[0])
     watches = [Watch(each, rng.randrange(len(limits_mib))) for each in rng.sample(populations, 2)]
-    has_controllers = rng.random() < 0.5
+    # By the seed's number too, so that every kind gets its turn.
+    bulk = BULK_KINDS[seed // 2 % len(BULK_KINDS)]
+    # Only controllers finish the deletion of these.
+    has_controllers = rng.random() < 0.6 or bulk.plural in ("namespaces", "persistentvolumeclaims")
     history = History(rng, QUICK if is_quick else FULL, limits_mib, populations)
-    return Plan(seed, topology, limits_mib, has_controllers, populations, watches, history.draw())
+    drawn = [history.runaway(bulk, has_controllers=has_controllers), *history.aftermath()] if seed % 2 else history.draw()
+    return Plan(seed, topology, limits_mib, has_controllers, populations, watches, drawn)
+
+
+def capacity_plans(limit_mib: int) -> list[Plan]:
+    """Each fills a front-end with one kind of data until it is refused, and restarts it."""
+    kinds = [LARGE_DEFINITIONS, DEFINITIONS_WITH_RULES, ROLE_BINDINGS, PODS, CONFIG_MAPS, EVENTS]
+    plans = []
+    for number, kind in enumerate(kinds, 1):
+        population = Population(kind, 0, Likeness.EQUAL, owners=int(kind == PODS))
+        # Events are never refused. These are more than the limit.
+        count_max = (limit_mib << 20) // (EVENTS.base_bytes if kind == EVENTS else 100)
+        runaway = steps.Runaway(population, count_max, restarts=True, removal=steps.Removal.NONE)
+        plans.append(Plan(number, Topology.SINGLE, [limit_mib], False, [], [], [runaway]))
+    return plans
 
 
 def draw_limit(rng: random.Random, topology: Topology, *, is_large: bool) -> int:
     if is_large:
-        return rng.choice([LARGE_LIMIT_MIB, LARGE_LIMIT_MIB, 640])
+        return rng.choice([LARGE_LIMIT_MIB, LARGE_LIMIT_MIB, 320, 512])
     match topology:
         case Topology.SINGLE:
             return rng.choice([64, 64, 64, 80, 96, 128])
@@ -138,6 +156,31 @@ class History:
         history += [steps.Verify(), steps.Recover(self.choice()), steps.Verify()]
         return history
 
+    def aftermath(self) -> list[steps.Step]:
+        """The memory that a runaway has taken must serve other data."""
+        return [self.fill_with(self.ballast), self.any_step(), steps.Verify()]
+
+    def runaway(self, kind: Kind, *, has_controllers: bool) -> steps.Step:
+        removals = [steps.Removal.SINGLY]
+        if has_controllers and kind.is_namespaced and kind != EVENTS:
+            removals = [steps.Removal.OWNER, steps.Removal.OWNER_IN_FOREGROUND, steps.Removal.NAMESPACE, *removals]
+        removal = self.rng.choice(removals)
+
+        # The objects are as small as they can be for the writes to reach the limit.
+        writes = self.effort.writes_per_runaway
+        filler_bytes = max(2 * self.limit_bytes // writes - 2 * kind.base_bytes - 1000, 0)
+        if kind == NAMESPACES:
+            # Each takes long to delete.
+            filler_bytes = self.limit_bytes // 3000
+        population = Population(
+            kind,
+            min(filler_bytes, FILLER_BYTES_MAX),
+            Likeness.UNIQUE,
+            owners=int(removal in (steps.Removal.OWNER, steps.Removal.OWNER_IN_FOREGROUND)),
+            has_finalizer=kind != EVENTS and self.chance(0.6),
+        )
+        return steps.Runaway(population, affordable(population, writes), self.chance(0.4), removal)
+
     def phase(self) -> list[steps.Step]:
         """Usually has a restart, which often meets the data just as the previous phase has left it."""
         phase = [self.any_step() for _ in range(self.effort.steps_per_phase)]
@@ -154,6 +197,7 @@ class History:
             self.relabel: 1,
             self.status_waves: 2 if population.kind == PODS else 0,
             self.list_objects: 5,
+            self.readers: 3,
             self.delete: 1,
             self.delete_collection: 1,
         }
@@ -165,7 +209,9 @@ class History:
         return steps.Create(population, self.rng.randint(most // 2, most), self.refusals_max())
 
     def fill(self) -> steps.Step:
-        population = self.rng.choice([self.ballast, self.rng.choice(self.populations)])
+        return self.fill_with(self.rng.choice([self.ballast, self.rng.choice(self.populations)]))
+
+    def fill_with(self, population: Population) -> steps.Step:
         # Evicted bodies take no memory, so some data is never refused.
         count = self.count(population, self.effort.writes_per_fill, self.limit_bytes * 3 // 2)
         return steps.Create(population, count, self.refusals_max())
@@ -196,6 +242,10 @@ class History:
         formats = [each for each in FORMATS if population.kind.has_protobuf or each != PROTOBUF]
         page_size = self.rng.choice([None, None, 500, self.rng.randint(100, 5000)])
         return steps.List(population, self.rng.randrange(self.front_ends), self.rng.choice(formats), page_size)
+
+    def readers(self, population: Population) -> steps.Step:
+        fast, stalled = self.rng.randint(1, 8), self.rng.choice([1, 4, 16])
+        return steps.Readers(population, fast, stalled, self.updates(population) // 2)
 
     def delete(self, population: Population) -> steps.Step:
         return steps.Delete(population, self.rng.randint(1, 30), self.choice())

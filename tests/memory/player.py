@@ -1,15 +1,17 @@
 """Plays the steps of a plan on a cluster, and checks what must hold after each."""
 
-import json
 import random
-from http import HTTPStatus
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
 
 from ..support.launcher import until
-from . import steps
-from .client import Connection, Request
-from .failure import RETRY_SECONDS, TIMEOUT_SECONDS
+from . import runaway, steps
+from .client import TENANT, Connection, Request
+from .failure import RETRY_SECONDS, TIMEOUT_SECONDS, Failure
 from .formats import COMPACT_JSON
-from .kinds import CORE, NAMESPACE, SERVICE_ACCOUNTS, WIDGETS, Content, widget_definition
+from .invariants import BYSTANDER, check_bystander, check_whole_or_closed
+from .kinds import NAMESPACE, RBAC, WIDGETS, Content, widget_definition
 from .model import Model
 from .plan import Plan
 from .pods import STATUS_WRITERS, create_owner
@@ -32,17 +34,22 @@ class Player:
         self.step_number = 0
         self.rng = random.Random(plan.seed)
         self.objects_max = 0
+        self.runaway: runaway.Accepted | None = None
 
     def set_up(self) -> None:
         for front_end in self.cluster.front_ends:
             self.wait_until_ready(front_end)
 
-        self.post(Request("POST", f"{CORE}/namespaces", encode({"metadata": {"name": NAMESPACE}})))
+        binding = {
+            "metadata": {"name": TENANT},
+            "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+            "subjects": [{"kind": "User", "name": TENANT}],
+        }
+        self.post(Request("POST", f"{RBAC}/clusterrolebindings", encode(binding)))
         self.post(Request("POST", CRDS, encode(widget_definition())))
-        # A controller may have been faster.
-        account = Request("POST", SERVICE_ACCOUNTS.path, encode({"metadata": {"name": "default"}}))
-        require(account, self.cluster.writer.exchange(account), (HTTPStatus.CREATED, HTTPStatus.CONFLICT))
-        until("the CRD is served", lambda: all(each.passes(WIDGETS.path) for each in self.cluster.front_ends))
+        for namespace in (NAMESPACE, BYSTANDER):
+            runaway.create_namespace(self.cluster.writer, namespace)
+        until("the CRD is served", lambda: all(each.passes(WIDGETS.path()) for each in self.cluster.front_ends))
 
         for population in self.plan.populations:
             owners = [self.post(create_owner(number)) for number in range(population.owners)]
@@ -51,8 +58,7 @@ class Player:
             self.reflectors.append(Reflector(self.cluster.front_ends[watch.front_end], self.models[watch.population]))
 
     def post(self, request: Request) -> Content:
-        content: Content = json.loads(require(request, self.cluster.writer.exchange(request), [HTTPStatus.CREATED]))
-        return content
+        return runaway.post(self.cluster.writer, request)
 
     def close(self) -> None:
         for reflector in self.reflectors:
@@ -69,11 +75,21 @@ class Player:
 
         for server in self.cluster.servers:
             server.check_alive()
+        if self.cluster.writer.has_ever_closed():
+            raise Failure("the front-end that has accepted all data has closed")
+        check_bystander(self.cluster.writer, step.population.kind.plural if isinstance(step, steps.Runaway) else "")
+        for front_end in self.cluster.front_ends[1:]:
+            check_whole_or_closed(front_end)
         for reflector in self.reflectors:
             reflector.check_events()
 
     def dispatch(self, step: steps.Step) -> None:
         match step:
+            case steps.Runaway():
+                restart = steps.Restart(0, signal.SIGKILL)
+                self.runaway = runaway.play(step, self.writer, lambda: self.restart(self.cluster.writer, restart))
+            case steps.Readers():
+                self.read_while_updating(self.models[step.population], step)
             case steps.Create():
                 self.create(self.models[step.population], step.count, step.refusals_max)
             case steps.Grow():
@@ -116,7 +132,29 @@ class Player:
     def relabel(self, model: Model, count_max: int) -> None:
         numbers = self.sample(model, count_max)
         writes = (Write(number, model.requests.relabel(number, self.step_number)) for number in numbers)
-        self.writer.insist(model, writes)
+        # A replica that differs more from its template takes more memory.
+        self.writer.offer(model, writes, refusals_max=300)
+
+    def read_while_updating(self, model: Model, step: steps.Readers) -> None:
+        front_end = self.cluster.writer
+        request = Request("GET", model.requests.path).by_tenant()
+
+        def read() -> None:
+            # It may get 429, or be cut off.
+            with suppress(OSError), Connection(front_end.port) as connection:
+                connection.send([request])
+                for _ in connection.receive().pieces:
+                    pass
+
+        with ExitStack() as stack, ThreadPoolExecutor(step.fast) as pool:
+            lists = [pool.submit(read) for _ in range(step.fast)]
+            for _ in range(step.stalled):
+                stack.enter_context(Connection(front_end.port)).send([request])
+                self.relabel(model, step.updates_max // step.stalled)
+            check_bystander(front_end)
+            stack.close()
+            for each in lists:
+                each.result()
 
     def write_statuses(self, model: Model, step: steps.StatusWaves) -> None:
         numbers = self.sample(model, step.count_max)
@@ -153,8 +191,8 @@ class Player:
         front_end.restart(step.signal)
         until(f"{front_end.name} passes /livez", lambda: front_end.passes("/livez"), TIMEOUT_SECONDS)
 
-        if front_end is self.cluster.writer and not self.writer.refusals:
-            self.wait_until_ready(front_end, ", because it had accepted all data without a refusal")
+        if front_end is self.cluster.writer:
+            self.wait_until_ready(front_end, ", because it had accepted all data")
         else:
             self.wait_until_settled(front_end)
         self.check_objects(front_end)
@@ -164,8 +202,8 @@ class Player:
 
     def wait_until_settled(self, front_end: FrontEnd) -> None:
         until(
-            f"{front_end.name} is ready, or names an unloaded resource",
-            lambda: front_end.passes("/readyz") or front_end.unloaded(),
+            f"{front_end.name} is ready or closed",
+            lambda: front_end.passes("/readyz") or front_end.is_closed(),
             TIMEOUT_SECONDS,
             interval=RETRY_SECONDS,
         )

@@ -12,17 +12,17 @@ TIME = "2026-01-01T00:00:00Z"
 CONDITIONS = ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"]
 
 
-def create_owner(number: int) -> Request:
+def create_owner(number: int, namespace: str = NAMESPACE) -> Request:
     """Jobs and ReplicaSets take turns."""
     labels = {"owner": f"owner-{number}"}
     pod_spec: Content = {"containers": [{"name": "main", "image": "registry.example/main:1.0"}]}
     spec: Content = {"template": {"metadata": {"labels": labels}, "spec": pod_spec}}
     if number % 2 == 0:
         pod_spec["restartPolicy"] = "Never"
-        path = f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs"
+        path = f"/apis/batch/v1/namespaces/{namespace}/jobs"
     else:
         spec["selector"] = {"matchLabels": labels}
-        path = f"/apis/apps/v1/namespaces/{NAMESPACE}/replicasets"
+        path = f"/apis/apps/v1/namespaces/{namespace}/replicasets"
     return Request("POST", path, encode({"metadata": {"name": f"owner-{number}"}, "spec": spec}))
 
 

@@ -8,13 +8,14 @@ from enum import Enum
 from typing import Any
 
 from .client import Request
-from .kinds import FILLER, NUMBER, Content, Kind
+from .kinds import FILLER, NAMESPACE, NUMBER, Content, Kind
 
 NAME_PREFIX = "gen-"
 # Each object has the label of one of these, by which a deletecollection selects it.
 SLICES = 8
 MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
+FINALIZER = "memory.test/held"
 _SLICE = "@SLICE@"
 _NOISE = random.Random(0).randbytes(1 << 20).hex().encode()
 
@@ -37,6 +38,7 @@ class Population:
     likeness: Likeness
     # The number of Jobs and ReplicaSets that own the objects.
     owners: int = 0
+    has_finalizer: bool = False
 
     @property
     def object_bytes(self) -> int:
@@ -56,13 +58,13 @@ class Population:
 
     def __str__(self) -> str:
         filler = f"+{self.filler_bytes}B/{self.likeness.value}" if self.filler_bytes else ""
-        return self.kind.plural + filler
+        return self.kind.plural + filler + ("+finalizer" if self.has_finalizer else "")
 
 
 class Requests:
-    def __init__(self, population: Population, owners: Sequence[Content]) -> None:
+    def __init__(self, population: Population, owners: Sequence[Content], namespace: str = NAMESPACE) -> None:
         self.population = population
-        self.path = population.kind.path
+        self.path = population.kind.path(namespace)
         self.bodies = [body(population, owner) for owner in owners] or [body(population, None)]
 
     def create(self, number: int) -> Request:
@@ -87,6 +89,12 @@ class Requests:
         path = f"{self.path_of(number)}/status?fieldManager={manager}"
         return Request("PATCH", path, encode({"status": status}), STRATEGIC_PATCH)
 
+    def remove_finalizer(self, number: int) -> Request:
+        patch = b'{"metadata":{"$deleteFromPrimitiveList/finalizers":["%s"]}}' % FINALIZER.encode()
+        if self.population.kind.has_protobuf:
+            return Request("PATCH", self.path_of(number), patch, STRATEGIC_PATCH)
+        return Request("PATCH", self.path_of(number), b'{"metadata":{"finalizers":null}}', MERGE_PATCH)
+
     def delete(self, number: int) -> Request:
         return Request("DELETE", self.path_of(number))
 
@@ -94,13 +102,16 @@ class Requests:
         return Request("DELETE", f"{self.path}?labelSelector=slice%3D{slice_number}")
 
     def path_of(self, number: int) -> str:
-        return f"{self.path}/{name_of(number)}"
+        return f"{self.path}/{name_of(number)}{self.population.kind.name_suffix}"
 
 
 def body(population: Population, owner: Content | None) -> bytes:
     content = population.kind.content()
     metadata = content.setdefault("metadata", {})
-    metadata |= {"name": NAME_PREFIX + NUMBER, "labels": {"slice": _SLICE, "mark": "0000"}}
+    name = NAME_PREFIX + NUMBER + population.kind.name_suffix
+    metadata |= {"name": name, "labels": {"slice": _SLICE, "mark": "0000"}}
+    if population.has_finalizer:
+        metadata["finalizers"] = [FINALIZER]
     if owner:
         name = owner["metadata"]["name"]
         reference = {"apiVersion": owner["apiVersion"], "kind": owner["kind"], "uid": owner["metadata"]["uid"]}

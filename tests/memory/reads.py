@@ -34,6 +34,8 @@ def with_retries(connection: Connection, request: Request) -> Response:
         if time.monotonic() > deadline:
             raise Failure(f"for {TIMEOUT_SECONDS} s, {request}: {response}")
         time.sleep(RETRY_SECONDS)
+        # A closed front-end ends the connection.
+        connection.reconnect()
     return response
 
 
@@ -110,9 +112,10 @@ def check_list(front_end: FrontEnd, model: Model, form: Format, page_size: int |
 def check_contents(front_end: FrontEnd, model: Model, rng: random.Random) -> None:
     """Compares some objects with the responses to their last writes, because versions say nothing about bodies."""
     numbers = rng.sample(sorted(model.revisions), min(SAMPLED_OBJECTS, len(model.revisions)))
-    with Connection(front_end.port) as connection:
-        for number in numbers:
-            request = model.requests.get(number)
+    for number in numbers:
+        request = model.requests.get(number)
+        # A closed front-end drains its connections, so each request has its own.
+        with Connection(front_end.port) as connection:
             content = require(request, with_retries(connection, request))
             if checksum(content) != model.checksums[number]:
                 raise Failure(f"{request} on {front_end.name} differs from what was written: {content[:2000]!r}")

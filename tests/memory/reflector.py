@@ -49,11 +49,11 @@ class Reflector:
             raise Failure(f"{self.name}: {self.failure}")
 
     def check_caught_up(self) -> None:
-        """No write may be in flight. An unloaded resource cannot be watched, so it is excused."""
+        """No write may be in flight. A closed front-end is excused."""
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while difference := self._difference():
             self.check_events()
-            if self.model.population.kind.plural in self.front_end.unloaded():
+            if self.front_end.is_closed():
                 return
             if time.monotonic() > deadline:
                 raise Failure(f"in {self.name}, {difference}; its last interruption: {self.last_interruption}")

@@ -11,11 +11,11 @@ from pathlib import Path
 
 from ..support.launcher import Process, apiserver_flags, free_ports
 from .cgroup import Cgroup
-from .client import TOKEN, Connection, Request, Response
+from .client import ADMINISTRATOR, TENANT, Connection, Request, Response
 from .failure import TIMEOUT_SECONDS, Failure
 from .plan import Plan, Topology
 
-UNLOADED_METRIC = re.compile(r'^kuorum_unloaded_resource\{.*?resource="([^".]+).*\} 1', re.MULTILINE)
+UNLOADED_METRIC = re.compile(r"^kuorum_unloaded_resource\{.*\} 1", re.MULTILINE)
 # The message for an evicted resource has the same beginning.
 UNLOADED_MESSAGE = "a resource does not fit into memory; it is unloaded"
 
@@ -75,12 +75,13 @@ class FrontEnd(Server):
             return self.exchange(Request("GET", probe)).status == HTTPStatus.OK
         return False
 
-    def unloaded(self) -> list[str]:
-        """Returns the plural names of the resources that do not fit."""
-        metrics = self.exchange(Request("GET", "/metrics", accept="text/plain"))
-        return UNLOADED_METRIC.findall(metrics.body.decode())
+    def metrics(self) -> str:
+        return self.exchange(Request("GET", "/metrics", accept="text/plain")).body.decode()
 
-    def has_ever_unloaded(self) -> bool:
+    def is_closed(self) -> bool:
+        return bool(UNLOADED_METRIC.search(self.metrics()))
+
+    def has_ever_closed(self) -> bool:
         return UNLOADED_MESSAGE in self.log.read_text(errors="replace")
 
 
@@ -145,7 +146,7 @@ def certificate_flags(pki: Path) -> list[str]:
 
 def front_end_flags(plan: Plan, directory: Path) -> list[str]:
     tokens = directory / "tokens.csv"
-    tokens.write_text(f'{TOKEN},generator,generator,"system:masters"\n')
+    tokens.write_text(f'{ADMINISTRATOR},{ADMINISTRATOR},1,"system:masters"\n{TENANT},{TENANT},2\n')
     return [
         *apiserver_flags(directory / "pki/sa.key", public_key=directory / "pki/sa.pub"),
         f"--token-auth-file={tokens}",

@@ -17,6 +17,43 @@ class Choice(Enum):
     NEWEST = "the newest"
 
 
+class Removal(Enum):
+    """How the objects of a runaway go."""
+
+    SINGLY = "delete them one by one"
+    OWNER = "delete their owner"
+    OWNER_IN_FOREGROUND = "delete their owner in the foreground"
+    NAMESPACE = "delete their namespace"
+    NONE = "keep them"
+
+
+@dataclass(frozen=True)
+class Runaway:
+    """Fills a namespace of its own, or a cluster-scoped resource, and then removes it all."""
+
+    population: Population
+    count_max: int
+    restarts: bool
+    removal: Removal
+
+    def __str__(self) -> str:
+        restart = "restart, " if self.restarts else ""
+        return f"run away with up to {self.count_max} {self.population}, {restart}and {self.removal.value}"
+
+
+@dataclass(frozen=True)
+class Readers:
+    """Some clients list as fast as they can, and others read nothing, while the objects are updated."""
+
+    population: Population
+    fast: int
+    stalled: int
+    updates_max: int
+
+    def __str__(self) -> str:
+        return f"update up to {self.updates_max} {self.population} under {self.fast} lists and {self.stalled} stalled"
+
+
 @dataclass(frozen=True)
 class Create:
     population: Population
@@ -121,4 +158,4 @@ class Verify:
         return "compare all front-ends and watches with the model"
 
 
-Step = Create | Grow | Relabel | StatusWaves | List | Delete | DeleteCollection | Restart | Recover | Verify
+Step = Runaway | Readers | Create | Grow | Relabel | StatusWaves | List | Delete | DeleteCollection | Restart | Recover | Verify

@@ -92,6 +92,8 @@ def summary(player: Player) -> str:
         f"{100 * front_end.cgroup.peak_bytes() / (limit_mib << 20):.0f}"
         for front_end, limit_mib in zip(front_ends, player.plan.limits_mib, strict=True)
     ]
-    unloading = [front_end.name for front_end in front_ends if front_end.has_ever_unloaded()]
-    unloaded = f"unloaded on {' and '.join(unloading)}" if unloading else "nothing unloaded"
-    return f"{player.objects_max} objects, peak {'+'.join(peaks)} %, {player.writer.refusals} refusals, {unloaded}"
+    parts = [f"{player.objects_max} objects", f"peak {'+'.join(peaks)} %", f"{player.writer.refusals} refusals"]
+    if runaway := player.runaway:
+        parts.insert(0, f"runaway of {len(runaway.numbers)} {runaway.population} in {runaway.json_bytes / 1e6:.0f} MB")
+    parts += [f"{front_end.name} has closed" for front_end in front_ends if front_end.has_ever_closed()]
+    return ", ".join(parts)

@@ -5,11 +5,11 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from http import HTTPStatus
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from .client import Connection, Request, Response
 from .failure import RETRY_SECONDS, TIMEOUT_SECONDS, Failure
-from .model import Model
+from .population import Population
 from .servers import FrontEnd
 
 CONNECTIONS = 16
@@ -23,7 +23,19 @@ class Write(NamedTuple):
     request: Request
 
 
+class Model(Protocol):
+    """Learns of the acknowledged writes."""
+
+    population: Population
+
+    def put(self, number: int, content: bytes) -> None: ...
+
+    def remove(self, number: int) -> None: ...
+
+
 class Writer:
+    """Writes as the tenant."""
+
     def __init__(self, front_end: FrontEnd) -> None:
         self.front_end = front_end
         self.refusals = 0
@@ -65,10 +77,6 @@ class Writer:
             if not postponed:
                 return
 
-            # The write may need the unloaded resource, and then waiting does not help.
-            if may_be_refused and self.front_end.unloaded():
-                self._count_refusals(len(postponed), reason)
-                return
             if time.monotonic() > deadline:
                 raise Failure(f"for {TIMEOUT_SECONDS} s, {reason}")
             time.sleep(RETRY_SECONDS)
@@ -76,17 +84,14 @@ class Writer:
 
     def _record(self, model: Model, write: Write, response: Response, *, may_be_refused: bool) -> None:
         if response.status == HTTPStatus.INSUFFICIENT_STORAGE and may_be_refused:
-            self._count_refusals(1, f"{write.request}: {response}")
-        elif response.status not in (HTTPStatus.OK, HTTPStatus.CREATED):
+            self.refusals += 1
+            self.last_refusal = f"{write.request}: {response}"
+        elif response.status not in (HTTPStatus.OK, HTTPStatus.CREATED, HTTPStatus.ACCEPTED):
             raise Failure(f"{write.request}: {response}")
         elif write.request.method == "DELETE":
             model.remove(write.number)
         else:
             model.put(write.number, response.body)
-
-    def _count_refusals(self, count: int, reason: str) -> None:
-        self.refusals += count
-        self.last_refusal = reason
 
 
 def next_batch(writes: Iterator[Write], connections: int, *, is_large: bool) -> list[Write]:
@@ -101,7 +106,7 @@ def exchange_all(connections: list[Connection], batch: list[Write]) -> Iterator[
     """Sends on all connections before it reads, which needs no threads. An object must occur only once."""
     shares = {connection: batch[index :: len(connections)] for index, connection in enumerate(connections)}
     for connection, share in shares.items():
-        connection.send([write.request for write in share])
+        connection.send([write.request.by_tenant() for write in share])
     for connection, share in shares.items():
         for write in share:
             yield write, connection.receive().finish()

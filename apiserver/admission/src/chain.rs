@@ -78,7 +78,7 @@ impl Chain {
         let resources = self.configuration.get().into_iter().flatten();
         let mut resources = resources.filter(|resource| !(descriptor.configures_admission && holds_webhooks(resource)));
         resources.try_for_each(|resource| {
-            review.request.app.check_none_unloaded(&[&resource.spec().prefix])?;
+            resource.view()?;
             resource.check_all_readable("").map_err(store_error)
         })
     }

@@ -38,10 +38,8 @@ impl Lister {
     ) -> Result<Option<T>, ApiError> {
         let resource = self.resource(request)?;
         resource.check_readable(namespace, name).map_err(store_error)?;
-        resource
-            .get(namespace, name)
-            .map(|object| parse(&object.json(), name))
-            .transpose()
+        let object = resource.view()?.get(namespace, name);
+        object.map(|object| parse(&object.json(), name)).transpose()
     }
 
     /// Returns the cached objects of a namespace.
@@ -52,7 +50,7 @@ impl Lister {
     ) -> Result<Vec<T>, ApiError> {
         let resource = self.resource(request)?;
         resource.check_all_readable(namespace).map_err(store_error)?;
-        let mut cursor = resource.snapshot().cursor(namespace, "");
+        let mut cursor = resource.view()?.snapshot().cursor(namespace, "");
         let mut objects = Vec::with_capacity(cursor.remaining());
         while let Some(object) = cursor.next_object() {
             objects.push(parse(&object.json(), object.name())?);
@@ -69,7 +67,7 @@ impl Lister {
         let finder = memchr::memmem::Finder::new(marker);
         let resource = self.resource(request)?;
         resource.check_all_readable("").map_err(store_error)?;
-        let snapshot = resource.snapshot();
+        let snapshot = resource.view()?.snapshot();
         let marked = snapshot.iter().filter(|object| finder.find(&object.json()).is_some());
         marked.map(|object| parse(&object.json(), object.name())).collect()
     }

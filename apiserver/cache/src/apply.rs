@@ -1,7 +1,6 @@
 //! Applies the store's events to the caches: each transaction becomes visible in a resource as a whole.
 
 use std::collections::HashMap;
-use std::sync::atomic::Ordering;
 
 use kuorum_proto::v1;
 
@@ -9,7 +8,7 @@ use crate::inner::StoreInner;
 use crate::invariants::Violation;
 use crate::key::resource_prefix;
 use crate::observer::Change;
-use crate::resource::{DecodedValue, Residence, Resource};
+use crate::resource::{Contents, DecodedValue, Resource};
 use crate::snapshot::ResourceState;
 
 impl StoreInner {
@@ -55,7 +54,7 @@ impl Resource {
     /// Returns the revision of the last event or load. The events of an uncached resource reach only its hub.
     fn last_received(&self) -> u64 {
         let published = self.shared.hub.recent(|recent| recent.newest());
-        published.max(self.shared.state.load().changed)
+        published.max(self.state_in_memory().changed)
     }
 
     /// A resource that is not loaded yet skips the events, because its load covers them.
@@ -66,29 +65,16 @@ impl Resource {
         }
 
         let _writer = self.shared.writer.lock();
-        if self.is_cached() {
-            self.apply(events);
+        if let Some(contents) = self.contents() {
+            self.apply(&contents, events);
         } else if self.is_uncached() {
             self.relay(events);
         }
     }
 
-    /// Applies the events that have arrived during a load, and lets readers see the resource.
-    pub(crate) fn finish_load(&self, backlog: &[v1::Event]) {
-        let _writer = self.shared.writer.lock();
-        if !self.shared.is_installed.swap(false, Ordering::Relaxed) {
-            return;
-        }
-        if self.is_unloaded() {
-            tracing::info!(prefix = self.spec().prefix, "a resource fits into memory again");
-        }
-
-        self.apply(&backlog.iter().collect::<Vec<_>>());
-        self.set_residence(Residence::Cached);
-    }
-
-    fn apply(&self, events: &[&v1::Event]) {
-        let current = self.shared.state.load_full();
+    /// The caller holds the writer's lock.
+    pub(crate) fn apply(&self, contents: &Contents, events: &[&v1::Event]) {
+        let current = contents.state.load_full();
         let mut state = ResourceState::clone(&current);
         let mut changes = Vec::with_capacity(events.len());
 
@@ -136,9 +122,9 @@ impl Resource {
         }
 
         if has_gap {
-            self.publish_gap(state, &changes);
+            self.publish_gap(contents, state, &changes);
         } else {
-            self.publish(state, changes);
+            self.publish(contents, state, changes);
         }
     }
 }
@@ -161,7 +147,7 @@ mod tests {
             fields: Vec::new(),
         };
         let resource = Resource::new(spec, CachePolicy::Always, &context);
-        resource.replace(Vec::new(), 0);
+        resource.replace(Vec::new(), 0, &[]);
 
         let start = WatchStart::After(0);
         let revision = 1;
@@ -173,7 +159,7 @@ mod tests {
         let value = value::pack(br#"{"metadata":{"name":"a"}}"#, r#"{"metadata":{"#.len() as u32);
         let kind = v1::event::Kind::Put.into();
         let key = "/registry/core/things/a".into();
-        resource.apply(&[&v1::Event { kind, key, value, revision, ..Default::default() }]);
+        resource.receive(&[&v1::Event { kind, key, value, revision, ..Default::default() }]);
         watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();
         assert_eq!(watcher.synced_revision(), Some(revision));
     }

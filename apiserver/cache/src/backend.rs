@@ -12,6 +12,7 @@ use tokio::time::Instant;
 pub use crate::context::{PastEvents, PastKeys, PastRead, PastReader, RANGE_BYTES_MAX};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
+use crate::occupancy::Room;
 use crate::policy::{CachePolicy, Evictable};
 use crate::resource::Resource;
 use crate::txn::{CommitOutcome, Txn};
@@ -87,6 +88,11 @@ impl Caches {
         self.upgrade().map(|store| store.context.negotiation.set_request_limit(bytes))
     }
 
+    /// Announces what is left of the store's quota.
+    pub fn set_quota(&self, room: Room) -> Result<(), StoreError> {
+        self.upgrade().map(|store| *store.context.quota.write() = room)
+    }
+
     /// Announces that the revisions before `revision` can no longer be read.
     pub fn compact(&self, revision: u64) -> Result<(), StoreError> {
         self.upgrade().map(|store| store.context.progress.compact(revision))
@@ -110,7 +116,7 @@ impl Caches {
     /// Replaces the objects of a resource, as after a gap in the events, or loads an unloaded one.
     pub fn reload<'a>(resource: &Resource, kvs: impl Iterator<Item = &'a v1::KeyValue>, revision: u64) {
         let decode = |kv: &v1::KeyValue| resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision);
-        resource.replace(kvs.map(decode).collect(), revision);
+        resource.replace(kvs.map(decode).collect(), revision, &[]);
     }
 
     /// Applies whole transactions in revision order. Only one caller at a time may do so.

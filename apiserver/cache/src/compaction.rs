@@ -12,7 +12,7 @@ use crate::object::Object;
 use crate::resource::Resource;
 
 /// A pass is due once one part in this many of a resource has been freed. That bounds the copies for each write.
-const FREED_PART: usize = 4;
+const FREED_PART: usize = 8;
 const STEP_OBJECTS: usize = 256;
 /// The pages that a step frees count against the memory limit until the allocator has returned them.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
@@ -31,7 +31,7 @@ impl Resource {
 
         // The objects move in the order of their addresses, so that one page after another becomes free. In any other
         // order, most pages would become free only at the end, and the heap would grow until then.
-        let mut objects: Vec<Weak<Object>> = self.snapshot().iter().map(Arc::downgrade).collect();
+        let mut objects: Vec<Weak<Object>> = self.state_in_memory().objects.iter().map(Arc::downgrade).collect();
         objects.sort_unstable_by_key(|object| std::cmp::Reverse(object.as_ptr()));
 
         while !objects.is_empty() {

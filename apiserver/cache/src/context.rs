@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use kuorum_proto::v1;
+use parking_lot::RwLock;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use crate::error::StoreError;
 use crate::key::resource_prefix;
 use crate::memory::MemoryBudget;
 use crate::negotiation::Negotiation;
+use crate::occupancy::{Occupancy, Room};
 use crate::pinned::Budget;
 use crate::snapshot::SnapshotError;
 use crate::transform::{ENCRYPTED_PREFIX, ValueTransformer};
@@ -28,6 +30,9 @@ pub(crate) const BODY_READS_MAX: usize = 32;
 pub(crate) struct Context {
     pub progress: Progress,
     pub memory: MemoryBudget,
+    /// What is left of the store's quota, as its member has last reported.
+    pub quota: RwLock<Room>,
+    pub occupancy: Occupancy,
     pub pins: Budget,
     pub unloads: Unloads,
     pub reads: ReadLimits,

@@ -1,5 +1,22 @@
 //! Store errors. The API server's `status.rs` maps each to an HTTP status.
 
+use kuorum_schema::request::Undecided;
+
+use crate::occupancy::Refusal;
+
+/// A resource does not have its objects in memory. That passes, so a request gets 429, and a controller retries.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("storage is (re)initializing: {prefix} is not loaded")]
+pub struct NotLoaded {
+    pub(crate) prefix: String,
+}
+
+impl From<NotLoaded> for Undecided {
+    fn from(error: NotLoaded) -> Self {
+        Undecided::Busy { reason: error.to_string(), retry_after_seconds: 1 }
+    }
+}
+
 /// An error from a fence, a transaction or a read of the store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -19,6 +36,11 @@ pub enum StoreError {
     /// There is no room for more objects with this prefix, and nothing left to evict. Deletes still work. 507.
     #[error("this front-end has no memory for more data in {0}: delete objects, or raise its memory limit")]
     NoMemory(String),
+    /// The last of the memory or of the quota is kept for those that take less. Deletes still work. 507.
+    #[error("{0}")]
+    Refused(Refusal),
+    #[error(transparent)]
+    NotLoaded(#[from] NotLoaded),
     /// The transaction exceeds the store's size limit. 413.
     #[error("the transaction is too large: {0}")]
     TooLarge(String),

@@ -17,7 +17,7 @@ use crate::snapshot::{ResourceState, Snapshot, SnapshotError};
 impl Resource {
     /// Whether a reader may have to wait for the store.
     pub fn is_evicted(&self) -> bool {
-        !self.is_cached() || self.drops_bodies() || self.evicted_bytes() > 0
+        self.drops_bodies() || self.contents().is_none_or(|contents| contents.state.load().evicted_bytes > 0)
     }
 
     /// Whether [`Resource::evict`] has something to do.
@@ -25,14 +25,14 @@ impl Resource {
         self.policy().evictable().is_some() && !self.is_uncached() && !self.drops_bodies()
     }
 
-    /// Whether memory is full and this resource can be evicted. An eviction waits for the lists that are sending the
+    /// Whether memory is short and this resource can be evicted. An eviction waits for the lists that are sending the
     /// bodies, so new lists must not [pin](Resource::pin) them.
     pub fn awaits_eviction(&self) -> bool {
-        self.is_evictable() && self.shared.store.upgrade().is_some_and(|store| store.memory.is_full())
+        self.is_evictable() && self.shared.store.upgrade().is_some_and(|store| store.memory.room().is_short())
     }
 
     pub(crate) fn evicted_bytes(&self) -> usize {
-        self.shared.state.load().evicted_bytes
+        self.state_in_memory().evicted_bytes
     }
 
     /// Drops what the resource's policy allows.
@@ -53,30 +53,20 @@ impl Resource {
         }
     }
 
-    /// Drops the bodies of values that a load has read. An object that it shares with the cache is replaced there too,
-    /// or else its body would not be freed.
+    /// Drops the bodies of values that a load has read.
     pub(crate) fn evict_listed(&self, values: &mut [DecodedValue]) {
-        let mut old = Vec::new();
-        let mut new = Vec::new();
         for value in values {
             match value {
-                DecodedValue::Object(object) => {
-                    let evicted = self.share_if_unchanged(object.clone());
-                    old.push(std::mem::replace(object, evicted.clone()));
-                    new.push(evicted);
-                }
+                DecodedValue::Object(object) => *object = self.kept_part(object.clone()),
                 DecodedValue::Unreadable(value) => value.stored = None,
                 DecodedValue::Foreign => {}
             }
         }
-
-        self.exchange(old, new);
-        self.shared.pins.release_all();
     }
 
-    /// Whether an eviction is freeing this resource's bodies right now.
-    pub(crate) fn is_being_evicted(&self) -> bool {
-        self.shared.evicting.try_lock().is_err()
+    /// Whether an eviction can free this resource's bodies, or is doing so right now.
+    pub(crate) fn can_free_bodies(&self) -> bool {
+        self.is_evictable() || self.shared.evicting.try_lock().is_err()
     }
 
     async fn evict_bodies(self) {
@@ -88,9 +78,8 @@ impl Resource {
         let mut start = Some(String::new());
         // A restore of the bodies may begin between two steps, and then ends the eviction.
         while self.drops_bodies()
-            && let Some(from) = start
+            && let Some(step) = start.and_then(|from| self.next_step(&from, Object::has_body))
         {
-            let step = self.next_step(&from, Object::has_body);
             let evicted = step.objects.iter().map(|object| Arc::new(object.without_body())).collect();
             self.exchange(step.objects, evicted);
             // The snapshots of continue tokens would keep the bodies in memory.
@@ -112,9 +101,8 @@ impl Resource {
 
         let mut start = Some(String::new());
         while !self.drops_bodies()
-            && let Some(from) = start
+            && let Some(step) = start.and_then(|from| self.next_step(&from, |object| !object.has_body()))
         {
-            let step = self.next_step(&from, |object| !object.has_body());
             let whole = self
                 .load_bodies(&step.snapshot, step.objects.clone(), Instant::now() + BATCH_TIMEOUT)
                 .await?;
@@ -133,18 +121,19 @@ impl Resource {
     }
 
     /// Each step takes its own snapshot, so that the memory of the earlier ones is freed.
-    fn next_step(&self, start: &str, is_due: impl Fn(&Object) -> bool) -> Step {
-        let snapshot = self.snapshot();
+    fn next_step(&self, start: &str, is_due: impl Fn(&Object) -> bool) -> Option<Step> {
+        let snapshot = self.view().ok()?.snapshot();
         let mut cursor = snapshot.cursor("", start);
         let objects = cursor.next_batch(RANGE_BYTES_MAX, is_due);
         let next_key = cursor.next_object().map(|object| object.key().to_owned());
-        Step { snapshot, objects, next_key }
+        Some(Step { snapshot, objects, next_key })
     }
 
     /// Replaces each of `old` that is still current by the same version in `new`.
     pub(crate) fn exchange(&self, old: Vec<Arc<Object>>, new: Vec<Arc<Object>>) {
         let _writer = self.shared.writer.lock();
-        let mut state = ResourceState::clone(&self.shared.state.load());
+        let Some(contents) = self.contents() else { return };
+        let mut state = ResourceState::clone(&contents.state.load());
 
         let mut changes = Vec::new();
         for (old, new) in old.into_iter().zip(new) {
@@ -156,7 +145,7 @@ impl Resource {
                 changes.push(Change::new(new.revision(), Some(old), Some(new)));
             }
         }
-        self.swap_unobserved(Arc::new(state), &changes);
+        self.swap_unobserved(&contents, state, &changes);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The registered resources: the part of a store that its backend updates.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use kuorum_proto::v1;
@@ -13,6 +13,7 @@ use crate::error::StoreError;
 use crate::key::resource_prefix;
 use crate::observer::Observer;
 use crate::own_writes::OwnWrites;
+use crate::pressure::LastFit;
 use crate::resource::Resource;
 use crate::txn::CommitOutcome;
 
@@ -24,8 +25,9 @@ pub(crate) struct StoreInner {
     pub handler_factories: Mutex<Vec<HandlerFactory>>,
     /// Signaled when a resource needs to be loaded separately.
     pub registered: Arc<Notify>,
-    /// Held during a reload of all resources, so that evicted ones do not return into the room that it has made.
-    pub reloading: Arc<tokio::sync::Mutex<()>>,
+    /// The estimate of the objects at which the reserve of memory is used up. See `growth`.
+    pub reserve_end: AtomicUsize,
+    pub last_fit: Mutex<Option<LastFit>>,
     pub own_writes: OwnWrites,
     /// See [`crate::Store::defer`].
     pub deferred: OnceLock<&'static [&'static str]>,
@@ -42,10 +44,14 @@ impl StoreInner {
         self.resources.read().values().cloned().collect()
     }
 
-    /// Whether `resource` is left out of the initial load, and still waits for its own.
+    /// Whether `resource` is loaded after the others, and still waits for that.
     pub fn is_deferred(&self, resource: &Resource) -> bool {
+        resource.is_loading() && self.is_loaded_last(resource)
+    }
+
+    pub fn is_loaded_last(&self, resource: &Resource) -> bool {
         let prefix = resource.spec().prefix.as_str();
-        resource.is_loading() && self.deferred.get().is_some_and(|deferred| deferred.contains(&prefix))
+        self.deferred.get().is_some_and(|deferred| deferred.contains(&prefix))
     }
 
     /// Returns the deferred resource to load next.
@@ -55,7 +61,7 @@ impl StoreInner {
         deferred.find(|resource| resource.is_loading()).cloned()
     }
 
-    /// Returns the next one to load of the resources that were registered after the initial load.
+    /// Returns the next one to load of the other resources that wait for a load in the background.
     pub fn next_registered(&self) -> Option<Resource> {
         let resources = self.resources.read();
         let due = resources

@@ -4,7 +4,7 @@
 //! The crate handles keys, bytes and the object fields that selectors use. It has no knowledge of kinds.
 //!
 //! - [`Store`]: fences, transactions and the registered resources. Cheap to clone.
-//! - [`Resource`]: the in-memory objects of one key prefix, with snapshots and watches.
+//! - [`Resource`]: the in-memory objects of one key prefix, with its watches. Its [`View`] has the objects.
 //! - [`value`]: the stored format (`docs/architecture.md`, "Values").
 //!
 //! A change takes this path. `remote::session` receives and validates its event, and `apply` decodes it into a copy of
@@ -15,11 +15,11 @@
 //! A module imports only modules that come before it in this list:
 //!
 //! 1. Data: `error`, `invariants`, `key`, `value`, `resource_metrics`, `slow_path`, `transform`, `object`, `memory`,
-//!    `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`, `shared_reads`, `negotiation`,
-//!    `own_writes`, `unloads`.
+//!    `occupancy`, `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`, `shared_reads`,
+//!    `negotiation`, `own_writes`, `unloads`.
 //! 2. One resource: `context`, `watch`, `resource`, `uncached`, `past_objects`, `bodies`, `read_through`, `unreadable`,
 //!    `eviction`, `compaction`, `replay`, `initial_events`, `watch_start`, `stats`.
-//! 3. All resources: `inner`, `pressure`, `apply`, `backend`.
+//! 3. All resources: `inner`, `pressure`, `growth`, `apply`, `backend`.
 //! 4. The gRPC backend, `remote`, and then `store` and `kubernetes_version`.
 
 mod apply;
@@ -29,6 +29,7 @@ mod compaction;
 mod context;
 mod error;
 mod eviction;
+mod growth;
 mod initial_events;
 mod inner;
 mod invariants;
@@ -40,6 +41,7 @@ mod node_index;
 mod object;
 mod object_tree;
 mod observer;
+mod occupancy;
 mod own_writes;
 mod past_objects;
 mod pinned;
@@ -65,23 +67,25 @@ pub mod watch;
 mod watch_start;
 
 pub use backend::{Detail, MemberState};
-pub use error::StoreError;
+pub use error::{NotLoaded, StoreError};
+pub use growth::Growth;
 pub use invariants::Violation;
 pub use kuorum_proto::Prefix;
 pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
-pub use memory::{DataSize, Growth, MemoryShares, MemoryUsage};
+pub use memory::{DataSize, MemoryShares, MemoryUsage};
 pub use object::{
     Field, LabelSummary, Labels, Message, Object, Piece, RetainedSource, Source, TEMPLATE_SIZES, Variant,
     limit_encodings, resume_encodings, suspend_encodings,
 };
 pub use observer::Observer;
+pub use occupancy::{Limit, Occupant, Refusal, Room};
 pub use past_objects::PastRange;
 pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
 pub use policy::{CachePolicy, Evictable};
 pub use read_through::Lookup;
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
-pub use resource::{Resource, ResourceSpec};
+pub use resource::{Resource, ResourceSpec, View};
 pub use slow_path::SlowPath;
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};
 pub use store::Store;

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::RwLock;
 
 use crate::object::Object;
+use crate::occupancy::Room;
 
 const MIB: usize = 1 << 20;
 /// What a cached object costs beyond its JSON (`docs/hardware.md`).
@@ -40,24 +41,26 @@ impl MemoryShares {
 
     /// What has been dropped returns if the heap then stays below this.
     pub fn heap_for_return(self) -> usize {
-        self.heap_at(16)
+        self.heap_at(14)
     }
 
     /// With a larger heap, the largest resources are evicted, and what can be rebuilt is dropped.
     pub fn heap_for_eviction(self) -> usize {
-        self.heap_at(20)
+        self.heap_at(18)
     }
 
-    /// With a larger heap, a write of this kind is refused.
-    pub fn heap_for(self, growth: Growth) -> usize {
-        match growth {
-            Growth::Large => self.heap_at(24),
-            Growth::Small => self.heap_at(25),
-            Growth::Essential => self.heap_at(26),
-        }
+    /// With a larger heap, nothing may grow, and a closed front-end stays closed. The rest is for requests, and for what
+    /// a deletion adds: its timestamp, and the work of the collectors.
+    pub fn heap_when_full(self) -> usize {
+        self.heap_at(23)
     }
 
-    /// With a larger heap, a load fails, or else the largest resource is unloaded.
+    /// The last bytes below [`MemoryShares::heap_when_full`], which those who take the most may not use.
+    pub fn reserve(self) -> usize {
+        self.data / 10
+    }
+
+    /// With a heap that stays larger, the front-end closes.
     pub fn heap_max(self) -> usize {
         self.heap_at(28)
     }
@@ -72,27 +75,27 @@ impl MemoryShares {
         self.objects() / 256
     }
 
-    /// The limit for each kind of memory that is only held for a while, or can be rebuilt. Each has a lower one of its
+    /// The most for each kind of memory that is only held for a while, or can be rebuilt. Each has a lower limit of its
     /// own on a large machine.
     pub fn transient(self) -> usize {
         self.data / 8
+    }
+
+    /// Returns a quarter of the pool for requests, which is what the heap leaves free. Lists, decoded bodies and pinned
+    /// versions get a quarter each, and uploads and stalled responses share the last.
+    pub fn pool_quarter(self, heap: usize) -> usize {
+        self.transient().min(self.heap_max().saturating_sub(heap) / 4)
+    }
+
+    /// Returns the most that a request may take, if it is the only large one.
+    pub fn single_request(self, heap: usize) -> usize {
+        self.heap_at(32).saturating_sub(heap)
     }
 
     /// The old object versions in the rings of all resources.
     pub fn recent_events(self) -> usize {
         (self.data / 32).min(48 * MIB)
     }
-}
-
-/// How a write adds to the data, in the order in which writes are refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Growth {
-    /// A new object, or much more of one.
-    Large,
-    /// An update that adds little, such as a status.
-    Small,
-    /// A write without which nodes or controllers stop.
-    Essential,
 }
 
 /// The usage of the caches, for metrics.
@@ -138,6 +141,8 @@ pub(crate) struct MemoryBudget {
     /// Without a meter, the estimates stand for the heap.
     pub meter: OnceLock<HeapMeter>,
     measured: AtomicUsize,
+    /// What events have added since. A fast writer could otherwise take the reserve between two measurements.
+    grown: AtomicUsize,
     pub objects: Total,
     /// The objects that loads have read, and their resources do not have yet.
     pub loading: Total,
@@ -150,6 +155,7 @@ impl Default for MemoryBudget {
             shares: RwLock::new(MemoryShares::UNLIMITED),
             meter: OnceLock::new(),
             measured: AtomicUsize::new(0),
+            grown: AtomicUsize::new(0),
             objects: Total::default(),
             loading: Total::default(),
             recent_events: Total::default(),
@@ -168,6 +174,7 @@ impl MemoryBudget {
 
     /// Measures the heap. That is too slow for each request, so requests use [`MemoryBudget::heap`].
     pub fn measure(&self) -> usize {
+        self.grown.store(0, Ordering::Relaxed);
         let bytes = match self.meter.get() {
             Some(meter) => meter(),
             None => self.objects.bytes() + self.loading.bytes() + self.recent_events.bytes(),
@@ -176,9 +183,13 @@ impl MemoryBudget {
         bytes
     }
 
-    /// Returns the last result of [`MemoryBudget::measure`].
+    pub fn record_growth(&self, bytes: usize) {
+        self.grown.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the last result of [`MemoryBudget::measure`], with the growth since.
     pub fn heap(&self) -> usize {
-        self.measured.load(Ordering::Relaxed)
+        self.measured.load(Ordering::Relaxed) + self.grown.load(Ordering::Relaxed)
     }
 
     /// Returns the heap without the loads in progress, which give up by themselves if they do not fit.
@@ -186,8 +197,11 @@ impl MemoryBudget {
         self.heap().saturating_sub(self.loading.bytes())
     }
 
-    pub fn is_full(&self) -> bool {
-        self.heap() > self.shares().heap_for(Growth::Large)
+    /// Returns what is left for data.
+    pub fn room(&self) -> Room {
+        let shares = self.shares();
+        let free = shares.heap_when_full().saturating_sub(self.heap_without_loads());
+        Room { free, reserve: shares.reserve() }
     }
 
     pub fn is_exhausted(&self) -> bool {

@@ -1,11 +1,14 @@
 //! Observers, which derive indexes from a resource or react to its changes.
 
+mod backlog;
+
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 
 use crate::memory::{MemoryBudget, TooLarge, cached_bytes};
 use crate::object::Object;
+pub(crate) use backlog::Backlog;
 
 /// The size of the objects in one step of [`replace_in_steps`], under a small memory limit.
 const STEP_BYTES_MIN: usize = 256 << 10;
@@ -17,9 +20,12 @@ const STEP_BYTES_MIN: usize = 256 << 10;
 ///
 /// Unless the resource is always cached, its objects may lack their [bodies](Object::has_body).
 pub trait Observer: Send + Sync {
-    /// Replaces the full set of objects. Called at registration, after a load, after a gap in the events, and
-    /// without any when the resource is unloaded.
+    /// Replaces the full set of objects. Called at registration, after a load, and after a gap in the events.
     fn replaced(&self, objects: &[Arc<Object>]);
+
+    /// Reports that the objects are not in memory until the next [`Observer::replaced`]. They still exist. The observer
+    /// must free what it has built from them, and its readers must not conclude that there are none.
+    fn unloaded(&self);
 
     /// Continues [`Observer::replaced`]. An observer that has no objects yet gets them in steps, between which the heap
     /// is measured.
@@ -72,49 +78,16 @@ impl Observers {
             .try_for_each(|observer| replace_in_steps(&**observer, objects, budget))
     }
 
+    pub fn unloaded(&self) {
+        self.0.read().iter().for_each(|observer| observer.unloaded());
+    }
+
     pub fn changed(&self, changes: &[Change]) {
         for observer in &*self.0.read() {
             for change in changes {
                 observer.changed(change.before.as_ref(), change.after.as_ref());
             }
         }
-    }
-}
-
-/// Keeps what happens to a resource while a new observer reads its objects.
-#[derive(Default)]
-pub(crate) struct Backlog(Mutex<Vec<Notification>>);
-
-enum Notification {
-    Replaced(Vec<Arc<Object>>),
-    ReplacedMore(Vec<Arc<Object>>),
-    Changed(Option<Arc<Object>>, Option<Arc<Object>>),
-}
-
-impl Backlog {
-    pub fn pass_to(&self, observer: &dyn Observer) {
-        let notifications = std::mem::take(&mut *self.0.lock());
-        for notification in notifications {
-            match notification {
-                Notification::Replaced(objects) => observer.replaced(&objects),
-                Notification::ReplacedMore(objects) => observer.replaced_more(&objects),
-                Notification::Changed(before, after) => observer.changed(before.as_ref(), after.as_ref()),
-            }
-        }
-    }
-}
-
-impl Observer for Backlog {
-    fn replaced(&self, objects: &[Arc<Object>]) {
-        self.0.lock().push(Notification::Replaced(objects.to_vec()));
-    }
-
-    fn replaced_more(&self, objects: &[Arc<Object>]) {
-        self.0.lock().push(Notification::ReplacedMore(objects.to_vec()));
-    }
-
-    fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
-        self.0.lock().push(Notification::Changed(before.cloned(), after.cloned()));
     }
 }
 

@@ -22,8 +22,7 @@ pub(crate) const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 impl Resource {
     /// Returns all objects at `revision` if that needs no read of the store.
     pub fn snapshot_in_memory(&self, revision: u64) -> Result<Option<Snapshot>, SnapshotError> {
-        let find = |resource: &Self| Ok(resource.existing_snapshot(revision)?.or_else(|| resource.rewind(revision)));
-        self.if_cached(find).unwrap_or(Ok(None))
+        Ok(self.existing_snapshot(revision)?.or_else(|| self.rewind(revision)))
     }
 
     /// Returns all objects at `revision`, from the store unless that snapshot exists. Concurrent callers share a read.
@@ -32,8 +31,7 @@ impl Resource {
             .await
             .map_err(|_| StoreError::Deadline)?;
 
-        let existing = self.if_cached(|resource| resource.existing_snapshot(revision));
-        if let Some(snapshot) = existing.unwrap_or(Ok(None))? {
+        if let Some(snapshot) = self.existing_snapshot(revision)? {
             return Ok(snapshot);
         }
 
@@ -71,13 +69,15 @@ impl Resource {
 
     /// Returns the current snapshot if nothing has changed since `revision`, or the one that a paged list retains.
     fn existing_snapshot(&self, revision: u64) -> Result<Option<Snapshot>, SnapshotError> {
+        let Ok(view) = self.view() else { return Ok(None) };
+
         // Fail even if the snapshot is still in memory, because conformance tests wait for a continue token to expire.
         let oldest = self.compact_revision();
         if revision < oldest {
             return Err(SnapshotError::Compacted { requested: revision, oldest });
         }
 
-        let current = self.snapshot();
+        let current = view.snapshot();
         if revision > current.revision {
             return Err(SnapshotError::Future { requested: revision, current: current.revision });
         }
@@ -95,7 +95,7 @@ impl Resource {
                 return None;
             }
 
-            let state = ResourceState::clone(&self.shared.state.load());
+            let state = ResourceState::clone(&self.contents()?.state.load());
             let events: Vec<_> = recent
                 .in_ring(Revisions { after: revision, up_to: u64::MAX })
                 .cloned()
@@ -166,7 +166,7 @@ impl PastRange {
 
     /// Estimates the number of unread objects by the cached ones. To count them, a member would read them all.
     pub fn estimate_remaining(&self) -> usize {
-        let objects = &self.resource.snapshot().state.objects;
+        let objects = &self.resource.state_in_memory().objects;
         let rank = |key: &[u8]| self.resource.relative_key(key).map_or(objects.len(), |key| objects.rank(key));
         rank(&self.end).saturating_sub(rank(&self.next))
     }

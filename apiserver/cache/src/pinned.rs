@@ -178,7 +178,14 @@ impl Budget {
     }
 
     pub fn cap(&self, bytes: usize) {
-        self.0.lock().cap_bytes = Some(bytes);
+        let mut ledger = self.0.lock();
+        ledger.cap_bytes = Some(bytes);
+        enforce(ledger);
+    }
+
+    /// Evicts every entry that takes memory, also the largest.
+    pub fn evict_all(&self) {
+        evict(self.0.lock(), |ledger| Some(*ledger.entries.iter().find(|(_, entry)| entry.bytes > 0)?.0));
     }
 }
 

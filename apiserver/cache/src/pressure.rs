@@ -1,24 +1,34 @@
-//! Keeps the heap within the memory budget. As it grows, the largest resources are evicted, then writes are refused,
+//! Keeps the heap within the memory budget. As it grows, the largest resources are evicted, then `growth` refuses writes,
 //! and at last the largest resource is unloaded. [`crate::memory::MemoryShares`] has the thresholds.
 //!
 //! | a resource that is | has in memory | and is |
 //! |---|---|---|
 //! | evicted | its objects without their bodies, or nothing if it is *uncached* | fully served, partly from the store |
-//! | unloaded | nothing | without watches, and the front-end is not ready |
+//! | unloaded | nothing | why the front-end is closed |
 //!
 //! To *compact* a resource is to copy its objects, which frees partly used pages. It is unrelated to the compaction of
 //! the store's revisions.
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use crate::error::StoreError;
+use tokio::time::Instant;
+
 use crate::inner::StoreInner;
-use crate::memory::Growth;
 use crate::resource::Resource;
+use crate::unloads::UnloadCount;
 
+/// How long the heap may be too large while the data does not grow. Aborted responses take two seconds to end.
+const EXCESS_TIME_MAX: Duration = Duration::from_secs(3);
 /// A ring keeps this much of its events at any age, which spares the watchers of a quiet resource a new list.
 const AGELESS_RING_BYTES: usize = 256 << 10;
+
+/// The last moment at which the heap was small enough.
+pub(crate) struct LastFit {
+    at: Instant,
+    object_bytes: usize,
+}
 
 impl StoreInner {
     /// Keeps the rings of all resources within their share of the memory.
@@ -39,8 +49,7 @@ impl StoreInner {
         }
     }
 
-    /// Evicts resources, the largest first, until the heap is small enough. During a reload this would free nothing,
-    /// because the reload shares the cached bodies. It evicts them itself if it needs room.
+    /// Evicts resources, the largest first, until the heap is small enough.
     pub async fn evict_until_there_is_room(&self) {
         let memory = &self.context.memory;
         let mut candidates = self.evictable();
@@ -48,22 +57,18 @@ impl StoreInner {
 
         for resource in candidates {
             let heap = memory.measure();
-            if heap <= memory.shares().heap_for_eviction() || self.is_reloading() {
+            if heap <= memory.shares().heap_for_eviction() {
                 return;
             }
 
             // The bodies that a list is sending are freed only if it is aborted, which is the last resort.
-            if !resource.shared.pins.has_readers() || heap > memory.shares().heap_for(Growth::Essential) {
+            if !resource.shared.pins.has_readers() || heap > memory.shares().heap_when_full() {
                 resource.evict().await;
-            } else if !memory.is_full() {
-                // There is time to wait for those lists. Only if memory is full does a smaller resource go instead.
+            } else if !memory.room().is_short() {
+                // There is time to wait for those lists. Only if memory is short does a smaller resource go instead.
                 return;
             }
         }
-    }
-
-    fn is_reloading(&self) -> bool {
-        self.reloading.try_lock().is_err()
     }
 
     pub async fn evict_all(&self) {
@@ -86,7 +91,7 @@ impl StoreInner {
         let bytes_min = self.context.memory.shares().significant_resource();
         let resources = self.resources.read();
         let large = resources.values().filter(|resource| resource.cached_bytes() > bytes_min);
-        large.filter(|resource| resource.is_cached()).cloned().collect()
+        large.filter(|resource| resource.is_loaded()).cloned().collect()
     }
 
     pub async fn compact_all(&self) {
@@ -101,41 +106,78 @@ impl StoreInner {
         }
     }
 
-    /// Unloads the largest resource if the heap is too large, and returns whether it has done so.
-    pub fn unload_if_exhausted(&self) -> bool {
+    /// Closes the front-end if the heap is too large even without the `request_bytes` that requests have reserved, and
+    /// stays so or keeps growing. Before that, it aborts the responses that hold old versions.
+    pub fn close_if_exhausted(&self, request_bytes: usize) {
         let memory = &self.context.memory;
-        let shares = memory.shares();
-        if memory.heap_without_loads() <= shares.heap_max() || self.is_reloading() {
-            return false;
-        }
-        // If the objects are this small, something else fills the heap, such as connections. An unload would then take
-        // the front-end out of service, and free little.
-        if memory.objects.bytes() < shares.transient() / 2 {
-            return false;
+        let heap_max = memory.shares().heap_max();
+        let heap = memory.heap_without_loads();
+        if heap > heap_max {
+            self.context.pins.evict_all();
         }
 
-        let candidates = self.significant().into_iter();
-        let largest = candidates.max_by_key(Resource::cached_bytes);
-        let Some(largest) = largest.filter(Resource::may_be_unloaded) else {
-            return false;
+        let now = LastFit { at: Instant::now(), object_bytes: memory.objects.bytes() };
+        let mut last_fit = self.last_fit.lock();
+        let Some(last) = last_fit.as_ref().filter(|_| heap.saturating_sub(request_bytes) > heap_max) else {
+            *last_fit = Some(now);
+            return;
         };
-        // An eviction, which keeps the resource in service, gets its chance first.
-        if largest.is_evictable() || largest.is_being_evicted() {
+
+        // This front-end refuses growth by now, so any further data comes through another one, and will not stop.
+        let is_growing = memory.is_significant(now.object_bytes.saturating_sub(last.object_bytes));
+        if (is_growing || now.at - last.at > EXCESS_TIME_MAX) && self.unload_largest() {
+            *last_fit = Some(LastFit { object_bytes: memory.objects.bytes(), ..now });
+        }
+    }
+
+    /// Unloads the largest resource, and returns whether it has done so.
+    pub fn unload_largest(&self) -> bool {
+        let memory = &self.context.memory;
+        // If the objects are this small, something else fills the heap, such as connections. To close would then take
+        // the front-end out of service, and free little.
+        if memory.objects.bytes() < memory.shares().transient() / 2 {
             return false;
         }
 
-        largest.unload();
-        true
+        // An eviction, which keeps the resource in service, gets its chance first.
+        let largest = self.largest().filter(|largest| !largest.can_free_bodies());
+        largest.inspect(Resource::unload).is_some()
+    }
+
+    /// Makes room for a load that has not fit with `bytes`. If no resource is larger, that of the load is given up.
+    pub fn make_room_for(&self, resource: &Resource, bytes: usize) {
+        if resource.may_be_uncached() {
+            return resource.start_uncached(resource.current_revision());
+        }
+
+        match self.largest() {
+            Some(largest) if largest.weighted_bytes() > bytes * resource.weight() => largest.unload(),
+            _ if resource.may_be_unloaded() => resource.unload(),
+            _ => {}
+        }
+    }
+
+    fn largest(&self) -> Option<Resource> {
+        let candidates = self.significant().into_iter().filter(Resource::may_be_unloaded);
+        candidates.max_by_key(Resource::weighted_bytes)
+    }
+
+    /// Opens a closed front-end if it has all resources, has lost none since `since`, and has a margin.
+    pub fn open_if_room(&self, since: UnloadCount) {
+        let memory = &self.context.memory;
+        if self.next_deferred().is_none() && memory.measure() <= memory.shares().heap_when_full() {
+            self.context.unloads.open(since);
+        }
     }
 
     /// Reads the bodies of evicted resources back, the smallest resource first, as long as they fit.
     pub async fn restore_what_fits(&self) {
         let mut evicted = self.resources();
-        evicted.retain(|resource| resource.is_cached() && resource.is_evicted());
+        evicted.retain(|resource| resource.contents().is_some() && resource.is_evicted());
         evicted.sort_by_cached_key(Resource::evicted_bytes);
 
         for resource in evicted {
-            if self.is_reloading() || resource.evicted_bytes() >= self.room_for_return() {
+            if resource.evicted_bytes() >= self.room_for_return() {
                 return;
             }
             if let Err(error) = resource.restore_bodies().await {
@@ -149,8 +191,8 @@ impl StoreInner {
         let heap = self.context.memory.measure();
         let shares = self.context.memory.shares();
 
-        // The room that an unloaded resource has left is not free, because that resource must return first.
-        if heap > shares.heap_for_eviction() || self.context.unloads.any() {
+        // The room that an absent resource has left is not free, because that resource must return first.
+        if heap > shares.heap_for_eviction() || self.context.unloads.has_absent() {
             return 0;
         }
 
@@ -186,38 +228,13 @@ impl StoreInner {
             resource.shared.pins.release_expired();
             resource.shared.hub.shrink_ring_through(AGELESS_RING_BYTES, previous_revision);
             resource.shared.hub.release_compacted(self.context.progress.compacted());
-            resource.shrink_index();
+            resource.contents().inspect(|contents| contents.shrink_index());
         }
     }
+}
 
-    /// Refuses a write for which there is no memory. Every front-end would have to cache it, so all of them would come
-    /// closer to an unload. A resource that can leave memory entirely, such as Events, is exempt.
-    pub fn check_growth(&self, resource: &Resource, growth: Growth) -> Result<(), StoreError> {
-        let memory = &self.context.memory;
-        let shares = memory.shares();
-        let heap = memory.heap_without_loads();
-        // After an unload the heap is small, but only because it lacks data that belongs there.
-        let is_full = heap > shares.heap_for(Growth::Large) || self.context.unloads.any();
-        if !is_full || resource.may_be_uncached() {
-            return Ok(());
-        }
-
-        let is_refused = match growth {
-            _ if resource.is_unloaded() => true,
-            Growth::Essential => heap > shares.heap_for(Growth::Essential),
-            Growth::Large if self.is_first_to_stop(resource) => true,
-            Growth::Large | Growth::Small => heap > shares.heap_for(Growth::Small),
-        };
-        if is_refused {
-            return Err(StoreError::NoMemory(resource.spec().prefix.clone()));
-        }
-        Ok(())
-    }
-
-    /// Whether large writes to `resource` are refused as soon as memory is full. They are not if the resource is small,
-    /// and so is not what fills the heap, or if an eviction is about to make room.
-    fn is_first_to_stop(&self, resource: &Resource) -> bool {
-        let is_large = self.context.memory.is_significant(resource.cached_bytes());
-        is_large && (self.context.unloads.any() || self.evictable().is_empty())
+impl Resource {
+    fn weighted_bytes(&self) -> usize {
+        self.cached_bytes() * self.weight()
     }
 }

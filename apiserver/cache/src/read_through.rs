@@ -37,15 +37,8 @@ impl Lookup {
 }
 
 impl Resource {
-    /// Returns what `read` finds in the cache, unless the cache lacks the resource. That is checked again afterwards,
-    /// because the resource can be evicted at any moment.
-    pub fn if_cached<T>(&self, read: impl FnOnce(&Self) -> T) -> Option<T> {
-        if !self.is_cached() {
-            return None;
-        }
-
-        let found = read(self);
-        if self.is_cached() { Some(found) } else { None }
+    fn cached_snapshot(&self) -> Option<Snapshot> {
+        Some(self.view().ok()?.snapshot())
     }
 
     /// Returns what [`Resource::read`] would, unless that needs the store.
@@ -57,14 +50,14 @@ impl Resource {
     }
 
     fn look_up_metadata(&self, namespace: &str, name: &str) -> Lookup {
-        let look_up = |resource: &Self| match resource.peek(namespace, name) {
+        let Ok(view) = self.view() else { return Lookup::Unknown };
+        match view.peek(namespace, name) {
             Some(object) => Lookup::Found(object),
-            // The key that decrypts the value may be on its way from a KMS plugin.
-            None if resource.unreadable(namespace, name).is_some() => Lookup::Unknown,
+            // The key that decrypts the value may be on its way from a KMS plugin. An unload forgets such values.
+            None if self.unreadable(namespace, name).is_some() || !self.is_loaded() => Lookup::Unknown,
             // The value may have been repaired between the two reads above.
-            None => resource.peek(namespace, name).map_or(Lookup::Absent, Lookup::Found),
-        };
-        self.if_cached(look_up).unwrap_or(Lookup::Unknown)
+            None => view.peek(namespace, name).map_or(Lookup::Absent, Lookup::Found),
+        }
     }
 
     /// Returns the current version of an object. Linearizable after a fence.
@@ -82,7 +75,7 @@ impl Resource {
 
     async fn read_body(&self, key: &str, deadline: Instant) -> Result<Option<Arc<Object>>, StoreError> {
         // The object is looked up again in a snapshot, whose revision is one at which the store has that version.
-        let snapshot = self.if_cached(Resource::snapshot).ok_or_else(|| self.not_loaded())?;
+        let snapshot = self.view()?.snapshot();
         let object = Vec::from_iter(snapshot.get(key).cloned());
         Ok(self.load_bodies(&snapshot, object, deadline).await.map_err(transient)?.pop())
     }
@@ -100,7 +93,9 @@ impl Resource {
             Lookup::Unknown => match Box::pin(self.read_from_store(namespace, name, deadline)).await? {
                 Some(DecodedValue::Object(object)) => Ok(Some(object)),
                 // A cached resource knows its unreadable values, and the caller learns of them from `check_readable`.
-                Some(DecodedValue::Unreadable(value)) if !self.is_cached() => Err(value.error(&self.spec().prefix)),
+                Some(DecodedValue::Unreadable(value)) if self.contents().is_none() => {
+                    Err(value.error(&self.spec().prefix))
+                }
                 _ => Ok(None),
             },
         }
@@ -135,7 +130,7 @@ impl Resource {
             }
             ControlFlow::Continue(())
         };
-        if let Some(snapshot) = self.if_cached(Resource::snapshot) {
+        if let Some(snapshot) = self.cached_snapshot() {
             let _ = visit_all(snapshot);
             return Ok(());
         }
@@ -183,7 +178,7 @@ impl Resource {
         is_wanted: impl Fn(&Object) -> bool,
         deadline: Instant,
     ) -> Result<Vec<Arc<Object>>, StoreError> {
-        let Some(snapshot) = self.if_cached(Resource::snapshot) else {
+        let Some(snapshot) = self.cached_snapshot() else {
             return self.find_in_store(namespace, is_wanted, deadline).await.map_err(transient);
         };
 
@@ -229,8 +224,8 @@ impl Resource {
 
     /// Counts the objects of `namespace`, or of all if it is empty.
     pub async fn count(&self, namespace: &str) -> Result<usize, StoreError> {
-        if let Some(count) = self.if_cached(|cache| cache.snapshot().cursor(namespace, "").remaining()) {
-            return Ok(count);
+        if let Some(snapshot) = self.cached_snapshot() {
+            return Ok(snapshot.cursor(namespace, "").remaining());
         }
 
         let mut count = 0;
@@ -262,8 +257,10 @@ impl Resource {
         SlowPath::StoreRead.count();
         let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
         let end = Bytes::from(format!("{key}\0"));
+        // A load may have been ahead of the events.
+        let revision = self.current_revision().max(self.state_in_memory().changed);
         let past = store
-            .range_at(key.into()..end, self.snapshot().revision, 1, deadline)
+            .range_at(key.into()..end, revision, 1, deadline)
             .await
             .map_err(transient)?;
         Ok(past.kvs.into_iter().next())

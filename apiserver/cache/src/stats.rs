@@ -9,7 +9,7 @@ const SAMPLE_MAX: usize = 32;
 impl Resource {
     /// Returns the object count and the total bytes of JSON, estimated from an evenly spread sample.
     pub fn stats(&self) -> DataSize {
-        let state = self.shared.state.load();
+        let state = self.state_in_memory();
         let objects = state.objects.len() as u64;
         let mut sampled = 0u64;
         let mut bytes = 0u64;

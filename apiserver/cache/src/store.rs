@@ -1,8 +1,8 @@
 //! The store as the API server sees it: fences, transactions, and the resources that are held in memory.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kuorum_proto::v1;
@@ -13,10 +13,12 @@ use tokio::time::Instant;
 
 use crate::backend::{Backend, Caches, Detail, MemberState};
 use crate::error::StoreError;
+use crate::growth::Growth;
 use crate::inner::StoreInner;
 use crate::invariants::Violation;
-use crate::memory::{Growth, MemoryShares, MemoryUsage};
+use crate::memory::{MemoryShares, MemoryUsage};
 use crate::observer::Observer;
+use crate::occupancy::Refusal;
 use crate::pinned::{Pinned, PinnedStats};
 use crate::policy::CachePolicy;
 use crate::remote::Remote;
@@ -49,7 +51,7 @@ impl Store {
     }
 
     /// Registers a resource, or returns the existing one with this prefix. A resource registered after [`Store::start`]
-    /// is empty until it is loaded; see [`Resource::wait_loaded`].
+    /// has no view until it is loaded; see [`Resource::wait_loaded`].
     pub fn register(&self, spec: ResourceSpec) -> Resource {
         self.register_with(spec, CachePolicy::Always)
     }
@@ -94,8 +96,7 @@ impl Store {
     pub fn unregister(&self, prefix: &str) {
         let removed = self.inner.resources.write().remove(prefix);
         if let Some(resource) = removed {
-            resource.shared.is_unregistered.store(true, Ordering::Relaxed);
-            resource.replace(Vec::new(), self.revision());
+            resource.unregister();
         }
     }
 
@@ -108,7 +109,7 @@ impl Store {
         self.inner.resource_for_key(key)
     }
 
-    /// Leaves the resources with these prefixes out of the initial load. They are loaded afterwards, in this order,
+    /// Leaves the resources with these prefixes out of the initial load and of reloads. They are loaded afterwards, in this order,
     /// while the others are served. Call before [`Store::start`]; later calls are ignored.
     pub fn defer(&self, prefixes: &'static [&'static str]) {
         let _ = self.inner.deferred.set(prefixes);
@@ -124,23 +125,38 @@ impl Store {
         self.inner.next_deferred()
     }
 
-    /// Whether any resource is [unloaded](Resource::is_unloaded).
-    pub fn has_unloaded(&self) -> bool {
-        self.inner.context.unloads.any()
+    /// Whether the data has not fit into memory. That lasts until [`Store::open_if_room`] succeeds.
+    pub fn is_closed(&self) -> bool {
+        self.inner.context.unloads.is_closed()
     }
 
-    /// While this is unchanged, a cache that was loaded has not been emptied.
+    /// Returns the prefixes of the resources for which the front-end is closed.
+    pub fn too_large(&self) -> BTreeSet<String> {
+        self.inner.context.unloads.too_large()
+    }
+
+    /// Whether the front-end is open, and every resource that has lost its objects has them again.
+    pub fn is_intact(&self) -> bool {
+        !self.is_closed() && !self.inner.context.unloads.has_absent()
+    }
+
+    /// While this is unchanged, no observer has lost objects.
     pub fn unload_count(&self) -> UnloadCount {
         self.inner.context.unloads.count()
     }
 
-    /// Waits until `condition` holds, which is evaluated whenever a resource is unloaded or returns.
+    /// Returns when that count has last changed.
+    pub fn last_unload(&self) -> Option<Instant> {
+        self.inner.context.unloads.latest()
+    }
+
+    /// Waits until `condition` holds, which is evaluated whenever a resource leaves or returns, or the front-end opens.
     pub async fn wait_for_residence(&self, condition: impl FnMut() -> bool) {
         self.inner.context.unloads.wait_for(condition).await;
     }
 
     /// Runs `work`, or drops it and returns `None` once the [count](Store::unload_count) is no longer `since`. Thus it
-    /// never sees a cache that an unload has emptied.
+    /// never sees an index that an unload has emptied.
     pub async fn until_unload<T>(&self, since: UnloadCount, work: impl Future<Output = T>) -> Option<T> {
         self.inner.context.unloads.until_next(since, work).await
     }
@@ -299,7 +315,11 @@ impl Store {
     /// Sets the memory budget. Without one, there is no limit.
     pub fn set_memory(&self, shares: MemoryShares) {
         self.inner.context.memory.set_shares(shares);
-        self.inner.context.pins.cap(shares.transient());
+    }
+
+    /// Limits the old versions that lists keep in memory.
+    pub fn limit_pins(&self, bytes: usize) {
+        self.inner.context.pins.cap(bytes);
     }
 
     /// Sets the function that returns the size of the heap, for which estimates stand until then. Later calls are
@@ -310,12 +330,22 @@ impl Store {
 
     /// Returns the size of the heap. Writes are admitted by that size until the next call.
     pub fn measure_heap(&self) -> usize {
-        self.inner.context.memory.measure()
+        self.inner.measure_heap()
     }
 
     /// Evicts the largest resources while the heap is larger than [`MemoryShares::heap_for_eviction`].
     pub async fn evict_until_there_is_room(&self) {
         self.inner.evict_until_there_is_room().await;
+    }
+
+    /// Frees the indexes of past events if memory is short. Late watchers read them from the store again.
+    pub fn release_event_indexes(&self) {
+        if self.inner.context.memory.room().is_short() {
+            let resources = self.inner.resources();
+            resources
+                .iter()
+                .for_each(|resource| resource.shared.hub.release_compacted(u64::MAX));
+        }
     }
 
     /// Evicts every resource that has objects and whose policy allows it.
@@ -333,17 +363,42 @@ impl Store {
         self.inner.compact_what_is_due().await;
     }
 
-    /// Unloads the largest resource if the heap is above [`MemoryShares::heap_max`], and returns whether it has.
-    pub fn unload_if_exhausted(&self) -> bool {
-        self.inner.unload_if_exhausted()
+    /// Closes the front-end if its data keeps the heap above [`MemoryShares::heap_max`]. Call it after each measurement,
+    /// with the memory that requests have reserved.
+    pub fn close_if_exhausted(&self, request_bytes: usize) {
+        self.inner.close_if_exhausted(request_bytes);
     }
 
-    /// Checks that there is memory for a write that adds to `resource`.
+    /// Closes the front-end at once if the heap is above [`MemoryShares::heap_max`]. It is for a task that builds
+    /// something large from the objects, between its steps.
+    pub fn close_unless_room(&self) {
+        let memory = &self.inner.context.memory;
+        if memory.heap() > memory.shares().heap_max() && memory.is_exhausted() {
+            self.inner.unload_largest();
+        }
+    }
+
+    /// Opens a closed front-end if it has all resources, its count is still `since`, and the heap has a margin.
+    pub fn open_if_room(&self, since: UnloadCount) {
+        self.inner.open_if_room(since);
+    }
+
+    /// Whether [`Store::check_growth`] can fail.
+    pub fn is_short(&self) -> bool {
+        self.inner.is_short()
+    }
+
+    /// Checks that memory and the store's quota have room for a write to `resource`.
     ///
     /// # Errors
-    /// [`StoreError::NoMemory`] if there is not.
-    pub fn check_growth(&self, resource: &Resource, growth: Growth) -> Result<(), StoreError> {
+    /// [`StoreError::Refused`] if what is left is for others, and [`StoreError::NoMemory`] if nothing is left.
+    pub fn check_growth(&self, resource: &Resource, growth: Growth<'_>) -> Result<(), StoreError> {
         self.inner.check_growth(resource, growth)
+    }
+
+    /// Returns the largest namespaces and cluster-scoped resources that may not grow.
+    pub fn refusals(&self) -> Vec<Refusal> {
+        self.inner.refusals()
     }
 
     /// Reads evicted bodies back, as far as there is room for them.

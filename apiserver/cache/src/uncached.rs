@@ -8,46 +8,9 @@ use kuorum_proto::v1;
 use crate::object::Object;
 use crate::observer::Change;
 use crate::policy::CachePolicy;
-use crate::resource::{Residence, Resource};
+use crate::resource::Resource;
 
 impl Resource {
-    /// Drops the objects and their recent events. Watches go on.
-    pub(crate) fn uncache(&self) {
-        let _writer = self.shared.writer.lock();
-        if self.is_cached() {
-            self.log_eviction();
-            self.set_residence(Residence::Uncached);
-            self.clear();
-            self.shared.hub.clear_ring();
-        }
-    }
-
-    /// Whether [`Resource::drop_objects`] has an effect.
-    pub(crate) fn may_be_dropped(&self) -> bool {
-        self.may_be_unloaded() || self.may_be_uncached()
-    }
-
-    /// Does without all objects, because they do not fit. Unless the resource may be uncached, it is unloaded.
-    pub(crate) fn drop_objects(&self) {
-        if !self.may_be_uncached() {
-            self.unload();
-        } else if self.is_loaded() {
-            self.uncache();
-        } else {
-            self.start_uncached(self.current_revision());
-        }
-    }
-
-    /// Takes the place of a load at `revision`. All watches end.
-    pub(crate) fn start_uncached(&self, revision: u64) {
-        let _writer = self.shared.writer.lock();
-        if !self.is_loaded() {
-            self.log_eviction();
-        }
-        self.reset_to_empty(revision);
-        self.set_residence(Residence::Uncached);
-    }
-
     pub(crate) fn log_eviction(&self) {
         if let CachePolicy::IfRoom(_) = self.policy() {
             let prefix = &self.spec().prefix;

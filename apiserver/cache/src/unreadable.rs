@@ -81,7 +81,7 @@ impl Resource {
 
     /// Adds the values that have become readable, if the resource is marked.
     pub(crate) fn retry_unreadable(&self) {
-        if !self.is_cached() || !self.shared.unreadable.needs_retry.swap(false, Ordering::SeqCst) {
+        if self.contents().is_none() || !self.shared.unreadable.needs_retry.swap(false, Ordering::SeqCst) {
             return;
         }
 
@@ -132,7 +132,8 @@ impl Resource {
     /// Adds those of `objects` whose values are still unreadable.
     fn repair(&self, objects: Vec<Arc<Object>>) {
         let _writer = self.shared.writer.lock();
-        let current = self.snapshot();
+        let Ok(view) = self.view() else { return };
+        let current = view.snapshot();
         let mut state = ResourceState {
             changed: current.revision,
             ..ResourceState::clone(&current.state)
@@ -149,7 +150,7 @@ impl Resource {
 
         if !changes.is_empty() {
             self.shared.pins.release_all();
-            self.publish_gap(state, &changes);
+            self.publish_gap(&view.contents, state, &changes);
         }
     }
 

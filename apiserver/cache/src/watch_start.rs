@@ -3,7 +3,8 @@
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-use crate::resource::Resource;
+use crate::error::StoreError;
+use crate::resource::{Resource, View};
 use crate::snapshot::{Snapshot, SnapshotCursor};
 use crate::watch::{
     Batch, BucketKey, Filter, Hub, Initial, Revisions, Scope, Selection, WatchError, WatchSource, WatchStart, Watcher,
@@ -39,7 +40,7 @@ impl Resource {
         // An unload that comes after the subscription ends the watch. After an earlier one, it would get no events.
         if !self.is_loaded() {
             self.shared.hub.unsubscribe(&subscription);
-            return Err(self.not_loaded().into());
+            return Err(StoreError::from(self.not_loaded()).into());
         }
 
         let (after, initial) = match (start, objects) {
@@ -55,7 +56,7 @@ impl Resource {
     }
 
     fn origin(&self, start: WatchStart, scope: &Scope) -> Origin {
-        let Some(snapshot) = self.if_cached(Resource::snapshot) else {
+        let Ok(view) = self.view() else {
             return Origin {
                 current: self.current_revision(),
                 is_cached: false,
@@ -63,7 +64,8 @@ impl Resource {
             };
         };
 
-        let objects = matches!(start, WatchStart::State).then(|| self.scope_cursor(&snapshot, scope));
+        let snapshot = view.snapshot();
+        let objects = matches!(start, WatchStart::State).then(|| self.scope_cursor(&view, &snapshot, scope));
         Origin { current: snapshot.revision(), is_cached: true, objects }
     }
 
@@ -84,13 +86,13 @@ impl Resource {
     }
 
     /// Returns a cursor over the objects of a scope: one object, one node, one namespace, or all.
-    fn scope_cursor(&self, snapshot: &Snapshot, scope: &Scope) -> SnapshotCursor {
+    fn scope_cursor(&self, view: &View<'_>, snapshot: &Snapshot, scope: &Scope) -> SnapshotCursor {
         if let Some(key) = scope.key(self.spec().namespaced) {
             return snapshot.cursor_for_key(&key);
         }
 
         let namespace = scope.namespace.as_deref().unwrap_or("");
-        self.node_cursor(snapshot, scope, "")
+        view.node_cursor(snapshot, scope, "")
             .unwrap_or_else(|| snapshot.cursor(namespace, ""))
     }
 }

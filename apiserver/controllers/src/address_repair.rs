@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::loopback::{Client, Precondition};
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::{NotLoaded, Object, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations;
 use kuorum_schema::api::networking_v1::IPAddress;
 
@@ -27,10 +27,10 @@ struct AddressRepair {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, services)) = app.registered_named("", "v1", "services") else {
+    let Ok((_, services)) = app.resource_named("", "v1", "services") else {
         return;
     };
-    let Ok((_, addresses)) = app.registered_named("networking.k8s.io", "v1", "ipaddresses") else {
+    let Ok((_, addresses)) = app.resource_named("networking.k8s.io", "v1", "ipaddresses") else {
         return;
     };
 
@@ -61,23 +61,22 @@ fn service_key(address: &Object) -> Option<String> {
 
 impl Controller for AddressRepair {
     async fn reconcile(&self, key: &str) -> Outcome {
-        if self
-            .services
-            .get_key(key)
-            .is_none_or(|service| self.missing_addresses(&service).is_empty())
-        {
+        let Some(cached) = self.services.view()?.get_key(key) else {
+            return Ok(Action::Done);
+        };
+        if self.missing_addresses(&cached)?.is_empty() {
             return Ok(Action::Done);
         }
 
         // A Service and its IPAddress change in one transaction, but their caches are updated one after the other.
         caches::catch_up(&self.app).await?;
-        let Some(object) = self.services.get_key(key) else {
+        let Some(object) = self.services.view()?.get_key(key) else {
             return Ok(Action::Done);
         };
         let service = object.value();
 
         let client = Client::new(self.app.clone()).requiring(Precondition::unchanged(&self.services, &object));
-        for address in self.missing_addresses(&object) {
+        for address in self.missing_addresses(&object)? {
             client
                 .post(PATH, &allocations::ip_address_object(address, allocations::parent_ref(&service)))
                 .await?;
@@ -97,9 +96,10 @@ impl Controller for AddressRepair {
 }
 
 impl AddressRepair {
-    fn missing_addresses(&self, service: &Object) -> Vec<IpAddr> {
+    fn missing_addresses(&self, service: &Object) -> Result<Vec<IpAddr>, NotLoaded> {
+        let allocated = self.addresses.view()?;
         let mut addresses = allocations::cluster_ips(&service.value());
-        addresses.retain(|address| self.addresses.get("", &address.to_string()).is_none());
-        addresses
+        addresses.retain(|address| allocated.get("", &address.to_string()).is_none());
+        Ok(addresses)
     }
 }

@@ -31,11 +31,15 @@ pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackE
     let Ok((_, existing)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
         return Ok(());
     };
+    // The controller creates them too, once the front-end has opened again.
+    let Ok(existing) = existing.view().map(|view| view.snapshot()) else {
+        return Ok(());
+    };
 
     let built_in = served.registry.groups().iter().filter(|group| !group.custom);
     // The aggregator's own group has no APIService.
     for group in built_in.filter(|group| group.name != "apiregistration.k8s.io") {
-        let is_missing = |version: &str| existing.get("", &format!("{version}.{}", group.name)).is_none();
+        let is_missing = |version: &str| existing.get(&format!("{version}.{}", group.name)).is_none();
         for version in group.versions.iter().filter(|version| is_missing(&version.version)) {
             let service = LocalService {
                 group: &group.name,
@@ -52,7 +56,7 @@ pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackE
         service.labels().get(AUTOMANAGED_LABEL) == Some("onstart")
             && served.registry.version_kinds(group, version).next().is_none()
     };
-    let obsolete: Vec<_> = existing.snapshot().iter().filter(is_obsolete).cloned().collect();
+    let obsolete: Vec<_> = existing.iter().filter(is_obsolete).cloned().collect();
     for service in obsolete {
         delete(client, &service.value()).await?;
     }
@@ -95,7 +99,7 @@ async fn create(client: &Client, managed: &str, service: LocalService<'_>) -> Re
 
 /// Runs until the front-end drains.
 pub async fn run(app: Arc<App>) {
-    let Ok((_, services)) = app.registered_named("apiregistration.k8s.io", "v1", "apiservices") else {
+    let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
         return;
     };
 
@@ -143,7 +147,7 @@ impl Controller for ApiServices {
 impl ApiServices {
     /// Creates, deletes or updates one APIService as needed.
     async fn sync(&self, name: &str) -> Result<(), ControllerError> {
-        let Some(object) = self.services.get("", name) else {
+        let Some(object) = self.services.view()?.get("", name) else {
             if let Some((version, group)) = name.split_once('.')
                 && self.is_custom(name)
             {

@@ -29,7 +29,7 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     let custom_resources = run_once("custom-resources", custom::run(app.clone()));
     tasks.spawn_until_drain(Box::pin(app.executor.background("custom-resources", custom_resources)));
     if app.config.is_read_only() {
-        app.drain.run_until_cancelled(app.wait_for_all_resources()).await;
+        app.drain.run_until_cancelled(wait_until_whole(app)).await;
         return app.bootstrapped.store(true, Ordering::Release);
     }
 
@@ -37,7 +37,7 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     tasks.spawn_supervised("flow-control", app, flow_control::run);
     tasks.spawn_supervised("api-services", app, api_services::run);
     tasks.spawn_supervised("extension-servers", app, extension_servers::run);
-    if app.drain.run_until_cancelled(app.wait_for_all_resources()).await.is_none() {
+    if app.drain.run_until_cancelled(wait_until_whole(app)).await.is_none() {
         return;
     }
 
@@ -69,6 +69,12 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
         tokio::join!(selected.run(&identity), coordinated_election::run(&shared, &identity));
     };
     tokio::join!(app.executor.background("controllers", controllers), registration);
+}
+
+/// The schemas come first, because they may turn out not to fit.
+async fn wait_until_whole(app: &App) {
+    custom::wait_until_served(app).await;
+    app.wait_for_all_resources().await;
 }
 
 /// A restarted front-end keeps its identity, and so leads again at once. A successor on a shared port needs another

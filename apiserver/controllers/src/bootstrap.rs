@@ -84,7 +84,7 @@ async fn retry_until(app: &Arc<App>, port: u16, may_give_up: impl Fn() -> bool) 
 fn was_bootstrapped(app: &App) -> bool {
     let exists = |plural, namespace, name| {
         app.resource_named("", "v1", plural)
-            .is_ok_and(|(_, objects)| objects.peek(namespace, name).is_some())
+            .is_ok_and(|(_, objects)| objects.view().is_ok_and(|view| view.peek(namespace, name).is_some()))
     };
     exists("services", "default", "kubernetes") || exists("configmaps", "kube-system", TOKEN_TRACKING)
 }

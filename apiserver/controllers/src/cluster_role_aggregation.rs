@@ -59,7 +59,7 @@ fn affected_roles(known: &Selectors, change: Change<'_>) -> Vec<String> {
 impl Controller for Aggregator {
     /// Upstream: `syncClusterRole`.
     async fn reconcile(&self, name: &str) -> Outcome {
-        let role = self.roles.get("", name).map(|role| role.value());
+        let role = self.roles.view()?.get("", name).map(|role| role.value());
         let Some(role) = role.filter(|role| ClusterRole::of(role).aggregation_rule().is_object()) else {
             self.selectors.lock().remove(name);
             return Ok(Action::Done);
@@ -69,7 +69,7 @@ impl Controller for Aggregator {
         let selectors = selectors_of(&role)?;
         self.selectors.lock().insert(name.to_owned(), selectors.clone());
 
-        let snapshot = self.roles.snapshot();
+        let snapshot = self.roles.view()?.snapshot();
         let others: Vec<Value> = snapshot
             .iter()
             .filter(|other| other.name() != name)

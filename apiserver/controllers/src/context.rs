@@ -23,7 +23,7 @@ pub struct Context {
 impl Context {
     /// Returns the cache of a resource that has the version `v1`.
     pub fn resource(&self, group: &str, plural: &str) -> Result<Resource, ApiError> {
-        self.app.registered_named(group, "v1", plural).map(|(_, resource)| resource)
+        self.app.resource_named(group, "v1", plural).map(|(_, resource)| resource)
     }
 
     /// Returns a client for a service account in `kube-system`. Its writes fail once another front-end leads.

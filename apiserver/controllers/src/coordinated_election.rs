@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use crate::requests::{self, collection_path};
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
-use crate::{caches, leader};
+use crate::{ControllerError, caches, leader};
 use decision::{Candidate, Step, format_time, parse_time};
 use observed::{Now, ObservedElection};
 
@@ -55,8 +55,8 @@ struct Elections {
 
 fn build(app: &Arc<App>, term: Term) -> Option<Runner> {
     let candidate_kind = app.served_kind(GROUP, "leasecandidates")?;
-    let candidates = app.registered(&candidate_kind).ok()?;
-    let (_, leases) = app.registered_named(GROUP, "v1", "leases").ok()?;
+    let candidates = app.resource(&candidate_kind).ok()?;
+    let (_, leases) = app.resource_named(GROUP, "v1", "leases").ok()?;
 
     let queue = Queue::new(OWN_LEASE);
     queue.watch(&candidates, |change| {
@@ -81,13 +81,13 @@ impl Controller for Elections {
     /// The key is that of the Lease.
     async fn reconcile(&self, key: &str) -> Outcome {
         let (namespace, name) = key.split_once('/').unwrap_or_default();
-        let (mut candidates, objects) = self.candidates_for(namespace, name);
+        let (mut candidates, objects) = self.candidates_for(namespace, name)?;
         if candidates.is_empty() {
             self.observed.lock().remove(key);
             return Ok(Action::Done);
         }
 
-        let lease = self.leases.get(namespace, name).map(|lease| lease.value());
+        let lease = self.leases.view()?.get(namespace, name).map(|lease| lease.value());
         let now = Now { wall: SystemTime::now(), monotonic: Instant::now() };
         let renewed = self.observe(key, lease.as_ref(), &mut candidates, now);
 
@@ -123,10 +123,14 @@ impl Controller for Elections {
 
 impl Elections {
     /// Returns the candidates for a Lease, and their objects in the same order.
-    fn candidates_for(&self, namespace: &str, lease: &str) -> (Vec<Candidate>, Vec<Arc<Object>>) {
-        let objects = caches::objects_in(&self.candidates, namespace);
+    fn candidates_for(
+        &self,
+        namespace: &str,
+        lease: &str,
+    ) -> Result<(Vec<Candidate>, Vec<Arc<Object>>), ControllerError> {
+        let objects = caches::objects_in(&self.candidates, namespace)?;
         let parsed = objects.map(|object| (Candidate::new(&object.value()), object));
-        parsed.filter(|(candidate, _)| candidate.lease == lease).unzip()
+        Ok(parsed.filter(|(candidate, _)| candidate.lease == lease).unzip())
     }
 
     /// Puts the candidates' times on this front-end's clock, and returns when the Lease was renewed by that clock.

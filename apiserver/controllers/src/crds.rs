@@ -38,7 +38,7 @@ struct CrdController {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, crds)) = app.registered_named("apiextensions.k8s.io", "v1", "customresourcedefinitions") else {
+    let Ok((_, crds)) = app.resource_named("apiextensions.k8s.io", "v1", "customresourcedefinitions") else {
         return;
     };
 
@@ -50,16 +50,15 @@ pub async fn run(app: Arc<App>) {
     let controller = CrdController {
         app: app.clone(),
         client: Client::new(app.clone()),
-        crds: crds.clone(),
+        crds,
         names,
     };
-    // The deletion of a CRD frees memory, and so must work while its objects are unloaded.
-    Runner::new(queue, controller).needing_only(vec![crds]).run(&app).await;
+    Runner::new(queue, controller).run(&app).await;
 }
 
 impl Controller for CrdController {
     async fn reconcile(&self, name: &str) -> Outcome {
-        let Some(object) = self.crds.get("", name) else {
+        let Some(object) = self.crds.view()?.get("", name) else {
             return Ok(Action::Done);
         };
         if object.deleting() {
@@ -100,7 +99,7 @@ impl CrdController {
         // A front-end that has just started may not serve the CRD yet. Nothing can be created under a terminating CRD,
         // so the cache also has all of its objects after this.
         caches::catch_up(&self.app).await?;
-        let Some(object) = self.crds.get("", name).filter(|crd| crd.deleting()) else {
+        let Some(object) = self.crds.view()?.get("", name).filter(|crd| crd.deleting()) else {
             return Ok(Action::Done);
         };
 
@@ -125,7 +124,7 @@ impl CrdController {
         }
 
         caches::catch_up(&self.app).await?;
-        match self.app.registered(&kind)?.find("", "", 1, |_| true).await?.pop() {
+        match self.app.resource(&kind)?.find("", "", 1, |_| true).await?.pop() {
             Some(remaining) => Ok(Action::Poll(format!("waits for the finalizers of {}", remaining.key()))),
             None => self.remove_finalizer(crd).await,
         }
@@ -174,7 +173,7 @@ impl CrdController {
     /// Deletes all objects of a kind while `crd` holds, and so never those of a CRD that was installed again. Like
     /// upstream's `CRDFinalizer`, this bypasses admission, because a webhook is often uninstalled before its CRDs.
     async fn delete_objects(&self, kind: &Arc<Kind>, crd: Precondition) -> Result<(), ControllerError> {
-        let objects = self.app.registered(kind)?;
+        let objects = self.app.resource(kind)?;
         if !kind.is_served() {
             return self.delete_in_store(&objects, &crd).await;
         }

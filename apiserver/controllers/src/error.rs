@@ -3,7 +3,7 @@
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::backends::extension::CallError;
 use kuorum_apiserver_state::loopback::LoopbackError;
-use kuorum_cache::StoreError;
+use kuorum_cache::{NotLoaded, StoreError};
 
 /// The cause of a failed reconciliation. The runtime reports it and retries.
 #[derive(Debug, thiserror::Error)]
@@ -15,6 +15,8 @@ pub enum ControllerError {
     Api(#[from] ApiError),
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    NotLoaded(#[from] NotLoaded),
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// A request to an extension API server failed.

@@ -87,7 +87,7 @@ fn build(context: &Context, expiry: Expiry) -> Built {
     let Some(kind) = context.app.served_kind(expiry.group, expiry.plural) else {
         return Ok(Vec::new());
     };
-    let objects = context.app.registered(&kind)?;
+    let objects = context.app.resource(&kind)?;
     let client = context.client(expiry.service_account);
 
     let queue = Queue::new(&format!("{}_cleaner", expiry.plural));
@@ -105,7 +105,7 @@ struct ExpiryController {
 
 impl Controller for ExpiryController {
     async fn reconcile(&self, key: &str) -> Outcome {
-        let Some(object) = self.objects.get_key(key).filter(|object| !object.deleting()) else {
+        let Some(object) = self.objects.view()?.get_key(key).filter(|object| !object.deleting()) else {
             return Ok(Action::Done);
         };
         let value = object.value();

@@ -36,15 +36,14 @@ struct AvailabilityController {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, api_services)) = app.registered_named("apiregistration.k8s.io", "v1", "apiservices") else {
+    let Ok((_, api_services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
         return;
     };
 
     let queue = Queue::new("RemoteAvailabilityController");
     queue.watch(&api_services, |change| if changes_remote_spec(change) { change.key() } else { None });
-    let mut needed = vec![api_services.clone()];
     for (group, plural) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
-        let Ok((_, resource)) = app.registered_named(group, "v1", plural) else {
+        let Ok((_, resource)) = app.resource_named(group, "v1", plural) else {
             continue;
         };
 
@@ -58,11 +57,10 @@ pub async fn run(app: Arc<App>) {
                 .map(|extension| extension.name.clone())
                 .collect::<Vec<_>>()
         });
-        needed.push(resource);
     }
 
     let controller = AvailabilityController { app: app.clone(), api_services, available: Mutex::default() };
-    Runner::new(queue, controller).needing_only(needed).run(&app).await;
+    Runner::new(queue, controller).run(&app).await;
 }
 
 /// A new status needs no check. Front-ends that disagree about a server would overwrite each other without a pause.
@@ -150,7 +148,7 @@ impl AvailabilityController {
 
     /// Writes the `Available` condition.
     async fn report(&self, extension: &Extension, availability: Availability) -> Result<(), ControllerError> {
-        let object = self.api_services.get("", &extension.name).map(|object| object.value());
+        let object = self.api_services.view()?.get("", &extension.name).map(|object| object.value());
         let object = object
             .filter(|object| object[APIService::SPEC] == extension.spec)
             .ok_or(ControllerError::Modified)?;

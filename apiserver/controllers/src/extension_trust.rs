@@ -61,7 +61,7 @@ impl Controller for TrustPublisher {
 /// Returns the revision of the ConfigMap and the generations of the two CAs, or `None` if the ConfigMap is missing.
 fn versions(app: &App) -> Option<(u64, [Option<u64>; 2])> {
     let (_, config_maps) = app.resource_named("", "v1", "configmaps").ok()?;
-    let revision = config_maps.peek("kube-system", NAME)?.revision();
+    let revision = config_maps.view().ok()?.peek("kube-system", NAME)?.revision();
     Some((revision, cas(app).map(|ca| ca.map(ClientCa::generation))))
 }
 

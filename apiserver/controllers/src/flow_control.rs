@@ -15,7 +15,7 @@ use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::clock;
 use kuorum_apiserver_state::loopback::Client;
-use kuorum_cache::Resource;
+use kuorum_cache::{NotLoaded, Resource};
 use kuorum_fairness::bootstrap::{self, BootstrapObject};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
 use kuorum_kinds::metadata::object_meta;
@@ -23,8 +23,8 @@ use kuorum_schema::Value;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::ControllerError;
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
+use crate::{ControllerError, caches};
 use conditions::WriteLimiter;
 
 const GROUP: &str = "flowcontrol.apiserver.k8s.io";
@@ -56,7 +56,7 @@ struct FlowController {
 /// Runs until the front-end drains.
 pub async fn run(app: Arc<App>) {
     let (Ok((_, schemas)), Ok((_, levels))) =
-        (app.registered_named(GROUP, VERSION, SCHEMAS), app.registered_named(GROUP, VERSION, LEVELS))
+        (app.resource_named(GROUP, VERSION, SCHEMAS), app.resource_named(GROUP, VERSION, LEVELS))
     else {
         return tracing::error!("failed to watch flow control objects; FlowSchemas have no effect");
     };
@@ -69,7 +69,6 @@ pub async fn run(app: Arc<App>) {
     let all_schemas = schemas.clone();
     queue.watch(&levels, move |change| schemas_of(&all_schemas, &change.key().unwrap_or_default()));
 
-    let needed = vec![schemas.clone(), levels.clone()];
     let controller = FlowController {
         app: app.clone(),
         client: Client::new(app.clone()),
@@ -78,12 +77,13 @@ pub async fn run(app: Arc<App>) {
         levels,
         condition_writes: Mutex::default(),
     };
-    Runner::new(queue, controller).needing_only(needed).run(&app).await;
+    Runner::new(queue, controller).run(&app).await;
 }
 
 /// Returns the keys of the schemas that reference a priority level.
 fn schemas_of(schemas: &Resource, level: &str) -> Vec<String> {
-    let referencing = list(schemas).into_iter().filter(|schema| conditions::level_of(schema) == level);
+    let all = caches::objects_to_queue(schemas, "").map(|schema| schema.value());
+    let referencing = all.filter(|schema| conditions::level_of(schema) == level);
     referencing
         .map(|schema| format!("{SCHEMAS}/{}", object_meta(&schema).name()))
         .collect()
@@ -92,7 +92,7 @@ fn schemas_of(schemas: &Resource, level: &str) -> Vec<String> {
 impl Controller for FlowController {
     async fn reconcile(&self, key: &str) -> Outcome {
         let Some((plural, name)) = key.split_once('/') else {
-            self.configure();
+            self.configure()?;
             return Ok(Action::Done);
         };
 
@@ -125,24 +125,26 @@ impl FlowController {
     }
 
     /// Loads the objects into the engine, and queues the bootstrap objects that are missing.
-    fn configure(&self) {
+    fn configure(&self) -> Result<(), NotLoaded> {
         if let Some(fairness) = self.app.overload.fairness() {
-            let levels = parse_all(&list(&self.levels), "PriorityLevelConfiguration", PriorityLevel::from_json);
-            let schemas = parse_all(&list(&self.schemas), "FlowSchema", FlowSchema::from_json);
+            let levels = parse_all(&list(&self.levels)?, "PriorityLevelConfiguration", PriorityLevel::from_json);
+            let schemas = parse_all(&list(&self.schemas)?, "FlowSchema", FlowSchema::from_json);
             fairness.engine.configure(fairness.now(), levels, schemas);
         }
 
         for plural in [LEVELS, SCHEMAS] {
             let names = bootstrap_objects(plural).iter().map(|object| object.name);
-            for missing in names.filter(|name| self.resource(plural).get("", name).is_none()) {
+            let existing = self.resource(plural).view()?;
+            for missing in names.filter(|name| existing.get("", name).is_none()) {
                 self.queue.add_unless_stuck(&format!("{plural}/{missing}"));
             }
         }
+        Ok(())
     }
 
     async fn ensure(&self, plural: &str, name: &str) -> Result<(), ControllerError> {
         let desired = bootstrap_objects(plural).iter().find(|object| object.name == name);
-        let current = self.resource(plural).get("", name).map(|object| object.value());
+        let current = self.resource(plural).view()?.get("", name).map(|object| object.value());
         Ok(objects::ensure(&self.client, plural, desired, current).await?)
     }
 
@@ -150,11 +152,11 @@ impl FlowController {
         if self.app.overload.fairness().is_none() {
             return Ok(Action::Done);
         }
-        let Some(schema) = self.schemas.get("", name).map(|schema| schema.value()) else {
+        let Some(schema) = self.schemas.view()?.get("", name).map(|schema| schema.value()) else {
             return Ok(Action::Done);
         };
 
-        let level = self.levels.get("", conditions::level_of(&schema));
+        let level = self.levels.view()?.get("", conditions::level_of(&schema));
         let level_exists = level.is_some_and(|level| PriorityLevel::from_json(&level.value()).is_ok());
         let Some(condition) = conditions::desired(&schema, level_exists, &clock::now()) else {
             return Ok(Action::Done);
@@ -165,7 +167,7 @@ impl FlowController {
         }
 
         // As in kube-apiserver, a client that sees the condition can rely on the schema being in effect.
-        self.configure();
+        self.configure()?;
         conditions::write(&self.client, name, &condition).await?;
         self.condition_writes.lock().record(name, Instant::now());
         Ok(Action::Done)
@@ -180,8 +182,8 @@ fn bootstrap_objects(plural: &str) -> &'static [BootstrapObject] {
     }
 }
 
-fn list(resource: &Resource) -> Vec<Value> {
-    resource.snapshot().iter().map(|object| object.value()).collect()
+fn list(resource: &Resource) -> Result<Vec<Value>, NotLoaded> {
+    Ok(caches::objects_in(resource, "")?.map(|object| object.value()).collect())
 }
 
 /// Parses the objects, skipping invalid ones. Validation normally prevents those from being stored.

@@ -61,6 +61,9 @@ pub fn build(context: &Context) -> Built {
 impl Controller for GarbageCollector {
     /// Upstream: `attemptToDeleteItem` and `attemptToOrphanWorker`.
     async fn reconcile(&self, key: &str) -> Outcome {
+        if self.graph.queue_batch(key) {
+            return Ok(Action::Done);
+        }
         let Some(item) = self.find(key).await? else {
             return Ok(Action::Done);
         };
@@ -83,7 +86,7 @@ impl Controller for GarbageCollector {
 
         for kind in self.app.kinds.load().registry.stored() {
             let Ok(resource) = self.app.resource(kind) else { continue };
-            for object in resource.snapshot().iter().filter(|object| observer::is_finalizing(object)) {
+            for object in caches::objects_to_queue(&resource, "").filter(|object| observer::is_finalizing(object)) {
                 queue.add(&[&kind.storage_prefix, object.key()].concat());
             }
         }

@@ -37,7 +37,7 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases
 const TERMS: &str = "/registry/kuorum/terms/";
 
 /// Runs `work` whenever this front-end holds the Lease `name`, until it drains, which must end `work`. `term` is set
-/// before each run. A front-end with an unloaded resource leaves the Lease to the others.
+/// before each run. A closed front-end leaves the Lease to the others.
 pub async fn run<F>(app: &Arc<App>, name: &str, identity: &str, term: &Term, work: impl Fn() -> F)
 where
     F: Future<Output = ()>,
@@ -70,11 +70,11 @@ where
 
         let loss = tokio::select! {
             () = work() => return election.release().await,
-            () = app.store.wait_for_residence(|| app.store.has_unloaded()) => Loss::Unloaded,
+            () = app.store.wait_for_residence(|| app.store.is_closed()) => Loss::Closed,
             loss = election.renew_until_lost(revision) => loss,
         };
-        if loss == Loss::Unloaded {
-            tracing::warn!(lease = name, identity = holder, "a resource is unloaded; releasing the controller lease");
+        if loss == Loss::Closed {
+            tracing::warn!(lease = name, identity = holder, "this front-end is closed; releasing the controller lease");
             election.release().await;
             continue;
         }
@@ -95,8 +95,8 @@ where
 #[derive(PartialEq, Eq)]
 enum Loss {
     NotRenewed,
-    /// The controllers cannot run here, because a resource does not fit into memory.
-    Unloaded,
+    /// The controllers cannot run here, because the data does not fit into memory.
+    Closed,
     /// The Lease is still this front-end's, but a restore has brought back an earlier term.
     Restored,
     /// A front-end with the same advertised address has begun a term. The two would keep deposing each other.
@@ -172,7 +172,11 @@ impl Election<'_> {
     }
 
     fn current_term(&self) -> u64 {
-        self.terms.get("", self.name).map_or(0, |key| key.revision())
+        self.terms
+            .view()
+            .ok()
+            .and_then(|terms| terms.get("", self.name))
+            .map_or(0, |key| key.revision())
     }
 
     /// Acquires or renews the lease if it is free, expired or already held, and returns its revision. Of concurrent

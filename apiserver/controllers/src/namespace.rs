@@ -66,10 +66,16 @@ fn watch_contents(app: &App, queue: Queue, namespaces: Resource) {
 
         let handler = queue.event_handler(move |change| {
             let namespace = namespaces
+                .view()
+                .ok()?
                 .get("", change.deleted()?.namespace())
                 .filter(|found| found.deleting())?;
-            let remaining = store.resource(&prefix)?.snapshot().cursor(namespace.name(), "").remaining();
-            (remaining == 0).then(|| namespace.name().to_owned())
+            let remaining = store
+                .resource(&prefix)?
+                .view()
+                .map(|view| view.snapshot().cursor(namespace.name(), "").remaining());
+            // Of uncached Events, any may have been the last.
+            (remaining.unwrap_or(0) == 0).then(|| namespace.name().to_owned())
         });
         resource.spec().namespaced.then_some(handler)
     });
@@ -78,7 +84,7 @@ fn watch_contents(app: &App, queue: Queue, namespaces: Resource) {
 impl Controller for NamespaceController {
     /// Upstream: `namespacedResourcesDeleter.Delete`.
     async fn reconcile(&self, name: &str) -> Outcome {
-        let Some(object) = self.namespaces.get("", name).filter(|namespace| namespace.deleting()) else {
+        let Some(object) = self.namespaces.view()?.get("", name).filter(|namespace| namespace.deleting()) else {
             return Ok(Action::Done);
         };
         let mut namespace = object.value();
@@ -124,7 +130,7 @@ impl NamespaceController {
     /// Waits for the caches, and fails if the namespace is no longer as it was `observed`.
     async fn confirm(&self, observed: &Object) -> Result<(), ControllerError> {
         caches::catch_up(&self.app).await?;
-        match self.namespaces.get("", observed.name()) {
+        match self.namespaces.view()?.get("", observed.name()) {
             Some(current) if current.revision() == observed.revision() => Ok(()),
             _ => Err(ControllerError::Modified),
         }

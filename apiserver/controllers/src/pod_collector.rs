@@ -28,6 +28,8 @@ use crate::{ControllerError, caches, requests};
 const QUARANTINE: Duration = Duration::from_secs(40);
 /// How long a deletion has for its second write, before the collector takes over.
 const DELETION_TIME: Duration = Duration::from_secs(2);
+/// With so many Pods waiting, one that was never scheduled is removed at once.
+const CANDIDATES_MAX: usize = 1024;
 
 /// The default of kube-controller-manager's `--terminated-pod-gc-threshold`, and how often it checks that.
 const FINISHED_PODS_MAX: usize = 12_500;
@@ -66,7 +68,7 @@ struct PodCollector {
 }
 
 pub fn build(context: &Context) -> Built {
-    let (kind, pods) = context.app.registered_named("", "v1", "pods")?;
+    let (kind, pods) = context.app.resource_named("", "v1", "pods")?;
     let nodes = context.resource("", "nodes")?;
     let starts_deletions = context.is_named;
 
@@ -101,13 +103,19 @@ fn affected_pods(pods: &Resource, change: Change<'_>) -> Option<Vec<String>> {
         field: Some((pods.field_index("spec.nodeName")?, node.name().to_owned())),
         ..Scope::default()
     };
+    let pods = pods.view().ok()?;
     let mut cursor = pods.node_cursor(&pods.snapshot(), &scope, "")?;
     Some(std::iter::from_fn(|| cursor.next_object().map(|pod| pod.key().to_owned())).collect())
 }
 
 impl Controller for PodCollector {
     async fn reconcile(&self, key: &str) -> Outcome {
-        let Some(object) = self.pods.get_key(key).filter(|pod| self.starts_deletions || pod.deleting()) else {
+        let Some(object) = self
+            .pods
+            .view()?
+            .get_key(key)
+            .filter(|pod| self.starts_deletions || pod.deleting())
+        else {
             self.candidates.lock().remove(key);
             return Ok(Action::Done);
         };
@@ -184,6 +192,11 @@ impl PodCollector {
             return known.due.saturating_duration_since(Instant::now());
         }
 
+        // Nobody else finishes such a Pod. If a large Job is deleted, a timer for each would take as much as the Pods.
+        if reason == Reason::Unscheduled && candidates.len() >= CANDIDATES_MAX {
+            return Duration::ZERO;
+        }
+
         let delay = if reason == Reason::NodeMissing { QUARANTINE } else { DELETION_TIME };
         candidates.insert(key.to_owned(), Candidate { uid: uid.to_owned(), reason, due: Instant::now() + delay });
         delay
@@ -211,8 +224,8 @@ impl PodCollector {
     /// Returns the finished Pods beyond [`FINISHED_PODS_MAX`]. Upstream: `gcTerminated`.
     async fn oldest_finished(&self) -> Vec<FinishedPod> {
         let mut finished = Vec::new();
-        if self.pods.snapshot().len() > FINISHED_PODS_MAX {
-            for pod in caches::objects_in(&self.pods, "") {
+        if self.pods.view().is_ok_and(|pods| pods.snapshot().len() > FINISHED_PODS_MAX) {
+            for pod in caches::objects_to_queue(&self.pods, "") {
                 finished.extend(FinishedPod::new(pod.key(), Pod::of(&pod.value())));
                 checkpoint().await;
             }

@@ -45,7 +45,7 @@ pub fn build(context: &Context) -> Built {
 
 impl Controller for PolicyStatusController {
     async fn reconcile(&self, name: &str) -> Outcome {
-        let Some(mut policy) = self.policies.get("", name).map(|policy| policy.value()) else {
+        let Some(mut policy) = self.policies.view()?.get("", name).map(|policy| policy.value()) else {
             return Ok(Action::Done);
         };
 

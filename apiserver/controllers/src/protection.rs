@@ -87,7 +87,7 @@ pub fn build(context: &Context, protection: &'static Protection) -> Built {
     let Some(kind) = app.served_kind(protection.group, protection.plural) else {
         return Ok(Vec::new());
     };
-    let objects = app.registered(&kind)?;
+    let objects = app.resource(&kind)?;
     let users = Users::new(context, protection.users, protection.uses)?;
 
     let queue = Queue::new(&format!("{}_protection", protection.plural));
@@ -116,7 +116,7 @@ struct ProtectionController {
 
 impl Controller for ProtectionController {
     async fn reconcile(&self, key: &str) -> Outcome {
-        let Some(object) = self.objects.get_key(key) else {
+        let Some(object) = self.objects.view()?.get_key(key) else {
             return Ok(Action::Done);
         };
         let value = object.value();

@@ -95,7 +95,7 @@ fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>) -> Optio
         return None;
     }
 
-    let keys: Vec<_> = caches::objects_in(quotas, before.namespace())
+    let keys: Vec<_> = caches::objects_to_queue(quotas, before.namespace())
         .map(|quota| quota.key().to_owned())
         .collect();
 
@@ -111,7 +111,7 @@ impl Controller for ResourceQuotaController {
     async fn reconcile(&self, key: &str) -> Outcome {
         let mut tally = self.tallies.lock().remove(key).unwrap_or_default();
         let recount = self.recounts.take(key);
-        let Some(quota) = self.quotas.get_key(key) else {
+        let Some(quota) = self.quotas.view()?.get_key(key) else {
             return Ok(Action::Done);
         };
 
@@ -242,7 +242,7 @@ impl ResourceQuotaController {
                 resource_list::filter_by_name(&usage, |name| tracked.iter().any(|tracked| *tracked == name))
             };
 
-            let mut cursor = resource.snapshot().cursor(namespace, "");
+            let mut cursor = resource.view()?.snapshot().cursor(namespace, "");
             while let Some(object) = cursor.next_object() {
                 match evaluator {
                     Evaluator::Pods => resource_list::add(&mut used, &tally.usage(object, || calculate(object))),

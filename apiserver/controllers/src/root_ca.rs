@@ -46,7 +46,7 @@ pub fn build(context: &Context) -> Built {
 
 impl Controller for RootCaPublisher {
     async fn reconcile(&self, namespace: &str) -> Outcome {
-        if !caches::is_active(&self.namespaces, namespace) {
+        if !caches::is_active(&self.namespaces, namespace)? {
             return Ok(Action::Done);
         }
         let desired = desired_config_map(&self.ca.content()?);

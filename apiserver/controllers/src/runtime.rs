@@ -21,7 +21,7 @@ use futures_util::{FutureExt, StreamExt};
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::tasks::panic_message;
-use kuorum_cache::{Resource, Store};
+use kuorum_cache::Store;
 use kuorum_schema::bug;
 
 use crate::error::ControllerError;
@@ -73,49 +73,35 @@ impl<C: Controller> DynController for C {
 pub struct Runner {
     queue: Queue,
     controller: Box<dyn DynController>,
-    needs: Needs,
-}
-
-/// The caches that a controller reads. It pauses while one of them is unloaded, because that looks empty.
-enum Needs {
-    All,
-    Only(Vec<Resource>),
 }
 
 impl Runner {
     pub fn new(queue: Queue, controller: impl Controller + 'static) -> Self {
-        Runner { queue, controller: Box::new(controller), needs: Needs::All }
+        Runner { queue, controller: Box::new(controller) }
     }
 
-    /// Lets the controller run while other resources are unloaded. It must read those only through the API or the
-    /// store.
-    pub fn needing_only(self, resources: Vec<Resource>) -> Self {
-        Runner { needs: Needs::Only(resources), ..self }
-    }
-
-    /// Reconciles all watched objects and then their changes, until the front-end drains. The future can be dropped,
-    /// and `run` called again.
+    /// Reconciles all watched objects and then their changes, until the front-end drains. It pauses while the front-end
+    /// is closed or reloads. The future can be dropped, and `run` called again.
     pub async fn run(&self, app: &App) {
         app.work_queues.register(self.queue.status());
-        app.drain.run_until_cancelled(self.run_while_loaded(&app.store)).await;
+        app.drain.run_until_cancelled(self.run_while_intact(&app.store)).await;
     }
 
-    async fn run_while_loaded(&self, store: &Store) {
+    /// Like [`Runner::run`] without pauses, for a controller that has no watches and reads no index.
+    pub async fn run_even_if_closed(&self, app: &App) {
+        app.work_queues.register(self.queue.status());
+        app.drain.run_until_cancelled(self.run_queue()).await;
+    }
+
+    async fn run_while_intact(&self, store: &Store) {
         loop {
             // The count is read first, so that it tells of any unload that the check has missed.
             let unload_count = store.unload_count();
-            if self.can_run(store) {
+            if store.is_intact() {
                 store.until_unload(unload_count, self.run_queue()).await;
             } else {
-                store.wait_for_residence(|| self.can_run(store)).await;
+                store.wait_for_residence(|| store.is_intact()).await;
             }
-        }
-    }
-
-    fn can_run(&self, store: &Store) -> bool {
-        match &self.needs {
-            Needs::All => !store.has_unloaded(),
-            Needs::Only(resources) => !resources.iter().any(Resource::is_unloaded),
         }
     }
 

@@ -28,7 +28,8 @@ pub fn build(context: &Context) -> Built {
 
 impl Controller for DefaultAccounts {
     async fn reconcile(&self, namespace: &str) -> Outcome {
-        if caches::is_active(&self.namespaces, namespace) && self.accounts.get(namespace, "default").is_none() {
+        if caches::is_active(&self.namespaces, namespace)? && self.accounts.view()?.get(namespace, "default").is_none()
+        {
             let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts");
             self.client.post(&path, &json!({"metadata": {"name": "default"}})).await?;
         }

@@ -12,7 +12,7 @@ use kuorum_apiserver_options::ranges::IpRange;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::clock::now;
 use kuorum_apiserver_state::loopback::{Client, LoopbackError};
-use kuorum_cache::Resource;
+use kuorum_cache::{NotLoaded, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations::MANAGED_BY;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::meta_v1::{Condition, ObjectMeta};
@@ -77,9 +77,7 @@ pub fn build(context: &Context) -> Built {
 }
 
 fn terminating(cidrs: &Resource) -> Vec<String> {
-    cidrs
-        .snapshot()
-        .iter()
+    caches::objects_to_queue(cidrs, "")
         .filter(|cidr| cidr.deleting())
         .map(|cidr| cidr.name().to_owned())
         .collect()
@@ -87,7 +85,7 @@ fn terminating(cidrs: &Resource) -> Vec<String> {
 
 impl Controller for ServiceCidrController {
     async fn reconcile(&self, name: &str) -> Outcome {
-        let Some(object) = self.cidrs.get("", name) else {
+        let Some(object) = self.cidrs.view()?.get("", name) else {
             return Ok(Action::Done);
         };
 
@@ -117,7 +115,7 @@ impl ServiceCidrController {
         // An address that cannot be decrypted might be in the range.
         self.addresses.check_all_readable("")?;
 
-        if self.is_in_use(object_meta(cidr).name(), cidr) {
+        if self.is_in_use(object_meta(cidr).name(), cidr)? {
             self.set_readiness(cidr, IN_USE).await?;
             return Ok(Action::Wait(IN_USE.message.to_owned()));
         }
@@ -129,8 +127,8 @@ impl ServiceCidrController {
     }
 
     /// Whether a Service has an address that no other ServiceCIDR covers.
-    fn is_in_use(&self, name: &str, cidr: &Value) -> bool {
-        let others: Vec<Value> = (self.cidrs.snapshot().iter())
+    fn is_in_use(&self, name: &str, cidr: &Value) -> Result<bool, NotLoaded> {
+        let others: Vec<Value> = caches::objects_in(&self.cidrs, "")?
             .filter(|other| other.name() != name && !other.deleting())
             .map(|other| other.value())
             .collect();
@@ -142,11 +140,11 @@ impl ServiceCidrController {
 
         let covers = |ranges: &[IpRange], address: IpAddr| ranges.iter().any(|range| range.is_allocatable(address));
         let (label, allocator) = MANAGED_BY;
-        !exclusive.is_empty()
-            && (self.addresses.snapshot().iter())
+        Ok(!exclusive.is_empty()
+            && caches::objects_in(&self.addresses, "")?
                 .filter(|address| address.labels().get(label) == Some(allocator))
                 .filter_map(|address| address.name().parse().ok())
-                .any(|address| covers(&exclusive, address) && !covers(&others, address))
+                .any(|address| covers(&exclusive, address) && !covers(&others, address)))
     }
 
     /// Upstream: `updateConditionIfNeeded`.

@@ -38,10 +38,10 @@ struct Mismatch {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, services)) = app.registered_named("", "v1", "services") else {
+    let Ok((_, services)) = app.resource_named("", "v1", "services") else {
         return;
     };
-    let Ok((_, cidrs)) = app.registered_named("networking.k8s.io", "v1", "servicecidrs") else {
+    let Ok((_, cidrs)) = app.resource_named("networking.k8s.io", "v1", "servicecidrs") else {
         return;
     };
 
@@ -57,15 +57,16 @@ impl Controller for RangeCheck {
     async fn reconcile(&self, _: &str) -> Outcome {
         caches::catch_up(&self.app).await?;
         let flags = &self.app.service_ranges;
-        if let Some(object) = self.cidrs.get("", "kubernetes") {
+        let default = self.cidrs.view()?.get("", "kubernetes");
+        if let Some(object) = default {
             let cidr = object.value();
             if let Some(mismatch) = default_cidr_mismatch(&cidr, &flags.addresses) {
                 self.report(&cidr, &mismatch).await;
             }
         }
 
-        let services = caches::objects_in(&self.services, "");
-        let cidrs: Vec<IpRange> = caches::objects_in(&self.cidrs, "")
+        let services = caches::objects_in(&self.services, "")?;
+        let cidrs: Vec<IpRange> = caches::objects_in(&self.cidrs, "")?
             .flat_map(|cidr| ranges(&cidr.value()))
             .collect();
         for object in services {

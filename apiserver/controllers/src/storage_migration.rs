@@ -65,7 +65,7 @@ pub fn build(context: &Context) -> Built {
     let Some(kind) = kind.filter(|kind| kind.descriptor.version != "v1alpha1") else {
         return Ok(Vec::new());
     };
-    let migrations = app.registered(&kind)?;
+    let migrations = app.resource(&kind)?;
 
     // The spec is immutable, so updates need no sync.
     let queue = Queue::new(NAME);
@@ -116,7 +116,7 @@ impl StorageVersionMigrator {
     /// Returns the migration of a resource that has started, or else the oldest that has not.
     fn next_migration(&self, resource: &str) -> Option<Value> {
         let is_due = |migration: &Migration| !is_finished(migration) && qualified_resource(migration) == resource;
-        let all = caches::objects_in(&self.migrations, "").map(|object| object.value());
+        let all = caches::objects_to_queue(&self.migrations, "").map(|object| object.value());
         all.filter(|migration| is_due(Migration::of(migration)))
             .min_by_key(|migration| {
                 let is_waiting = condition(Migration::of(migration), RUNNING).is_none();
@@ -193,7 +193,10 @@ impl StorageVersionMigrator {
         let name = qualified_resource(migration);
         let kinds = served.registry.group(group).into_iter().flat_map(|group| group.kinds());
         let versions = kinds.filter(|kind| kind.descriptor.plural == plural);
-        let has_crd = || custom::crd_resource(&self.app).is_ok_and(|(_, crds)| crds.get("", &name).is_some());
+        let has_crd = || {
+            custom::crd_resource(&self.app)
+                .is_ok_and(|(_, crds)| crds.view().is_ok_and(|crds| crds.get("", &name).is_some()))
+        };
         let is_aggregated = || self.app.extensions.all().iter().any(|extension| extension.group() == group);
 
         Err(match versions.min_by_key(|kind| kind.descriptor.storage.is_some()) {

@@ -428,6 +428,12 @@ impl From<Undecided> for ApiError {
     }
 }
 
+impl From<kuorum_cache::NotLoaded> for ApiError {
+    fn from(error: kuorum_cache::NotLoaded) -> Self {
+        Undecided::from(error).into()
+    }
+}
+
 impl<E: Into<ApiError>> From<GuardError<E>> for ApiError {
     fn from(error: GuardError<E>) -> Self {
         match error.into_failure() {

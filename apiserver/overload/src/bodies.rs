@@ -1,8 +1,6 @@
 //! The memory of large request bodies, and of lists that are read from the store. A request body is charged in two
 //! steps: its size while it arrives, and several times that once it is decoded. A slow upload thus holds little.
 
-use kuorum_cache::MemoryShares;
-
 use crate::fair_queue::{FairQueue, Limits};
 
 /// Both queues of request bodies have this limit on a large machine.
@@ -32,11 +30,16 @@ fn limits(total: usize) -> Limits {
 }
 
 impl BodyMemory {
-    pub fn set_memory(&self, shares: MemoryShares) {
-        self.uploads.set_limits(limits(BYTES_MAX.min(shares.transient() / 2)));
-        self.decoded.set_limits(limits(BYTES_MAX.min(shares.transient())));
-        self.lists
-            .set_limits(Limits { total: shares.transient(), per_owner: shares.transient() / 2 });
+    /// Takes its shares of the pool for requests.
+    pub fn set_pool(&self, quarter: usize) {
+        self.uploads.set_limits(limits(BYTES_MAX.min(quarter / 2)));
+        self.decoded.set_limits(limits(BYTES_MAX.min(quarter)));
+        self.lists.set_limits(Limits { total: quarter, per_owner: quarter / 2 });
+    }
+
+    /// Returns the bytes that requests have reserved.
+    pub fn held(&self) -> usize {
+        self.uploads.held() + self.decoded.held() + self.lists.held()
     }
 
     /// Sets the gauges in the current recorder.

@@ -186,8 +186,8 @@ impl<K: Key> Permit<K> {
         let _ = (&mut self.granted).await;
     }
 
-    /// Changes the granted amount to at least 1, unless that exceeds the total limit. It never waits, because two
-    /// holders could wait for each other.
+    /// Changes the granted amount to at least 1, unless that exceeds the total limit and others hold a part of it. It
+    /// never waits, because two holders could wait for each other.
     pub fn resize(&mut self, amount: usize) -> bool {
         let state = &mut *self.queue.0.lock();
         let Some(account) = state.accounts.get_mut(&self.owner) else {
@@ -195,7 +195,7 @@ impl<K: Key> Permit<K> {
         };
 
         let held = state.held - self.amount + amount;
-        if amount > self.amount && held > state.limits.total {
+        if amount > self.amount && held > state.limits.total.max(amount) {
             return false;
         }
 

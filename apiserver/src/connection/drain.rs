@@ -112,7 +112,9 @@ impl Connections {
                 let drained = async {
                     // New watches are refused by now, so none is very short. The front-ends of a zone take turns.
                     sleep(RECONNECT_MIN.mul_f64(rand::random_range(1.0..2.0))).await;
-                    tracing::warn!("caches are stale: ending all watches, and asking clients to reconnect");
+                    tracing::warn!(
+                        "caches are stale or incomplete: ending all watches, and asking clients to reconnect"
+                    );
                     drain_in_steps(&open, STALE_GRACE_PERIOD).await;
                     sleep(STALE_PAUSE).await;
                 };

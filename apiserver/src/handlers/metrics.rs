@@ -9,7 +9,7 @@ use kuorum_apiserver_state::clock::unix_seconds;
 use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_state::documents::git_version;
 use kuorum_apiserver_telemetry::monitoring;
-use kuorum_cache::{CachePolicy, Growth, Resource};
+use kuorum_cache::{CachePolicy, Limit, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::{Features, Gate, Stage};
 use metrics::{counter, gauge};
@@ -98,7 +98,8 @@ fn record_memory(app: &App) {
     }
 
     gauge!("kuorum_heap_bytes").set(usage.heap as f64);
-    gauge!("kuorum_heap_budget_bytes").set(shares.heap_for(Growth::Large) as f64);
+    gauge!("kuorum_heap_budget_bytes").set((shares.heap_when_full() - shares.reserve()) as f64);
+    record_shortage(app);
 
     let pinned = app.store.pinned();
     gauge!("kuorum_pinned_bytes").set(pinned.bytes as f64);
@@ -106,25 +107,34 @@ fn record_memory(app: &App) {
     counter!("kuorum_pinned_evictions_total").absolute(pinned.evictions);
 }
 
-/// Returns the cache of each stored kind, unless it waits for its first load.
+/// Names what has closed this front-end, and who may not grow.
+fn record_shortage(app: &App) {
+    for kind in diagnosis::too_large(app) {
+        let labels = [("resource", kind.qualified_resource()), ("path", diagnosis::deletion_path(&kind))];
+        gauge!("kuorum_unloaded_resource", &labels).set(1.0);
+    }
+
+    for refusal in app.store.refusals() {
+        let (kind, name) = refusal.occupant.kind_and_name();
+        let limit = if refusal.limit == Limit::Memory { "memory" } else { "quota" };
+        gauge!("kuorum_growth_refused", "kind" => kind, "name" => name, "limit" => limit).set(1.0);
+    }
+}
+
+/// Returns the cache of each stored kind that is loaded.
 fn resources(app: &App) -> Vec<(Arc<Kind>, Resource)> {
     let served = app.kinds.load();
     served
         .registry
         .stored()
-        .filter_map(|kind| Some((kind.clone(), app.registered(kind).ok()?)))
-        .filter(|(_, resource)| !resource.is_loading())
+        .filter_map(|kind| Some((kind.clone(), app.resource(kind).ok()?)))
+        .filter(|(_, resource)| resource.is_loaded())
         .collect()
 }
 
 fn record_objects((kind, resource): (Arc<Kind>, Resource)) {
     let group = kind.descriptor.group.to_owned();
     let plural = kind.descriptor.plural.to_owned();
-    if resource.is_unloaded() {
-        let labels = [("resource", kind.qualified_resource()), ("path", diagnosis::deletion_path(&kind))];
-        return gauge!("kuorum_unloaded_resource", &labels).set(1.0);
-    }
-
     if resource.is_evicted() {
         let reason = if matches!(resource.policy(), CachePolicy::Never(_)) {
             "flag"
@@ -134,11 +144,8 @@ fn record_objects((kind, resource): (Arc<Kind>, Resource)) {
         gauge!("kuorum_uncached_resource", "resource" => kind.qualified_resource(), "reason" => reason).set(1.0);
     }
 
-    if resource.is_uncached() {
-        return;
-    }
-
-    let count = resource.snapshot().len() as f64;
+    let Ok(view) = resource.view() else { return };
+    let count = view.snapshot().len() as f64;
     gauge!("apiserver_storage_objects", "resource" => kind.qualified_resource()).set(count);
     gauge!("apiserver_resource_objects", "group" => group, "resource" => plural).set(count);
 }

@@ -28,7 +28,7 @@ impl<N: Stage<Request>> Stage<Request> for Authorization<N> {
     }
 }
 
-/// Whether this is a health probe before bootstrap has finished, or while RBAC objects are missing. The default RBAC
+/// Whether this is a health probe before bootstrap has finished, or while RBAC objects may be missing. The default RBAC
 /// policy allows the health endpoints to everyone, but probes must also pass while that policy cannot be read.
 fn is_early_probe(request: &Request) -> bool {
     let app = &request.app;
@@ -36,7 +36,5 @@ fn is_early_probe(request: &Request) -> bool {
     if info.verb != Verb::Get || !health::PATHS.contains(&info.path) {
         return false;
     }
-    !app.bootstrapped.load(Ordering::Acquire)
-        || app.authorization.has_unloaded_source(&request.user)
-        || app.authorization.has_unreadable_source("")
+    !app.bootstrapped.load(Ordering::Acquire) || app.store.is_closed() || app.authorization.has_unreadable_source("")
 }

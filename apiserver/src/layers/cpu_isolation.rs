@@ -47,5 +47,6 @@ fn written_object_bytes(request: &Request) -> Option<usize> {
     }
     let resource = super::overload::work::resource(request)?;
     let namespace = if resource.spec().namespaced { info.namespace } else { "" };
-    Some(resource.peek(namespace, info.name())?.json_len())
+    let object = resource.view().ok()?.peek(namespace, info.name())?;
+    Some(object.json_len())
 }

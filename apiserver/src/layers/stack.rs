@@ -21,6 +21,7 @@ use super::aggregation::Aggregation;
 use super::audit::Audit;
 use super::authentication::Authentication;
 use super::authorization::Authorization;
+use super::closed::Closed;
 use super::common_headers::CommonHeaders;
 use super::compression::Compression;
 use super::cpu_isolation::CpuIsolation;
@@ -52,6 +53,7 @@ pub fn build_handler_chain(router: Router, config: &Config) -> Box<dyn HandlerCh
         .layer_fn(Authentication)
         .layer_fn(Audit)
         .layer_fn(Impersonation::new)
+        .layer_fn(Closed)
         .layer_fn(Overload)
         .layer_fn(CpuIsolation)
         .layer_fn(Authorization)

@@ -13,8 +13,6 @@ use tokio::time::{Instant, sleep};
 const GROWTH_PER_SECOND_MAX: f64 = 1e9;
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The responses that were sending an unloaded resource need time to end, and only then is its memory free.
-const PAUSE_AFTER_UNLOAD: Duration = Duration::from_secs(1);
 const RESTORE_INTERVAL: Duration = Duration::from_secs(10);
 /// Between two releases of schemas, unless the heap grows.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(30);
@@ -32,7 +30,6 @@ pub async fn relieve_pressure(app: Arc<App>) {
 }
 
 async fn watch_heap(app: &App, shortage: &Notify) {
-    let mut next_unload = Instant::now();
     loop {
         let shares = app.store.memory_shares();
         let heap = app.store.measure_heap();
@@ -41,19 +38,18 @@ async fn watch_heap(app: &App, shortage: &Notify) {
         }
 
         // The room that an unloaded resource has left is not free, because that resource must return first.
-        let has_room = heap < shares.heap_for_return() && !app.store.has_unloaded();
+        let has_room = heap < shares.heap_for_return() && app.store.is_intact();
         if has_room && kuorum_cache::resume_encodings() {
             tracing::info!("memory is no longer short; caching protobuf and conversions again");
         }
 
-        if Instant::now() >= next_unload && app.store.unload_if_exhausted() {
-            next_unload = Instant::now() + PAUSE_AFTER_UNLOAD;
-        }
+        app.divide_pool();
+        app.store.close_if_exhausted(app.overload.bodies.held());
         if let Some(purge_above) = app.config.observability.process.purge_above {
             purge_above(shares.heap_for_eviction());
         }
 
-        let headroom = shares.heap_max().saturating_sub(heap);
+        let headroom = shares.heap_for_eviction().saturating_sub(heap);
         sleep(Duration::from_secs_f64(headroom as f64 / GROWTH_PER_SECOND_MAX).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
@@ -68,6 +64,7 @@ async fn free_memory(app: &App, shortage: &Notify, lasting_shortage: &Notify) {
         // The compiled schemas of custom resources go first, because they can be rebuilt without the store.
         if last_release.as_mut().is_none_or(|release| release.is_due_again(heap, shares)) {
             custom::release_schemas(app);
+            app.store.release_event_indexes();
             last_release = Some(Release { heap: app.store.measure_heap(), at: Instant::now() });
         }
 

@@ -44,7 +44,7 @@ pub async fn wait_for_takeover(app: &App, port: &Port) -> Result<(), Stalled> {
     while port.has_other_listener() && !health::is_ready(app) {
         // Once the objects are loaded, their size only follows the writes.
         let bytes = app.store.memory_usage().objects;
-        let is_loading = !app.store.ready() || app.store.next_deferred().is_some();
+        let is_loading = !app.store.ready() || app.store.next_deferred().is_some() || !app.crds.is_current();
         if std::mem::replace(&mut loaded_bytes, bytes) != bytes && is_loading {
             progressed = Instant::now();
         }
@@ -71,7 +71,7 @@ pub async fn serve(app: &Arc<App>, listener: Listener, handshakes: Arc<Handshake
     // Before the initial load there are no watches, and Leases are served.
     let stale = acceptor
         .connections
-        .drain_while_stale(|| app.store.ready() && app.store.is_stale());
+        .drain_while_stale(|| app.store.is_closed() || (app.store.ready() && app.store.is_stale()));
     acceptor.accept_until(&listener, shutdown.run_until_cancelled(stale)).await;
     let grace_period = acceptor.accept_until(&listener, announce_shutdown(app, &listener)).await;
     listener.backlog().for_each(|(socket, client)| acceptor.spawn(socket, client));

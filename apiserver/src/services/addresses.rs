@@ -37,7 +37,7 @@ struct CidrRange {
 /// Returns the ranges of one IP family that are available for allocation.
 fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError> {
     let (_, resource) = app.resource_named(GROUP, "v1", "servicecidrs")?;
-    let snapshot = resource.snapshot();
+    let snapshot = resource.view()?.snapshot();
     let mut available = Vec::new();
 
     for object in snapshot.iter().filter(|object| !object.deleting()) {
@@ -105,9 +105,10 @@ pub fn allocate(
     }
 
     let (_, allocated) = request.app.resource_named(GROUP, "v1", "ipaddresses")?;
+    let view = allocated.view()?;
     let is_free = |address: &IpAddr| {
         let name = address.to_string();
-        allocated.get("", &name).is_none() && allocated.unreadable("", &name).is_none()
+        view.get("", &name).is_none() && allocated.unreadable("", &name).is_none()
     };
 
     let mut ips: Vec<String> = Service::of(service).spec().cluster_ips().iter().map(str::to_owned).collect();
@@ -186,8 +187,7 @@ pub async fn claim(request: &ResourceRequest<'_>, service: &Value, old: &Value) 
         return Ok(txn);
     }
 
-    // A Service can be deleted while the IPAddresses are unloaded.
-    let (kind, resource) = request.app.registered_named(GROUP, "v1", "ipaddresses")?;
+    let (kind, resource) = request.app.resource_named(GROUP, "v1", "ipaddresses")?;
     for address in current.iter().filter(|address| !before.contains(address)) {
         let key = resource.key("", &address.to_string());
         txn = txn.and(Txn::create(key, encode_ip_address(request, &kind, *address, service)));
@@ -207,7 +207,7 @@ async fn release(
     txn: Txn,
 ) -> Result<Txn, ApiError> {
     let name = address.to_string();
-    if resource.get("", &name).is_none() {
+    if resource.look_up("", &name).found().is_none() {
         // The IPAddress cache may lag the Service cache.
         fence(request.app, request.deadline).await?;
     }

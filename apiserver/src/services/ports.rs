@@ -77,7 +77,11 @@ impl PortAllocator {
     }
 
     fn is_free(&self, port: i64) -> bool {
-        !self.allocated.contains(&port) && self.others.get("", &port.to_string()).is_none()
+        let is_unused = self
+            .others
+            .view()
+            .is_ok_and(|others| others.get("", &port.to_string()).is_none());
+        is_unused && !self.allocated.contains(&port)
     }
 }
 

@@ -102,6 +102,6 @@ fn parse_ports(query: &Query<'_>) -> Result<Vec<u16>, ApiError> {
 /// Returns the cached object of the requested kind.
 fn get_cached(request: &ResourceRequest<'_>, name: &str) -> Result<Value, ApiError> {
     let objects = ObjectStorage::new(request)?;
-    let object = request.app.resource(request.kind)?.get(objects.namespace(), name);
+    let object = request.app.resource(request.kind)?.view()?.get(objects.namespace(), name);
     object.map(|object| object.value()).ok_or_else(|| objects.not_found(name))
 }

@@ -20,9 +20,9 @@ use super::delete::options::{DeleteOptions, IGNORE_READ_ERRORS};
 use super::list::{Page, Query, response};
 use super::{delete, list};
 
-/// Objects are deleted one at a time, as in kube-apiserver. But the front-end is not ready until enough of an unloaded
+/// Objects are deleted one at a time, as in kube-apiserver. But the front-end is closed until enough of a large
 /// resource is gone, which can be a million objects.
-const UNLOADED_CONCURRENCY: usize = 64;
+const CLOSED_CONCURRENCY: usize = 64;
 
 /// Deletes the matching objects, and responds with the list from before the deletion.
 pub async fn delete_collection(
@@ -51,7 +51,7 @@ pub async fn delete_collection(
         objects: &objects,
         admission,
         options: &options,
-        concurrency: if query.resource.is_unloaded() { UNLOADED_CONCURRENCY } else { 1 },
+        concurrency: if request.app.store.is_closed() { CLOSED_CONCURRENCY } else { 1 },
     };
     let first = query.first_page(request).await?;
     deletion.delete_page(&first).await?;

@@ -52,6 +52,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let options = ListOptions::parse_watch(request.query, request.app.features())?;
     let resource = request.app.resource(request.kind)?;
+    request.app.check_loaded(&resource)?;
     let selection = Selection::parse(request, &resource, &options)?;
     if request.app.store.is_stale() {
         return Err(stale_error());

@@ -165,10 +165,7 @@ impl<'a> Draft<'a> {
             self.objects
                 .enforce_size_limit(&mut self.object, encoded, old, keep_managed_fields)
                 .await?;
-            self.objects.check_growth(old, encoded)?;
-            // Quotas and addresses were read from their caches after admission. An unload since would have emptied
-            // them.
-            request.base.check_no_unload()?;
+            self.objects.check_growth(self.old, &self.object, encoded)?;
             transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
 
             let current = match transaction.commit(request).await {

@@ -325,6 +325,6 @@ fn namespace_permits(request: &ResourceRequest<'_>) -> bool {
     let namespaces = request.app.resource_named("", "v1", "namespaces");
     let cached = namespaces
         .ok()
-        .and_then(|(_, namespaces)| namespaces.get("", request.info.namespace));
+        .and_then(|(_, namespaces)| namespaces.view().ok()?.get("", request.info.namespace));
     cached.is_some_and(|namespace| namespace.labels().get(label) == Some("true"))
 }

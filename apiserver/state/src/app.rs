@@ -11,7 +11,7 @@ pub mod extensions;
 pub mod health;
 pub mod identity_leases;
 pub mod key_locks;
-mod loading;
+pub mod loading;
 pub mod node_clients;
 pub mod release;
 pub mod work_queues;
@@ -299,23 +299,8 @@ impl App {
         self.handler_chain.handle(self.clone(), connection, request)
     }
 
-    /// Returns the cache of a kind. Fails with 429 for a resource that is deferred or unloaded. Some resources may not
-    /// be cached: see [`caching`].
+    /// Returns the cache of a kind, whether it is loaded or not. Some resources may not be cached: see [`caching`].
     pub fn resource(&self, kind: &Kind) -> Result<Resource, ApiError> {
-        let resource = self.registered(kind)?;
-        self.check_loaded(&resource)?;
-        Ok(resource)
-    }
-
-    /// Like [`App::resource`], but waits for a resource that is still being loaded.
-    pub async fn resource_when_loaded(&self, kind: &Kind) -> Result<Resource, ApiError> {
-        self.registered(kind)?.first_load().await;
-        self.resource(kind)
-    }
-
-    /// Returns the cache of a kind, whether it is loaded or not. It is for a controller, which waits for its resources,
-    /// and for a reader that falls back to the store.
-    pub fn registered(&self, kind: &Kind) -> Result<Resource, ApiError> {
         self.store
             .resource(&kind.storage_prefix)
             .ok_or_else(|| ApiError::internal(format!("{} is not stored", kind.qualified_resource())))
@@ -323,31 +308,26 @@ impl App {
 
     /// Like [`App::resource`], for a built-in kind, also one that is turned off.
     pub fn resource_named(&self, group: &str, version: &str, plural: &str) -> Result<(Arc<Kind>, Resource), ApiError> {
-        let (kind, resource) = self.registered_named(group, version, plural)?;
-        self.check_loaded(&resource)?;
-        Ok((kind, resource))
-    }
-
-    /// Like [`App::registered`], for a built-in kind, also one that is turned off.
-    pub fn registered_named(
-        &self,
-        group: &str,
-        version: &str,
-        plural: &str,
-    ) -> Result<(Arc<Kind>, Resource), ApiError> {
         let served = self.kinds.load();
         let kind = served
             .registry
             .known_resource(group, version, plural)
             .ok_or_else(|| ApiError::internal(format!("{plural}.{group} is unknown")))?;
-        Ok((kind.clone(), self.registered(kind)?))
+        Ok((kind.clone(), self.resource(kind)?))
     }
 
     /// Divides the memory between the caches, the request bodies and the responses.
     pub fn set_memory(&self, shares: MemoryShares) {
         self.store.set_memory(shares);
-        self.overload.bodies.set_memory(shares);
-        self.deliveries.set_memory(shares);
+        self.divide_pool();
+    }
+
+    /// Limits the memory of requests and responses to what the last measured heap leaves free.
+    pub fn divide_pool(&self) {
+        let quarter = self.store.memory_shares().pool_quarter(self.store.memory_usage().heap);
+        self.overload.bodies.set_pool(quarter);
+        self.store.limit_pins(quarter);
+        self.deliveries.set_limit(quarter / 2);
     }
 
     /// Whether requests get 429 during the drain. With a successor on the port, there is no reason to reject any.

@@ -106,7 +106,7 @@ impl ReceivedRequest {
         self.head.info()
     }
 
-    /// Fails with 429 if a cache may have been emptied while this request read it. Call it after a guard has decided.
+    /// Fails with 429 if an observer's index may have been emptied while this request read it.
     pub fn check_no_unload(&self) -> Result<(), ApiError> {
         if self.has_seen_unload() {
             return Err(self.app.not_loaded(Priority::System).into());
@@ -218,10 +218,15 @@ impl Request {
 
         if upload.is_some() {
             let bytes = decoded_bytes(&body);
-            if bytes > self.app.store.memory_shares().objects() {
+            let store = &self.app.store;
+            if bytes > store.memory_shares().objects() {
                 return Err(ApiError::too_large("the request has too many items for this front-end's memory"));
             }
             let decoding = Box::pin(self.reserve_memory(&memory.decoded, bytes)).await?;
+            // The queue admits any request that is alone.
+            if bytes > store.memory_shares().single_request(store.memory_usage().heap) {
+                return Err(ApiError::too_many_requests("the data leaves too little memory for this request", 1));
+            }
             *self.body_memory.lock() = Some(decoding);
         }
         Ok(body)

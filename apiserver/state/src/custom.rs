@@ -67,9 +67,8 @@ pub async fn try_catch_up(app: &App, deadline: Instant) {
 /// Waits until discovery and OpenAPI are up to date. Before the initial load they would omit every CRD.
 pub async fn wait_for_discovery(request: &Request) -> Result<(), ApiError> {
     wait_loaded(request).await?;
-    request.app.check_apis_known()?;
     try_catch_up(&request.app, request.deadline).await;
-    request.check_no_unload()
+    Ok(request.app.check_apis_known()?)
 }
 
 /// Finds the built-in or custom kind that a guard was told to look at. `None` means that the cluster has no such kind,
@@ -86,16 +85,21 @@ pub async fn find_kind(
         return Ok(found);
     }
 
-    // CRDs that are loaded again after this check would not be served yet, so it precedes the wait for them.
-    app.check_apis_known().map_err(ApiError::into_undecided)?;
     catch_up(app, request.deadline).await.map_err(ApiError::into_undecided)?;
     if let found @ Some(_) = find() {
         return Ok(found);
     }
 
+    app.check_apis_known()?;
     app.check_apis_readable()?;
-    request.check_no_unload().map_err(ApiError::into_undecided)?;
     Ok(None)
+}
+
+/// Waits until this front-end serves the CRDs that it has now.
+pub async fn wait_until_served(app: &App) {
+    let changes = app.crds.count();
+    // The sender lives as long as `app`.
+    let _ = app.crds.served().wait_for(|served| *served >= changes).await;
 }
 
 /// Waits until at least `changes` CRD changes have been applied.
@@ -171,7 +175,7 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
     let name = format!("{}.{}", info.resource, info.group);
     let crd_revision = loop {
         // Read the revision first: if the CRD is not pending afterwards, that revision is being served.
-        let crd_revision = crds.get("", &name).map(|crd| crd.revision());
+        let crd_revision = crds.view()?.get("", &name).map(|crd| crd.revision());
         if !app.crds.is_pending(&name) {
             break crd_revision;
         }
@@ -181,7 +185,6 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
     let kind = find();
     if kind.is_none() {
         app.check_apis_known()?;
-        request.check_no_unload()?;
     }
 
     let writes = matches!(info.verb, Verb::Create | Verb::Update | Verb::Patch);
@@ -208,7 +211,7 @@ pub async fn add_crd_precondition(
     let Some(mut revision) = request.crd_revision else { return Ok(()) };
     let name = request.kind.qualified_resource();
     let (_, crds) = crd_resource(request.app)?;
-    if crds.get("", &name).is_none_or(|crd| crd.revision() != revision) {
+    if crds.view()?.get("", &name).is_none_or(|crd| crd.revision() != revision) {
         revision = Box::pin(equivalent_crd_revision(request)).await?;
     }
 

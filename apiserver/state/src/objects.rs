@@ -76,7 +76,7 @@ impl<'a> ObjectStorage<'a> {
         let stored = served.registry.storage_of(request.kind).clone();
         Ok(ObjectStorage {
             request,
-            resource: request.app.registered(request.kind)?,
+            resource: request.app.resource(request.kind)?,
             stored,
         })
     }
@@ -109,7 +109,7 @@ impl<'a> ObjectStorage<'a> {
 
     /// Returns the cached version of an object. It may be stale, or missing although the object exists.
     pub fn cached(&self, name: &str) -> Option<Arc<Object>> {
-        self.resource.get(self.namespace(), name)
+        self.resource.view().ok()?.get(self.namespace(), name)
     }
 
     /// Returns about how much [`ObjectStorage::get`] would read from the store, or 0 if that is unknown.
@@ -117,9 +117,8 @@ impl<'a> ObjectStorage<'a> {
         if !self.resource.is_evicted() {
             return 0;
         }
-        self.resource
-            .peek(self.namespace(), name)
-            .map_or(0, |object| object.evicted_bytes())
+        let cached = self.resource.view().ok().and_then(|view| view.peek(self.namespace(), name));
+        cached.map_or(0, |object| object.evicted_bytes())
     }
 
     pub fn key(&self, name: &str) -> String {
@@ -341,12 +340,12 @@ pub fn set_resource_version(object: &mut Value, revision: u64) {
 pub fn store_error(error: StoreError) -> ApiError {
     match &error {
         StoreError::Unavailable(_) => ApiError::unavailable(error.to_string(), 1),
-        StoreError::Overloaded(_) => ApiError::too_many_requests(error.to_string(), 1),
+        StoreError::Overloaded(_) | StoreError::NotLoaded(_) => ApiError::too_many_requests(error.to_string(), 1),
         StoreError::Deadline => ApiError::deadline_exceeded(),
         StoreError::OutcomeUnknown(_) => ApiError::timeout(error.to_string()),
         StoreError::TooLarge(_) => ApiError::too_large(error.to_string()),
         StoreError::NoSpace(_) => ApiError::no_space(),
-        StoreError::NoMemory(_) => {
+        StoreError::NoMemory(_) | StoreError::Refused(_) => {
             ApiError::new(http::StatusCode::INSUFFICIENT_STORAGE, "InsufficientStorage", error.to_string())
         }
         StoreError::OverPrefixQuota(reason) => ApiError::over_prefix_quota(reason),

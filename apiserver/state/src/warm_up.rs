@@ -49,7 +49,7 @@ async fn warm_up(kind: &Arc<Kind>, resource: &Resource) {
 
 /// Returns the key at which the next batch begins. Each takes its own snapshot, so that no old version stays in memory.
 fn prepare_batch(kind: &Arc<Kind>, resource: &Resource, start: &str) -> Option<String> {
-    let mut cursor = resource.snapshot().cursor("", start);
+    let mut cursor = resource.view().ok()?.snapshot().cursor("", start);
     let mut bytes = 0;
     loop {
         let object = cursor.next_object()?;

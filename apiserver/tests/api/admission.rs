@@ -75,6 +75,8 @@ async fn namespace_controller_deletes_contents_and_finalizes() {
             .store
             .resource("/registry/core/configmaps/")
             .unwrap()
+            .view()
+            .unwrap()
             .get("going", "a")
             .is_none()
     );

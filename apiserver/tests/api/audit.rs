@@ -371,7 +371,7 @@ async fn blocking_strict_mode_fails_requests_that_cannot_be_logged() {
     let rejected = server.post(CONFIG_MAPS, &config_map("c")).await.is(500);
     assert!(rejected.message().contains("failed to store audit event"));
     let resource = server.app.resource_named("", "v1", "configmaps").unwrap().1;
-    assert!(resource.get("default", "c").is_none(), "a request that cannot be audited has no effect");
+    assert!(resource.view().unwrap().get("default", "c").is_none(), "a request that cannot be audited has no effect");
 }
 
 #[tokio::test]

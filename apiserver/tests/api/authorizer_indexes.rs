@@ -23,6 +23,8 @@ impl Observer for Reloads {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
+    fn unloaded(&self) {}
+
     fn changed(&self, _: Option<&Arc<Object>>, _: Option<&Arc<Object>>) {}
 }
 

@@ -151,7 +151,7 @@ async fn delete_collection_stops_when_the_client_disconnects() {
     let resource = populate(&server, 5000).await;
     let mut request = Box::pin(server.delete(CONFIG_MAPS));
     let deadline = Deadline::start("the first deletion");
-    while resource.get("default", "c0000").is_some() {
+    while resource.view().unwrap().get("default", "c0000").is_some() {
         deadline.check();
         assert!(poll!(&mut request).is_pending(), "the request did not yield");
         yield_now().await;
@@ -160,5 +160,5 @@ async fn delete_collection_stops_when_the_client_disconnects() {
     drop(request);
     let writes = &server.app.overload.executing().mutating;
     until_true("the request has ended", async || writes.current() == 0).await;
-    assert!(resource.get("default", "c4999").is_some());
+    assert!(resource.view().unwrap().get("default", "c4999").is_some());
 }

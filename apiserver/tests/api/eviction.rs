@@ -143,9 +143,9 @@ async fn a_watch_gets_initial_and_later_events() {
 #[tokio::test(start_paused = true)]
 async fn the_largest_resource_leaves_the_cache_without_a_gap_in_its_watches() {
     let server = Server::start().await;
-    server.store.set_memory(MemoryShares::of(16 << 20));
     let watch = server.watch(&format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1")).await;
     create_large_objects(&server).await;
+    server.store.set_memory(MemoryShares::of(16 << 20));
     server.store.evict_until_there_is_room().await;
     assert!(server.store.memory_usage().objects < 1 << 20);
     assert_eq!(events(&watch.await), all_names().iter().map(|name| format!("ADDED {name}")).collect::<Vec<_>>());
@@ -162,7 +162,7 @@ async fn a_resource_that_must_be_cached_stops_growing_and_can_be_deleted() {
 
     let create = async |name: &str| {
         server.store.measure_heap();
-        let container = json!({"name": "c", "image": "i", "args": ["x".repeat(400_000)]});
+        let container = json!({"name": "c", "image": "i", "args": ["x".repeat(200_000)]});
         server
             .post(TEMPLATES, &json!({"metadata": {"name": name}, "template": {"spec": {"containers": [container]}}}))
             .await
@@ -171,12 +171,12 @@ async fn a_resource_that_must_be_cached_stops_growing_and_can_be_deleted() {
     let mut count = 0;
     while create(&format!("t{count}")).await.code == 201 {
         count += 1;
-        assert!(count < 20);
+        assert!(count < 40);
     }
 
     create("more").await.is(507);
     server
-        .post("/apis/coordination.k8s.io/v1/namespaces/default/leases", &json!({"metadata": {"name": "a"}}))
+        .post("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", &json!({"metadata": {"name": "a"}}))
         .await
         .is(201);
     server.delete(TEMPLATES).await.is(200);

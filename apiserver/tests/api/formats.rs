@@ -100,7 +100,7 @@ async fn long_lists_have_the_same_objects_in_every_format() {
         let partial = protobuf_pods(&server, &accept).await;
         assert!(partial.iter().map(|pod| &pod["metadata"]).eq(created.iter().map(|pod| &pod[0])));
         let (_, pods) = server.app.resource_named("", "v1", "pods").unwrap();
-        assert_eq!(pods.snapshot().iter().all(|pod| pod.has_cached_message()), number == 109);
+        assert_eq!(pods.view().unwrap().snapshot().iter().all(|pod| pod.has_cached_message()), number == 109);
     }
 }
 

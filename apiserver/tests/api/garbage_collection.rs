@@ -57,6 +57,27 @@ async fn background_deletion_removes_dependents() {
 }
 
 #[tokio::test]
+async fn more_dependents_than_one_batch_are_all_deleted() {
+    for policy in ["Background", "Foreground"] {
+        let server = Server::start().await;
+        let controllers = server.run_controllers("garbage-collector-controller");
+        let owner = server.post(CONFIG_MAPS, &config_map("top")).await.is(201).json();
+        for number in 0..1100 {
+            let mut dependent = with_owners(config_map(&format!("d{number}")), &[&owner]);
+            dependent["metadata"]["ownerReferences"][0]["blockOwnerDeletion"] = (number % 2 == 0).into();
+            server.post(CONFIG_MAPS, &dependent).await.is(201);
+        }
+
+        server
+            .delete(&format!("{}?propagationPolicy={policy}", path_of("top")))
+            .await
+            .is(200);
+        server.wait_until(CONFIG_MAPS, |list| list["items"] == json!([])).await;
+        controllers.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn foreground_deletion_waits_for_dependents() {
     for server in [Server::start().await, without_caches().await] {
         create_owner_chain(&server).await;

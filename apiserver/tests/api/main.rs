@@ -65,6 +65,7 @@ mod response_memory;
 mod restarts;
 mod services;
 mod serving;
+mod shortage;
 mod slow_paths;
 mod stalled_clients;
 mod startup;

@@ -81,7 +81,7 @@ async fn whichever_key_is_lost_nothing_is_admitted_or_denied_because_of_it() {
     let kinds: Vec<_> = server.app.kinds.load().registry.stored().cloned().collect();
     for kind in kinds {
         let name = kind.qualified_resource();
-        let resource = server.app.registered(&kind).unwrap();
+        let resource = server.app.resource(&kind).unwrap();
         encrypted.reload(&resource, &name).await;
 
         for (plural, object) in forbidden_writes() {

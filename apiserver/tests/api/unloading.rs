@@ -1,7 +1,4 @@
-//! A front-end whose memory is full, and one with a resource that does not fit at all.
-
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+//! A front-end that is closed, because a resource does not fit into its memory.
 
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_state::loopback::Client;
@@ -11,7 +8,7 @@ use kuorum_schema::{Value, json};
 use tokio::time::{Duration, sleep};
 
 use crate::admission_edge_cases::{ADMISSION, rule};
-use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
+use crate::custom_resources::{create_crd, widget, widget_crd};
 use crate::garbage_collection::with_owners;
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map, without_service_accounts};
 
@@ -21,7 +18,12 @@ const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 
-fn pod(name: &str) -> Value {
+pub fn deployment(name: &str) -> Value {
+    let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": pod("")["spec"]});
+    json!({"metadata": {"name": name}, "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}})
+}
+
+pub fn pod(name: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]}})
 }
 
@@ -29,8 +31,9 @@ fn resource(server: &Server, name: &str) -> Resource {
     server.store.resource(&format!("/registry/{name}/")).unwrap()
 }
 
-fn load_again(server: &Server, resource: &Resource) {
+async fn load_again(server: &Server, resource: &Resource) {
     server.store.memory_backend().unwrap().reload(resource);
+    server.store.wait_for_residence(|| !server.store.is_closed()).await;
 }
 
 async fn as_alice(server: &Server, path: &str) -> TestResponse {
@@ -38,7 +41,14 @@ async fn as_alice(server: &Server, path: &str) -> TestResponse {
     server.call_with("GET", path, &token, None::<String>).await
 }
 
-fn annotation(bytes: usize) -> Value {
+#[track_caller]
+fn assert_sent_away(response: TestResponse) {
+    let response = response.is(429);
+    assert!(response.headers.contains_key("retry-after") && response.headers["connection"] == "close");
+    assert!(response.message().contains("this front-end is closed"));
+}
+
+pub fn annotation(bytes: usize) -> Value {
     json!({"metadata": {"annotations": {"a": "x".repeat(bytes)}}})
 }
 
@@ -127,7 +137,7 @@ async fn whichever_resource_is_unloaded_nothing_is_deleted_admitted_or_denied_be
     let kinds: Vec<_> = server.app.kinds.load().registry.stored().cloned().collect();
     for kind in kinds {
         let name = kind.qualified_resource();
-        let resource = server.app.registered(&kind).unwrap();
+        let resource = server.app.resource(&kind).unwrap();
         resource.unload();
         if !resource.is_unloaded() {
             assert_eq!(name, "events");
@@ -138,16 +148,13 @@ async fn whichever_resource_is_unloaded_nothing_is_deleted_admitted_or_denied_be
         server.get("/readyz").await.is(500);
         server.get("/ui/state").await.is(200);
         as_alice(&server, "/livez").await.is(200);
-        for (plural, object) in forbidden_writes() {
-            let code = server.post(&format!("{CORE}/{plural}?dryRun=All"), &object).await.code;
-            assert!([403, 422, 429].contains(&code), "without {name}, {object} gets {code}");
-        }
+        assert_sent_away(server.post(&format!("{CONFIG_MAPS}?dryRun=All"), &config_map("a")).await);
+        assert_sent_away(as_alice(&server, "/api/v1/nodes/n").await);
 
-        let allowed = as_alice(&server, "/api/v1/nodes/n").await.code;
         let custom = server.get(&format!("{WIDGETS}/w")).await.code;
         let discovery = server.get("/apis/example.com/v1").await.code;
-        for code in [allowed, custom, discovery] {
-            assert!([200, 429].contains(&code), "without {name}: {allowed}, {custom} and {discovery}");
+        for code in [custom, discovery] {
+            assert!([200, 429].contains(&code), "without {name}: {custom} and {discovery}");
         }
 
         // The revision shows below that the advice deletes nothing if it is followed as it is printed.
@@ -162,9 +169,14 @@ async fn whichever_resource_is_unloaded_nothing_is_deleted_admitted_or_denied_be
         let collection = kind.collection_path("");
         server.get(&format!("{collection}?limit=1")).await.is(200);
 
-        load_again(&server, &resource);
+        load_again(&server, &resource).await;
         sleep(Duration::from_secs(120)).await;
         server.get("/readyz").await.is(200);
+        as_alice(&server, "/api/v1/nodes/n").await.is(200);
+        for (plural, object) in forbidden_writes() {
+            let code = server.post(&format!("{CORE}/{plural}?dryRun=All"), &object).await.code;
+            assert!([403, 422].contains(&code), "after the return of {name}, {object} gets {code}");
+        }
         assert_eq!(server.store.revision(), revision, "a controller has written because of {name}");
     }
     controllers.stop().await;
@@ -192,48 +204,41 @@ async fn an_administrator_deletes_the_objects_of_any_unloaded_resource() {
         let resource = resource(&server, name);
         resource.unload();
         server.delete(&collection).await.is(200);
-        load_again(&server, &resource);
+        load_again(&server, &resource).await;
         let namespace = if resource.spec().namespaced { "default" } else { "" };
         assert_eq!(resource.count(namespace).await, Ok(0), "{name}");
     }
-
-    let widgets = resource(&server, "example.com/widgets");
-    server.post(WIDGETS, &widget("w", json!({}))).await.is(201);
-    widgets.unload();
-    server.delete(&format!("{CRDS}/widgets.example.com")).await.is(200);
-    server.wait_until_gone(&format!("{CRDS}/widgets.example.com")).await;
-    server.wait_until("/readyz?verbose", |_| !server.store.has_unloaded()).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unloaded_resource_is_read_and_shrunk_but_neither_grown_nor_watched() {
+async fn a_closed_front_end_lets_an_administrator_read_and_repair_but_hold_no_lease() {
+    const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
     let server = Server::start().await;
     let path = format!("{PODS}/a");
     server.post(PODS, &pod("a")).await.is(201);
     server.patch(&path, MERGE, &annotation(100)).await.is(200);
+    server.post(LEASES, &json!({"metadata": {"name": "l"}})).await.is(201);
+    server.post(DEPLOYMENTS, &deployment("d")).await.is(201);
     let watch = server.watch(&format!("{PODS}?watch=1")).await;
 
     resource(&server, "core/pods").unload();
     assert_eq!(watch.await.json()["type"], "ADDED");
-    for path in [PODS, "/api/v1/pods?labelSelector=!k", "/api/v1/namespaces/default/pods?fieldSelector=spec.nodeName=n"]
-    {
+    for path in [PODS, "/api/v1/pods?labelSelector=!k", "/api/v1/pods?fieldSelector=spec.nodeName=n"] {
         assert_eq!(server.get(path).await.is(200).json()["items"][0]["metadata"]["name"], "a");
     }
-    for path in ["/api/v1/pods?watch=1", "/api/v1/pods?fieldSelector=spec.nodeName=n&limit=500"] {
-        assert!(
-            server
-                .get(path)
-                .await
-                .is(429)
-                .message()
-                .contains("/registry/core/pods/ does not fit")
-        );
-    }
+    assert_sent_away(server.get("/api/v1/pods?watch=1").await);
+    assert_sent_away(server.post(PODS, &pod("b")).await);
+    assert_sent_away(server.patch(&format!("{path}/status"), MERGE, &json!({})).await);
+    assert_sent_away(server.patch(&format!("{LEASES}/l"), MERGE, &json!({})).await);
 
-    server.post(PODS, &pod("b")).await.is(507);
     server.patch(&path, MERGE, &annotation(101)).await.is(507);
     server.patch(&path, MERGE, &annotation(99)).await.is(200);
-    server.post(LEASES, &json!({"metadata": {"name": "new"}})).await.is(201);
+    let stop = json!({"spec": {"replicas": 0}});
+    server
+        .patch(&format!("{DEPLOYMENTS}/d/scale?fieldManager=kubectl"), MERGE, &stop)
+        .await
+        .is(200);
+    server.delete(&format!("{LEASES}/l")).await.is(200);
 
     let metrics = String::from_utf8(server.get("/metrics").await.body).unwrap();
     let series = r#"kuorum_unloaded_resource{resource="pods",path="/api/v1/namespaces/NAMESPACE/pods"} 1"#;
@@ -256,7 +261,7 @@ async fn a_write_fails_if_a_resource_is_unloaded_while_its_guards_decide() {
         sleep(Duration::from_secs(1)).await;
         let limit_ranges = resource(&server, "core/limitranges");
         limit_ranges.unload();
-        load_again(&server, &limit_ranges);
+        load_again(&server, &limit_ranges).await;
         sender.send(config_map("a").to_string()).unwrap();
     };
     tokio::join!(create, unload).0.is(429);
@@ -264,63 +269,36 @@ async fn a_write_fails_if_a_resource_is_unloaded_while_its_guards_decide() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_crds_a_guard_that_needs_a_custom_kind_neither_admits_nor_denies() {
-    let config = Config {
-        authorization_mode: vec!["RBAC".into()],
-        enable_admission_plugins: vec!["OwnerReferencesPermissionEnforcement".into()],
-        ..without_service_accounts()
-    };
-    let server = Server::with_config(config).await;
-    create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
-    let custom = server.post(WIDGETS, &widget("w", json!({}))).await.is(201).json();
-    forbid_creates(&server, "secrets", "Ignore", &custom).await;
-    forbid_creates(&server, "serviceaccounts", "Fail", &custom).await;
+async fn a_repair_is_not_admitted_without_what_its_guards_need() {
+    let server = Server::start().await;
+    populate(&server).await;
+    let policy = json!({"spec": {"matchConstraints": {"resourceRules": [rule("DELETE", "services")]}}});
+    let policies = format!("{ADMISSION}/validatingadmissionpolicies");
+    server
+        .patch(&format!("{policies}/serviceaccounts"), MERGE, &policy)
+        .await
+        .is(200);
 
-    let rules = json!([{"apiGroups": ["*"], "resources": ["configmaps", "widgets/finalizers"], "verbs": ["*"]}]);
-    let role = json!({"metadata": {"name": "r"}, "rules": rules});
-    server.post(&format!("{RBAC}/clusterroles"), &role).await.is(201);
-    let binding = json!({
-        "metadata": {"name": "r"}, "subjects": [{"kind": "User", "name": "alice"}],
-        "roleRef": {"kind": "ClusterRole", "name": "r"},
-    });
-    server.post(&format!("{RBAC}/clusterrolebindings"), &binding).await.is(201);
-
-    let mut owned = with_owners(config_map("owned"), &[&custom]);
-    owned["metadata"]["ownerReferences"][0]["blockOwnerDeletion"] = true.into();
-    let codes = async || {
-        let object = json!({"metadata": {"name": "a"}});
-        let alice = [("authorization", "Bearer alice-token")];
-        let path = format!("{CONFIG_MAPS}?dryRun=All");
-        [
-            server.post(&format!("{CORE}/secrets"), &object).await.code,
-            server.post(&format!("{CORE}/serviceaccounts"), &object).await.code,
-            server.call_with("POST", &path, &alice, Some(owned.to_string())).await.code,
-        ]
-    };
-    assert_eq!(codes().await, [422, 422, 201]);
-
-    let crds = resource(&server, "apiextensions.k8s.io/customresourcedefinitions");
-    crds.unload();
-    sleep(Duration::from_secs(1)).await;
-    assert_eq!(codes().await, [429; 3]);
-
-    load_again(&server, &crds);
-    assert_eq!(codes().await, [422, 422, 201]);
+    for name in [
+        "apiextensions.k8s.io/customresourcedefinitions",
+        "admissionregistration.k8s.io/validatingadmissionpolicies",
+        "admissionregistration.k8s.io/validatingadmissionpolicybindings",
+    ] {
+        let needed = resource(&server, name);
+        needed.unload();
+        sleep(Duration::from_secs(1)).await;
+        server.delete(&format!("{CORE}/services/s")).await.is(429);
+        load_again(&server, &needed).await;
+        server.delete(&format!("{CORE}/services/s")).await.is(422);
+    }
 }
 
-#[tokio::test]
-async fn without_service_accounts_a_pod_is_to_be_retried_and_not_forbidden() {
-    let server = Server::with_config(Config::default()).await;
-    resource(&server, "core/serviceaccounts").unload();
-    server.post(PODS, &pod("a")).await.is(429);
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_webhook_whose_service_is_unloaded_is_not_ignored() {
     let server = Server::start().await;
     let webhook = json!({
         "name": "a.example.com", "failurePolicy": "Ignore", "sideEffects": "None", "admissionReviewVersions": ["v1"],
-        "rules": [rule("CREATE", "configmaps")], "clientConfig": {"service": {"namespace": "default", "name": "absent"}},
+        "rules": [rule("DELETE", "configmaps")], "clientConfig": {"service": {"namespace": "default", "name": "absent"}},
     });
     let configuration = json!({"metadata": {"name": "a"}, "webhooks": [webhook]});
     server
@@ -330,15 +308,16 @@ async fn a_webhook_whose_service_is_unloaded_is_not_ignored() {
 
     for (name, prefix) in [("a", "core/services"), ("b", "discovery.k8s.io/endpointslices")] {
         let unloaded = resource(&server, prefix);
-        unloaded.unload();
-        server.post(CONFIG_MAPS, &config_map(name)).await.is(429);
-        load_again(&server, &unloaded);
         server.post(CONFIG_MAPS, &config_map(name)).await.is(201);
+        unloaded.unload();
+        server.delete(&format!("{CONFIG_MAPS}/{name}")).await.is(429);
+        load_again(&server, &unloaded).await;
+        server.delete(&format!("{CONFIG_MAPS}/{name}")).await.is(200);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_with_an_unloaded_resource_releases_its_lease() {
+async fn a_closed_leader_releases_its_lease() {
     let server = Server::with_config(Config { leader_elect: true, ..without_service_accounts() }).await;
     let controllers = server.run_controllers("*");
     let holder = async || {
@@ -354,48 +333,9 @@ async fn a_leader_with_an_unloaded_resource_releases_its_lease() {
     pods.unload();
     assert_eq!(holder().await, "");
 
-    load_again(&server, &pods);
+    load_again(&server, &pods).await;
     assert_eq!(holder().await, "test");
     controllers.stop().await;
-}
-
-#[tokio::test]
-async fn small_updates_are_refused_before_nodes_and_leases_and_deletions_never() {
-    const MEMORY_BYTES: usize = 32 << 20;
-    let server = Server::start().await;
-    let heap = Arc::new(AtomicUsize::new(0));
-    let metered = heap.clone();
-    server.store.set_memory(MemoryShares::of(MEMORY_BYTES));
-    server.store.set_heap_meter(move || metered.load(Ordering::Relaxed));
-
-    let mut large = pod("a");
-    large["metadata"] =
-        json!({"name": "a", "finalizers": ["example.com/f"], "annotations": {"b": "x".repeat(100_000)}});
-    server.post(PODS, &large).await.is(201);
-    server.post("/api/v1/nodes", &json!({"metadata": {"name": "n"}})).await.is(201);
-
-    let path = format!("{PODS}/a");
-    for (percent, expected) in
-        [(70, [201, 200, 200, 201]), (77, [507, 200, 200, 201]), (80, [507, 507, 200, 201]), (83, [507; 4])]
-    {
-        heap.store(MEMORY_BYTES / 100 * percent, Ordering::Relaxed);
-        server.store.measure_heap();
-        let responses = [
-            server.post(PODS, &pod(&format!("p{percent}"))).await,
-            server.patch(&path, MERGE, &annotation(percent)).await,
-            server.patch("/api/v1/nodes/n", MERGE, &annotation(percent * 1000)).await,
-            server.post(LEASES, &json!({"metadata": {"name": format!("l{percent}")}})).await,
-        ];
-        assert_eq!(responses.map(|response| response.code), expected, "at {percent} %");
-    }
-
-    server.delete(&format!("{path}?gracePeriodSeconds=0")).await.is(200);
-    server.patch(&path, MERGE, &annotation(1000)).await.is(200);
-    server
-        .patch(&path, MERGE, &json!({"metadata": {"finalizers": null}}))
-        .await
-        .is(200);
-    server.get(&path).await.is(404);
 }
 
 #[tokio::test]
@@ -409,9 +349,9 @@ async fn a_compaction_drops_cached_protobuf() {
     let pods = resource(&server, "core/pods");
     let accept = [("accept", "application/vnd.kubernetes.protobuf")];
     let before = server.call_with("GET", PODS, &accept, None::<String>).await.is(200);
-    assert!(pods.get("default", "a").unwrap().has_cached_message());
+    assert!(pods.view().unwrap().get("default", "a").unwrap().has_cached_message());
 
     server.store.compact_all().await;
-    assert!(!pods.get("default", "a").unwrap().has_cached_message());
+    assert!(!pods.view().unwrap().get("default", "a").unwrap().has_cached_message());
     assert_eq!(server.call_with("GET", PODS, &accept, None::<String>).await.body, before.body);
 }

@@ -222,6 +222,8 @@ async fn after_a_raise_the_older_front_end_keeps_what_the_newer_one_stores() {
     let epoch = || {
         old.store
             .resource("/registry/kuorum/admission/")?
+            .view()
+            .unwrap()
             .get("", "epoch")
             .map(|key| key.revision())
     };

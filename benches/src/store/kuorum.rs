@@ -65,7 +65,7 @@ async fn execute(store: &Store, resource: &Resource, request: &Request) -> Resul
         Operation::Read => {
             store.fence(deadline).await?;
             let name = request.key.rsplit(|b| *b == b'/').next().unwrap_or_default();
-            match resource.get("bench", std::str::from_utf8(name)?) {
+            match resource.view()?.get("bench", std::str::from_utf8(name)?) {
                 Some(_) => Ok(()),
                 None => bail!("the key was not found"),
             }

@@ -11,7 +11,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Why an Event is rejected although other objects still fit.
 #[derive(Debug, thiserror::Error)]
 pub enum NoRoomForEvents {
-    #[error("Events are rejected to leave room for other objects, because the store has reached 90% of its quota")]
+    #[error("Events are rejected to leave room for other objects, because the store has reached 80% of its quota")]
     Quota,
     #[error("Events are rejected to leave room for other objects, because the disk of the store is almost full")]
     Disk,

@@ -141,6 +141,7 @@ fn reject_event(Submission { txn, reply, .. }: Submission, reason: String) {
 pub struct Proposer {
     /// Each submitter limits what it has pending. A shared limit would let one of them keep the others out.
     queue: mpsc::UnboundedSender<Submission>,
+    quota: Arc<Quota>,
 }
 
 impl Proposer {
@@ -152,13 +153,18 @@ impl Proposer {
             node,
             store,
             member_id,
-            quota,
+            quota: quota.clone(),
             in_flight,
             batching: Batching::default(),
             unapplied: Arc::default(),
         };
         kuorum_raft::threads::spawn(worker.run(arrivals));
-        Self { queue }
+        Self { queue, quota }
+    }
+
+    /// Returns the quota against which transactions are checked.
+    pub fn quota(&self) -> &Quota {
+        &self.quota
     }
 
     /// Queues a transaction. It gets a reply, even if it cannot be proposed. Returns false if the member has stopped.

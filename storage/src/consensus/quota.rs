@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_proto::v1::command;
+use kuorum_proto::v1::session_response::Room;
 use kuorum_raft::threads::spawn_blocking;
 use kuorum_raft::{Node, ProposeError};
 
@@ -72,9 +73,19 @@ impl Quota {
         self.occupied_bytes() <= self.limit_without_headroom()
     }
 
-    /// Returns how many bytes of Events fit now. They must leave the headroom to other objects.
+    /// Returns how many bytes of Events fit now. They stop a whole headroom before the largest namespace does, which
+    /// would otherwise be refused because of them.
     pub fn free_bytes_for_events(&self) -> u64 {
-        self.limit_without_headroom().saturating_sub(self.occupied_bytes())
+        let room = self.room();
+        room.free_bytes.saturating_sub(2 * room.reserve_bytes)
+    }
+
+    /// Returns what is left for objects. Front-ends keep the headroom for the namespaces that take little.
+    pub fn room(&self) -> Room {
+        Room {
+            free_bytes: self.limit.saturating_sub(self.occupied_bytes()),
+            reserve_bytes: self.limit / HEADROOM_PART,
+        }
     }
 
     /// Tries to make room for `bytes` of puts, and returns how many bytes fit afterwards. If the store is full, raises

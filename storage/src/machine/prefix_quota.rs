@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuorum_proto::Prefix;
+use kuorum_proto::v1::session_response::Room;
 use kuorum_proto::v1::{PrefixQuota, Txn};
 use parking_lot::Mutex;
 
@@ -125,6 +126,12 @@ impl PrefixQuotas {
             .limits_of(prefix.as_bytes())
             .find(|(other, _)| *other == prefix.as_bytes())?;
         Some(self.ledger.lock().account(prefix).report(limit))
+    }
+
+    /// Returns what is left for new objects under each quota that covers all keys with this prefix.
+    pub fn rooms(&self, prefix: &[u8]) -> Vec<Room> {
+        let room = |(prefix, limit)| self.ledger.lock().account(prefix).room(limit);
+        self.limits_of(prefix).map(room).collect()
     }
 
     /// Returns the prefixes that have a quota, and have had keys since this member started.

@@ -10,7 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt};
 use kuorum_proto::compression;
 use kuorum_proto::v1::session_request::{Fence, Open, Request as RequestKind};
-use kuorum_proto::v1::session_response::{Compacted, FenceAck, FenceFailed, Opened, Response as ResponseKind};
+use kuorum_proto::v1::session_response::{Compacted, FenceAck, FenceFailed, Opened, Response as ResponseKind, Room};
 use kuorum_proto::v1::{EventBatch, HistoryIdentity, SessionRequest, SessionResponse};
 use kuorum_raft::ReadError;
 use tokio::sync::mpsc;
@@ -131,6 +131,10 @@ struct Session {
     guard: VersionGuard,
     /// The cluster's feature level as last sent.
     reported_level: u64,
+    /// The keys of the front-end's cluster.
+    prefix: Bytes,
+    /// The room as last sent, if it was short.
+    reported_room: Option<Room>,
     subscriber: Subscriber,
     /// Fences whose revision is known and not yet delivered, in the order of their revisions.
     pending_acks: VecDeque<PendingAck>,
@@ -144,7 +148,7 @@ impl Session {
     fn new(service: StoreService, front_end: Registration, restriction: PrefixRestriction, open: Open) -> Self {
         let guard = VersionGuard::new(&open);
         let prefix: Bytes = open.prefix;
-        let subscriber = Subscriber::new(&service.node, service.store.clone(), prefix, open.after_revision)
+        let subscriber = Subscriber::new(&service.node, service.store.clone(), prefix.clone(), open.after_revision)
             .on_behalf_of(restriction.clone());
 
         Self {
@@ -153,6 +157,8 @@ impl Session {
             restriction,
             guard,
             reported_level: 0,
+            prefix,
+            reported_room: None,
             subscriber,
             pending_acks: VecDeque::new(),
             announced: HistoryIdentity::default(),
@@ -262,6 +268,21 @@ impl Session {
         send(responses, ResponseKind::FeatureLevel(level)).await
     }
 
+    /// Sends the room under the quota that is shortest, so that the front-end can refuse those who take the most.
+    async fn report_room(&mut self, responses: &Sender) -> Result<(), Disconnected> {
+        let of_prefix = self.service.store.prefix_quotas().map(|quotas| quotas.rooms(&self.prefix));
+        let rooms = of_prefix.into_iter().flatten().chain([self.service.proposer.quota().room()]);
+        let short = rooms.filter(|room| room.free_bytes < room.reserve_bytes);
+        let room = short.min_by_key(|room| room.free_bytes);
+        if room == self.reported_room {
+            return Ok(());
+        }
+
+        self.reported_room = room;
+        let ample = Room { free_bytes: u64::MAX, reserve_bytes: 0 };
+        send(responses, ResponseKind::Room(room.unwrap_or(ample))).await
+    }
+
     /// Sends the history's identity until it has an id. A new history is never announced: it ends the session.
     async fn announce_history(&mut self, responses: &Sender) -> Result<(), Disconnected> {
         if self.announced.id != 0 {
@@ -280,6 +301,7 @@ impl Session {
     /// Sends all available events, and acknowledges the fences that they cover.
     async fn deliver(&mut self, responses: &Sender) -> Result<Delivered, SessionEnd> {
         loop {
+            self.report_room(responses).await?;
             match self.subscriber.next().await {
                 Ok(Some(delivery)) => {
                     self.guard.check_events(&delivery.events).map_err(SessionEnd::Failed)?;

@@ -163,7 +163,7 @@ async fn events_leave_room_for_other_objects() {
         let fixture = Fixture::start(retention).await;
         let event = |number: usize| format!("/registry/core/events/default/{number}");
 
-        assert_eq!(fixture.fill(event).await, 18, "nine tenths of the quota");
+        assert_eq!(fixture.fill(event).await, 16, "eight tenths of the quota");
         let outcome = fixture.client.write(vec![], vec![put(&event(0), vec![0; VALUE_BYTES])]).await;
         let Ok(Outcome::Rejected(rejected)) = outcome else {
             panic!("{outcome:?}")

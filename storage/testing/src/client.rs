@@ -230,6 +230,7 @@ impl Session {
                         | ResponseKind::History(_)
                         | ResponseKind::Members(_)
                         | ResponseKind::MedianTimeMs(_)
+                        | ResponseKind::Room(_)
                         | ResponseKind::Compressed(_),
                     )
                     | None => {}

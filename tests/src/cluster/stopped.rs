@@ -45,6 +45,17 @@ impl Cluster {
         processes.iter().try_for_each(Stopped::spawn)?;
         processes.iter().try_for_each(|process| self.wait_until_usable(&process.name))
     }
+
+    /// Restarts the members with another quota. Only a lower one fills the store, because front-ends refuse the largest
+    /// namespace before that.
+    pub fn set_quota(&self, bytes: u64) -> Result<()> {
+        for name in self.store_names() {
+            let mut member = self.crash(&name)?;
+            member.set_flag("--quota-backend-bytes", &bytes.to_string());
+            member.start()?;
+        }
+        Ok(())
+    }
 }
 
 /// A member or front-end that was stopped.

@@ -27,16 +27,23 @@ fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> 
     let cluster = Cluster::start_with_env(1, 1, &[("KUORUM_QUOTA_BACKEND_BYTES", "5000000")])?;
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     let file = cluster.dir().join("large");
-    std::fs::write(&file, "x".repeat(900_000))?;
+    std::fs::write(&file, "x".repeat(300_000))?;
 
     let from_file = format!("--from-file={}", file.display());
     let mut count = 0;
-    wait::until("NOSPACE", || {
-        count += 1;
-        let Outcome { stderr: error, .. } =
-            kubectl.try_run(&["create", "configmap", &format!("large-{count}"), &from_file])?;
-        Ok(error.contains("database space exceeded").then_some(()))
-    })?;
+    let mut create_until = |refusal: &str| {
+        wait::until(refusal, || {
+            count += 1;
+            let Outcome { stderr: error, .. } =
+                kubectl.try_run(&["create", "configmap", &format!("large-{count}"), &from_file])?;
+            Ok(error.contains(refusal).then_some(()))
+        })
+    };
+    // The store has room for the last tenth, which is kept for other namespaces.
+    create_until(r#"take less than namespace "default""#)?;
+    kubectl.run(&["create", "configmap", "other", "--namespace=kube-public"])?;
+    cluster.set_quota(3_000_000)?;
+    create_until("database space exceeded")?;
 
     cluster.crash("apiserver-1")?.start()?;
     wait_for(&cluster, "/readyz", "200")?;

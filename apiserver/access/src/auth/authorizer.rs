@@ -9,7 +9,7 @@ use kuorum_apiserver_options::AuthorizationOptions;
 use kuorum_apiserver_options::{Config, ConfigError};
 use kuorum_auth::authz::RuleList;
 use kuorum_auth::authz::config::{self, AuthorizerState, Mode};
-use kuorum_auth::authz::node::{Graph, NODES, PodReferences, Referenced, VolumeReferences};
+use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReferences};
 use kuorum_auth::authz::rbac::{GROUP, Kind, Rbac};
 use kuorum_cache::{Object, Observer, Resource};
 use kuorum_platform::reloading::{Contents, ReloadError, WatchedFiles};
@@ -36,7 +36,6 @@ pub struct Authorization {
     graph: Arc<Graph>,
     /// The resources from which `rbac` and `graph` are built.
     rbac_sources: Vec<Resource>,
-    graph_sources: Vec<Resource>,
     /// The gates of the Node authorizer.
     features: Arc<OnceLock<Features>>,
     /// The non-webhook modes, which cannot change after startup.
@@ -67,7 +66,6 @@ impl Authorization {
             rbac,
             graph,
             rbac_sources: Vec::new(),
-            graph_sources: Vec::new(),
             features,
             static_modes: static_modes(&modes),
             file,
@@ -140,7 +138,6 @@ impl Authorization {
             if let Some(resource) = resource(group, plural) {
                 let node_field = resource.field_index("spec.nodeName");
                 resource.observe(Arc::new(GraphObserver { graph: self.graph.clone(), source, node_field }));
-                self.graph_sources.push(resource);
             }
         }
     }
@@ -154,12 +151,6 @@ impl Authorization {
                 source.check_all_readable("").is_err()
             }
         })
-    }
-
-    /// Whether a resource is unloaded whose objects could grant `user` a permission.
-    pub fn has_unloaded_source(&self, user: &User) -> bool {
-        let has_unloaded = |sources: &[Resource]| sources.iter().any(Resource::is_unloaded);
-        has_unloaded(&self.rbac_sources) || (user.is_in(NODES) && has_unloaded(&self.graph_sources))
     }
 }
 
@@ -179,6 +170,11 @@ impl Observer for RbacObserver {
         let fresh = RbacObserver { rbac: Arc::default(), kind: self.kind };
         objects.iter().for_each(|object| fresh.changed(None, Some(object)));
         self.rbac.replace(self.kind, &fresh.rbac);
+    }
+
+    /// These objects then grant nothing, and `Request::authorize` turns each denial into an error to retry.
+    fn unloaded(&self) {
+        self.replaced(&[]);
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -275,6 +271,11 @@ impl Observer for GraphObserver {
         let fresh = GraphObserver { graph: Arc::default(), ..*self };
         objects.iter().for_each(|object| fresh.changed(None, Some(object)));
         self.graph.replace(self.source.kind(), &fresh.graph);
+    }
+
+    /// As for the RBAC index.
+    fn unloaded(&self) {
+        self.replaced(&[]);
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {

@@ -71,6 +71,11 @@ impl<T: Send + Sync> Observer for ConfigurationCache<T> {
         self.generation.fetch_add(1, Ordering::Release);
     }
 
+    /// The chain admits no write without a view of these objects, nor one during which they have been unloaded.
+    fn unloaded(&self) {
+        self.replaced(&[]);
+    }
+
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         let mut entries = self.entries.lock();
         if let Some(before) = before {

@@ -195,7 +195,7 @@ pub async fn get_namespace(review: &Review<'_>) -> Result<Option<Arc<Object>>, A
         return Ok(None);
     }
     let (_, namespaces) = review.request.app.resource_named("", "v1", "namespaces")?;
-    if let cached @ Some(_) = namespaces.get("", review.namespace) {
+    if let cached @ Some(_) = namespaces.view()?.get("", review.namespace) {
         return Ok(cached);
     }
 
@@ -204,6 +204,7 @@ pub async fn get_namespace(review: &Review<'_>) -> Result<Option<Arc<Object>>, A
         .check_readable("", review.namespace)
         .map_err(|error| Undecided::Unavailable(error.to_string()))?;
     namespaces
+        .view()?
         .get("", review.namespace)
         .map(Some)
         .ok_or_else(|| ApiError::not_found("", "namespaces", review.namespace))

@@ -93,8 +93,10 @@ impl ParamRef {
 
     async fn collect_stored(&self, review: &Review<'_>, kind: &Arc<Kind>) -> Result<Vec<Value>, GuardError> {
         let request = ResourceRequest { kind, ..*review.request };
-        let loaded = tokio::time::timeout_at(request.deadline, request.app.resource_when_loaded(kind)).await;
-        let resource = loaded.map_err(|_| Undecided::Deadline)?.map_err(ApiError::into_undecided)?;
+        let resource = request.app.resource(kind).map_err(ApiError::into_undecided)?;
+        // To read the parameters from the store would cost each write a scan.
+        let loaded = tokio::time::timeout_at(request.deadline, resource.load_attempted()).await;
+        loaded.map_err(|_| Undecided::Deadline)?;
         let objects = ObjectStorage::new(&request).map_err(ApiError::into_undecided)?;
         let params = self.read(review, &objects, &resource).await?;
 

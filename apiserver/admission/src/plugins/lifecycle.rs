@@ -94,6 +94,7 @@ fn cached_namespace(request: &ResourceRequest<'_>) -> Result<Arc<Object>, ApiErr
     let (_, namespaces) = request.app.resource_named("", "v1", "namespaces")?;
     let name = request.info.namespace;
     namespaces
+        .view()?
         .get("", name)
         .ok_or_else(|| ApiError::not_found("", "namespaces", name))
 }

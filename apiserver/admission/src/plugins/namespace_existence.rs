@@ -33,8 +33,8 @@ impl Plugin for NamespaceExists {
 
         Some(Box::pin(async move {
             fence(review.request.app, review.request.deadline).await?;
-            review.request.app.resource_named("", "v1", "namespaces")?;
-            if is_namespace_missing(review) {
+            let (_, namespaces) = review.request.app.resource_named("", "v1", "namespaces")?;
+            if namespaces.view()?.get("", review.namespace).is_none() {
                 return Err(ApiError::not_found("", "namespaces", review.namespace));
             }
             Ok(())
@@ -81,5 +81,6 @@ fn is_namespace_missing(review: &Review<'_>) -> bool {
         return false;
     }
     let namespaces = review.request.app.resource_named("", "v1", "namespaces");
-    !namespaces.is_ok_and(|(_, namespaces)| namespaces.get("", review.namespace).is_some())
+    !namespaces
+        .is_ok_and(|(_, namespaces)| namespaces.view().is_ok_and(|view| view.get("", review.namespace).is_some()))
 }

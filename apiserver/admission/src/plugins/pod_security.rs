@@ -182,7 +182,7 @@ impl PodSecurity {
         enforce: LevelVersion,
     ) -> Result<Vec<String>, ApiError> {
         let (_, pods) = review.request.app.resource_named("", "v1", "pods")?;
-        let mut cursor = pods.snapshot().cursor(name, "");
+        let mut cursor = pods.view()?.snapshot().cursor(name, "");
         let mut all = Vec::with_capacity(cursor.remaining());
         while let Some(pod) = cursor.next_object() {
             all.push(pod.clone());
@@ -239,6 +239,7 @@ impl PodSecurity {
     fn effective_policy(&self, review: &Review<'_>) -> Result<(Policy, Vec<LabelError>), ApiError> {
         let (_, namespaces) = review.request.app.resource_named("", "v1", "namespaces")?;
         let namespace = namespaces
+            .view()?
             .get("", review.namespace)
             .ok_or_else(|| ApiError::internal(format!("failed to lookup namespace {:?}", review.namespace)))?;
         let labels = namespace.labels();

@@ -82,7 +82,9 @@ impl Plugin for ResourceQuota {
             .app
             .resource_named("", "v1", "resourcequotas")
             .is_ok_and(|(_, quotas)| {
-                quotas.snapshot().cursor(review.namespace, "").remaining() == 0
+                quotas
+                    .view()
+                    .is_ok_and(|view| view.snapshot().cursor(review.namespace, "").remaining() == 0)
                     && quotas.check_all_readable(review.namespace).is_ok()
             });
         if has_no_quotas && self.limited.is_empty() {

@@ -59,11 +59,9 @@ impl Objects {
         cell.get()
     }
 
-    /// Returns the cached object, which may be slightly stale.
+    /// Returns the cached object, which may be slightly stale. A miss proves nothing.
     pub fn get(&self, kind: Kind, namespace: &str, name: &str) -> Option<Arc<Object>> {
-        self.resource(kind)
-            .filter(|resource| resource.is_loaded())?
-            .get(namespace, name)
+        self.resource(kind)?.view().ok()?.get(namespace, name)
     }
 
     /// Like [`Objects::get`], but also finds an object whose resource is still being loaded, or is not cached.

@@ -35,6 +35,7 @@ use super::write::TxnWriter;
 use crate::inner::StoreInner;
 use crate::invariants::{Violation, check_event_order};
 use crate::negotiation::Negotiation;
+use crate::occupancy::Room;
 use crate::resource::Resource;
 
 /// The pause after all members were tried. It starts short, because an election takes less than a second.
@@ -293,7 +294,7 @@ impl Session {
             let may_receive = self.background.has_room() || !member.has_accepted();
             let message = tokio::select! {
                 biased;
-                () = self.background.finish_next(), if member.has_accepted() => {
+                () = self.background.finish_next(&self.store), if member.has_accepted() => {
                     registered.notify_one();
                     continue;
                 }
@@ -358,6 +359,13 @@ impl Session {
                 }
             }
             Some(Response::FeatureLevel(level)) => store.context.negotiation.set_cluster_level(level),
+            Some(Response::Room(room)) => {
+                let bytes = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
+                *store.context.quota.write() = Room {
+                    free: bytes(room.free_bytes),
+                    reserve: bytes(room.reserve_bytes),
+                };
+            }
             Some(Response::MedianTimeMs(time_ms)) => self.fences.compare_clock(time_ms),
             Some(Response::History(history)) => self.position.identify(history),
             Some(Response::Members(current)) => self.members.learn(&current),
@@ -375,6 +383,8 @@ impl Session {
     fn begin_service(&mut self, store: &StoreInner, member: &Current<'_>, opened: &v1::session_response::Opened) {
         let url = member.url;
         store.context.negotiation.set_request_limit(opened.request_bytes_max);
+        // A member reports the quota only while it is short.
+        *store.context.quota.write() = Room::default();
         self.lineage.record_own(&self.members, url);
         store.context.progress.compact(opened.compact_revision);
 

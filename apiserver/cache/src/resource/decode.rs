@@ -113,7 +113,7 @@ impl Resource {
         created: u64,
         modified: u64,
     ) -> Result<Option<Arc<Object>>, StoreError> {
-        match self.relative_key(key).and_then(|key| self.get_key(key)) {
+        match self.relative_key(key).and_then(|key| self.view().ok()?.get_key(key)) {
             Some(current) if current.revision() == modified => Ok(Some(current)),
             _ => self.decode_uncached(key, value, created, modified),
         }
@@ -122,9 +122,22 @@ impl Resource {
     /// Like [`Resource::kept_part`], but returns the cache's own copy if it has one.
     pub(crate) fn share_if_unchanged(&self, object: Arc<Object>) -> Arc<Object> {
         let kept = self.kept_part(object);
-        self.peek_key(kept.key())
-            .filter(|cached| cached.is_copy_of(&kept))
-            .unwrap_or(kept)
+        let cached = self.view().ok().and_then(|view| view.peek_key(kept.key()));
+        cached.filter(|cached| cached.is_copy_of(&kept)).unwrap_or(kept)
+    }
+
+    /// Returns whether the cache would need more memory if `old` got the stored value `new`, which is not longer. It
+    /// can, if it keeps only a part of `old`: the metadata, or the difference from a template.
+    pub fn would_take_more(&self, old: &Object, new: &[u8]) -> bool {
+        let Some(cached) = self.view().ok().and_then(|view| view.peek_key(old.key())) else {
+            return false;
+        };
+        if cached.has_body() && cached.own_bytes() >= cached.json_len() {
+            return false;
+        }
+
+        let new = Object::decode(old.key(), new, old.create_revision(), old.revision(), &self.spec().fields);
+        new.is_ok_and(|new| self.kept_part(Arc::new(new)).own_bytes() > cached.own_bytes())
     }
 
     /// Returns as much of an object as the resource keeps in memory.

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{ByKey, Resource};
+use super::Resource;
+use super::contents::{ByKey, Contents};
 use crate::invariants::{Violation, check_account};
 use crate::memory::cached_bytes;
 use crate::object::Object;
@@ -11,22 +12,27 @@ use crate::object_tree::ObjectTree;
 impl Resource {
     pub(crate) fn check_invariants(&self) -> Result<(), Violation> {
         let _writer = self.shared.writer.lock();
-        let state = self.shared.state.load_full();
+        self.shared.hub.recent(|recent| recent.check_invariants())?;
+        let Some(contents) = self.observed_contents() else {
+            return check_account("cached objects", self.cached_bytes(), 0);
+        };
+        let state = contents.state.load_full();
         state.check_invariants()?;
 
-        if !self.index_agrees_with(&state.objects) {
+        if !contents.index_agrees_with(&state.objects) {
             return Err(Violation::WrongIndex("key"));
         }
-        if !self.shared.nodes.read().agrees_with(&state.objects) {
+        if !contents.nodes.read().agrees_with(&state.objects) {
             return Err(Violation::WrongIndex("node"));
         }
 
-        check_account("cached objects", self.cached_bytes(), cached_bytes(state.objects.iter()))?;
-        self.shared.hub.recent(|recent| recent.check_invariants())
+        check_account("cached objects", self.cached_bytes(), cached_bytes(state.objects.iter()))
     }
+}
 
+impl Contents {
     fn index_agrees_with(&self, objects: &ObjectTree) -> bool {
-        let index = self.shared.index.read();
+        let index = self.index.read();
         let is_indexed = |object: &Arc<Object>| {
             index
                 .get(object.key())
@@ -57,7 +63,7 @@ mod tests {
         let resource = Resource::new(spec, CachePolicy::Always, &Arc::default());
 
         let object = resource.decode_value(b"/registry/core/things/a", &value::named("a"), 5, 5);
-        resource.replace(vec![object], 5);
+        resource.replace(vec![object], 5, &[]);
         assert_eq!(resource.check_invariants(), Ok(()));
         resource
     }
@@ -70,12 +76,12 @@ mod tests {
 
     #[test]
     fn damaged_indexes_and_accounts_are_found() {
-        let found = violation_after(|resource| resource.shared.index.write().clear());
+        let found = violation_after(|resource| resource.contents().unwrap().index.write().clear());
         assert_eq!(found, Violation::WrongIndex("key"));
 
         let found = violation_after(|resource| {
-            let object = resource.get_key("a");
-            resource.shared.nodes.write().update(object.as_ref(), None);
+            let object = resource.view().unwrap().get_key("a");
+            resource.contents().unwrap().nodes.write().update(object.as_ref(), None);
         });
         assert_eq!(found, Violation::WrongIndex("node"));
 
@@ -85,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_damaged_state_is_found() {
-        let object = loaded().get_key("a").unwrap();
+        let object = loaded().view().unwrap().get_key("a").unwrap();
 
         let repeated = ResourceState::new(vec![object.clone(), object.clone()], 5);
         assert_eq!(repeated.check_invariants(), Err(Violation::KeyOrder("a".to_owned())));
@@ -102,7 +108,7 @@ mod tests {
     fn a_ring_that_is_out_of_order_is_found() {
         let found = violation_after(|resource| {
             for revision in [7, 6] {
-                let event = Arc::new(Event::new(revision, None, resource.get_key("a")));
+                let event = Arc::new(Event::new(revision, None, resource.view().unwrap().get_key("a")));
                 resource.shared.hub.recent(|recent| recent.push(event));
             }
         });
@@ -115,7 +121,7 @@ mod tests {
         let watch = resource.watch(WatchStart::After(5), Scope::default(), None, tokio::time::Instant::now());
         let mut watcher = watch.await.unwrap();
 
-        let changes = [7, 6].map(|revision| Change::new(revision, None, resource.get_key("a")));
+        let changes = [7, 6].map(|revision| Change::new(revision, None, resource.view().unwrap().get_key("a")));
         resource.shared.hub.publish(&changes, || {});
 
         assert_eq!(watcher.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchError::Closed));

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use kuorum_cache::backend::{
     Backend, Caches, MemberState, PastEvents, PastKeys, PastRead, PastReader, RANGE_BYTES_MAX,
 };
-use kuorum_cache::{CommitOutcome, Expect, Resource, SnapshotError, Store, StoreError, Txn};
+use kuorum_cache::{CommitOutcome, Expect, Resource, Room, SnapshotError, Store, StoreError, Txn};
 use kuorum_proto::release::{REVISION_PER_CHANGE_LEVEL, SUPPORTED_LEVEL};
 use kuorum_proto::v1;
 use parking_lot::Mutex;
@@ -95,6 +95,11 @@ impl MemoryBackend {
     /// Lowers the budget for pinned versions, so that a test need not write megabytes to exceed it.
     pub fn set_pinned_budget(&self, bytes: usize) {
         self.caches.set_pinned_budget(bytes).expect(STORE_IS_ALIVE);
+    }
+
+    /// Acts like a member with this much left of its quota.
+    pub fn set_quota(&self, room: Room) {
+        self.caches.set_quota(room).expect(STORE_IS_ALIVE);
     }
 
     /// Acts like a member with this `--max-request-bytes`.

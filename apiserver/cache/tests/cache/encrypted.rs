@@ -118,7 +118,7 @@ const DECRYPT_ERROR: &str = "unable to transform key \"/registry/core/secrets/de
 async fn encrypted_values_are_read_transparently() {
     let f = fixture(7);
     let first = f.create("a").await;
-    let object = f.secrets.get("default", "a").unwrap();
+    let object = f.secrets.view().unwrap().get("default", "a").unwrap();
     assert_eq!(object.json(), format!(r#"{{"metadata":{{"resourceVersion":"{first}","name":"a"}}}}"#).as_bytes());
     assert_eq!(object.stored(), packed("a"), "compared with what would be written, in plaintext");
     assert!(!f.secrets.is_stale(&object));
@@ -129,7 +129,7 @@ async fn encrypted_values_are_read_transparently() {
     // An old revision is read from the store and decrypted.
     let key = f.secrets.key("default", "a");
     f.commit(Txn::update(key.clone(), first, packed("a"))).await;
-    f.commit(Txn::remove(key, f.secrets.get("default", "a").unwrap().revision()))
+    f.commit(Txn::remove(key, f.secrets.view().unwrap().get("default", "a").unwrap().revision()))
         .await;
     let past = f.secrets.snapshot_at(first, deadline()).await.unwrap();
     assert_eq!(past.get("default/a").unwrap().revision(), first);
@@ -151,13 +151,13 @@ async fn encrypted_values_are_read_transparently() {
 async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
     let f = fixture(7);
     let first = f.create("a").await;
-    let object = f.secrets.get("default", "a").unwrap();
+    let object = f.secrets.view().unwrap().get("default", "a").unwrap();
     f.cipher.key.store(8, Ordering::SeqCst);
     assert!(f.secrets.is_stale(&object));
 
     // Cached objects stay readable, but a new load cannot decrypt them.
     let key = f.secrets.key("default", "a");
-    assert!(f.secrets.get("default", "a").is_some());
+    assert!(f.secrets.view().unwrap().get("default", "a").is_some());
     let fresh = reload(&f);
     assert_eq!(unreadable(fresh.check_readable("default", "a")), DECRYPT_ERROR);
     assert_eq!(unreadable(fresh.check_all_readable("")), DECRYPT_ERROR);
@@ -166,7 +166,7 @@ async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
     fresh.check_all_readable("other").unwrap();
     fresh.check_readable("default", "b").unwrap();
     assert_eq!(fresh.unreadable("default", "a").unwrap().revision, first);
-    assert!(fresh.get("default", "a").is_none());
+    assert!(fresh.view().unwrap().get("default", "a").is_none());
 
     let watch = fresh.watch(WatchStart::State, Scope::default(), None, deadline()).await;
     assert!(matches!(watch, Err(WatchError::Store(StoreError::Unreadable { .. }))));
@@ -183,7 +183,7 @@ async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
     f.cipher.key.store(7, Ordering::SeqCst);
     f.store.retry_unreadable();
     fresh.check_all_readable("").unwrap();
-    assert_eq!(fresh.get("default", "a").unwrap().revision(), first);
+    assert_eq!(fresh.view().unwrap().get("default", "a").unwrap().revision(), first);
 }
 
 /// Unregisters and registers the resource, which loads it from the store again.
@@ -220,7 +220,7 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
         .await;
     assert_eq!(watcher.chunk(&lines, limits).await, Err(WatchError::Closed));
     assert!(unreadable(f.secrets.check_readable("default", "a")).contains("no matching key"));
-    assert!(f.secrets.get("default", "a").is_none());
+    assert!(f.secrets.view().unwrap().get("default", "a").is_none());
 
     let past = f.secrets.snapshot_at(second, deadline()).await;
     assert!(past.is_ok(), "the current revision is served from memory");

@@ -67,11 +67,24 @@ impl Fixture {
         self.store.restore_what_fits().await;
     }
 
-    /// Returns the kinds of writes that are still accepted.
-    fn accepted(&self) -> Vec<Growth> {
-        let mut kinds = vec![Growth::Large, Growth::Small, Growth::Essential];
-        kinds.retain(|growth| self.store.check_growth(&self.things, *growth).is_ok());
-        kinds
+    /// Returns whether an ordinary and an essential write are still accepted.
+    fn accepted(&self) -> [bool; 2] {
+        let growth = |is_essential| Growth { namespace: "", stored_bytes: 100, is_essential };
+        [false, true].map(|is_essential| self.store.check_growth(&self.things, growth(is_essential)).is_ok())
+    }
+
+    /// Measures a heap of this size, and returns whether the front-end is closed afterwards.
+    fn closes_at(&self, percent: usize, request_percent: usize) -> bool {
+        self.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
+        self.store.measure_heap();
+        self.store.close_if_exhausted(MEMORY_BYTES * request_percent / 100);
+        self.store.is_closed()
+    }
+
+    async fn put_many(&self, numbers: std::ops::Range<usize>) {
+        for number in numbers {
+            self.put(&number.to_string(), 0).await.unwrap();
+        }
     }
 
     fn reads(&self) -> PastReads {
@@ -144,23 +157,32 @@ async fn a_watcher_of_a_label_sees_no_other_objects() {
 #[tokio::test]
 async fn a_resource_leaves_and_returns_by_the_size_of_the_heap() {
     let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
-    for (percent, is_evicted) in [(60, false), (65, true), (55, true), (45, false)] {
+    for (percent, is_evicted) in [(55, false), (60, true), (50, true), (40, false)] {
         fixture.set_heap(percent).await;
         assert_eq!(fixture.things.is_evicted(), is_evicted, "at {percent} %");
-        assert!(fixture.things.snapshot().iter().all(|object| object.has_body() != is_evicted));
+        assert!(
+            fixture
+                .things
+                .view()
+                .unwrap()
+                .snapshot()
+                .iter()
+                .all(|object| object.has_body() != is_evicted)
+        );
     }
 }
 
 #[tokio::test]
 async fn an_eviction_waits_for_a_list_even_if_writes_are_refused() {
     let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
-    let list = fixture.things.pin(&fixture.things.snapshot());
-    fixture.set_heap(80).await;
+    let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
+    fixture.set_heap(71).await;
     assert!(fixture.things.awaits_eviction() && !fixture.things.is_evicted());
-    assert_eq!(fixture.accepted(), [Growth::Essential]);
+    assert_eq!(fixture.accepted(), [false, true]);
 
     drop(list);
-    fixture.set_heap(80).await;
+    assert_eq!(fixture.accepted(), [true, true]);
+    fixture.set_heap(71).await;
     assert!(fixture.things.is_evicted());
 }
 
@@ -169,13 +191,8 @@ async fn writes_are_refused_by_the_size_of_the_heap_and_not_by_estimates() {
     for policy in [CachePolicy::Always, CachePolicy::IfRoom(Evictable::Bodies)] {
         let fixture = Fixture::new(policy).await;
         fixture.put("large", MEMORY_BYTES).await.unwrap();
-        fixture.set_heap(70).await;
-        assert_eq!(fixture.accepted().len(), 3);
-        fixture.delete("large").await;
-
-        for (percent, accepted) in
-            [(77, &[Growth::Small, Growth::Essential][..]), (80, &[Growth::Essential]), (83, &[])]
-        {
+        fixture.put_many(100..3000).await;
+        for (percent, accepted) in [(61, [true, true]), (63, [false, true]), (85, [false, true]), (61, [true, true])] {
             fixture.set_heap(percent).await;
             assert_eq!(fixture.accepted(), accepted, "at {percent} %");
         }
@@ -183,57 +200,110 @@ async fn writes_are_refused_by_the_size_of_the_heap_and_not_by_estimates() {
 }
 
 #[tokio::test]
+async fn only_objects_use_up_the_reserve() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    fixture.set_heap(50).await;
+    fixture.set_heap(85).await;
+    assert_eq!(fixture.accepted(), [true, true]);
+
+    fixture.put("large", MEMORY_BYTES / 15).await.unwrap();
+    fixture.set_heap(85).await;
+    assert_eq!(fixture.accepted(), [false, false]);
+    fixture.set_heap(70).await;
+    assert_eq!(fixture.accepted(), [false, true]);
+}
+
+#[tokio::test]
+async fn growth_counts_before_the_heap_is_measured_again() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    fixture.set_heap(50).await;
+    fixture.put("large", MEMORY_BYTES / 6).await.unwrap();
+    assert_eq!(fixture.accepted(), [false, true]);
+}
+
+#[tokio::test]
 async fn a_resource_that_can_leave_entirely_is_never_refused() {
     let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Everything)).await;
     fixture.set_heap(90).await;
-    assert_eq!(fixture.accepted().len(), 3);
+    assert_eq!(fixture.accepted(), [true, true]);
     fixture.put("more", 0).await.unwrap();
     assert_eq!(fixture.things.cached_bytes(), 0);
     assert_eq!(fixture.things.count("").await, Ok(101));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_resource_is_unloaded_only_if_eviction_cannot_help() {
+async fn a_front_end_closes_only_if_eviction_cannot_help_and_opens_with_a_margin() {
     for policy in [CachePolicy::Always, CachePolicy::IfRoom(Evictable::Bodies)] {
         let fixture = Fixture::new(policy).await;
-        for number in 100..2000 {
-            fixture.put(&number.to_string(), 0).await.unwrap();
-        }
+        assert!(!fixture.closes_at(50, 0));
+        fixture.put_many(100..2000).await;
         let mut watcher = fixture.watch(None).await;
-        let list = fixture.things.pin(&fixture.things.snapshot());
+        let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
 
-        fixture.heap.store(MEMORY_BYTES / 100 * 90, Ordering::Relaxed);
-        fixture.store.measure_heap();
         if policy != CachePolicy::Always {
-            assert!(!fixture.store.unload_if_exhausted());
+            assert!(!fixture.closes_at(90, 0));
             fixture.store.evict_until_there_is_room().await;
         }
-        assert!(fixture.store.unload_if_exhausted());
+        assert!(fixture.closes_at(90, 0));
 
-        assert!(fixture.things.is_unloaded() && fixture.things.cached_bytes() == 0);
+        assert!(fixture.things.view().is_err() && fixture.things.cached_bytes() == 0);
         assert!(list.eviction().is_pending());
         assert!(matches!(watcher.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchError::Closed)));
-
-        fixture.set_heap(10).await;
-        assert_eq!(fixture.accepted(), []);
         assert_eq!(fixture.things.count("").await, Ok(2000));
+
+        let opens_at = |percent| {
+            fixture.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
+            fixture.store.open_if_room(fixture.store.unload_count());
+            !fixture.store.is_closed()
+        };
+        assert!(!opens_at(10));
+        assert_eq!(fixture.accepted(), [false, true]);
+        fixture.store.memory_backend().unwrap().reload(&fixture.things);
+        assert_eq!([opens_at(80), opens_at(70)], [false, true]);
+        assert_eq!(fixture.store.check_invariants(), Ok(()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_and_brief_peaks_close_nothing_and_pins_go_first() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    fixture.put_many(100..2000).await;
+    let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
+    fixture.put("00", 0).await.unwrap();
+    assert!(!fixture.closes_at(80, 0) && !list.eviction().is_pending());
+
+    assert!(!fixture.closes_at(95, 0) && list.eviction().is_pending());
+    tokio::time::advance(Duration::from_secs(60)).await;
+    assert!(!fixture.closes_at(95, 10) && !fixture.closes_at(95, 0));
+    tokio::time::advance(Duration::from_secs(4)).await;
+    assert!(fixture.closes_at(95, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_unloaded_if_objects_are_not_what_fills_the_heap() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    for _ in 0..3 {
+        assert!(!fixture.closes_at(95, 0));
+        tokio::time::advance(Duration::from_secs(60)).await;
     }
 }
 
 #[tokio::test]
-async fn nothing_is_unloaded_if_objects_are_not_what_fills_the_heap() {
+async fn a_view_keeps_its_objects_through_an_unload() {
     let fixture = Fixture::new(CachePolicy::Always).await;
-    fixture.set_heap(95).await;
-    assert!(!fixture.store.unload_if_exhausted());
+    let view = fixture.things.view().unwrap();
+    fixture.things.unload();
+    assert!(view.get("", "07").is_some() && view.snapshot().len() == 100);
+    assert!(fixture.things.view().is_err());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_compaction_follows_many_deletions_and_goes_unnoticed() {
     let fixture = Fixture::new(CachePolicy::Always).await;
     let is_moved = async || {
-        let before = fixture.things.peek_key("99").unwrap();
+        let before = fixture.things.view().unwrap().peek_key("99").unwrap();
         fixture.store.compact_what_is_due().await;
-        let after = fixture.things.peek_key("99").unwrap();
+        let after = fixture.things.view().unwrap().peek_key("99").unwrap();
         assert_eq!((after.json(), after.revision()), (before.json(), before.revision()));
         !Arc::ptr_eq(&before, &after)
     };
@@ -245,7 +315,7 @@ async fn a_compaction_follows_many_deletions_and_goes_unnoticed() {
     let mut watcher = fixture.watch(None).await;
 
     // The copies would take memory beside the objects of the list.
-    let list = fixture.things.pin(&fixture.things.snapshot());
+    let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
     let mut compaction = Box::pin(is_moved());
     assert!(tokio::time::timeout(Duration::from_secs(10), &mut compaction).await.is_err());
     drop(list);

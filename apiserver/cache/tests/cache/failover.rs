@@ -79,11 +79,11 @@ async fn loads_watches_and_reads_past_revisions() {
     }
     let (store, resource) = front_end(&cluster);
     store.wait_ready().await;
-    assert_eq!(resource.snapshot().len(), 10);
+    assert_eq!(resource.view().unwrap().snapshot().len(), 10);
 
     let revision = cluster.put("/registry/core/things/b", packed("b"));
     assert_eq!(store.fence(deadline()).await, Ok(revision));
-    assert_eq!(resource.get("", "b").unwrap().revision(), revision);
+    assert_eq!(resource.view().unwrap().get("", "b").unwrap().revision(), revision);
 
     // Older than anything in memory.
     let past = resource.snapshot_at(4, deadline()).await.unwrap();
@@ -135,7 +135,7 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
                     other => panic!("{name}: {other:?}"),
                 }
                 assert!(store.fence(deadline()).await.is_ok());
-                assert!(resource.get("", &name).is_some());
+                assert!(resource.view().unwrap().get("", &name).is_some());
             }
             committed
         }));
@@ -174,8 +174,8 @@ async fn requests_fail_without_quorum_and_recover() {
     cluster.set_down(&[]);
     assert!(matches!(store.commit(create("c"), deadline()).await, Ok(CommitOutcome::Committed(_))));
     store.fence(deadline()).await.unwrap();
-    assert!(resource.get("", "b").is_none());
-    assert!(resource.get("", "c").is_some());
+    assert!(resource.view().unwrap().get("", "b").is_none());
+    assert!(resource.view().unwrap().get("", "c").is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -224,7 +224,7 @@ async fn compacted_events_cause_relist() {
     // The watcher missed events, so it expires.
     assert!(matches!(end_of(&mut watcher).await, WatchError::Expired { .. }));
     assert_eq!(store.fence(deadline()).await, Ok(last));
-    assert_eq!(resource.snapshot().len(), 6);
+    assert_eq!(resource.view().unwrap().snapshot().len(), 6);
 
     let old = resource.watch(WatchStart::After(2), Scope::default(), None, deadline()).await;
     assert_eq!(old.err(), Some(WatchError::Expired { requested: 2, oldest: last }));
@@ -254,29 +254,35 @@ async fn register_under_load(store: &Store) {
 
     let load = async {
         resource.wait_loaded(deadline()).await.unwrap();
-        let snapshot = resource.snapshot();
+        let snapshot = resource.view().unwrap().snapshot();
         assert!(snapshot.len() >= 20, "{}", snapshot.len());
         // A watch from the loaded revision misses no later write.
         watch(&resource, WatchStart::After(snapshot.revision())).await
     };
     let ((), mut watcher) = tokio::join!(writes, load);
     store.fence(deadline()).await.unwrap();
-    let all: Vec<_> = resource.snapshot().iter().map(|object| object.name().to_owned()).collect();
+    let all: Vec<_> = resource
+        .view()
+        .unwrap()
+        .snapshot()
+        .iter()
+        .map(|object| object.name().to_owned())
+        .collect();
     assert_eq!(all, (0..200).map(|i| format!("w{i:04}")).collect::<Vec<_>>());
 
     let names: Vec<_> = all
         .iter()
-        .map(|name| resource.get("", name).map(|object| object.revision()))
+        .map(|name| resource.view().unwrap().get("", name).map(|object| object.revision()))
         .collect();
     assert!(names.is_sorted() && names.iter().all(Option::is_some));
 
     // Registering again returns the same resource. Unregistering ends its watches and allows a new registration.
-    assert_eq!(store.register(spec(PREFIX)).snapshot().len(), 200);
+    assert_eq!(store.register(spec(PREFIX)).view().unwrap().snapshot().len(), 200);
     store.unregister(PREFIX);
     assert_eq!(end_of(&mut watcher).await, WatchError::Closed);
     let reregistered = store.register(spec(PREFIX));
     reregistered.wait_loaded(deadline()).await.unwrap();
-    assert_eq!(reregistered.snapshot().len(), 200);
+    assert_eq!(reregistered.view().unwrap().snapshot().len(), 200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

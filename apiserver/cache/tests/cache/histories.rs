@@ -51,7 +51,7 @@ async fn assert_expires(mut watcher: Watcher) {
 #[tokio::test(start_paused = true)]
 async fn nothing_of_the_old_history_outlives_a_restore() {
     let (cluster, store, resource, watcher) = start().await;
-    let first_page = resource.snapshot();
+    let first_page = resource.view().unwrap().snapshot();
     resource.retain(&first_page);
     let old_revision = store.revision();
     cluster.set_down(&[0]);
@@ -71,7 +71,7 @@ async fn nothing_of_the_old_history_outlives_a_restore() {
         .unwrap();
     assert_eq!(store.fence(deadline()).await, Ok(1001));
 
-    let snapshot = resource.snapshot();
+    let snapshot = resource.view().unwrap().snapshot();
     assert_eq!(snapshot.iter().map(|object| object.key()).collect::<Vec<_>>(), ["kept", "new"]);
     let next_page = resource.snapshot_at(old_revision, deadline()).await;
     assert!(matches!(next_page, Err(SnapshotError::Compacted { .. })));
@@ -88,5 +88,5 @@ async fn front_end_is_out_of_service_while_the_store_lacks_what_it_has_seen() {
     cluster.set_rolled_back(false);
     cluster.restore(&[KEPT], 1000);
     tokio::time::timeout_at(deadline(), store.wait_ready()).await.unwrap();
-    assert_eq!((store.revision(), resource.snapshot().len()), (1000, 1));
+    assert_eq!((store.revision(), resource.view().unwrap().snapshot().len()), (1000, 1));
 }

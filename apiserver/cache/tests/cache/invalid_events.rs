@@ -34,7 +34,7 @@ async fn assert_reloads_without(revisions: &[u64]) {
     assert_eq!(next.unwrap(), Err(WatchError::Closed));
 
     assert_eq!(store.fence(deadline()).await, Ok(2));
-    assert_eq!(resource.get_key("a").unwrap().revision(), 1);
+    assert_eq!(resource.view().unwrap().get_key("a").unwrap().revision(), 1);
     assert_eq!(store.check_invariants(), Ok(()));
 }
 

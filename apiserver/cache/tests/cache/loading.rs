@@ -50,7 +50,13 @@ async fn loading_pods() -> (Cluster, Store, Resource) {
 
 async fn loaded_names(resource: &Resource) -> Vec<String> {
     resource.wait_loaded(deadline()).await.unwrap();
-    resource.snapshot().iter().map(|object| object.name().to_owned()).collect()
+    resource
+        .view()
+        .unwrap()
+        .snapshot()
+        .iter()
+        .map(|object| object.name().to_owned())
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -112,7 +118,7 @@ async fn small_front_end(cluster: &Cluster, policy: CachePolicy) -> (Store, Reso
 
     store.start();
     store.wait_ready().await;
-    secrets.wait_for_first_load(deadline()).await.unwrap();
+    secrets.load_attempted().await;
     (store, secrets)
 }
 
@@ -124,6 +130,7 @@ async fn reload_with(cluster: &Cluster, store: &Store, numbers: Range<usize>) {
     cluster.compact();
     cluster.set_down(&[]);
     wait::until_true("the reload", async || store.revision() >= revision).await;
+    store.resource(SECRETS).unwrap().load_attempted().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,29 +139,70 @@ async fn a_load_that_does_not_fit_goes_on_without_bodies() {
     put_secrets(&cluster, 0..200);
     let (_store, secrets) = small_front_end(&cluster, CachePolicy::IfRoom(Evictable::Bodies)).await;
 
-    assert_eq!(secrets.snapshot().iter().filter(|secret| !secret.has_body()).count(), 200);
+    assert_eq!(
+        secrets
+            .view()
+            .unwrap()
+            .snapshot()
+            .iter()
+            .filter(|secret| !secret.has_body())
+            .count(),
+        200
+    );
     assert_eq!(cluster.range_count(SECRETS), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_reload_needs_no_memory_for_unchanged_objects() {
-    for policy in [CachePolicy::Always, CachePolicy::Never(Evictable::Bodies)] {
-        let cluster = Cluster::new();
-        put_secrets(&cluster, 0..70);
-        let (store, secrets) = small_front_end(&cluster, policy).await;
-        let before = secrets.snapshot();
+    let cluster = Cluster::new();
+    put_secrets(&cluster, 0..70);
+    let (store, secrets) = small_front_end(&cluster, CachePolicy::Always).await;
+    let before = secrets.view().unwrap().snapshot();
 
-        reload_with(&cluster, &store, 0..5).await;
-        let after = secrets.snapshot();
-        assert_eq!(
-            before
-                .iter()
-                .zip(after.iter())
-                .filter(|(old, new)| Arc::ptr_eq(old, new))
-                .count(),
-            65
-        );
+    reload_with(&cluster, &store, 0..5).await;
+    let after = secrets.view().unwrap().snapshot();
+    let shared = before.iter().zip(after.iter()).filter(|(old, new)| Arc::ptr_eq(old, new));
+    assert_eq!(shared.count(), 65);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reload_serves_leases_before_it_has_the_pods() {
+    let (cluster, store, pods) = loading_pods().await;
+    cluster.hold_range(None);
+    pods.loaded().await;
+
+    cluster.hold_range(Some(PODS));
+    cluster.set_down(&[0, 1, 2]);
+    put(&cluster, PODS, "c");
+    let revision = put(&cluster, LEASES, "new");
+    cluster.compact();
+    cluster.set_down(&[]);
+    wait::until_true("a fence", async || store.fence(deadline()).await == Ok(revision)).await;
+    assert_eq!(loaded_names(&register(&store, LEASES)).await, ["new", "old"]);
+    assert!(pods.view().is_err() && !store.is_intact() && !store.is_closed());
+
+    cluster.hold_range(None);
+    assert_eq!(loaded_names(&pods).await, ["a", "b", "c"]);
+    assert!(store.is_intact());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_unloads_the_largest_resource_and_not_the_last() {
+    let cluster = Cluster::new();
+    put_secrets(&cluster, 0..75);
+    let json = format!(r#"{{"metadata":{{"uid":"u"}},"data":"{}"}}"#, "x".repeat(10_000));
+    for number in 0..25 {
+        cluster.put(&format!("{PODS}{number}"), value::pack(json.as_bytes(), 13));
     }
+
+    let store = connect(&cluster);
+    store.set_memory(MemoryShares::of(1 << 20));
+    let [_, pods] = [SECRETS, PODS].map(|prefix| register(&store, prefix));
+    store.defer(&[PODS]);
+    store.start();
+    assert_eq!(loaded_names(&pods).await.len(), 25);
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(Vec::from_iter(store.too_large()), [SECRETS]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -165,8 +213,17 @@ async fn a_reload_that_does_not_fit_goes_on_without_bodies() {
     assert!(!secrets.is_evicted());
 
     reload_with(&cluster, &store, 50..200).await;
-    assert_eq!(secrets.snapshot().iter().filter(|secret| !secret.has_body()).count(), 200);
-    assert_eq!(cluster.range_count("/registry/"), 1);
+    assert_eq!(
+        secrets
+            .view()
+            .unwrap()
+            .snapshot()
+            .iter()
+            .filter(|secret| !secret.has_body())
+            .count(),
+        200
+    );
+    assert_eq!(cluster.range_count(SECRETS), 2);
 }
 
 fn delete_secrets(cluster: &Cluster, numbers: Range<usize>) {
@@ -192,13 +249,14 @@ async fn a_resource_that_does_not_fit_is_read_from_the_store_and_returns_once_it
         assert_eq!(loaded_names(&leases).await, ["a"]);
         assert_eq!(loaded_names(&pods).await, ["b"]);
         sleep(Duration::from_secs(60)).await;
-        assert!(secrets.is_unloaded() && store.has_unloaded());
+        assert!(secrets.is_unloaded() && store.is_closed());
         assert!(cluster.range_count(SECRETS) <= 13);
         assert_eq!(secrets.count("").await, Ok(400));
 
         delete_secrets(&cluster, 2..400);
         assert_eq!(loaded_names(&secrets).await, ["000", "001"]);
-        assert!(!store.has_unloaded());
+        store.open_if_room(store.unload_count());
+        assert!(store.is_intact());
     }
 }
 
@@ -225,6 +283,10 @@ impl Observer for LargeIndex {
     fn replaced(&self, objects: &[Arc<Object>]) {
         self.bytes.store(0, Ordering::Relaxed);
         self.replaced_more(objects);
+    }
+
+    fn unloaded(&self) {
+        self.replaced(&[]);
     }
 
     fn changed(&self, _: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -274,6 +336,8 @@ impl Observer for SlowIndex {
         }
         self.replaced_more(objects);
     }
+
+    fn unloaded(&self) {}
 
     fn changed(&self, _: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         self.names.lock().extend(after.map(|object| object.name().to_owned()));

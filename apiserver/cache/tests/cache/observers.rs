@@ -14,8 +14,10 @@ struct CountingObserver(Resource, Mutex<Vec<usize>>);
 impl Observer for CountingObserver {
     fn replaced(&self, _: &[Arc<Object>]) {}
 
+    fn unloaded(&self) {}
+
     fn changed(&self, _: Option<&Arc<Object>>, _: Option<&Arc<Object>>) {
-        self.1.lock().push(self.0.snapshot().iter().count());
+        self.1.lock().push(self.0.view().unwrap().snapshot().iter().count());
     }
 }
 
@@ -47,6 +49,8 @@ struct RecordingObserver(Mutex<Vec<String>>);
 
 impl Observer for RecordingObserver {
     fn replaced(&self, _: &[Arc<Object>]) {}
+
+    fn unloaded(&self) {}
 
     fn changed(&self, _: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         self.0.lock().extend(after.map(|object| object.key().to_owned()));

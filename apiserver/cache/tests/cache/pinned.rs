@@ -82,12 +82,15 @@ async fn compare_with_snapshots(steps: Vec<PinStep>) {
     for step in steps {
         match step {
             PinStep::Put(index, bytes) => cache.put(index, bytes).await,
-            PinStep::Pin => held.push((cache.resource.pin(&cache.resource.snapshot()), cache.resource.snapshot())),
+            PinStep::Pin => held.push((
+                cache.resource.pin(&cache.resource.view().unwrap().snapshot()),
+                cache.resource.view().unwrap().snapshot(),
+            )),
             PinStep::Release(which) if !held.is_empty() => drop(held.remove(which.index(held.len()))),
             PinStep::Release(_) => {}
         }
 
-        let current = revisions(&cache.resource.snapshot());
+        let current = revisions(&cache.resource.view().unwrap().snapshot());
         let versions = held.iter().flat_map(|(_, snapshot)| snapshot.iter());
         let old = versions.filter(|object| !current.contains(&object.revision()));
         let old: std::collections::BTreeMap<_, _> =
@@ -102,7 +105,7 @@ async fn an_evicted_snapshot_is_read_from_the_store() {
     let mut lists = Vec::new();
     for _ in 0..10 {
         cache.rewrite().await;
-        let snapshot = cache.resource.snapshot();
+        let snapshot = cache.resource.view().unwrap().snapshot();
         cache.resource.retain(&snapshot);
         lists.push((snapshot.revision(), revisions(&snapshot)));
     }
@@ -121,7 +124,7 @@ async fn past_snapshot_shares_unchanged_objects() {
     let revision = cache.store.revision();
     cache.put(0, 10).await;
     let past = cache.resource.snapshot_at(revision, deadline()).await.unwrap();
-    assert!(Arc::ptr_eq(past.get("1").unwrap(), &cache.resource.get_key("1").unwrap()));
+    assert!(Arc::ptr_eq(past.get("1").unwrap(), &cache.resource.view().unwrap().get_key("1").unwrap()));
     assert_eq!(cache.store.pinned().bytes, past.get("0").unwrap().memory_bytes());
 }
 
@@ -129,13 +132,13 @@ async fn past_snapshot_shares_unchanged_objects() {
 async fn readers_are_evicted_last_and_a_single_one_never() {
     let cache = Fixture::with_budget(KIB);
     cache.rewrite().await;
-    let first = cache.resource.pin(&cache.resource.snapshot());
+    let first = cache.resource.pin(&cache.resource.view().unwrap().snapshot());
     cache.rewrite().await;
-    cache.resource.retain(&cache.resource.snapshot());
+    cache.resource.retain(&cache.resource.view().unwrap().snapshot());
     cache.rewrite().await;
     assert_eq!((cache.store.pinned().evictions, first.eviction().is_pending()), (1, false));
 
-    let second = cache.resource.pin(&cache.resource.snapshot());
+    let second = cache.resource.pin(&cache.resource.view().unwrap().snapshot());
     cache.rewrite().await;
     let eviction = first.eviction();
     assert!(eviction.is_pending() && !second.eviction().is_pending());
@@ -169,7 +172,7 @@ async fn a_stalled_watcher_does_not_hold_the_ring() {
     let start = cache.store.revision();
     cache.put(0, 1024 * KIB).await;
 
-    let version: Weak<Object> = Arc::downgrade(&cache.resource.get_key("0").unwrap());
+    let version: Weak<Object> = Arc::downgrade(&cache.resource.view().unwrap().get_key("0").unwrap());
     let mut stalled = cache.watch(WatchStart::After(start)).await;
     for _ in 0..10 {
         cache.put(0, 1024 * KIB).await;
@@ -186,7 +189,7 @@ async fn a_stalled_watcher_does_not_hold_the_ring() {
 async fn few_initial_events_pin_no_snapshot() {
     let cache = Fixture::with_budget(usize::MAX);
     cache.rewrite().await;
-    let snapshot = cache.resource.snapshot();
+    let snapshot = cache.resource.view().unwrap().snapshot();
     let scope = Scope { name: Some("1".into()), ..Scope::default() };
     let mut watcher = cache.resource.watch(WatchStart::State, scope, None, deadline()).await.unwrap();
     cache.rewrite().await;

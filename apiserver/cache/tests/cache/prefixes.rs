@@ -36,7 +36,13 @@ fn start(cluster: &Cluster) -> (Store, Resource) {
 }
 
 fn names(resource: &Resource) -> Vec<String> {
-    resource.snapshot().iter().map(|object| object.key().to_owned()).collect()
+    resource
+        .view()
+        .unwrap()
+        .snapshot()
+        .iter()
+        .map(|object| object.key().to_owned())
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]

@@ -253,9 +253,11 @@ impl Fixture {
                 tokio::task::yield_now().await;
             }
             ModelStep::List => {
-                let snapshot = self.resource.snapshot();
-                assert_eq!(snapshot.revision(), self.model.revision);
-                self.resource.retain(&snapshot);
+                // The later pages of an uncached resource come from the store.
+                if let Ok(snapshot) = self.resource.view().map(|view| view.snapshot()) {
+                    assert_eq!(snapshot.revision(), self.model.revision);
+                    self.resource.retain(&snapshot);
+                }
                 self.model.lists.push((self.model.revision, self.model.versions()));
             }
         }
@@ -457,15 +459,26 @@ async fn the_node_index_serves_only_the_current_snapshot() {
         .write(vec![("ns0/o0".into(), on('x')), ("ns0/o1".into(), on('y')), ("ns1/o0".into(), on('x'))])
         .await;
     let scope = Scope { field: Some((0, "x".into())), ..Scope::default() };
-    let old = fixture.resource.snapshot();
-    assert_eq!(fixture.resource.node_cursor(&old, &scope, "").unwrap().remaining(), 2);
-
-    fixture.write(vec![("ns0/o0".into(), on('y'))]).await;
-    assert!(fixture.resource.node_cursor(&old, &scope, "").is_none());
+    let old = fixture.resource.view().unwrap().snapshot();
     assert_eq!(
         fixture
             .resource
-            .node_cursor(&fixture.resource.snapshot(), &scope, "")
+            .view()
+            .unwrap()
+            .node_cursor(&old, &scope, "")
+            .unwrap()
+            .remaining(),
+        2
+    );
+
+    fixture.write(vec![("ns0/o0".into(), on('y'))]).await;
+    assert!(fixture.resource.view().unwrap().node_cursor(&old, &scope, "").is_none());
+    assert_eq!(
+        fixture
+            .resource
+            .view()
+            .unwrap()
+            .node_cursor(&fixture.resource.view().unwrap().snapshot(), &scope, "")
             .unwrap()
             .remaining(),
         1

@@ -60,7 +60,7 @@ impl Controller for Cleanup {
 impl Cleanup {
     fn find_stale(&self, name: &str) -> Result<Option<Stale>, ControllerError> {
         let (label, allocator) = MANAGED_BY;
-        let Some(object) = self.addresses.get("", name) else {
+        let Some(object) = self.addresses.view()?.get("", name) else {
             return Ok(None);
         };
         if object.deleting() || object.labels().get(label) != Some(allocator) {
@@ -87,7 +87,7 @@ impl Cleanup {
     /// The deleted IPAddress may have stood in the place of another Service's.
     async fn repair_user_of(&self, name: &str) -> Result<(), ControllerError> {
         caches::catch_up(&self.app).await?;
-        for service in caches::objects_in(&self.services, "") {
+        for service in caches::objects_in(&self.services, "")? {
             if has_address(&service, name) {
                 self.repairs.add(service.key());
             }

@@ -136,7 +136,7 @@ async fn read_leases(app: &App) -> Result<Option<FrontEnds>, ControllerError> {
     app.store.fence(deadline).await?;
     let resource = app.store.register(resource_spec());
     resource.wait_loaded(deadline).await?;
-    let snapshot = resource.snapshot();
+    let snapshot = resource.view()?.snapshot();
     let leases = snapshot.iter().filter_map(|lease| lease.name().parse().ok()).collect();
     Ok(FrontEnds::from_leases(leases, app.config.is_service_ipv6()))
 }

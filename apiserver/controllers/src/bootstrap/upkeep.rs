@@ -27,9 +27,8 @@ const NAMESPACES: &str = "system namespaces";
 /// Renews this front-end's endpoint and identity Lease until shutdown, then removes the endpoint.
 pub async fn reconcile_until_shutdown(app: Arc<App>, port: u16) {
     let client = Client::new(app.clone());
-    let runner = Runner::new(Queue::new("bootstrap"), Upkeep { app: app.clone(), client: client.clone(), port })
-        .needing_only(Vec::new());
-    app.shutdown.run_until_cancelled(runner.run(&app)).await;
+    let runner = Runner::new(Queue::new("bootstrap"), Upkeep { app: app.clone(), client: client.clone(), port });
+    app.shutdown.run_until_cancelled(runner.run_even_if_closed(&app)).await;
 
     // The endpoint and the Lease belong to the address, which the other process goes on serving.
     if app.shares_port.load(Ordering::Acquire) {
@@ -69,7 +68,7 @@ impl Controller for Upkeep {
         let Upkeep { app, client, port } = self;
         match key {
             // The Pods that reach the API through the Service are better served by another front-end.
-            ENDPOINTS if app.store.has_unloaded() => endpoints::deregister(app, client, *port).await?,
+            ENDPOINTS if app.store.is_closed() => endpoints::deregister(app, client, *port).await?,
             ENDPOINTS => endpoints::reconcile(app, client, *port).await?,
             IDENTITY => identity::renew(app, client, *port).await?,
             EXPIRED_IDENTITIES => identity::delete_expired(app, client).await?,

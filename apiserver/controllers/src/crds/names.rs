@@ -165,6 +165,11 @@ impl Observer for NameIndex {
         *self.groups.lock() = groups;
     }
 
+    /// Only the controller reads the index, and it pauses meanwhile.
+    fn unloaded(&self) {
+        self.replaced(&[]);
+    }
+
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         if let Some(object) = after.or(before) {
             self.update(object.name(), after.map(|object| Entry::of(object)));

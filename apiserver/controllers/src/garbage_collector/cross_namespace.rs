@@ -42,6 +42,10 @@ impl GarbageCollector {
             return false;
         };
 
+        // This only decides about a warning.
+        let (Ok(namespaces), Ok(resource)) = (namespaces.view(), resource.view()) else {
+            return false;
+        };
         let namespaces = namespaces.snapshot();
         let others = namespaces.iter().filter(|other| other.name() != namespace);
         let mut namesakes = others.filter_map(|other| resource.peek(other.name(), &owner.name));

@@ -11,6 +11,10 @@ use parking_lot::Mutex;
 use super::item::OwnerReference;
 use crate::runtime::Queue;
 
+/// Begins a key that stands for an owner's dependents from a certain one on.
+const BATCH: &str = "dependents from ";
+const BATCH_DEPENDENTS: usize = 512;
+
 /// The ownership graph. It queues the keys of objects whose owners or dependents change.
 pub struct OwnerGraph {
     links: Mutex<Links>,
@@ -100,7 +104,28 @@ impl OwnerGraph {
     /// Queues the dependents of an object that is gone.
     pub fn owner_deleted(&self, uid: &str) {
         self.unregister_waiting(uid);
-        self.dependents(uid).iter().for_each(|dependent| self.queue.add(&dependent.key));
+        self.with_owner(uid, |owner| self.queue_dependents(uid, owner.dependents.iter()));
+    }
+
+    /// Queues the next batch of dependents, if `key` stands for one. Returns whether it does.
+    pub fn queue_batch(&self, key: &str) -> bool {
+        let batch = key.strip_prefix(BATCH).map(|batch| Vec::from_iter(batch.splitn(3, '\0')));
+        let Some(&[blocks, first, uid]) = batch.as_deref() else {
+            return false;
+        };
+        let first = Dependent { blocks: blocks == "true", key: first.into() };
+        self.with_owner(uid, |owner| self.queue_dependents(uid, owner.dependents.range(first..)));
+        true
+    }
+
+    /// Queues one batch, and behind it a key for the rest. The keys of all of a large Job's Pods would take a sixth as
+    /// much memory as the Pods, just when their deletion is meant to free some.
+    fn queue_dependents<'a>(&self, uid: &str, mut dependents: impl Iterator<Item = &'a Dependent>) {
+        let batch = dependents.by_ref().take(BATCH_DEPENDENTS);
+        batch.for_each(|dependent| self.queue.add(&dependent.key));
+        if let Some(Dependent { blocks, key }) = dependents.next() {
+            self.queue.add(&format!("{BATCH}{blocks}\0{key}\0{uid}"));
+        }
     }
 
     /// Remembers the deletion of an owner until its last dependent is gone.
@@ -151,7 +176,7 @@ impl OwnerGraph {
     pub fn register_waiting(&self, uid: &str, key: &str) -> Option<Dependent> {
         self.with_owner(uid, |owner| {
             if owner.waiting.replace(key.into()).is_none() {
-                owner.dependents.iter().for_each(|dependent| self.queue.add(&dependent.key));
+                self.queue_dependents(uid, owner.dependents.iter());
             }
             owner.blocker().cloned()
         })?

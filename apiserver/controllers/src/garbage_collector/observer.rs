@@ -66,6 +66,11 @@ impl Observer for GraphObserver {
         self.recheck(objects);
     }
 
+    /// Owners then seem to have no dependents, but the collector pauses meanwhile, and begins again with a resync.
+    fn unloaded(&self) {
+        self.replaced(&[]);
+    }
+
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         self.update(before.map(Arc::as_ref), after.map(Arc::as_ref));
 

@@ -13,8 +13,8 @@ use kuorum_schema::object;
 use super::users::Users;
 use super::uses::{changed_keys, needed_claims};
 use crate::context::{Built, Context};
-use crate::requests;
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
+use crate::{caches, requests};
 
 const UNUSED: &str = "Unused";
 
@@ -29,14 +29,14 @@ pub fn build(context: &Context, service_account: &str) -> Built {
     if !context.app.features().enabled(Gate::PersistentVolumeClaimUnusedSinceTime) {
         return Ok(Vec::new());
     }
-    let (kind, claims) = context.app.registered_named("", "v1", "persistentvolumeclaims")?;
+    let (kind, claims) = context.app.resource_named("", "v1", "persistentvolumeclaims")?;
     let pods = Users::new(context, &["pods"], needed_claims)?;
 
     let queue = Queue::new("persistentvolumeclaims_unused");
     queue.watch(&claims, |change| change.key());
     let all_claims = claims.clone();
     queue.watch(&context.resource("", "pods")?, move |change| match change.object() {
-        Some(pod) if all_claims.snapshot().cursor(pod.namespace(), "").remaining() > 0 => {
+        Some(pod) if caches::objects_to_queue(&all_claims, pod.namespace()).next().is_some() => {
             changed_keys(change, needed_claims)
         }
         _ => Vec::new(),
@@ -48,7 +48,7 @@ pub fn build(context: &Context, service_account: &str) -> Built {
 impl Controller for UnusedClaims {
     /// Upstream: `updateUnusedCondition`.
     async fn reconcile(&self, key: &str) -> Outcome {
-        let Some(object) = self.claims.get_key(key).filter(|claim| !claim.deleting()) else {
+        let Some(object) = self.claims.view()?.get_key(key).filter(|claim| !claim.deleting()) else {
             return Ok(Action::Done);
         };
         let (status, reason, message) = match self.pods.find(&object).await? {

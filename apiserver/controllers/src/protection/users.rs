@@ -65,7 +65,7 @@ impl Users {
             // An object that cannot be decrypted might be a user.
             source.resource.check_all_readable(object.namespace())?;
 
-            for user in caches::objects_in(&source.resource, object.namespace()) {
+            for user in caches::objects_in(&source.resource, object.namespace())? {
                 if source.decode(&user, self.uses).uses.iter().any(is_match) {
                     return Ok(Some(format!("{}/{}", source.plural, user.key())));
                 }

@@ -29,7 +29,7 @@ impl Recounts {
 
     /// Has the quotas of `namespace` recounted, or all quotas if it is empty.
     pub fn request(&self, namespace: &str) {
-        for quota in caches::objects_in(&self.quotas, namespace) {
+        for quota in caches::objects_to_queue(&self.quotas, namespace) {
             self.mark(quota.key());
             self.queue.add(quota.key());
         }
@@ -53,7 +53,9 @@ impl Listener for Recounts {
 
         match (before, after) {
             // A server without quota admission has not charged for the object.
-            (None, _) => caches::objects_in(&self.quotas, namespace).for_each(|quota| self.queue.add(quota.key())),
+            (None, _) => {
+                caches::objects_to_queue(&self.quotas, namespace).for_each(|quota| self.queue.add(quota.key()))
+            }
             (_, None) => self.request(namespace),
             _ => {}
         }

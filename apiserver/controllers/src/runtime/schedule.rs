@@ -30,6 +30,9 @@ const STUCK_AFTER: Duration = Duration::from_secs(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// A webhook's message can have megabytes.
 const CAUSE_CHARS_MAX: usize = 1024;
+/// With more obstacles, their causes are cut short. If a million keys fail, a few tell why.
+const FULL_CAUSES_MAX: usize = 1000;
+const SHORT_CAUSE_CHARS: usize = 32;
 
 const WAIT_INTERVAL: Duration = Duration::from_secs(30);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(250);
@@ -202,6 +205,13 @@ impl Schedule {
 
     fn wait(&mut self, key: Arc<str>, obstacle: Obstacle, until: Instant) {
         self.rechecks.set(key.clone(), until);
+        self.remember(key, obstacle);
+    }
+
+    fn remember(&mut self, key: Arc<str>, mut obstacle: Obstacle) {
+        if self.obstacles.len() >= FULL_CAUSES_MAX {
+            obstacle.cause = format!("{:.SHORT_CAUSE_CHARS$}...", obstacle.cause);
+        }
         self.obstacles.insert(key, obstacle);
     }
 
@@ -214,7 +224,7 @@ impl Schedule {
         } else {
             self.retries.add(key.clone(), obstacle.failures, now);
         }
-        self.obstacles.insert(key, obstacle);
+        self.remember(key, obstacle);
     }
 
     fn log_failure(&mut self, key: &str, obstacle: &Obstacle, now: Instant) {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kuorum_cache::{Object, Observer, Resource};
 
 use super::queue::Queue;
+use crate::caches;
 
 /// A change of one object. At least one of the versions is set.
 #[derive(Clone, Copy)]
@@ -61,8 +62,8 @@ impl Queue {
     fn watch_with(&self, resource: Resource, handler: Handler) {
         resource.add_event_handler(Arc::new(Watch { queue: self.clone(), handler: handler.clone(), resyncs: true }));
         self.on_resync(Box::new(move |queue| {
-            for object in resource.snapshot().iter() {
-                handler(queue, Change { before: None, after: Some(object) });
+            for object in caches::objects_to_queue(&resource, "") {
+                handler(queue, Change { before: None, after: Some(&object) });
             }
         }));
     }
@@ -91,6 +92,11 @@ impl Observer for Watch {
 
     fn replaced_more(&self, objects: &[Arc<Object>]) {
         self.replaced(objects);
+    }
+
+    /// Changes have been missed.
+    fn unloaded(&self) {
+        self.replaced(&[]);
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {

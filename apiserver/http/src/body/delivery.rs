@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Buf;
 use futures_util::future::AbortHandle;
 use futures_util::task::AtomicWaker;
-use kuorum_cache::{Eviction, MemoryShares};
+use kuorum_cache::Eviction;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -160,8 +160,9 @@ impl Deliveries {
         })
     }
 
-    pub fn set_memory(&self, shares: MemoryShares) {
-        *self.0.cap_bytes.lock() = Some(shares.transient() / 2);
+    /// Limits the buffers of stalled responses.
+    pub fn set_limit(&self, bytes: usize) {
+        *self.0.cap_bytes.lock() = Some(bytes);
     }
 
     /// Records the current totals of stalled and aborted responses in the current recorder.

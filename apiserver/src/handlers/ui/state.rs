@@ -184,8 +184,10 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Vec<FrontEnd>, ApiEr
 
     let can_renew = app.store.available() && !alarms.any(|alarm| alarm.ends_with(":NOSPACE"));
     // The page must also show that the Leases are unloaded, and then lists no front-end.
-    let (_, leases) = app.registered_named("coordination.k8s.io", "v1", "leases")?;
-    let snapshot = leases.snapshot();
+    let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases")?;
+    let Ok(snapshot) = leases.view().map(|view| view.snapshot()) else {
+        return Ok(Vec::new());
+    };
     let entries = snapshot.iter().filter(|lease| is_identity(lease)).map(|lease| {
         let object = lease.value();
         let annotation = |key: &str| object_meta(&object).annotations().get(key);
@@ -217,7 +219,7 @@ fn readiness(published: Option<&str>, silent_seconds: u64, can_renew: bool) -> &
 fn largest_kinds(app: &App) -> Value {
     let served = app.kinds.load();
     let sizes = served.registry.stored().filter_map(|kind| {
-        let snapshot = app.resource(kind).ok()?.snapshot();
+        let snapshot = app.resource(kind).ok()?.view().ok()?.snapshot();
         let bytes: usize = snapshot.iter().map(|object| object.json_len()).sum();
         Some((Reverse(bytes), kind.qualified_resource(), snapshot.len()))
     });
@@ -233,10 +235,10 @@ fn largest_kinds(app: &App) -> Value {
 /// Lists the kinds that are served from the store.
 fn uncached_kinds(app: &App) -> Value {
     let served = app.kinds.load();
-    let uncached = served
-        .registry
-        .stored()
-        .filter(|kind| app.resource(kind).is_ok_and(|resource| resource.is_evicted()));
+    let uncached = served.registry.stored().filter(|kind| {
+        app.resource(kind)
+            .is_ok_and(|resource| resource.is_loaded() && resource.is_evicted())
+    });
     uncached.map(|kind| Value::from(kind.qualified_resource())).collect()
 }
 
@@ -257,7 +259,11 @@ fn throttled(app: &App) -> Value {
 /// Names the front-end that runs the built-in controllers, since only its page lists their objects.
 fn controllers_leader(app: &App) -> Option<String> {
     let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases").ok()?;
-    let lease = leases.get("kube-system", kuorum_apiserver_controllers::LEASE)?.value();
+    let lease = leases
+        .view()
+        .ok()?
+        .get("kube-system", kuorum_apiserver_controllers::LEASE)?
+        .value();
     Lease::of(&lease).spec().holder_identity().map(str::to_owned)
 }
 

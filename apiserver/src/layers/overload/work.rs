@@ -44,7 +44,7 @@ fn list_work(request: &Request, level_seats_max: u32) -> Work {
 
     // A resource that is not cached is taken to be as large as the cache.
     let cache_bytes = || request.app.store.memory_shares().objects() as u64;
-    let DataSize { objects, bytes } = if !resource.is_cached() {
+    let DataSize { objects, bytes } = if resource.view().is_err() {
         DataSize { objects: cache_bytes() >> 10, bytes: cache_bytes() }
     } else {
         resource.stats()
@@ -72,7 +72,7 @@ fn reads_store(options: &ListOptions) -> bool {
     }
 }
 
-/// Returns the cache of the requested resource, unless it waits for its first load.
+/// Returns the cache of the requested resource, unless it waits for a load.
 pub fn resource(request: &Request) -> Option<Resource> {
     let app = &request.app;
     let info = request.info();

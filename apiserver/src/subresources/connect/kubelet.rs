@@ -30,7 +30,10 @@ impl Kubelet {
 
         let (_, nodes) = request.app.resource_named("", "v1", "nodes")?;
         // kube-apiserver's error reports the node's name as a pod here.
-        let node = nodes.get("", name).ok_or_else(|| ApiError::not_found("", "pods", name))?;
+        let node = nodes
+            .view()?
+            .get("", name)
+            .ok_or_else(|| ApiError::not_found("", "pods", name))?;
         Kubelet::for_node(&request.app, &node.value())
     }
 

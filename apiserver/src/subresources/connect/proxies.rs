@@ -160,8 +160,10 @@ fn pick_endpoint(
 
     let (_, endpoints) = request.app.resource_named("", "v1", "endpoints")?;
     let (_, pods) = request.app.resource_named("", "v1", "pods")?;
+    let pods = pods.view()?;
     // Without Endpoints, kube-apiserver reports the Service as not found.
     let endpoints = endpoints
+        .view()?
         .get(namespace, name)
         .ok_or_else(|| ApiError::not_found("", "services", name))?
         .value();

@@ -32,7 +32,7 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
 
     let objects = ObjectStorage::new(request)?;
     objects.fence().await?;
-    let resource = request.app.registered(request.kind)?;
+    let resource = request.app.resource(request.kind)?;
     let unreadable = resource.read_unreadable(objects.namespace(), name, request.deadline).await;
     let Some(unreadable) = unreadable.map_err(store_error)? else {
         return Err(not_corrupt(request, &objects, objects.get(name).await?.is_some()));

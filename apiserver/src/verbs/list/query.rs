@@ -26,7 +26,7 @@ pub struct Query {
 impl Query {
     pub fn parse(request: &ResourceRequest<'_>) -> Result<Self, ApiError> {
         let options = ListOptions::parse(request.query)?;
-        let resource = request.app.registered(request.kind)?;
+        let resource = request.app.resource(request.kind)?;
         let selection = Selection::parse(request, &resource, &options)?;
         Ok(Query { options, resource, selection })
     }
@@ -39,11 +39,8 @@ impl Query {
             return Ok(());
         }
 
-        // An administrator must be able to list an unloaded resource, to find out what to delete from it. A field
-        // selector across all namespaces is still refused, because every kubelet lists its Pods that way.
-        let scope = &self.selection.scope;
-        let is_narrow = scope.namespace.is_some() || scope.name.is_some();
-        if (is_narrow || self.options.field_selector.is_empty()) && self.resource.is_unloaded() {
+        // Only administrators get here on a closed front-end, and must find out what to delete.
+        if self.resource.is_unloaded() {
             return Ok(());
         }
         request.app.check_loaded(&self.resource)

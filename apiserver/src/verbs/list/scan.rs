@@ -57,7 +57,7 @@ impl Scan<'_> {
             // The cache omits a value that it cannot decrypt. A read of the store waits for the encryption key if that
             // is on its way, and otherwise reports the error.
             _ if self.has_unreadable() => None,
-            None => resource.if_cached(Resource::snapshot),
+            None => resource.view().ok().map(|view| view.snapshot()),
             Some(revision) => match resource.snapshot_in_memory(revision).map_err(snapshot_error)? {
                 // A whole past revision is read into a snapshot, which concurrent lists share.
                 None if is_everything && !self.reads_in_pages() => {
@@ -167,7 +167,12 @@ impl Scan<'_> {
         // The node's index serves only a page that cannot become full. Whether a full one has a continue token depends
         // on the objects of all nodes.
         let scope = &self.selection.scope;
-        match self.resource.node_cursor(snapshot, scope, &self.start) {
+        match self
+            .resource
+            .view()
+            .ok()
+            .and_then(|view| view.node_cursor(snapshot, scope, &self.start))
+        {
             Some(on_node) if on_node.remaining() < self.limit => on_node,
             _ => snapshot.cursor(scope.namespace.as_deref().unwrap_or(""), &self.start),
         }
@@ -221,7 +226,7 @@ impl Scan<'_> {
 
             let unscanned = batch.len() - selected.scanned;
             if unscanned > 0 || (bytes >= bytes_max && !range.is_exhausted()) {
-                let remaining = resource.is_cached().then(|| unscanned + range.estimate_remaining());
+                let remaining = resource.view().is_ok().then(|| unscanned + range.estimate_remaining());
                 rest = objects.last().map(|last| Rest { after: last.clone(), count: remaining });
             }
         }
@@ -233,9 +238,8 @@ impl Scan<'_> {
 
 /// Returns the memory that a page adds by holding `object`. A past version that is still current is the cache's own.
 fn unshared_bytes(resource: &Resource, object: &Arc<Object>) -> usize {
-    let is_shared = resource
-        .get_key(object.key())
-        .is_some_and(|current| Arc::ptr_eq(&current, object));
+    let current = resource.view().ok().and_then(|view| view.get_key(object.key()));
+    let is_shared = current.is_some_and(|current| Arc::ptr_eq(&current, object));
     if is_shared { 0 } else { object.memory_bytes() }
 }
 

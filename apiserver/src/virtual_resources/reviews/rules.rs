@@ -15,7 +15,7 @@ pub fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, Ap
         return Err(ApiError::bad_request("no namespace on request"));
     }
 
-    if request.app.authorization.has_unloaded_source(request.user) {
+    if !request.app.can_authorize(request.user) {
         return Err(request.app.not_loaded(request.base.priority()).into());
     }
 

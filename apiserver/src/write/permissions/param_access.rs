@@ -72,6 +72,7 @@ async fn param_kind_of_policy(request: &ResourceRequest<'_>, name: &str) -> Resu
             .resource_named(descriptor.group, "v1", &descriptor.plural.replace("policybindings", "policies"))?;
     fence(request.app, request.deadline).await?;
     Ok(policies
+        .view()?
         .get("", name)
         .map(|policy| policy.value()[SPEC][PARAM_KIND].clone())
         .unwrap_or_default())

@@ -44,7 +44,17 @@ pub fn register(store: &Store, config: &Config, kind: &Arc<Kind>) -> Resource {
     if spec.prefix == SECRETS {
         spec.fields.extend([ACCOUNT_NAME, ACCOUNT_UID].map(annotation));
     }
-    store.register_with(spec, policy)
+    let resource = store.register_with(spec, policy);
+    resource.set_weight(weight(kind));
+    resource
+}
+
+/// Returns how many times its JSON an object takes, with its compiled schemas or its part of the RBAC index.
+fn weight(kind: &Kind) -> usize {
+    match kind.descriptor.group {
+        "apiextensions.k8s.io" | "rbac.authorization.k8s.io" if kind.custom.is_none() => 5,
+        _ => 1,
+    }
 }
 
 fn annotation(name: &'static str) -> Field {

@@ -157,7 +157,7 @@ fn is_contradicted(store: &Store, compare: &v1::Compare, reached: u64) -> bool {
     let key = str::from_utf8(&compare.key)
         .ok()
         .and_then(|key| key.strip_prefix(&resource.spec().prefix));
-    let Some(cached) = resource.if_cached(|resource| resource.peek_key(key?)) else {
+    let Ok(cached) = resource.view().map(|view| view.peek_key(key?)) else {
         return false;
     };
 

@@ -68,6 +68,11 @@ impl CrdTracker {
         *self.changes.borrow()
     }
 
+    /// Whether all changes so far have been applied.
+    pub fn is_current(&self) -> bool {
+        *self.served.borrow() >= self.count()
+    }
+
     /// Whether the CRD has a change that has not been applied yet.
     pub fn is_pending(&self, name: &str) -> bool {
         let pending = self.pending.lock();
@@ -135,6 +140,11 @@ impl Observer for CrdTracker {
             .map(|object| (object.name().to_owned(), Some(object.clone())))
             .collect();
         self.record_change(|changed| *changed = ChangedCrds { objects, all: true });
+    }
+
+    /// The custom kinds go, with their schemas. `App::check_apis_known` keeps that from passing for their absence.
+    fn unloaded(&self) {
+        self.replaced(&[]);
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {

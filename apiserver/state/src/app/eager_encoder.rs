@@ -14,6 +14,8 @@ impl Observer for EagerEncoder {
 
     fn replaced_more(&self, _: &[Arc<Object>]) {}
 
+    fn unloaded(&self) {}
+
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         if let Some(object) = after.filter(|object| is_encoded_eagerly(object)) {
             object.message_after(before.map(Arc::as_ref).filter(|before| before.has_body()), &self.0);

@@ -169,6 +169,11 @@ impl Observer for Extensions {
         self.set_all(objects.iter().filter_map(|object| self.parse_api_service(object)).collect());
     }
 
+    /// Nothing is proxied any more. `App::check_apis_known` keeps those APIs from getting 404.
+    fn unloaded(&self) {
+        self.replaced(&[]);
+    }
+
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         let mut all = Vec::clone(&self.all.load());
         all.retain(|existing| before.is_none_or(|before| before.name() != existing.name));

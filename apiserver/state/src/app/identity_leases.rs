@@ -41,6 +41,11 @@ impl Observer for IdentityLeases {
         }
     }
 
+    /// No Lease counts as silent, because its renewals would go unseen.
+    fn unloaded(&self) {
+        self.replaced(&[]);
+    }
+
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         if let Some(lease) = after.filter(|lease| is_identity(lease)) {
             let revision = LastChange { value: lease.revision(), at: Some(Instant::now()) };

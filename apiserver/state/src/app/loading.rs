@@ -1,6 +1,7 @@
-//! The order in which a front-end loads its caches, and its responses while it lacks one. Upstream: KEP-4568.
-//!
-//! A resource that does not fit into memory is *unloaded*, and its readers treat it like one that is still loading.
+//! The order in which a front-end loads its caches, its responses while it lacks one, and its opening after it has been
+//! closed. Upstream: KEP-4568.
+
+use std::sync::Arc;
 
 use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_http::status::ApiError;
@@ -11,11 +12,11 @@ use kuorum_schema::request::Undecided;
 use tokio::time::{Duration, Instant};
 
 use super::App;
+use crate::custom;
 
 const PODS: &str = "/registry/core/pods/";
 /// The resources that hold most of a large cluster's data, in the order of loading. Heartbeats and leader election need
-/// none of them, so all others are loaded and served first. Code that reads one must not take the error of
-/// [`App::resource`] to mean that an object is absent.
+/// none of them, so all others are loaded and served first.
 pub(super) const DEFERRED: &[&str] = &[
     "/registry/core/configmaps/",
     "/registry/core/secrets/",
@@ -25,17 +26,33 @@ pub(super) const DEFERRED: &[&str] = &[
     "/registry/batch/jobs/",
     "/registry/core/events/",
 ];
-/// For this long after the start, requests wait for the deferred resources. A small cluster thus rejects none.
-const STARTUP_GRACE: Duration = Duration::from_secs(1);
+/// For this long after a load has begun, requests wait for the deferred resources. A small cluster thus rejects none.
+const LOAD_GRACE: Duration = Duration::from_secs(1);
 /// `Retry-After` grows exponentially at this rate per second. Upstream: `calculateRetryAfterForUnreadyCache`.
 const RETRY_AFTER_GROWTH: f64 = 0.06;
 const RETRY_AFTER_SECONDS_MAX: u32 = 30;
-/// An unloaded resource is not loaded again any sooner.
-const UNLOADED_RETRY_AFTER_SECONDS: u32 = 5;
+/// A closed front-end does not load its data again any sooner.
+const CLOSED_RETRY_AFTER_SECONDS: u32 = 5;
+const OPEN_INTERVAL: Duration = Duration::from_secs(1);
+const CLOSED: &str = "this front-end is closed, because the data does not fit into its memory";
 const NOT_LOADED: &str = "the store's objects are not loaded yet";
 /// These define the served APIs. Without them, an API would seem not to exist.
 const API_DEFINITIONS: [&str; 2] =
     ["/registry/apiextensions.k8s.io/customresourcedefinitions/", "/registry/apiregistration.k8s.io/apiservices/"];
+
+/// Opens the front-end whenever it is closed, and all its data fits again with a margin.
+pub async fn open_when_whole(app: Arc<App>) {
+    loop {
+        app.store.wait_for_residence(|| app.store.is_closed()).await;
+        tokio::time::sleep(OPEN_INTERVAL).await;
+
+        // Schemas are several times as large as their CRDs, and are parsed only after those have been loaded.
+        let unload_count = app.store.unload_count();
+        if custom::catch_up(&app, Instant::now() + OPEN_INTERVAL).await.is_ok() {
+            app.store.open_if_room(unload_count);
+        }
+    }
+}
 
 impl App {
     /// Whether all resources except the deferred ones are loaded, and the cluster's release is known.
@@ -49,43 +66,51 @@ impl App {
         self.store.wait_ready().await;
     }
 
-    /// Whether all built-in resources are loaded, and no resource is unloaded.
+    /// Whether the front-end is open, and has all built-in resources and all that it has ever had.
     pub fn has_all_resources(&self) -> bool {
-        self.store.ready() && self.store.next_deferred().is_none() && !self.store.has_unloaded()
+        self.store.ready() && self.store.next_deferred().is_none() && self.store.is_intact()
     }
 
-    /// Waits until the deferred resources are loaded, and no resource is unloaded.
+    /// Waits until [`App::has_all_resources`], on a front-end that [is loaded](App::is_loaded).
     pub async fn wait_for_all_resources(&self) {
         self.wait_deferred().await;
-        self.store.wait_for_residence(|| !self.store.has_unloaded()).await;
+        self.store.wait_for_residence(|| self.store.is_intact()).await;
     }
 
     /// Waits until each deferred resource is loaded, or has turned out not to fit.
     async fn wait_deferred(&self) {
         while let Some(resource) = self.store.next_deferred() {
-            resource.first_load().await;
+            resource.load_attempted().await;
         }
     }
 
-    /// Waits for the deferred resources, if the front-end has only just started.
+    /// Waits for the deferred resources, if their load has only just begun.
     pub(crate) async fn wait_deferred_briefly(&self) {
-        let deadline = self.started + STARTUP_GRACE;
+        let deadline = self.load_begun() + LOAD_GRACE;
         if Instant::now() < deadline {
             let _ = Box::pin(tokio::time::timeout_at(deadline, self.wait_deferred())).await;
         }
     }
 
-    /// Fails with 429 if `resource` looks empty, because it is deferred or unloaded.
+    fn load_begun(&self) -> Instant {
+        self.store.last_unload().unwrap_or(self.started)
+    }
+
+    /// Fails with 429 if `resource` is deferred or unloaded. It is for watches and lists, whose clients are many, and
+    /// must back off.
     pub fn check_loaded(&self, resource: &Resource) -> Result<(), ApiError> {
         if resource.is_unloaded() || self.store.is_deferred(resource) {
-            return Err(self.lacks(resource).into());
+            return Err(self.not_loaded(Priority::System).into());
         }
         Ok(())
     }
 
-    /// Fails with 429 while this front-end cannot tell which APIs exist.
-    pub fn check_apis_known(&self) -> Result<(), ApiError> {
-        Ok(self.check_none_unloaded(&API_DEFINITIONS)?)
+    /// Fails while this front-end cannot tell which APIs exist.
+    pub fn check_apis_known(&self) -> Result<(), Undecided> {
+        if self.store.is_closed() && self.store.too_large().iter().any(|prefix| API_DEFINITIONS.contains(&&**prefix)) {
+            return Err(self.not_loaded(Priority::System));
+        }
+        Ok(())
     }
 
     /// Fails if a CRD or an APIService cannot be decrypted, so that its API would seem not to exist.
@@ -96,24 +121,10 @@ impl App {
             .map_err(|error| Undecided::Unavailable(error.to_string()))
     }
 
-    /// Fails if one of the resources with these key prefixes is unloaded, so that its objects would seem to be missing.
-    pub fn check_none_unloaded(&self, prefixes: &[&str]) -> Result<(), Undecided> {
-        if !self.store.has_unloaded() {
-            return Ok(());
-        }
-
-        let mut resources = prefixes.iter().filter_map(|prefix| self.store.resource(prefix));
-        match resources.find(Resource::is_unloaded) {
-            Some(unloaded) => Err(self.lacks(&unloaded)),
-            None => Ok(()),
-        }
-    }
-
     /// Whether the authorizers have all objects that could grant `user` a permission. Until then, a denial is
     /// unreliable.
     pub fn can_authorize(&self, user: &User) -> bool {
-        let lacks_source = self.store.has_unloaded() && self.authorization.has_unloaded_source(user);
-        self.is_loaded() && !self.lacks_node_graph(user) && !lacks_source
+        self.is_loaded() && !self.store.is_closed() && !self.lacks_node_graph(user)
     }
 
     /// Whether `user` is a node, and the Pods that grant most of its permissions are still being loaded.
@@ -123,20 +134,7 @@ impl App {
 
     pub async fn wait_for_node_graph(&self) {
         if let Some(pods) = self.store.resource(PODS) {
-            pods.first_load().await;
-        }
-    }
-
-    /// Returns the error for a request that needs all objects of `resource`.
-    pub(crate) fn lacks(&self, resource: &Resource) -> Undecided {
-        if !resource.is_unloaded() {
-            return self.not_loaded(Priority::System);
-        }
-
-        let prefix = &resource.spec().prefix;
-        Undecided::Busy {
-            reason: format!("storage is (re)initializing: {prefix} does not fit into this front-end's memory"),
-            retry_after_seconds: UNLOADED_RETRY_AFTER_SECONDS,
+            pods.load_attempted().await;
         }
     }
 
@@ -148,14 +146,15 @@ impl App {
             return Undecided::Unavailable(NOT_LOADED.to_owned());
         }
 
+        let is_closed = self.store.is_closed();
         let backoff = match priority {
             Priority::Heartbeat | Priority::Critical => 1,
-            _ if self.store.has_unloaded() => UNLOADED_RETRY_AFTER_SECONDS,
-            _ => (RETRY_AFTER_GROWTH * self.started.elapsed().as_secs_f64()).exp() as u32,
+            _ if is_closed => CLOSED_RETRY_AFTER_SECONDS,
+            _ => (RETRY_AFTER_GROWTH * self.load_begun().elapsed().as_secs_f64()).exp() as u32,
         };
         let seconds = backoff.clamp(1, RETRY_AFTER_SECONDS_MAX);
         Undecided::Busy {
-            reason: format!("storage is (re)initializing: {NOT_LOADED}"),
+            reason: format!("storage is (re)initializing: {}", if is_closed { CLOSED } else { NOT_LOADED }),
             retry_after_seconds: seconds,
         }
     }

@@ -156,7 +156,7 @@ impl VersionKey<'_> {
 
     async fn raise(&self, from: ClusterVersion, unchanged: Expect, requested: Release) -> Result<(), ReleaseError> {
         let cluster = from.release;
-        if self.keys.get("", ROLLBACK_NAME).is_some() {
+        if self.key(ROLLBACK_NAME)?.is_some() {
             return Err(ReleaseError::RolledBack { cluster, requested });
         }
 
@@ -224,12 +224,15 @@ impl VersionKey<'_> {
     /// Returns the cluster's release, and the precondition that it is unchanged. An empty cluster gets `initial`.
     /// Nothing is written to an existing one, so that a front-end also starts on a store that is full.
     async fn read_or_create(&self, initial: Release) -> Result<(ClusterVersion, Expect), ReleaseError> {
-        let namespaces = self.app.store.resource(NAMESPACES).map(|namespaces| namespaces.snapshot());
-        let written = namespaces.and_then(|namespaces| namespaces.iter().next().map(|first| first.revision()));
+        // A front-end whose Namespaces do not fit must still start.
+        let written = match self.app.store.resource(NAMESPACES) {
+            Some(namespaces) => namespaces.find("", "", 1, |_| true).await?.pop().map(|first| first.revision()),
+            None => None,
+        };
         match written {
             // If the cluster has the key, it was written before any namespace, but may reach its cache later.
             Some(revision) => self.wait_for(revision).await?,
-            None if self.keys.get("", NAME).is_some() => {}
+            None if self.key(NAME)?.is_some() => {}
             None => {
                 let is_empty = Txn::new().expect(KEY, Expect::Absent).expect(FIRST_OBJECT, Expect::Absent);
                 self.write(is_empty, initial).await?;
@@ -238,8 +241,12 @@ impl VersionKey<'_> {
         self.cached()
     }
 
+    fn key(&self, name: &str) -> Result<Option<Arc<Object>>, StoreError> {
+        Ok(self.keys.view()?.get("", name))
+    }
+
     fn cached(&self) -> Result<(ClusterVersion, Expect), ReleaseError> {
-        let Some(key) = self.keys.get("", NAME) else {
+        let Some(key) = self.key(NAME)? else {
             return Ok((ClusterVersion::parse(None)?, Expect::Absent));
         };
         Ok((ClusterVersion::parse(Some(&key.value()))?, Expect::ModRevision(key.revision())))
@@ -282,6 +289,9 @@ impl Observer for Changes {
     fn replaced(&self, _: &[Arc<Object>]) {
         self.0.notify_one();
     }
+
+    /// The key is read through a view.
+    fn unloaded(&self) {}
 
     fn changed(&self, _: Option<&Arc<Object>>, _: Option<&Arc<Object>>) {
         self.0.notify_one();

@@ -38,9 +38,12 @@ impl ServiceRef {
 
     /// Fails if the Service or its endpoints would only seem to be missing: they are unloaded, or cannot be decrypted.
     pub fn check_resolvable(&self, app: &App) -> Result<(), Undecided> {
-        app.check_none_unloaded(&[SERVICES, SLICES])?;
         let services = app.store.resource(SERVICES);
         let slices = app.store.resource(SLICES);
+        services
+            .iter()
+            .chain(&slices)
+            .try_for_each(|resource| resource.view().map(drop))?;
         services
             .map_or(Ok(()), |services| services.check_readable(&self.namespace, &self.name))
             .and(slices.map_or(Ok(()), |slices| slices.check_all_readable(&self.namespace)))
@@ -49,7 +52,7 @@ impl ServiceRef {
 
     pub fn service(&self, app: &App) -> Option<Value> {
         let (_, services) = app.resource_named("", "v1", "services").ok()?;
-        let service = services.get(&self.namespace, &self.name)?;
+        let service = services.view().ok()?.get(&self.namespace, &self.name)?;
         Some(service.value())
     }
 
@@ -64,11 +67,15 @@ impl ServiceRef {
     }
 
     pub fn slices(&self, app: &App) -> Vec<Value> {
-        let Ok((_, slices)) = app.resource_named("discovery.k8s.io", "v1", "endpointslices") else {
+        let Some(slices) = app
+            .store
+            .resource(SLICES)
+            .and_then(|slices| Some(slices.view().ok()?.snapshot()))
+        else {
             return Vec::new();
         };
 
-        let mut cursor = slices.snapshot().cursor(&self.namespace, "");
+        let mut cursor = slices.cursor(&self.namespace, "");
         let all = std::iter::from_fn(|| cursor.next_object().cloned());
         all.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(&self.name))
             .map(|slice| slice.value())

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_apiserver_telemetry::monitoring;
-use kuorum_cache::{Object, ResourceSpec, StoreError};
+use kuorum_cache::{Object, ResourceSpec};
 use kuorum_kinds::custom::{self, Crd, conditions};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::registry::Registry;
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
-use tokio::time::Instant;
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, timeout_at};
 
 use crate::app::crds::ChangedCrds;
 use crate::app::{App, ServedKinds, caching, resource_spec};
@@ -28,8 +29,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// An error in applying CRD changes.
 #[derive(Debug, thiserror::Error)]
 enum ServingError {
-    #[error(transparent)]
-    Store(#[from] StoreError),
+    #[error("their objects took more than {LOAD_TIMEOUT:?} to load")]
+    Timeout(#[from] Elapsed),
     #[error("failed to parse a CRD: {0}")]
     Parse(#[from] tokio::task::JoinError),
     #[error("memory ran out while they were parsed")]
@@ -72,6 +73,8 @@ pub async fn run(app: &Arc<App>) {
                     return;
                 }
             }
+            // The closing has been logged, and each later attempt to open can end here.
+            Err(ServingError::Unloaded) => crds.requeue(batch),
             Err(error) => {
                 tracing::warn!(%error, "changed CustomResourceDefinitions could not be loaded; retrying");
                 crds.requeue(batch);
@@ -167,8 +170,17 @@ impl CrdReconciler<'_> {
                 (name, object.and_then(|object| ServedCrd::parse(registry, &object, existing)))
             };
             // Parsed CRDs are several times as large as their JSON, and can be what does not fit.
-            let has_room = |_: &_| app.store.unload_count() == unload_count;
-            objects.into_iter().take_while(has_room).map(parse).collect()
+            let mut parsed = HashMap::new();
+            for changed in objects {
+                if !parsed.is_empty() {
+                    app.store.close_unless_room();
+                }
+                if app.store.unload_count() != unload_count {
+                    break;
+                }
+                parsed.extend([parse(changed)]);
+            }
+            parsed
         });
 
         let parsed = parse.await?;
@@ -180,7 +192,7 @@ impl CrdReconciler<'_> {
 
     /// Registers the kinds with the cache and waits for their objects to load. A kind whose objects do not fit is
     /// served too, so that they can be deleted.
-    async fn load(&self, kinds: impl Iterator<Item = &Arc<Kind>>) -> Result<(), StoreError> {
+    async fn load(&self, kinds: impl Iterator<Item = &Arc<Kind>>) -> Result<(), Elapsed> {
         let deadline = Instant::now() + LOAD_TIMEOUT;
         let store = &self.app.store;
         let mut resources = Vec::new();
@@ -198,7 +210,7 @@ impl CrdReconciler<'_> {
         }
 
         for resource in resources {
-            resource.wait_for_first_load(deadline).await?;
+            timeout_at(deadline, resource.load_attempted()).await?;
         }
         Ok(())
     }
@@ -222,7 +234,7 @@ impl CrdReconciler<'_> {
             .kinds
             .iter()
             .filter_map(|kind| self.app.store.resource(&kind.storage_prefix));
-        if hidden.is_empty() || resources.any(|resource| resource.if_cached(|r| r.snapshot().is_empty()) != Some(true))
+        if hidden.is_empty() || !resources.all(|resource| resource.view().is_ok_and(|view| view.snapshot().is_empty()))
         {
             return;
         }

@@ -98,10 +98,7 @@ impl NamespaceCharge for StatusCharge {
         // An object that cannot be decrypted might apply to the write.
         self.resource.check_all_readable(self.namespace()).map_err(store_error)?;
         let mut shared = SharedObjects::default();
-        let mut cursor = self.resource.snapshot().cursor(self.namespace(), "");
-        // The queue also calls this, long after admission. An unload since then would have left the snapshot empty.
-        self.request.check_no_unload()?;
-
+        let mut cursor = self.resource.view()?.snapshot().cursor(self.namespace(), "");
         while let Some(object) = cursor.next_object() {
             let value = object.value();
             if value.is_null() {

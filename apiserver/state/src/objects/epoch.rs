@@ -30,7 +30,7 @@ impl AdmissionEpoch {
         let store = &request.app.store;
         let revision = store
             .resource(PREFIX)
-            .and_then(|keys| keys.get("", NAME))
+            .and_then(|keys| keys.view().ok()?.get("", NAME))
             .map(|key| key.revision());
         // The keys of one transaction reach the caches one at a time, so the configuration may lag the epoch key.
         if revision.is_some_and(|revision| revision > store.revision()) {

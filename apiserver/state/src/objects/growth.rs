@@ -1,43 +1,71 @@
-//! Decides how early a write is refused when memory is full. `docs/limits.md` has the order.
+//! Decides whether a write adds to the data, and whether it may use the reserve. `docs/limits.md` has the rule.
 
 use kuorum_apiserver_http::status::ApiError;
-use kuorum_cache::{Growth, Object};
-use kuorum_kinds::descriptor::ResourceDescriptor;
+use kuorum_apiserver_overload::priority::Priority;
+use kuorum_cache::Growth;
+use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::Value;
 
-use super::{EncodedObject, ObjectStorage, store_error};
+use super::{CurrentObject, EncodedObject, ObjectStorage, store_error};
 
-/// An update that adds no more than this is small. It suffices for a Pod's status.
-const SMALL_GROWTH_BYTES_MAX: usize = 4 << 10;
+/// An update that adds more than this is never essential. It suffices for a Pod's status.
+const ESSENTIAL_BYTES_MAX: usize = 4 << 10;
 /// The resources of heartbeats and of leader elections.
-const ESSENTIAL: [(&str, &str); 2] = [("", "nodes"), ("coordination.k8s.io", "leases")];
+const HEARTBEATS: [(&str, &str); 2] = [("", "nodes"), ("coordination.k8s.io", "leases")];
+const QUOTAS: (&str, &str) = ("", "resourcequotas");
 
 impl ObjectStorage<'_> {
-    /// Fails with 507 if there is no memory to replace `old` by `new`.
-    pub fn check_growth(&self, old: Option<&Object>, new: &EncodedObject) -> Result<(), ApiError> {
-        let Some(growth) = growth(&self.stored.descriptor, old, new.json().len()) else {
+    /// Fails with 507 if there is no room to replace `old` by `new`, whose stored form is `encoded`.
+    pub fn check_growth(
+        &self,
+        old: Option<&CurrentObject>,
+        new: &Value,
+        encoded: &EncodedObject,
+    ) -> Result<(), ApiError> {
+        let store = &self.request.app.store;
+        if !store.is_short() {
             return Ok(());
+        }
+
+        let old_bytes = old.map_or(0, |old| old.object.stored_json_len());
+        let stored_bytes = encoded.json().len().saturating_sub(old_bytes);
+        if let Some(old) = old.filter(|_| stored_bytes == 0)
+            && (removes_finalizer(&old.value, new) || !self.resource.would_take_more(&old.object, &encoded.pack()))
+        {
+            return Ok(());
+        }
+
+        let is_small = stored_bytes <= ESSENTIAL_BYTES_MAX;
+        let is_essential = is_small && self.is_essential(old, new, stored_bytes);
+        let growth = Growth { namespace: self.namespace(), stored_bytes, is_essential };
+        store.check_growth(&self.resource, growth).map_err(store_error)
+    }
+
+    /// Whether a small write keeps the cluster running, or helps to end the shortage. A tenant with the role `edit` can
+    /// make none of these, or it could take the reserve step by step.
+    fn is_essential(&self, old: Option<&CurrentObject>, new: &Value, stored_bytes: usize) -> bool {
+        let resource = (self.stored.descriptor.group, self.stored.descriptor.plural);
+        let Some(old) = old.filter(|_| resource != QUOTAS) else {
+            return resource == QUOTAS;
         };
-        self.request.app.store.check_growth(&self.resource, growth).map_err(store_error)
+
+        // A controller may have to write the status of a terminating object before it removes its finalizer.
+        let is_terminating = old.object.deleting();
+        if self.request.base.priority() <= Priority::Workload {
+            return is_terminating && self.request.info.subresource() == "status";
+        }
+        is_terminating
+            || stored_bytes == 0
+            || HEARTBEATS.contains(&resource)
+            || (is_stopped(new) && !is_stopped(&old.value))
     }
 }
 
-/// Returns `None` for a write that is never refused.
-fn growth(descriptor: &ResourceDescriptor, old: Option<&Object>, new_bytes: usize) -> Option<Growth> {
-    let mut growth = Growth::Large;
-    if let Some(old) = old {
-        let added_bytes = new_bytes.saturating_sub(old.stored_json_len());
-        let is_small = added_bytes <= SMALL_GROWTH_BYTES_MAX;
-        // A controller may have to write the status of a terminating object before it removes its finalizer.
-        if added_bytes == 0 || (is_small && old.deleting()) {
-            return None;
-        }
-        if is_small {
-            growth = Growth::Small;
-        }
-    }
+fn removes_finalizer(old: &Value, new: &Value) -> bool {
+    object_meta(new).finalizers().iter().count() < object_meta(old).finalizers().iter().count()
+}
 
-    if ESSENTIAL.contains(&(descriptor.group, descriptor.plural)) {
-        growth = Growth::Essential;
-    }
-    Some(growth)
+/// Custom workloads use the same two fields as the built-in ones.
+fn is_stopped(workload: &Value) -> bool {
+    workload["spec"]["replicas"].as_i64() == Some(0) || workload["spec"]["suspend"].as_bool() == Some(true)
 }

@@ -56,7 +56,8 @@ pub fn generate_unused_name(objects: &ObjectStorage<'_>, object: &Value) -> Opti
     if prefix.is_empty() || !object_meta(object).name().is_empty() {
         return None;
     }
-    let exists = |name: &String| objects.resource.peek(objects.namespace(), name).is_some();
+    let view = objects.resource.view();
+    let exists = |name: &String| view.as_ref().is_ok_and(|view| view.peek(objects.namespace(), name).is_some());
     let mut names = (0..GENERATE_NAME_ATTEMPTS).map(|_| generate_name(prefix));
     Some(names.find(|name| !exists(name)).unwrap_or_else(|| generate_name(prefix)))
 }

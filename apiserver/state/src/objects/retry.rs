@@ -201,7 +201,7 @@ impl<'a> Observed<'a> {
     /// Switches to the cached object if it is newer, since writers ahead in the queue may have changed it.
     fn catch_up(&mut self) {
         let Some((namespace, name)) = self.namespaced_name else { return };
-        let Some(cached) = self.objects.resource.get(namespace, name) else {
+        let Some(cached) = self.objects.resource.view().ok().and_then(|view| view.get(namespace, name)) else {
             return;
         };
 

@@ -32,7 +32,7 @@ fn cached_protobuf(request: &ResourceRequest<'_>, json: &[u8]) -> Option<Vec<u8>
         "" => stored::member(stored::member(json, "metadata")?, "name")?.trim_matches('"'),
         name => name,
     };
-    let object = resource.get(request.info.namespace, name)?;
+    let object = resource.view().ok()?.get(request.info.namespace, name)?;
     if object.json_len() != json.len() || !object.json_starts_with(json.as_bytes()) {
         return None;
     }

@@ -190,7 +190,7 @@ async fn front_ends_with_the_same_address_settle_on_one_leader() {
     pass_seconds(3).await;
 
     let terms = server.store.resource_for_key(TERM.as_bytes()).unwrap();
-    let current_term = || terms.get("", "kuorum-controllers").unwrap().revision();
+    let current_term = || terms.view().unwrap().get("", "kuorum-controllers").unwrap().revision();
     let term = current_term();
     // Renewals carry the real time, so a longer pause would let the Lease expire.
     pass_seconds(10).await;

@@ -78,7 +78,7 @@ async fn pods_that_share_a_revision_are_counted_separately() {
     let mut restore = Txn::new();
     for (name, cpu) in [("a", "8"), ("b", "1"), ("c", "1")] {
         server.post(PODS, &pod_with_cpu(name, cpu)).await.is(201);
-        restore = restore.put(pods.key("default", name), pods.get("default", name).unwrap().stored());
+        restore = restore.put(pods.key("default", name), pods.view().unwrap().get("default", name).unwrap().stored());
     }
 
     server.store.memory_backend().unwrap().share_revisions();

@@ -222,6 +222,9 @@ async fn an_object_is_served_as_stored_until_an_update_of_its_crd_affects_it() {
         }
 
         let (kind, widgets) = server.app.resource_named("example.com", "v1", "widgets").unwrap();
-        assert_eq!(["a", "b"].map(|name| widgets.get("default", name).unwrap().is_unchanged_in(kind.id)), unchanged);
+        assert_eq!(
+            ["a", "b"].map(|name| widgets.view().unwrap().get("default", name).unwrap().is_unchanged_in(kind.id)),
+            unchanged
+        );
     }
 }

@@ -105,8 +105,9 @@ impl Permission {
 }
 
 fn snapshots(subject: &Subject) -> Vec<(Arc<Kind>, Snapshot)> {
-    let snapshot =
-        |kind: &Arc<Kind>| Some((kind.clone(), subject.server.store.resource(&kind.storage_prefix)?.snapshot()));
+    let snapshot = |kind: &Arc<Kind>| {
+        Some((kind.clone(), subject.server.store.resource(&kind.storage_prefix)?.view().ok()?.snapshot()))
+    };
     subject.server.app.kinds.load().registry.iter().filter_map(snapshot).collect()
 }
 

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use kuorum_proto::v1::PrefixQuota;
+use kuorum_proto::v1::session_response::Room;
 use kuorum_raft::invariant::{Violation, debit};
 
 use crate::mvcc::Charge;
@@ -120,6 +121,14 @@ impl Account {
             return Err(Exceeded::ChangeLog { prefix: prefix(), used: with_change_log, allowed });
         }
         Ok(())
+    }
+
+    /// The reserve lies between the limit for Events and that for other creates.
+    pub fn room(&self, limit: u64) -> Room {
+        Room {
+            free_bytes: (limit - limit / UPDATES_PART).saturating_sub(self.object_bytes),
+            reserve_bytes: limit / OTHER_OBJECTS_PART - limit / UPDATES_PART,
+        }
     }
 
     pub fn report(&self, limit_bytes: u64) -> PrefixQuota {

@@ -151,7 +151,10 @@ impl Client {
         let FrontEnd { store, registers, .. } = &self.front_end;
         let is_current = store.fence(self.front_end.deadline()).await.is_ok();
         // Even a stale cache must be right for its revision.
-        self.front_end.observe_list(&registers.snapshot()).await && is_current
+        let Ok(snapshot) = registers.view().map(|view| view.snapshot()) else {
+            return false;
+        };
+        self.front_end.observe_list(&snapshot).await && is_current
     }
 
     async fn list_at_old_revision(&self) {

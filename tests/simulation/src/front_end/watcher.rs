@@ -52,7 +52,9 @@ impl Watcher {
     }
 
     async fn list(&self) {
-        let snapshot = self.front_end.registers.snapshot();
+        let Ok(snapshot) = self.front_end.registers.view().map(|view| view.snapshot()) else {
+            return;
+        };
         if self.front_end.observe_list(&snapshot).await {
             self.position.store(snapshot.revision(), Ordering::Relaxed);
         }

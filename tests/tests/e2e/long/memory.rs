@@ -136,6 +136,8 @@ fn a_cluster_starts_with_data_that_does_not_fit_and_the_manual_brings_it_back() 
     cluster.wait_for_log("apiserver-1", advice)?;
     wait::until("the report", || Ok(cluster.ctl(&["top"])?.to_string().contains(advice).then_some(())))?;
     ensure!(admin.get("/ui/state")?.body.contains(advice));
+    let size = cluster.wait_for_log("apiserver-1", "MiB would suffice")?;
+    ensure!(size.contains("resources are pods (") && size.contains("namespaces batch ("), "{size}");
     ensure!((admin.get("/livez")?.code, admin.get("/readyz")?.code) == (200, 500));
 
     let steps: [_; 3] = runbook::steps("out-of-memory.md", "Delete objects")?;
@@ -197,7 +199,7 @@ fn generated_histories_kill_no_front_end_and_lose_nothing() -> Result<()> {
     let _machine = lock_machine();
     let mut generator = script::python("memory/run");
     generator
-        .args(["--quick", "--seeds", "8,25,34"])
+        .args(["--quick", "--seeds", "8,19,25,34"])
         .env("KUORUM_BIN", paths::kuorum());
 
     let status = generator.status()?;

@@ -63,12 +63,17 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
     wait::until("every event", || Ok((watch.output().split_whitespace().eq(&rounds)).then_some(())))?;
 
     let mut count = 0;
-    wait::until("NOSPACE", || {
-        count += 1;
-        Ok(create_large(&cluster, &format!("more-{count}"), &text)?
-            .contains("database space exceeded")
-            .then_some(()))
-    })?;
+    let mut create_until = |refusal: &str| {
+        wait::until(refusal, || {
+            count += 1;
+            Ok(create_large(&cluster, &format!("more-{count}"), &text)?
+                .contains(refusal)
+                .then_some(()))
+        })
+    };
+    create_until("quota is nearly used up")?;
+    cluster.set_quota(8_800_000)?;
+    create_until("database space exceeded")?;
 
     let alarms = || {
         cluster
@@ -84,7 +89,7 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
     cluster.wait_until_usable("apiserver-1")?;
     wait::until("deletes", || {
         Ok(kubectl
-            .run(&["delete", "configmap", "more-1", "more-2", "--ignore-not-found"])
+            .run(&["delete", "configmap", "more-1", "more-2", "more-3", "more-4", "--ignore-not-found"])
             .ok())
     })?;
     wait::until("no alarm", || Ok((alarms() == 0).then_some(())))?;

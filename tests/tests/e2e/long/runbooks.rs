@@ -162,15 +162,20 @@ fn corrupt_member() -> Result<()> {
 #[test]
 fn nospace() -> Result<()> {
     let [status, usage, delete] = steps("NOSPACE")?;
-    survive_with(&[("KUORUM_QUOTA_BACKEND_BYTES", "4000000")], |_, operator| {
+    survive_with(&[("KUORUM_QUOTA_BACKEND_BYTES", "4000000")], |cluster, operator| {
         // An object above a tenth of the quota would be rejected without an alarm.
         let fill = "head -c 200000 /dev/urandom >blob; kubectl create cm large-$(date +%s%N) --from-file=blob";
-        wait::until("NOSPACE", || {
-            Ok(operator
-                .shell(fill, "")
-                .err()
-                .filter(|error| error.to_string().contains("database space exceeded")))
-        })?;
+        let fill_until = |refusal: &str| {
+            wait::until(refusal, || {
+                Ok(operator
+                    .shell(fill, "")
+                    .err()
+                    .filter(|error| error.to_string().contains(refusal)))
+            })
+        };
+        fill_until("quota is nearly used up")?;
+        cluster.set_quota(3_000_000)?;
+        fill_until("database space exceeded")?;
         wait::until("the alarm", || Ok(operator.run(&status, "")?.contains("NOSPACE").then_some(())))?;
         expect_failure(operator, fill, "", &["Warning: the store is full: `kuorum ctl usage`"])?;
 

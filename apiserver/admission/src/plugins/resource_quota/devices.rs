@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::objects::store_error;
-use kuorum_cache::Resource;
+use kuorum_cache::Snapshot;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Pod;
@@ -31,7 +31,7 @@ pub struct Devices {
     disabled: bool,
     /// The `extendedResourceName` of each DeviceClass, or an empty string if it has none.
     classes: BTreeMap<String, String>,
-    pods_and_claims: Option<(Resource, Resource)>,
+    pods_and_claims: Option<(Snapshot, Snapshot)>,
 }
 
 impl Devices {
@@ -44,7 +44,7 @@ impl Devices {
         let classes = resource("resource.k8s.io", "deviceclasses")?;
         classes.check_all_readable("").map_err(store_error)?;
 
-        let snapshot = classes.snapshot();
+        let snapshot = classes.view()?.snapshot();
         let names = snapshot.iter().map(|class| {
             (
                 class.name().to_owned(),
@@ -55,7 +55,9 @@ impl Devices {
                     .to_owned(),
             )
         });
-        let pods_and_claims = Some((resource("", "pods")?, resource("resource.k8s.io", "resourceclaims")?));
+        let pods = resource("", "pods")?.view()?.snapshot();
+        let claims = resource("resource.k8s.io", "resourceclaims")?.view()?.snapshot();
+        let pods_and_claims = Some((pods, claims));
         Ok(Devices { disabled: false, classes: names.collect(), pods_and_claims })
     }
 
@@ -98,7 +100,7 @@ impl Devices {
         let owner = owning_pod(claim)?;
         let namespace = object_meta(claim).namespace();
         let uid = owner.uid();
-        let pod = pods.get(namespace, owner.name())?.value();
+        let pod = pods.get(&format!("{namespace}/{}", owner.name()))?.value();
         let is_pods_claim = match Pod::of(&pod).status().extended_resource_claim_status().resource_claim_name() {
             "" => !has_older_sibling(claims, claim, uid),
             name => name == object_meta(claim).name(),
@@ -120,14 +122,14 @@ pub fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
 /// Whether the pod with this UID has a claim older than `claim`. Upstream orders claims by creation time and then by
 /// name, which also exempts a claim created in the same second with a lower name. This uses the create revision
 /// instead.
-fn has_older_sibling(claims: &Resource, claim: &Value, pod_uid: &str) -> bool {
+fn has_older_sibling(claims: &Snapshot, claim: &Value, pod_uid: &str) -> bool {
     let namespace = object_meta(claim).namespace();
     let created = claims
-        .get(namespace, object_meta(claim).name())
+        .get(&format!("{namespace}/{}", object_meta(claim).name()))
         .map_or(u64::MAX, |stored| stored.create_revision());
 
     let mentions_pod = memchr::memmem::Finder::new(pod_uid);
-    let mut cursor = claims.snapshot().cursor(namespace, "");
+    let mut cursor = claims.cursor(namespace, "");
     while let Some(other) = cursor.next_object() {
         if other.create_revision() < created
             && mentions_pod.find(&other.json()).is_some()

@@ -4,6 +4,7 @@
 //! events meanwhile, and applies the newer ones before any reader sees the resource. A load outlives a session, because
 //! the next one continues with the next event.
 
+use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::select_all;
@@ -64,13 +65,14 @@ struct Load {
 }
 
 enum Outcome {
-    Installed,
-    /// The objects of an evicted resource, and their revision. The session installs them, because it feeds their hub.
+    Staged,
+    /// The objects of an evicted resource, and their revision. The session publishes them, because it feeds their hub.
     Listed {
         values: Vec<DecodedValue>,
         revision: u64,
     },
-    TooLarge,
+    /// With the memory that the objects took when the load gave up.
+    TooLarge(usize),
     Failed,
 }
 
@@ -117,7 +119,7 @@ impl BackgroundLoads {
     /// Returns whether the next calls of [`BackgroundLoads::start`] try to load the unloaded resources again.
     pub fn reconsider_unloaded(&mut self, store: &StoreInner) -> bool {
         // Two loads at once could fail where each would succeed, and one may be about to unload its resource.
-        if !store.context.unloads.any() || !self.running.is_empty() {
+        if !store.context.unloads.is_closed() || !self.running.is_empty() {
             return false;
         }
 
@@ -148,7 +150,7 @@ impl BackgroundLoads {
     }
 
     /// Waits for a load to end, and makes its resource readable if it has succeeded. Cancel safe.
-    pub async fn finish_next(&mut self) {
+    pub async fn finish_next(&mut self, store: &Weak<StoreInner>) {
         if self.running.is_empty() {
             return std::future::pending().await;
         }
@@ -160,15 +162,16 @@ impl BackgroundLoads {
         }
 
         match outcome.unwrap_or(Outcome::Failed) {
-            Outcome::Installed => resource.finish_load(&backlog),
+            Outcome::Staged => resource.finish_load(&backlog),
             Outcome::Listed { values, revision } => {
                 tracing::info!(prefix = resource.spec().prefix, "a resource fits into memory again");
-                if resource.install(values, revision).is_ok() {
-                    resource.finish_load(&backlog);
-                }
+                resource.replace(values, revision, &backlog);
             }
-            Outcome::TooLarge if resource.is_loading() => resource.drop_objects(),
-            Outcome::TooLarge => tracing::debug!(prefix = resource.spec().prefix, "a resource still does not fit"),
+            Outcome::TooLarge(bytes) => match store.upgrade() {
+                Some(store) if resource.is_loading() => store.make_room_for(&resource, bytes),
+                // A later attempt displaces no other resource, or two could take turns.
+                _ => tracing::debug!(prefix = resource.spec().prefix, "a resource still does not fit"),
+            },
             Outcome::Failed => {}
         }
     }
@@ -185,15 +188,18 @@ impl BackgroundLoads {
 /// Loads the objects of a revision that is not older than `since`, where the backlog begins.
 async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since: u64) -> Outcome {
     let prefix = &resource.spec().prefix;
-    let mut listing = match list(&reader, range, &resource, since).await {
-        Ok(listing) => listing,
-        Err(LoadError::TooLarge) => return Outcome::TooLarge,
+    let mut listing = Listing::default();
+    let listed = list(&reader, range, &resource, since, &mut listing).await;
+    let bytes = listing.bytes_of(&resource);
+    match listed {
+        Ok(()) => {}
+        Err(LoadError::TooLarge) => return Outcome::TooLarge(bytes),
         Err(LoadError::Status(status)) => {
             tracing::warn!(prefix, reason = %failure_reason(&status), "a resource failed to load; retrying");
             tokio::time::sleep(RETRY_PAUSE).await;
             return Outcome::Failed;
         }
-    };
+    }
 
     let values = listing.take(&resource);
     let revision = listing.revision;
@@ -202,37 +208,41 @@ async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since
     }
 
     let objects = values.len();
-    let install = || resource.install(values, revision);
-    let installed = match Handle::current().runtime_flavor() {
-        RuntimeFlavor::MultiThread if objects > INDEXED_ON_WORKER_MAX => tokio::task::block_in_place(install),
-        _ => install(),
+    let stage = || resource.stage(values, revision);
+    let staged = match Handle::current().runtime_flavor() {
+        RuntimeFlavor::MultiThread if objects > INDEXED_ON_WORKER_MAX => tokio::task::block_in_place(stage),
+        _ => stage(),
     };
-    if installed.is_err() {
-        return Outcome::TooLarge;
+    if staged.is_err() {
+        return Outcome::TooLarge(bytes);
     }
 
     tracing::debug!(prefix, objects, revision, "loaded a resource");
-    Outcome::Installed
+    Outcome::Staged
 }
 
-async fn list(reader: &Reader, range: v1::RangeRequest, resource: &Resource, since: u64) -> Result<Listing, LoadError> {
+async fn list(
+    reader: &Reader,
+    range: v1::RangeRequest,
+    resource: &Resource,
+    since: u64,
+    listing: &mut Listing,
+) -> Result<(), LoadError> {
+    // The member counts such a resource first, so that it needs no memory at all unless it will stay.
     let is_disabled = resource.policy() == CachePolicy::Never(Evictable::Everything);
-    if is_disabled || (resource.is_uncached() && !fits_again(reader, resource).await?) {
+    if is_disabled || (resource.may_be_uncached() && !is_worth_caching(reader, resource).await?) {
         return Err(LoadError::TooLarge);
     }
 
-    let mut listing = Listing::default();
     let fits = |store: &StoreInner, bytes| store.has_room_to_load(resource, bytes);
-    reader
-        .read(vec![range], std::slice::from_ref(resource), &mut listing, fits)
-        .await?;
+    reader.read(vec![range], std::slice::from_ref(resource), listing, fits).await?;
     if listing.revision < since {
         return Err(Status::unavailable("the member is behind this front-end").into());
     }
-    Ok(listing)
+    Ok(())
 }
 
-async fn fits_again(reader: &Reader, resource: &Resource) -> Result<bool, Status> {
+async fn is_worth_caching(reader: &Reader, resource: &Resource) -> Result<bool, Status> {
     let room = reader.store.upgrade().map_or(0, |store| store.room_for_return());
     let size = reader.count(&resource.spec().prefix, room + 1).await?;
     Ok(size.cached_bytes() < room as u64)

@@ -243,7 +243,7 @@ impl Listing {
             .set(self.bytes);
     }
 
-    /// Drops the bodies that `resources` can do without, here and in their caches.
+    /// Drops the bodies that `resources` can do without.
     async fn evict_bodies(&mut self, resources: &[Resource]) {
         for resource in resources {
             if resource.policy().evictable() != Some(Evictable::Bodies) {
@@ -257,7 +257,6 @@ impl Listing {
                     tokio::task::yield_now().await;
                 }
             }
-            resource.evict().await;
         }
         self.bytes = self.values.values().flatten().map(DecodedValue::unshared_bytes).sum();
     }

@@ -1,8 +1,8 @@
-//! Fills the caches from the store at one revision. No events are applied meanwhile.
+//! Fills the caches that heartbeats and leader elections need, at one revision. No events are applied meanwhile. The
+//! other resources follow in the background, at the start and after a gap in the events alike.
 
 use std::time::Duration;
 
-use kuorum_proto::prefix::REGISTRY;
 use kuorum_proto::v1;
 
 use super::listing::{Listing, LoadError, Reader};
@@ -54,17 +54,9 @@ impl Session {
         position: Option<v1::Position>,
     ) -> Result<(), SessionEnd> {
         self.background.cancel().await;
-        let (resources, mut listing) = self.list_what_fits(self.reader(client), position).await?;
-        if listing.is_incomplete {
-            return Err(self.suspend());
-        }
-
+        let reader = self.reader(client);
+        let (resources, mut listing) = self.list_what_fits(reader, position).await?;
         let Listing { revision, history, restored_at, .. } = listing;
-        // The member should have refused such a position, but the caches must never go back in time.
-        if revision < self.revision() {
-            let message = format!("the member is at revision {revision}, behind this front-end's {}", self.revision());
-            return Err(SessionEnd::OtherHistory(message));
-        }
 
         let store = self.store()?;
         // Continue tokens from before a restore expire before the objects are replaced.
@@ -72,7 +64,7 @@ impl Session {
         let is_restored = self.position.history().is_some() && restored_at > self.revision();
         let total = listing.objects();
         for resource in resources {
-            resource.replace(listing.take(&resource), revision);
+            resource.replace(listing.take(&resource), revision, &[]);
         }
 
         for resource in store.resources().into_iter().filter(Resource::is_uncached) {
@@ -92,63 +84,55 @@ impl Session {
         Ok(())
     }
 
-    /// A reload holds both versions of each object that has changed. If they do not fit even without bodies, it starts
-    /// again without the largest resource.
+    /// A reload holds both versions of each object that has changed. If they do not fit, it starts again without the
+    /// largest resource.
     async fn list_what_fits(
-        &self,
+        &mut self,
         reader: Reader,
         position: Option<v1::Position>,
     ) -> Result<(Vec<Resource>, Listing), SessionEnd> {
-        let reloading = self.store()?.reloading.clone();
-        let _reloading = reloading.lock().await;
-
         loop {
-            let mut resources = self.store()?.resources();
-            let total = resources.len();
-
-            // The others are loaded in the background, if at all.
-            resources.retain(|resource| resource.is_cached() || self.is_needed_at_once(resource));
-            let is_everything = resources.len() == total;
-
+            // The first range fixes the revision.
             let mut listing = Listing::default();
-            match self
-                .list(&reader, &resources, is_everything, position.clone(), &mut listing)
-                .await
-            {
+            let state = v1::RangeRequest {
+                linearizable: true,
+                position: position.clone(),
+                ..self.keyspace.range(PREFIX_STATE)
+            };
+            if let Err(LoadError::Status(status)) = reader.read(vec![state], &[], &mut listing, |_, _| true).await {
+                return Err(status.into());
+            }
+            if listing.is_incomplete {
+                return Err(self.suspend());
+            }
+
+            // The member should have refused such a position, but the caches must never go back in time.
+            let (revision, own) = (listing.revision, self.revision());
+            if revision < own {
+                let message = format!("the member is at revision {revision}, behind this front-end's {own}");
+                return Err(SessionEnd::OtherHistory(message));
+            }
+
+            // Only now is the store known to work. Until then, the outdated caches were better than none.
+            let resources = postpone_large_resources(&*self.store()?);
+            match self.list(&reader, &resources, &mut listing).await {
                 Ok(()) => return Ok((resources, listing)),
                 Err(LoadError::Status(status)) => return Err(status.into()),
-                Err(LoadError::TooLarge) => drop_largest(&resources, listing),
+                Err(LoadError::TooLarge) => unload_largest(&resources, listing),
             }
         }
     }
 
-    fn is_needed_at_once(&self, resource: &Resource) -> bool {
-        let is_deferred = self.store.upgrade().is_none_or(|store| store.is_deferred(resource));
-        resource.is_loading() && resource.policy() == CachePolicy::Always && !is_deferred
-    }
-
-    /// The first range fixes the revision. It has either all keys, or only the cluster's state, and then a range for
-    /// each resource follows.
-    async fn list(
-        &self,
-        reader: &Reader,
-        resources: &[Resource],
-        is_everything: bool,
-        position: Option<v1::Position>,
-        listing: &mut Listing,
-    ) -> Result<(), LoadError> {
-        let can_shrink = resources.iter().any(Resource::may_be_dropped);
-        let fits = |store: &StoreInner, bytes| !can_shrink || store.context.memory.has_room_for(bytes);
-        let first = self.keyspace.range(if is_everything { REGISTRY } else { PREFIX_STATE });
-        let first = v1::RangeRequest { linearizable: true, position, ..first };
-        reader.read(vec![first], resources, listing, fits).await?;
-
+    async fn list(&self, reader: &Reader, resources: &[Resource], listing: &mut Listing) -> Result<(), LoadError> {
         // A store at revision 0 is empty, and a request for that revision would get the current one.
-        if !is_everything && listing.revision > 0 {
-            let ranges = self.ranges(resources, listing.revision, Some(start_of(listing.history)));
-            reader.read(ranges, resources, listing, fits).await?;
+        if listing.revision == 0 {
+            return Ok(());
         }
-        Ok(())
+
+        let can_shrink = resources.iter().any(Resource::may_be_unloaded);
+        let fits = |store: &StoreInner, bytes| !can_shrink || store.context.memory.has_room_for(bytes);
+        let ranges = self.ranges(resources, listing.revision, Some(start_of(listing.history)));
+        reader.read(ranges, resources, listing, fits).await
     }
 
     fn ranges(&self, resources: &[Resource], revision: u64, position: Option<v1::Position>) -> Vec<v1::RangeRequest> {
@@ -169,10 +153,22 @@ impl Session {
     }
 }
 
+/// Leaves the resources that can be large to background loads, and returns the others.
+fn postpone_large_resources(store: &StoreInner) -> Vec<Resource> {
+    let is_large = |resource: &Resource| resource.policy() != CachePolicy::Always || store.is_loaded_last(resource);
+    let (large, mut small): (Vec<_>, Vec<_>) = store.resources().into_iter().partition(is_large);
+    for resource in large.iter().filter(|resource| resource.contents().is_some()) {
+        resource.load_again();
+    }
+
+    small.retain(|resource| !resource.is_unloaded());
+    small
+}
+
 /// Frees the memory of a listing that does not fit, and of the resource that takes most with it.
-fn drop_largest(resources: &[Resource], listing: Listing) {
-    let candidates = resources.iter().filter(|resource| resource.may_be_dropped());
-    if let Some(largest) = candidates.max_by_key(|resource| resource.cached_bytes() + listing.bytes_of(resource)) {
-        largest.drop_objects();
+fn unload_largest(resources: &[Resource], listing: Listing) {
+    let bytes = |resource: &&Resource| (resource.cached_bytes() + listing.bytes_of(resource)) * resource.weight();
+    if let Some(largest) = resources.iter().filter(|resource| resource.may_be_unloaded()).max_by_key(bytes) {
+        largest.unload();
     }
 }
