@@ -14,6 +14,7 @@ mod edge;
 mod errors;
 mod impersonation;
 pub mod log_context;
+mod memory_pause;
 mod observation;
 mod overload;
 mod panic_guard;

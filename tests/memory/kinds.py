@@ -131,7 +131,9 @@ def headless_service() -> Content:
 
 
 def role() -> Content:
-    return annotated({"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"], "resourceNames": [NUMBER]}]})
+    return annotated(
+        {"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"], "resourceNames": [NUMBER]}]}
+    )
 
 
 def definition(part: Content, parts: int) -> Content:

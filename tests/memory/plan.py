@@ -7,7 +7,18 @@ from enum import Enum
 
 from . import steps
 from .formats import FORMATS, PROTOBUF
-from .kinds import BULK_KINDS, CONFIG_MAPS, DEFINITIONS_WITH_RULES, EVENTS, KINDS, LARGE_DEFINITIONS, NAMESPACES, PODS, ROLE_BINDINGS, Kind
+from .kinds import (
+    BULK_KINDS,
+    CONFIG_MAPS,
+    DEFINITIONS_WITH_RULES,
+    EVENTS,
+    KINDS,
+    LARGE_DEFINITIONS,
+    NAMESPACES,
+    PODS,
+    ROLE_BINDINGS,
+    Kind,
+)
 from .pods import STATUS_WRITERS
 from .population import SLICES, Likeness, Population
 
@@ -84,7 +95,9 @@ def draw_plan(seed: int, *, is_quick: bool, limit_mib: int | None) -> Plan:
     # Only controllers finish the deletion of these.
     has_controllers = rng.random() < 0.6 or bulk.plural in ("namespaces", "persistentvolumeclaims")
     history = History(rng, QUICK if is_quick else FULL, limits_mib, populations)
-    drawn = [history.runaway(bulk, has_controllers=has_controllers), *history.aftermath()] if seed % 2 else history.draw()
+    drawn = (
+        [history.runaway(bulk, has_controllers=has_controllers), *history.aftermath()] if seed % 2 else history.draw()
+    )
     return Plan(seed, topology, limits_mib, has_controllers, populations, watches, drawn)
 
 

@@ -96,12 +96,7 @@ def remove(step: Runaway, writer: Writer, requests: Requests, accepted: Accepted
     if step.population.has_finalizer:
         # All objects are marked before the first one goes, which is when a deletion takes the most.
         for number in (numbers[0], max(numbers, key=requests.path_of)):
-            until(
-                f"{requests.path_of(number)} is terminating",
-                lambda number=number: b'"deletionTimestamp"' in front_end.exchange(requests.get(number)).body,
-                timeout,
-                interval=0.5,
-            )
+            wait_until_terminating(front_end, requests.get(number), timeout)
         writer.insist(accepted, (Write(number, requests.remove_finalizer(number)) for number in numbers))
 
     page = Request("GET", f"{requests.path}?limit=1&labelSelector=slice", accept=METADATA)
@@ -113,6 +108,15 @@ def remove(step: Runaway, writer: Writer, requests: Requests, accepted: Accepted
     )
     if step.removal != Removal.NAMESPACE:
         check_resumption(step, writer, requests)
+
+
+def wait_until_terminating(front_end: FrontEnd, get: Request, timeout: int) -> None:
+    until(
+        f"{get.path} is terminating",
+        lambda: b'"deletionTimestamp"' in front_end.exchange(get).body,
+        timeout,
+        interval=0.5,
+    )
 
 
 def deletion(removal: Removal) -> Request:

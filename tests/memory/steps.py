@@ -158,4 +158,17 @@ class Verify:
         return "compare all front-ends and watches with the model"
 
 
-Step = Runaway | Readers | Create | Grow | Relabel | StatusWaves | List | Delete | DeleteCollection | Restart | Recover | Verify
+Step = (
+    Runaway
+    | Readers
+    | Create
+    | Grow
+    | Relabel
+    | StatusWaves
+    | List
+    | Delete
+    | DeleteCollection
+    | Restart
+    | Recover
+    | Verify
+)

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 pub use crate::context::{PastEvents, PastKeys, PastRead, PastReader, RANGE_BYTES_MAX};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
-use crate::occupancy::Room;
 use crate::policy::{CachePolicy, Evictable};
+use crate::reserve::Room;
 use crate::resource::Resource;
 use crate::txn::{CommitOutcome, Txn};
 

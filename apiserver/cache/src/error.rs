@@ -2,7 +2,7 @@
 
 use kuorum_schema::request::Undecided;
 
-use crate::occupancy::Refusal;
+use crate::reserve::Refusal;
 
 /// A resource does not have its objects in memory. That passes, so a request gets 429, and a controller retries.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

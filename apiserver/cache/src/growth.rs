@@ -3,18 +3,16 @@
 use std::sync::atomic::Ordering;
 
 use crate::error::StoreError;
-use crate::inner::StoreInner;
-use crate::occupancy::{Limit, Refusal, Room};
+use crate::inner::{ReserveMark, StoreInner};
+use crate::reserve::{Limit, Refusal, Room};
 use crate::resource::Resource;
-
-/// An object takes at most about this many times its estimate, with its part of the controllers' indexes.
-const ESTIMATE_FACTOR: usize = 2;
 
 /// What a write adds to the data.
 #[derive(Clone, Copy, Debug)]
 pub struct Growth<'a> {
     /// Empty for a cluster-scoped object.
     pub namespace: &'a str,
+    pub is_create: bool,
     /// 0 for a write that only takes more memory.
     pub stored_bytes: usize,
     /// Whether the write may use the reserve, however much its namespace takes.
@@ -23,14 +21,32 @@ pub struct Growth<'a> {
 
 impl StoreInner {
     pub fn is_short(&self) -> bool {
-        self.context.memory.room().is_short() || self.room(Limit::Quota).is_short() || self.context.unloads.is_closed()
+        let unloads = &self.context.unloads;
+        self.context.memory.room().is_short()
+            || self.context.quota.read().is_short()
+            || unloads.is_closed()
+            || (self.was_short_before_reload.load(Ordering::Relaxed) && unloads.has_absent())
     }
 
+    /// Returns the room in the unit of the occupants' sizes.
     fn room(&self, limit: Limit) -> Room {
-        match limit {
-            Limit::Memory => self.memory_room(),
-            Limit::Quota => *self.context.quota.read(),
+        if limit == Limit::Quota {
+            return *self.context.quota.read();
         }
+
+        let Room { free, reserve } = self.memory_room();
+        let factor = self.heap_per_estimate();
+        Room {
+            free: (free as f64 / factor) as usize,
+            reserve: (reserve as f64 / factor).ceil() as usize,
+        }
+    }
+
+    /// Estimates miss the indexes, which for some objects are many times as large as they are.
+    fn heap_per_estimate(&self) -> f64 {
+        let memory = &self.context.memory;
+        let heap = memory.shares().above_base(memory.heap_without_loads());
+        (heap as f64 / self.context.occupancy.cached_bytes().max(1) as f64).max(1.0)
     }
 
     /// The heap also holds requests, which come and go, and must not take the reserve from those whom it is for. So the
@@ -41,8 +57,9 @@ impl StoreInner {
             return measured;
         }
 
-        let object_bytes = ESTIMATE_FACTOR * self.context.occupancy.cached_bytes();
-        let unused = self.reserve_end.load(Ordering::Relaxed).saturating_sub(object_bytes);
+        let mark = *self.reserve_mark.lock();
+        let grown = self.context.occupancy.cached_bytes() as f64 - mark.object_bytes as f64;
+        let unused = (mark.free as f64 - grown * self.heap_per_estimate()) as usize;
         Room {
             free: unused.clamp(measured.free, measured.reserve - 1),
             ..measured
@@ -53,9 +70,8 @@ impl StoreInner {
     pub fn measure_heap(&self) -> usize {
         let heap = self.context.memory.measure();
         let room = self.memory_room();
-        let object_bytes = ESTIMATE_FACTOR * self.context.occupancy.cached_bytes();
-        self.reserve_end
-            .store(object_bytes + room.free.min(room.reserve), Ordering::Relaxed);
+        let object_bytes = self.context.occupancy.cached_bytes();
+        *self.reserve_mark.lock() = ReserveMark { free: room.free.min(room.reserve), object_bytes };
         heap
     }
 
@@ -66,33 +82,45 @@ impl StoreInner {
         }
 
         let prefix = &resource.spec().prefix;
+        let no_memory = || StoreError::NoMemory(prefix.clone());
+        // The heap and the occupants' sizes say nothing while the largest data is missing.
+        if self.context.unloads.is_closed() {
+            return if growth.is_essential { Ok(()) } else { Err(no_memory()) };
+        }
+        if let Some(missing) = self.next_deferred().filter(|_| !growth.is_essential) {
+            return Err(missing.not_loaded().into());
+        }
+
         let check_share = |limit| {
-            let occupancy = &self.context.occupancy;
-            let checked = occupancy.check(limit, self.room(limit), prefix, growth.namespace, growth.stored_bytes);
-            checked.map_err(StoreError::Refused)
+            let room = self.room(limit);
+            let checked = self
+                .context
+                .occupancy
+                .check(limit, room, prefix, growth.namespace, growth.stored_bytes);
+            // If nothing is left, a small namespace is not to blame.
+            checked.or_else(|refusal| match refusal {
+                _ if room.free == 0 && refusal.bytes <= room.reserve => Ok(()),
+                refusal => Err(StoreError::Refused(refusal)),
+            })
         };
 
-        // The heap of a closed front-end is small, but only because it lacks data that belongs there.
-        let is_closed = self.context.unloads.is_closed();
-        if is_closed && growth.is_essential {
-            return Ok(());
+        if !growth.is_essential && !self.is_about_to_shrink(resource) {
+            check_share(Limit::Memory)?;
         }
-        let memory = self.memory_room();
-        if is_closed || memory.free == 0 {
-            return Err(match check_share(Limit::Memory) {
-                Err(StoreError::Refused(refusal)) if refusal.bytes > memory.reserve => StoreError::Refused(refusal),
-                _ => StoreError::NoMemory(prefix.clone()),
-            });
+        if self.room(Limit::Memory).free == 0 {
+            return Err(no_memory());
         }
         if growth.is_essential {
             return Ok(());
         }
 
-        if !self.is_about_to_shrink(resource) {
-            check_share(Limit::Memory)?;
+        // Either requests fill the heap, which passes, or objects that take much more than their estimate.
+        if self.context.memory.is_overfull() {
+            return Err(StoreError::Overloaded("this front-end's memory is full".to_owned()));
         }
-        // A full store rejects the write itself, with the error that clients know from etcd.
-        if growth.stored_bytes > 0 && self.room(Limit::Quota).free > 0 {
+        // A full store rejects a create itself, with the error that clients know from etcd.
+        let is_left_to_store = growth.is_create && self.room(Limit::Quota).free == 0;
+        if growth.stored_bytes > 0 && !is_left_to_store {
             check_share(Limit::Quota)?;
         }
         Ok(())

@@ -1,19 +1,19 @@
 //! The registered resources: the part of a store that its backend updates.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use kuorum_proto::v1;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::StoreError;
 use crate::key::resource_prefix;
 use crate::observer::Observer;
 use crate::own_writes::OwnWrites;
-use crate::pressure::LastFit;
 use crate::resource::Resource;
 use crate::txn::CommitOutcome;
 
@@ -25,9 +25,11 @@ pub(crate) struct StoreInner {
     pub handler_factories: Mutex<Vec<HandlerFactory>>,
     /// Signaled when a resource needs to be loaded separately.
     pub registered: Arc<Notify>,
-    /// The estimate of the objects at which the reserve of memory is used up. See `growth`.
-    pub reserve_end: AtomicUsize,
-    pub last_fit: Mutex<Option<LastFit>>,
+    pub reserve_mark: Mutex<ReserveMark>,
+    pub was_short_before_reload: AtomicBool,
+    /// See [`crate::Store::is_exhausted`].
+    pub is_exhausted: AtomicBool,
+    pub excess: Mutex<Excess>,
     pub own_writes: OwnWrites,
     /// See [`crate::Store::defer`].
     pub deferred: OnceLock<&'static [&'static str]>,
@@ -35,6 +37,21 @@ pub(crate) struct StoreInner {
     pub aged_revision: AtomicU64,
     /// See [`crate::Store::wrong_prefix`].
     pub wrong_prefix: watch::Sender<Option<String>>,
+}
+
+/// How much of the memory's reserve was free at the last measurement, and the estimate of the objects then.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ReserveMark {
+    pub free: usize,
+    pub object_bytes: usize,
+}
+
+/// What tells whether a heap that is too large is so because of its data.
+#[derive(Default)]
+pub(crate) struct Excess {
+    pub since: Option<Instant>,
+    /// The estimate of the data when memory was last not full.
+    pub data_bytes_before: Option<usize>,
 }
 
 type HandlerFactory = Box<dyn Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync>;

@@ -14,9 +14,9 @@
 //!
 //! A module imports only modules that come before it in this list:
 //!
-//! 1. Data: `error`, `invariants`, `key`, `value`, `resource_metrics`, `slow_path`, `transform`, `object`, `memory`,
-//!    `occupancy`, `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`, `shared_reads`,
-//!    `negotiation`, `own_writes`, `unloads`.
+//! 1. Data: `reserve`, `error`, `invariants`, `key`, `value`, `resource_metrics`, `slow_path`, `transform`, `object`,
+//!    `memory`, `occupancy`, `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`,
+//!    `shared_reads`, `negotiation`, `own_writes`, `unloads`.
 //! 2. One resource: `context`, `watch`, `resource`, `uncached`, `past_objects`, `bodies`, `read_through`, `unreadable`,
 //!    `eviction`, `compaction`, `replay`, `initial_events`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `pressure`, `growth`, `apply`, `backend`.
@@ -50,6 +50,7 @@ mod pressure;
 mod read_through;
 mod remote;
 mod replay;
+mod reserve;
 mod resource;
 mod resource_metrics;
 mod shared_reads;
@@ -79,12 +80,12 @@ pub use object::{
     limit_encodings, resume_encodings, suspend_encodings,
 };
 pub use observer::Observer;
-pub use occupancy::{Limit, Occupant, Refusal, Room};
 pub use past_objects::PastRange;
 pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
 pub use policy::{CachePolicy, Evictable};
 pub use read_through::Lookup;
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
+pub use reserve::{Limit, Occupant, Refusal, Room};
 pub use resource::{Resource, ResourceSpec, View};
 pub use slow_path::SlowPath;
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::RwLock;
 
 use crate::object::Object;
-use crate::occupancy::Room;
+use crate::reserve::Room;
 
 const MIB: usize = 1 << 20;
 /// What a cached object costs beyond its JSON (`docs/hardware.md`).
@@ -63,6 +63,10 @@ impl MemoryShares {
     /// With a heap that stays larger, the front-end closes.
     pub fn heap_max(self) -> usize {
         self.heap_at(28)
+    }
+
+    pub(crate) fn above_base(self, heap: usize) -> usize {
+        heap.saturating_sub(self.base)
     }
 
     /// Returns the size of the heap when so many 32nds of the memory for data are in use.
@@ -202,6 +206,12 @@ impl MemoryBudget {
         let shares = self.shares();
         let free = shares.heap_when_full().saturating_sub(self.heap_without_loads());
         Room { free, reserve: shares.reserve() }
+    }
+
+    /// Whether the heap is beyond full by more than the reserve. Nothing that lasts may then be added, by anyone.
+    pub fn is_overfull(&self) -> bool {
+        let shares = self.shares();
+        self.heap_without_loads() > shares.heap_when_full() + shares.reserve()
     }
 
     pub fn is_exhausted(&self) -> bool {

@@ -15,20 +15,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::inner::StoreInner;
+use crate::inner::{Excess, StoreInner};
 use crate::resource::Resource;
 use crate::unloads::UnloadCount;
 
-/// How long the heap may be too large while the data does not grow. Aborted responses take two seconds to end.
+/// How long the heap may be too large for another reason than new data. Aborted responses take two seconds to end.
 const EXCESS_TIME_MAX: Duration = Duration::from_secs(3);
 /// A ring keeps this much of its events at any age, which spares the watchers of a quiet resource a new list.
 const AGELESS_RING_BYTES: usize = 256 << 10;
-
-/// The last moment at which the heap was small enough.
-pub(crate) struct LastFit {
-    at: Instant,
-    object_bytes: usize,
-}
 
 impl StoreInner {
     /// Keeps the rings of all resources within their share of the memory.
@@ -107,38 +101,47 @@ impl StoreInner {
     }
 
     /// Closes the front-end if the heap is too large even without the `request_bytes` that requests have reserved, and
-    /// stays so or keeps growing. Before that, it aborts the responses that hold old versions.
+    /// stays so or has grown by data. Before that, it aborts the responses that hold old versions.
     pub fn close_if_exhausted(&self, request_bytes: usize) {
         let memory = &self.context.memory;
-        let heap_max = memory.shares().heap_max();
+        let shares = memory.shares();
         let heap = memory.heap_without_loads();
-        if heap > heap_max {
+        if heap > shares.heap_max() {
             self.context.pins.evict_all();
         }
 
-        let now = LastFit { at: Instant::now(), object_bytes: memory.objects.bytes() };
-        let mut last_fit = self.last_fit.lock();
-        let Some(last) = last_fit.as_ref().filter(|_| heap.saturating_sub(request_bytes) > heap_max) else {
-            *last_fit = Some(now);
-            return;
-        };
-
-        // This front-end refuses growth by now, so any further data comes through another one, and will not stop.
-        let is_growing = memory.is_significant(now.object_bytes.saturating_sub(last.object_bytes));
-        if (is_growing || now.at - last.at > EXCESS_TIME_MAX) && self.unload_largest() {
-            *last_fit = Some(LastFit { object_bytes: memory.objects.bytes(), ..now });
+        // With the controllers' indexes, objects take up to twice their estimate.
+        let data_bytes = 2 * self.context.occupancy.cached_bytes();
+        let mut excess = self.excess.lock();
+        if heap <= shares.heap_when_full() {
+            excess.data_bytes_before = Some(data_bytes);
         }
+        let data_bytes_before = *excess.data_bytes_before.get_or_insert(data_bytes);
+
+        let is_exhausted = heap.saturating_sub(request_bytes) > shares.heap_max() && self.has_much_data();
+        self.is_exhausted.store(is_exhausted, Ordering::Relaxed);
+        if !is_exhausted {
+            excess.since = None;
+            return;
+        }
+
+        // This front-end has long refused growth, so such data comes through another one, and will not stop.
+        let has_grown = data_bytes.saturating_sub(data_bytes_before) > shares.heap_max() - shares.heap_when_full();
+        let has_lasted = excess.since.get_or_insert_with(Instant::now).elapsed() > EXCESS_TIME_MAX;
+        if (has_grown || has_lasted) && self.unload_largest() {
+            *excess = Excess::default();
+        }
+    }
+
+    /// Otherwise something else fills the heap, such as connections. To close would then take the front-end out of
+    /// service, and free little.
+    fn has_much_data(&self) -> bool {
+        let memory = &self.context.memory;
+        memory.objects.bytes() >= memory.shares().transient() / 2
     }
 
     /// Unloads the largest resource, and returns whether it has done so.
     pub fn unload_largest(&self) -> bool {
-        let memory = &self.context.memory;
-        // If the objects are this small, something else fills the heap, such as connections. To close would then take
-        // the front-end out of service, and free little.
-        if memory.objects.bytes() < memory.shares().transient() / 2 {
-            return false;
-        }
-
         // An eviction, which keeps the resource in service, gets its chance first.
         let largest = self.largest().filter(|largest| !largest.can_free_bodies());
         largest.inspect(Resource::unload).is_some()
@@ -191,8 +194,8 @@ impl StoreInner {
         let heap = self.context.memory.measure();
         let shares = self.context.memory.shares();
 
-        // The room that an absent resource has left is not free, because that resource must return first.
-        if heap > shares.heap_for_eviction() || self.context.unloads.has_absent() {
+        // The room that an unloaded resource has left is not free, because that resource must return first.
+        if heap > shares.heap_for_eviction() || self.context.unloads.is_closed() {
             return 0;
         }
 

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kuorum_proto::v1;
@@ -18,11 +19,11 @@ use crate::inner::StoreInner;
 use crate::invariants::Violation;
 use crate::memory::{MemoryShares, MemoryUsage};
 use crate::observer::Observer;
-use crate::occupancy::Refusal;
 use crate::pinned::{Pinned, PinnedStats};
 use crate::policy::CachePolicy;
 use crate::remote::Remote;
 use crate::remote::connect::Config;
+use crate::reserve::Refusal;
 use crate::resource::{Resource, ResourceSpec};
 use crate::resource_metrics::Operation;
 use crate::transform::ValueTransformer;
@@ -367,6 +368,21 @@ impl Store {
     /// with the memory that requests have reserved.
     pub fn close_if_exhausted(&self, request_bytes: usize) {
         self.inner.close_if_exhausted(request_bytes);
+    }
+
+    /// Whether the heap is above [`MemoryShares::heap_when_full`].
+    pub fn is_full(&self) -> bool {
+        self.inner.context.memory.room().free == 0
+    }
+
+    /// Whether the heap is so large that neither objects nor watches should be added.
+    pub fn is_overfull(&self) -> bool {
+        self.inner.context.memory.is_overfull()
+    }
+
+    /// Whether the front-end will close unless its heap shrinks, as of the last [`Store::close_if_exhausted`].
+    pub fn is_exhausted(&self) -> bool {
+        self.inner.is_exhausted.load(Ordering::Relaxed)
     }
 
     /// Closes the front-end at once if the heap is above [`MemoryShares::heap_max`]. It is for a task that builds

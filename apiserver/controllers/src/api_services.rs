@@ -26,15 +26,12 @@ const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 
 /// Creates the missing APIServices of the built-in groups, and deletes those of versions that are turned off.
-pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackError> {
+pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), ControllerError> {
     let served = app.kinds.load_full();
     let Ok((_, existing)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
         return Ok(());
     };
-    // The controller creates them too, once the front-end has opened again.
-    let Ok(existing) = existing.view().map(|view| view.snapshot()) else {
-        return Ok(());
-    };
+    let existing = existing.view()?.snapshot();
 
     let built_in = served.registry.groups().iter().filter(|group| !group.custom);
     // The aggregator's own group has no APIService.

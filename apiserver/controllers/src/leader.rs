@@ -37,7 +37,7 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases
 const TERMS: &str = "/registry/kuorum/terms/";
 
 /// Runs `work` whenever this front-end holds the Lease `name`, until it drains, which must end `work`. `term` is set
-/// before each run. A closed front-end leaves the Lease to the others.
+/// before each run. A front-end that is closed or reloads leaves the Lease to the others.
 pub async fn run<F>(app: &Arc<App>, name: &str, identity: &str, term: &Term, work: impl Fn() -> F)
 where
     F: Future<Output = ()>,
@@ -70,11 +70,15 @@ where
 
         let loss = tokio::select! {
             () = work() => return election.release().await,
-            () = app.store.wait_for_residence(|| app.store.is_closed()) => Loss::Closed,
+            () = app.store.wait_for_residence(|| !app.store.is_intact()) => Loss::Incomplete,
             loss = election.renew_until_lost(revision) => loss,
         };
-        if loss == Loss::Closed {
-            tracing::warn!(lease = name, identity = holder, "this front-end is closed; releasing the controller lease");
+        if loss == Loss::Incomplete {
+            tracing::warn!(
+                lease = name,
+                identity = holder,
+                "the caches are incomplete; releasing the controller lease"
+            );
             election.release().await;
             continue;
         }
@@ -95,8 +99,8 @@ where
 #[derive(PartialEq, Eq)]
 enum Loss {
     NotRenewed,
-    /// The controllers cannot run here, because the data does not fit into memory.
-    Closed,
+    /// The controllers cannot run here, because the front-end is closed or reloads.
+    Incomplete,
     /// The Lease is still this front-end's, but a restore has brought back an earlier term.
     Restored,
     /// A front-end with the same advertised address has begun a term. The two would keep deposing each other.

@@ -30,6 +30,9 @@ pub use retries::backoff;
 pub use schedule::{Action, Outcome};
 pub use watch::Change;
 
+/// Each attempt holds several decoded copies of its object, for which a full heap has little room.
+const ATTEMPTS_WHEN_FULL: usize = 8;
+
 pub trait Controller: Send + Sync {
     /// Brings the object at `key` closer to its desired state. The key is retried after an error.
     ///
@@ -90,7 +93,7 @@ impl Runner {
     /// Like [`Runner::run`] without pauses, for a controller that has no watches and reads no index.
     pub async fn run_even_if_closed(&self, app: &App) {
         app.work_queues.register(self.queue.status());
-        app.drain.run_until_cancelled(self.run_queue()).await;
+        app.drain.run_until_cancelled(self.run_queue(&app.store)).await;
     }
 
     async fn run_while_intact(&self, store: &Store) {
@@ -98,25 +101,26 @@ impl Runner {
             // The count is read first, so that it tells of any unload that the check has missed.
             let unload_count = store.unload_count();
             if store.is_intact() {
-                store.until_unload(unload_count, self.run_queue()).await;
+                store.until_unload(unload_count, self.run_queue(store)).await;
             } else {
                 store.wait_for_residence(|| store.is_intact()).await;
             }
         }
     }
 
-    async fn run_queue(&self) {
+    async fn run_queue(&self, store: &Store) {
         let _open = self.queue.open();
         self.controller.start(&self.queue).await;
-        tokio::join!(self.controller.follow(&self.queue), self.dispatch());
+        tokio::join!(self.controller.follow(&self.queue), self.dispatch(store));
     }
 
-    async fn dispatch(&self) {
+    async fn dispatch(&self, store: &Store) {
         let mut attempts = FuturesUnordered::new();
         loop {
+            let has_room = attempts.len() < ATTEMPTS_WHEN_FULL || !store.is_full();
             tokio::select! {
                 biased;
-                key = self.queue.next() => attempts.push(self.attempt(key)),
+                key = self.queue.next(), if has_room => attempts.push(self.attempt(key)),
                 // Most attempts never wait, and would keep the other controllers from running.
                 Some(()) = attempts.next() => checkpoint().await,
             }

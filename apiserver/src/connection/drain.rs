@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kuorum_apiserver_http::watch_drain::WatchDrain;
+use kuorum_cache::Store;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -112,9 +113,7 @@ impl Connections {
                 let drained = async {
                     // New watches are refused by now, so none is very short. The front-ends of a zone take turns.
                     sleep(RECONNECT_MIN.mul_f64(rand::random_range(1.0..2.0))).await;
-                    tracing::warn!(
-                        "caches are stale or incomplete: ending all watches, and asking clients to reconnect"
-                    );
+                    tracing::warn!("caches are stale: ending all watches, and asking clients to reconnect");
                     drain_in_steps(&open, STALE_GRACE_PERIOD).await;
                     sleep(STALE_PAUSE).await;
                 };
@@ -129,6 +128,19 @@ impl Connections {
                     () = recovered => {}
                     () = drained => {}
                 }
+            }
+        }
+    }
+
+    /// Drains all connections at once whenever the front-end closes. If only some watches of a controller ended, it would
+    /// compare what the others still tell it with outdated objects.
+    pub fn drain_when_closed(&self, store: Store) -> impl Future<Output = Infallible> + use<> {
+        let open = self.open.clone();
+        async move {
+            loop {
+                store.wait_for_residence(|| store.is_closed()).await;
+                drain_in_steps(&open, Duration::ZERO).await;
+                store.wait_for_residence(|| !store.is_closed()).await;
             }
         }
     }

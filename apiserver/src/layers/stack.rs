@@ -30,6 +30,7 @@ use super::edge::Edge;
 use super::errors::EncodeErrors;
 use super::impersonation::Impersonation;
 use super::log_context::LogContext;
+use super::memory_pause::MemoryPause;
 use super::observation::Observation;
 use super::overload::Overload;
 use super::panic_guard::PanicGuard;
@@ -53,6 +54,7 @@ pub fn build_handler_chain(router: Router, config: &Config) -> Box<dyn HandlerCh
         .layer_fn(Authentication)
         .layer_fn(Audit)
         .layer_fn(Impersonation::new)
+        .layer_fn(MemoryPause)
         .layer_fn(Closed)
         .layer_fn(Overload)
         .layer_fn(CpuIsolation)

@@ -71,8 +71,10 @@ pub async fn serve(app: &Arc<App>, listener: Listener, handshakes: Arc<Handshake
     // Before the initial load there are no watches, and Leases are served.
     let stale = acceptor
         .connections
-        .drain_while_stale(|| app.store.is_closed() || (app.store.ready() && app.store.is_stale()));
-    acceptor.accept_until(&listener, shutdown.run_until_cancelled(stale)).await;
+        .drain_while_stale(|| app.store.ready() && app.store.is_stale());
+    let closed = acceptor.connections.drain_when_closed(app.store.clone());
+    let drains = futures_util::future::join(stale, closed);
+    acceptor.accept_until(&listener, shutdown.run_until_cancelled(drains)).await;
     let grace_period = acceptor.accept_until(&listener, announce_shutdown(app, &listener)).await;
     listener.backlog().for_each(|(socket, client)| acceptor.spawn(socket, client));
 

@@ -7,7 +7,7 @@ use kuorum_apiserver_options::Config;
 use kuorum_cache::{MemoryShares, Room};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
-use tokio::time::{Duration, sleep};
+use tokio::time::{Duration, Instant, sleep};
 
 use crate::harness::{MERGE, Server, TestResponse, without_service_accounts};
 use crate::unloading::{annotation, deployment, pod};
@@ -160,10 +160,19 @@ async fn an_update_that_ends_sharing_counts_as_growth() {
     for name in ["a", "b", "c"] {
         let mut replica = pod(name);
         replica["metadata"]["annotations"] = annotation(20_000)["metadata"]["annotations"].clone();
+        replica["metadata"]["finalizers"] = json!(["example.com/f", "example.com/g"]);
         cluster.as_tenant("POST", &format!("{TEAM}/pods"), &replica).await.is(201);
     }
 
+    let path = format!("{TEAM}/pods/b");
+    cluster.as_tenant("DELETE", &path, &json!({})).await.is(200);
+
     cluster.set_heap(63);
+    let mut removal = json!({"metadata": {"finalizers": ["example.com/f"], "annotations": {"a": "y".repeat(20_000)}}});
+    cluster.as_tenant("PATCH", &path, &removal).await.is(507);
+    removal["metadata"]["annotations"] = json!({});
+    cluster.as_tenant("PATCH", &path, &removal).await.is(200);
+
     let rewrite = |key: &str, bytes: usize| json!({"metadata": {"annotations": {key: "y".repeat(bytes)}}});
     cluster
         .as_tenant("PATCH", &format!("{TEAM}/pods/c"), &rewrite("a", 20_000))
@@ -173,4 +182,28 @@ async fn an_update_that_ends_sharing_counts_as_growth() {
         .as_tenant("PATCH", &format!("{TEAM}/pods/p0"), &rewrite("b", 190_000))
         .await
         .is(200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_pause_and_watches_are_refused_before_a_front_end_closes() {
+    let cluster = Crowded::start().await;
+    let server = &cluster.server;
+    cluster.set_heap(90);
+    server.store.close_if_exhausted(0);
+    cluster
+        .as_tenant("GET", &format!("{SHOP}/pods?watch=1"), &Value::Null)
+        .await
+        .is(429);
+
+    let duration = async |path: &str| {
+        let begun = Instant::now();
+        server.get(path).await.is(200);
+        begun.elapsed()
+    };
+    assert_eq!(duration(&format!("{LEASES}/team/leases/l")).await, Duration::ZERO);
+    assert_eq!(duration(SHOP).await, Duration::from_secs(1));
+
+    cluster.set_heap(80);
+    server.store.close_if_exhausted(0);
+    assert_eq!(duration(SHOP).await, Duration::ZERO);
 }

@@ -35,7 +35,7 @@ use super::write::TxnWriter;
 use crate::inner::StoreInner;
 use crate::invariants::{Violation, check_event_order};
 use crate::negotiation::Negotiation;
-use crate::occupancy::Room;
+use crate::reserve::Room;
 use crate::resource::Resource;
 
 /// The pause after all members were tried. It starts short, because an election takes less than a second.

@@ -131,14 +131,26 @@ impl Resource {
     /// Builds the indexes of a background load. Readers see its objects only after [`Resource::finish_load`].
     pub(crate) fn stage(&self, values: Vec<DecodedValue>, revision: u64) -> Result<(), TooLarge> {
         let _writer = self.shared.writer.lock();
-        let state: fn(Staged) -> Residence = match *self.shared.residence.borrow() {
-            Residence::Loading(_) => Residence::Loading,
-            Residence::Unloaded(_) => Residence::Unloaded,
-            Residence::Cached(_) | Residence::Uncached | Residence::Unregistered => return Ok(()),
-        };
-
+        let Some(state) = self.absent_state() else { return Ok(()) };
         self.show(values, revision, |contents| self.enter(state(Some(contents.clone()))))
             .inspect_err(|TooLarge| self.leave_for(state(None), revision))
+    }
+
+    /// Drops what a load has staged, or the next one would need room beside it.
+    pub(crate) fn abandon_load(&self) {
+        let _writer = self.shared.writer.lock();
+        if let Some(state) = self.absent_state() {
+            self.leave_for(state(None), self.current_revision());
+        }
+    }
+
+    /// Returns the current variant, if it is one of those that wait for a load.
+    fn absent_state(&self) -> Option<fn(Staged) -> Residence> {
+        match *self.shared.residence.borrow() {
+            Residence::Loading(_) => Some(Residence::Loading),
+            Residence::Unloaded(_) => Some(Residence::Unloaded),
+            Residence::Cached(_) | Residence::Uncached | Residence::Unregistered => None,
+        }
     }
 
     /// Makes a staged resource `Cached`, with the events that have arrived during its load.

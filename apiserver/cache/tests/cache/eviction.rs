@@ -69,7 +69,12 @@ impl Fixture {
 
     /// Returns whether an ordinary and an essential write are still accepted.
     fn accepted(&self) -> [bool; 2] {
-        let growth = |is_essential| Growth { namespace: "", stored_bytes: 100, is_essential };
+        let growth = |is_essential| Growth {
+            namespace: "",
+            is_create: true,
+            stored_bytes: 100,
+            is_essential,
+        };
         [false, true].map(|is_essential| self.store.check_growth(&self.things, growth(is_essential)).is_ok())
     }
 
@@ -202,14 +207,29 @@ async fn writes_are_refused_by_the_size_of_the_heap_and_not_by_estimates() {
 #[tokio::test]
 async fn only_objects_use_up_the_reserve() {
     let fixture = Fixture::new(CachePolicy::Always).await;
-    fixture.set_heap(50).await;
-    fixture.set_heap(85).await;
-    assert_eq!(fixture.accepted(), [true, true]);
+    fixture.put("large", MEMORY_BYTES / 2).await.unwrap();
+    let growth = Growth {
+        namespace: "small",
+        is_create: true,
+        stored_bytes: 100,
+        is_essential: false,
+    };
+    let check_at = async |percent| {
+        fixture.set_heap(percent).await;
+        fixture.store.check_growth(&fixture.things, growth)
+    };
+    assert_eq!([check_at(55).await, check_at(80).await], [Ok(()), Ok(())]);
+    assert!(matches!(check_at(85).await, Err(StoreError::Overloaded(_))));
 
-    fixture.put("large", MEMORY_BYTES / 15).await.unwrap();
-    fixture.set_heap(85).await;
-    assert_eq!(fixture.accepted(), [false, false]);
-    fixture.set_heap(70).await;
+    fixture.put("more", MEMORY_BYTES / 10).await.unwrap();
+    assert!(matches!(check_at(80).await, Err(StoreError::NoMemory(_))));
+    assert_eq!(check_at(70).await, Ok(()));
+}
+
+#[tokio::test]
+async fn the_largest_is_refused_even_if_it_takes_many_times_its_estimate() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    fixture.set_heap(63).await;
     assert_eq!(fixture.accepted(), [false, true]);
 }
 
@@ -236,7 +256,7 @@ async fn a_front_end_closes_only_if_eviction_cannot_help_and_opens_with_a_margin
     for policy in [CachePolicy::Always, CachePolicy::IfRoom(Evictable::Bodies)] {
         let fixture = Fixture::new(policy).await;
         assert!(!fixture.closes_at(50, 0));
-        fixture.put_many(100..2000).await;
+        fixture.put_many(100..3000).await;
         let mut watcher = fixture.watch(None).await;
         let list = fixture.things.pin(&fixture.things.view().unwrap().snapshot());
 
@@ -249,7 +269,7 @@ async fn a_front_end_closes_only_if_eviction_cannot_help_and_opens_with_a_margin
         assert!(fixture.things.view().is_err() && fixture.things.cached_bytes() == 0);
         assert!(list.eviction().is_pending());
         assert!(matches!(watcher.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchError::Closed)));
-        assert_eq!(fixture.things.count("").await, Ok(2000));
+        assert_eq!(fixture.things.count("").await, Ok(3000));
 
         let opens_at = |percent| {
             fixture.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
@@ -273,6 +293,8 @@ async fn requests_and_brief_peaks_close_nothing_and_pins_go_first() {
     assert!(!fixture.closes_at(80, 0) && !list.eviction().is_pending());
 
     assert!(!fixture.closes_at(95, 0) && list.eviction().is_pending());
+    fixture.put_many(2000..2500).await;
+    assert!(!fixture.closes_at(95, 0) && fixture.store.is_exhausted());
     tokio::time::advance(Duration::from_secs(60)).await;
     assert!(!fixture.closes_at(95, 10) && !fixture.closes_at(95, 0));
     tokio::time::advance(Duration::from_secs(4)).await;

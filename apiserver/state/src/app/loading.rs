@@ -31,8 +31,6 @@ const LOAD_GRACE: Duration = Duration::from_secs(1);
 /// `Retry-After` grows exponentially at this rate per second. Upstream: `calculateRetryAfterForUnreadyCache`.
 const RETRY_AFTER_GROWTH: f64 = 0.06;
 const RETRY_AFTER_SECONDS_MAX: u32 = 30;
-/// A closed front-end does not load its data again any sooner.
-const CLOSED_RETRY_AFTER_SECONDS: u32 = 5;
 const OPEN_INTERVAL: Duration = Duration::from_secs(1);
 const CLOSED: &str = "this front-end is closed, because the data does not fit into its memory";
 const NOT_LOADED: &str = "the store's objects are not loaded yet";
@@ -149,7 +147,6 @@ impl App {
         let is_closed = self.store.is_closed();
         let backoff = match priority {
             Priority::Heartbeat | Priority::Critical => 1,
-            _ if is_closed => CLOSED_RETRY_AFTER_SECONDS,
             _ => (RETRY_AFTER_GROWTH * self.load_begun().elapsed().as_secs_f64()).exp() as u32,
         };
         let seconds = backoff.clamp(1, RETRY_AFTER_SECONDS_MAX);

@@ -30,15 +30,40 @@ impl ObjectStorage<'_> {
         let old_bytes = old.map_or(0, |old| old.object.stored_json_len());
         let stored_bytes = encoded.json().len().saturating_sub(old_bytes);
         if let Some(old) = old.filter(|_| stored_bytes == 0)
-            && (removes_finalizer(&old.value, new) || !self.resource.would_take_more(&old.object, &encoded.pack()))
+            && (self.only_removes_finalizers(old, new) || !self.resource.would_take_more(&old.object, &encoded.pack()))
         {
             return Ok(());
         }
 
         let is_small = stored_bytes <= ESSENTIAL_BYTES_MAX;
         let is_essential = is_small && self.is_essential(old, new, stored_bytes);
-        let growth = Growth { namespace: self.namespace(), stored_bytes, is_essential };
+        let growth = Growth {
+            namespace: self.namespace(),
+            is_create: old.is_none(),
+            stored_bytes,
+            is_essential,
+        };
         store.check_growth(&self.resource, growth).map_err(store_error)
+    }
+
+    /// A deletion must be able to finish, even if the object then shares less with its replicas.
+    fn only_removes_finalizers(&self, old: &CurrentObject, new: &Value) -> bool {
+        let finalizers = |object: &Value| object_meta(object).finalizers().iter().count();
+        let rest = |object: &Value| {
+            let mut rest = object.clone();
+            if let Value::Object(metadata) = &mut rest["metadata"] {
+                metadata.retain(|name, _| !matches!(&**name, "finalizers" | "managedFields" | "resourceVersion"));
+            }
+            rest
+        };
+        (old.object.deleting() || self.is_trusted())
+            && finalizers(new) < finalizers(&old.value)
+            && rest(new) == rest(&old.value)
+    }
+
+    /// Whether the user is an administrator, a node or a part of the control plane.
+    fn is_trusted(&self) -> bool {
+        self.request.base.priority() > Priority::Workload
     }
 
     /// Whether a small write keeps the cluster running, or helps to end the shortage. A tenant with the role `edit` can
@@ -51,7 +76,7 @@ impl ObjectStorage<'_> {
 
         // A controller may have to write the status of a terminating object before it removes its finalizer.
         let is_terminating = old.object.deleting();
-        if self.request.base.priority() <= Priority::Workload {
+        if !self.is_trusted() {
             return is_terminating && self.request.info.subresource() == "status";
         }
         is_terminating
@@ -59,10 +84,6 @@ impl ObjectStorage<'_> {
             || HEARTBEATS.contains(&resource)
             || (is_stopped(new) && !is_stopped(&old.value))
     }
-}
-
-fn removes_finalizer(old: &Value, new: &Value) -> bool {
-    object_meta(new).finalizers().iter().count() < object_meta(old).finalizers().iter().count()
 }
 
 /// Custom workloads use the same two fields as the built-in ones.

@@ -123,11 +123,11 @@ impl Account {
         Ok(())
     }
 
-    /// The reserve lies between the limit for Events and that for other creates.
+    /// The reserve is the upper half between the limit for Events and that for other creates. Updates have more.
     pub fn room(&self, limit: u64) -> Room {
         Room {
             free_bytes: (limit - limit / UPDATES_PART).saturating_sub(self.object_bytes),
-            reserve_bytes: limit / OTHER_OBJECTS_PART - limit / UPDATES_PART,
+            reserve_bytes: (limit / OTHER_OBJECTS_PART - limit / UPDATES_PART) / 2,
         }
     }
 

@@ -181,6 +181,7 @@ impl BackgroundLoads {
         for load in self.running.drain(..) {
             load.task.abort();
             let _ = load.task.await;
+            load.resource.abandon_load();
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Fills the caches that heartbeats and leader elections need, at one revision. No events are applied meanwhile. The
 //! other resources follow in the background, at the start and after a gap in the events alike.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kuorum_proto::v1;
@@ -155,6 +156,7 @@ impl Session {
 
 /// Leaves the resources that can be large to background loads, and returns the others.
 fn postpone_large_resources(store: &StoreInner) -> Vec<Resource> {
+    store.was_short_before_reload.store(store.is_short(), Ordering::Relaxed);
     let is_large = |resource: &Resource| resource.policy() != CachePolicy::Always || store.is_loaded_last(resource);
     let (large, mut small): (Vec<_>, Vec<_>) = store.resources().into_iter().partition(is_large);
     for resource in large.iter().filter(|resource| resource.contents().is_some()) {
