@@ -31,7 +31,12 @@ pub fn configure(app: &App) {
 }
 
 fn apply_limit(app: &App) {
-    let shares = shares(Limit::lowest(app.config.memory.memory_limit), &app.config);
+    let limit = Limit::lowest(app.config.memory.memory_limit);
+    if let Some(limit_member) = app.config.observability.process.limit_member {
+        limit_member(limit.bytes);
+    }
+
+    let shares = shares(limit, &app.config);
     app.set_memory(shares);
     kuorum_cache::limit_encodings(shares.transient());
 }
@@ -56,7 +61,7 @@ pub fn limit_for(bytes: u64, config: &Config) -> u64 {
 
 fn base_bytes(config: &Config) -> u64 {
     // A member's caches and write buffers take about twice as much.
-    if config.observability.process.has_member {
+    if config.observability.process.limit_member.is_some() {
         3 * BASE_BYTES
     } else {
         BASE_BYTES

@@ -82,6 +82,9 @@ def main() -> int:
             print(result.report, flush=True)
             if not result.has_passed:
                 failed.append(result.seed)
+        # An idle worker can miss the SIGTERM with which the block ends.
+        pool.close()
+        pool.join()
 
     print(f"{len(plans) - len(failed)} of {len(plans)} seeds passed")
     if failed:

@@ -50,8 +50,8 @@ pub(crate) struct ReserveMark {
 #[derive(Default)]
 pub(crate) struct Excess {
     pub since: Option<Instant>,
-    /// The estimate of the data when memory was last not full.
-    pub data_bytes_before: Option<usize>,
+    /// The lowest estimate of the data since memory was last not full.
+    pub least_data_bytes: Option<usize>,
 }
 
 type HandlerFactory = Box<dyn Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync>;

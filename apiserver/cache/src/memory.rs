@@ -11,6 +11,7 @@ use crate::object::Object;
 use crate::reserve::Room;
 
 const MIB: usize = 1 << 20;
+const BUSY_BYTES: usize = 4 * MIB;
 /// What a cached object costs beyond its JSON (`docs/hardware.md`).
 pub(crate) const OBJECT_OVERHEAD_BYTES: usize = 300;
 
@@ -41,18 +42,18 @@ impl MemoryShares {
 
     /// What has been dropped returns if the heap then stays below this.
     pub fn heap_for_return(self) -> usize {
-        self.heap_at(14)
+        self.heap_for_data(14)
     }
 
     /// With a larger heap, the largest resources are evicted, and what can be rebuilt is dropped.
     pub fn heap_for_eviction(self) -> usize {
-        self.heap_at(18)
+        self.heap_for_data(18)
     }
 
     /// With a larger heap, nothing may grow, and a closed front-end stays closed. The rest is for requests, and for what
     /// a deletion adds: its timestamp, and the work of the collectors.
     pub fn heap_when_full(self) -> usize {
-        self.heap_at(23)
+        self.heap_for_data(23)
     }
 
     /// The last bytes below [`MemoryShares::heap_when_full`], which those who take the most may not use.
@@ -67,6 +68,12 @@ impl MemoryShares {
 
     pub(crate) fn above_base(self, heap: usize) -> usize {
         heap.saturating_sub(self.base)
+    }
+
+    /// Like [`MemoryShares::heap_at`], less what a busy front-end needs for its threads' caches and
+    /// its small requests, however little data it has.
+    fn heap_for_data(self, thirty_seconds: usize) -> usize {
+        self.heap_at(thirty_seconds) - self.base.min(BUSY_BYTES)
     }
 
     /// Returns the size of the heap when so many 32nds of the memory for data are in use.
@@ -91,8 +98,8 @@ impl MemoryShares {
         self.transient().min(self.heap_max().saturating_sub(heap) / 4)
     }
 
-    /// Returns the most that a request may take, if it is the only large one.
-    pub fn single_request(self, heap: usize) -> usize {
+    /// Returns what is left before the process exceeds its limit.
+    pub fn unused(self, heap: usize) -> usize {
         self.heap_at(32).saturating_sub(heap)
     }
 
@@ -208,10 +215,10 @@ impl MemoryBudget {
         Room { free, reserve: shares.reserve() }
     }
 
-    /// Whether the heap is beyond full by more than the reserve. Nothing that lasts may then be added, by anyone.
+    /// Whether the heap has less than half a reserve left before it is too large. Nothing that lasts may then be added, by anyone.
     pub fn is_overfull(&self) -> bool {
         let shares = self.shares();
-        self.heap_without_loads() > shares.heap_when_full() + shares.reserve()
+        self.heap_without_loads() > shares.heap_max() - shares.reserve() / 2
     }
 
     pub fn is_exhausted(&self) -> bool {

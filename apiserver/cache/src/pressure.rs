@@ -110,13 +110,13 @@ impl StoreInner {
             self.context.pins.evict_all();
         }
 
-        // With the controllers' indexes, objects take up to twice their estimate.
-        let data_bytes = 2 * self.context.occupancy.cached_bytes();
+        let data_bytes = self.context.occupancy.cached_bytes();
         let mut excess = self.excess.lock();
-        if heap <= shares.heap_when_full() {
-            excess.data_bytes_before = Some(data_bytes);
-        }
-        let data_bytes_before = *excess.data_bytes_before.get_or_insert(data_bytes);
+        let least_data_bytes = match excess.least_data_bytes {
+            Some(least) if heap > shares.heap_when_full() => least.min(data_bytes),
+            _ => data_bytes,
+        };
+        excess.least_data_bytes = Some(least_data_bytes);
 
         let is_exhausted = heap.saturating_sub(request_bytes) > shares.heap_max() && self.has_much_data();
         self.is_exhausted.store(is_exhausted, Ordering::Relaxed);
@@ -125,8 +125,9 @@ impl StoreInner {
             return;
         }
 
-        // This front-end has long refused growth, so such data comes through another one, and will not stop.
-        let has_grown = data_bytes.saturating_sub(data_bytes_before) > shares.heap_max() - shares.heap_when_full();
+        // This front-end has long refused growth. A deletion adds little, so more than is left must have come through
+        // another one, and will not stop.
+        let has_grown = data_bytes - least_data_bytes > shares.unused(heap);
         let has_lasted = excess.since.get_or_insert_with(Instant::now).elapsed() > EXCESS_TIME_MAX;
         if (has_grown || has_lasted) && self.unload_largest() {
             *excess = Excess::default();

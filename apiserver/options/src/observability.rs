@@ -37,8 +37,8 @@ pub struct Process {
     pub heap_bytes: Option<fn() -> usize>,
     /// Makes the allocator return its free pages, if it holds more than so many bytes.
     pub purge_above: Option<fn(usize)>,
-    /// Whether a member runs in the same process, and so within the same memory limit.
-    pub has_member: bool,
+    /// Set if a member runs in the same process. It tells that member the memory limit of both.
+    pub limit_member: Option<fn(u64)>,
     /// Whether it replaces another front-end, which goes on serving if this one exits.
     pub is_replacement: bool,
     /// Whether it serves a copy of a cluster for inspection. See
@@ -56,7 +56,7 @@ impl Default for Process {
             profiler: None,
             heap_bytes: None,
             purge_above: None,
-            has_member: false,
+            limit_member: None,
             is_replacement: false,
             is_read_only: false,
         }

@@ -224,7 +224,7 @@ impl Request {
             }
             let decoding = Box::pin(self.reserve_memory(&memory.decoded, bytes)).await?;
             // The queue admits any request that is alone.
-            if bytes > store.memory_shares().single_request(store.memory_usage().heap) {
+            if bytes > store.memory_shares().unused(store.memory_usage().heap) {
                 return Err(ApiError::too_many_requests("the data leaves too little memory for this request", 1));
             }
             *self.body_memory.lock() = Some(decoding);

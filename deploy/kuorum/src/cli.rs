@@ -130,10 +130,11 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         ..Process::default()
     };
 
+    let limit_member: Option<fn(u64)> = Some(kuorum_storage::engine::share_memory_limit);
     let mut command = Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command;
     match &mut command {
-        Command::Dev(args) => args.config.observability.process = Process { has_member: true, ..process },
-        Command::Standalone(args) => args.front_end.observability.process = Process { has_member: true, ..process },
+        Command::Dev(args) => args.config.observability.process = Process { limit_member, ..process },
+        Command::Standalone(args) => args.front_end.observability.process = Process { limit_member, ..process },
         Command::Apiserver(args) => args.config.observability.process = process,
         _ => {}
     }

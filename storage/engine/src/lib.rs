@@ -29,6 +29,7 @@ pub use location::{StateLocation, StateVolume};
 pub use raft_log::codec::{decode_applied, encode_applied};
 pub use raft_log::{LogTuning, RaftLog, prepare_spare};
 pub use rocks::RocksEngine;
+pub use sizes::share_memory_limit;
 pub use space::FsUsage;
 pub use verify::verify;
 

@@ -1,6 +1,8 @@
 //! The sizes of RocksDB's buffers and levels, which follow the size of the data. None of them is part of the disk
 //! format. See `docs/decisions/storage.md`.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 /// Below this much data, memory matters more than compactions, which have little to rewrite.
 const LARGE_BYTES_MIN: u64 = 512 << 20;
 /// Memtables stop growing here, because a Raft snapshot pauses the state machine while it flushes one.
@@ -11,6 +13,15 @@ const COMPRESSION_RATIO: u64 = 16;
 const MEMTABLE_PART: u64 = 32;
 /// A large database is compacted in large steps, whose output must fit on the disk.
 const FREE_SPACE_PART: u64 = 4;
+
+/// Process-wide, like the block cache.
+static SHARED_MEMORY_LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
+
+/// Announces that a front-end runs in this process, within this memory limit. The buffers then grow no further than for
+/// as much data, because the front-end may have filled the memory by the time that they do.
+pub fn share_memory_limit(bytes: u64) {
+    SHARED_MEMORY_LIMIT.store(bytes, Ordering::Relaxed);
+}
 
 /// Sizes in bytes, ordered from small to large.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +75,7 @@ impl Sizes {
         let bytes = data_bytes.max(LARGE_BYTES_MIN.min(COMPRESSION_RATIO * file_bytes.min(data_bytes)));
         let bytes = bytes.min(free_disk_bytes / FREE_SPACE_PART);
         let sizes = self.clamp(Self::of(bytes), Self::of(2 * bytes));
+        let sizes = sizes.min(Self::of(SHARED_MEMORY_LIMIT.load(Ordering::Relaxed)));
         if sizes.memtable == Self::SMALL.memtable {
             return Self::SMALL;
         }

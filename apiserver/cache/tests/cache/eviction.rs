@@ -302,6 +302,17 @@ async fn requests_and_brief_peaks_close_nothing_and_pins_go_first() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn new_data_closes_a_front_end_at_once_even_if_as_much_has_just_been_deleted() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    fixture.put("old", MEMORY_BYTES / 2).await.unwrap();
+    assert!(!fixture.closes_at(60, 0));
+    fixture.delete("old").await;
+    assert!(!fixture.closes_at(75, 0));
+    fixture.put("new", MEMORY_BYTES / 6).await.unwrap();
+    assert!(fixture.closes_at(90, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn nothing_is_unloaded_if_objects_are_not_what_fills_the_heap() {
     let fixture = Fixture::new(CachePolicy::Always).await;
     for _ in 0..3 {
