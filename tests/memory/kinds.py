@@ -67,7 +67,7 @@ def role_binding() -> Content:
 
 
 def event() -> Content:
-    pod = {"kind": "Pod", "namespace": NAMESPACE, "name": f"web-{NUMBER}"}
+    pod = {"kind": "Pod", "name": f"web-{NUMBER}"}
     return annotated({"involvedObject": pod, "reason": "Started", "message": "Started the container"})
 
 

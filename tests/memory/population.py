@@ -65,7 +65,7 @@ class Requests:
     def __init__(self, population: Population, owners: Sequence[Content], namespace: str = NAMESPACE) -> None:
         self.population = population
         self.path = population.kind.path(namespace)
-        self.bodies = [body(population, owner) for owner in owners] or [body(population, None)]
+        self.bodies = [body(population, owner, namespace) for owner in owners] or [body(population, None, namespace)]
 
     def create(self, number: int) -> Request:
         content = self.bodies[number % len(self.bodies)]
@@ -105,8 +105,10 @@ class Requests:
         return f"{self.path}/{name_of(number)}{self.population.kind.name_suffix}"
 
 
-def body(population: Population, owner: Content | None) -> bytes:
+def body(population: Population, owner: Content | None, namespace: str) -> bytes:
     content = population.kind.content()
+    if "involvedObject" in content:
+        content["involvedObject"]["namespace"] = namespace
     metadata = content.setdefault("metadata", {})
     name = NAME_PREFIX + NUMBER + population.kind.name_suffix
     metadata |= {"name": name, "labels": {"slice": _SLICE, "mark": "0000"}}

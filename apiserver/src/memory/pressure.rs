@@ -30,6 +30,7 @@ pub async fn relieve_pressure(app: Arc<App>) {
 }
 
 async fn watch_heap(app: &App, shortage: &Notify) {
+    let mut pool_quarter = app.store.memory_shares().transient();
     loop {
         let shares = app.store.memory_shares();
         let heap = app.store.measure_heap();
@@ -43,7 +44,11 @@ async fn watch_heap(app: &App, shortage: &Notify) {
             tracing::info!("memory is no longer short; caching protobuf and conversions again");
         }
 
-        app.divide_pool();
+        // On a front-end with room, the pool stays at its full size.
+        let quarter = shares.pool_quarter(heap);
+        if std::mem::replace(&mut pool_quarter, quarter) != quarter {
+            app.divide_pool();
+        }
         app.store.close_if_exhausted(app.overload.bodies.held());
         if let Some(purge_above) = app.config.observability.process.purge_above {
             purge_above(shares.heap_for_eviction());

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kuorum_apiserver_telemetry::monitoring;
+use kuorum_cache::Store;
+use kuorum_cache_testing::InMemory;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -44,7 +46,7 @@ impl Fixture {
     async fn start() -> Self {
         let fixture = Fixture { queue: Queue::new("test"), script: Arc::default() };
         let runner = Runner::new(fixture.queue.clone(), fixture.script.clone());
-        tokio::spawn(async move { runner.run_queue().await });
+        tokio::spawn(async move { runner.run_queue(&Store::memory()).await });
         sleep(SECOND).await;
         fixture
     }
