@@ -86,7 +86,7 @@ pub fn filling_namespace(scene: &Scene) -> Result<()> {
         words: &[&logged],
         log: "apiserver-2",
         logged: &logged,
-        consequences: &["NOSPACE"],
+        consequences: &["NOSPACE", "refuses growth in namespace \"shop\""],
     };
     scene.expect(&finding, || Ok(()))
 }
