@@ -11,7 +11,7 @@ use crate::object::Object;
 use crate::reserve::Room;
 
 const MIB: usize = 1 << 20;
-const BUSY_BYTES: usize = 4 * MIB;
+const BUSY_BYTES: usize = 2 * MIB;
 /// What a cached object costs beyond its JSON (`docs/hardware.md`).
 pub(crate) const OBJECT_OVERHEAD_BYTES: usize = 300;
 

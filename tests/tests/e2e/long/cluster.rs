@@ -159,6 +159,8 @@ fn without_a_quorum_rejections_are_prompt_and_accurate() -> Result<()> {
     for survivor in [Survivor::Leader, Survivor::Follower] {
         let kept = format!("kept-{survivor:?}").to_lowercase();
         ensure!(send("POST", MAPS, &kept)?.code == 201);
+        // A response can overtake its event. This read waits until the cache has it.
+        ensure!(send("GET", &format!("{MAPS}/{kept}"), "")?.code == 200);
         let leader = cluster.leader()?;
         let mut lost: Vec<String> = cluster.store_names().into_iter().filter(|name| *name != leader).collect();
         if matches!(survivor, Survivor::Follower) {

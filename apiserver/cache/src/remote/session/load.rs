@@ -60,8 +60,6 @@ impl Session {
         let Listing { revision, history, restored_at, .. } = listing;
 
         let store = self.store()?;
-        // Continue tokens from before a restore expire before the objects are replaced.
-        store.context.progress.compact(history.first_revision.max(restored_at));
         let is_restored = self.position.history().is_some() && restored_at > self.revision();
         let total = listing.objects();
         for resource in resources {
@@ -113,6 +111,10 @@ impl Session {
                 let message = format!("the member is at revision {revision}, behind this front-end's {own}");
                 return Err(SessionEnd::OtherHistory(message));
             }
+
+            // Watches and continue tokens from before a restore expire before any object is dropped or replaced.
+            let expired = listing.history.first_revision.max(listing.restored_at);
+            self.store()?.context.progress.compact(expired);
 
             // Only now is the store known to work. Until then, the outdated caches were better than none.
             let resources = postpone_large_resources(&*self.store()?);
