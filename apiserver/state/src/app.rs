@@ -11,7 +11,7 @@ pub mod extensions;
 pub mod health;
 pub mod identity_leases;
 pub mod key_locks;
-pub mod loading;
+mod loading;
 pub mod node_clients;
 pub mod release;
 pub mod work_queues;

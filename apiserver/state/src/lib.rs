@@ -24,5 +24,6 @@ pub mod backends;
 pub mod conversion;
 pub mod custom;
 pub mod objects;
+pub mod opening;
 pub mod response;
 pub mod warm_up;

@@ -73,7 +73,7 @@ impl Server {
         store.start();
         tokio::spawn(kuorum_apiserver_state::app::release::run(app.clone()));
         tokio::spawn(kuorum_apiserver_state::custom::run(app.clone()));
-        tokio::spawn(kuorum_apiserver_state::app::loading::open_when_whole(app.clone()));
+        tokio::spawn(kuorum_apiserver_state::opening::open_when_whole(app.clone()));
         tokio::spawn(kuorum_apiserver_controllers::crds::run(app.clone()));
         Server { app, store }
     }

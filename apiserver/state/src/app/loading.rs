@@ -1,7 +1,4 @@
-//! The order in which a front-end loads its caches, its responses while it lacks one, and its opening after it has been
-//! closed. Upstream: KEP-4568.
-
-use std::sync::Arc;
+//! The order in which a front-end loads its caches, and its responses while it lacks one. Upstream: KEP-4568.
 
 use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_http::status::ApiError;
@@ -12,7 +9,6 @@ use kuorum_schema::request::Undecided;
 use tokio::time::{Duration, Instant};
 
 use super::App;
-use crate::custom;
 
 const PODS: &str = "/registry/core/pods/";
 /// The resources that hold most of a large cluster's data, in the order of loading. Heartbeats and leader election need
@@ -31,26 +27,11 @@ const LOAD_GRACE: Duration = Duration::from_secs(1);
 /// `Retry-After` grows exponentially at this rate per second. Upstream: `calculateRetryAfterForUnreadyCache`.
 const RETRY_AFTER_GROWTH: f64 = 0.06;
 const RETRY_AFTER_SECONDS_MAX: u32 = 30;
-const OPEN_INTERVAL: Duration = Duration::from_secs(1);
 const CLOSED: &str = "this front-end is closed, because the data does not fit into its memory";
 const NOT_LOADED: &str = "the store's objects are not loaded yet";
 /// These define the served APIs. Without them, an API would seem not to exist.
 const API_DEFINITIONS: [&str; 2] =
     ["/registry/apiextensions.k8s.io/customresourcedefinitions/", "/registry/apiregistration.k8s.io/apiservices/"];
-
-/// Opens the front-end whenever it is closed, and all its data fits again with a margin.
-pub async fn open_when_whole(app: Arc<App>) {
-    loop {
-        app.store.wait_for_residence(|| app.store.is_closed()).await;
-        tokio::time::sleep(OPEN_INTERVAL).await;
-
-        // Schemas are several times as large as their CRDs, and are parsed only after those have been loaded.
-        let unload_count = app.store.unload_count();
-        if custom::catch_up(&app, Instant::now() + OPEN_INTERVAL).await.is_ok() {
-            app.store.open_if_room(unload_count);
-        }
-    }
-}
 
 impl App {
     /// Whether all resources except the deferred ones are loaded, and the cluster's release is known.
