@@ -91,8 +91,7 @@ impl StoreInner {
             return Err(missing.not_loaded().into());
         }
 
-        let check_share = |limit| {
-            let room = self.room(limit);
+        let check_share = |limit, room: Room| {
             let checked = self
                 .context
                 .occupancy
@@ -104,10 +103,11 @@ impl StoreInner {
             })
         };
 
+        let memory_room = self.room(Limit::Memory);
         if !growth.is_essential && !self.is_about_to_shrink(resource) {
-            check_share(Limit::Memory)?;
+            check_share(Limit::Memory, memory_room)?;
         }
-        if self.room(Limit::Memory).free == 0 {
+        if memory_room.free == 0 {
             return Err(no_memory());
         }
         if growth.is_essential {
@@ -119,9 +119,10 @@ impl StoreInner {
             return Err(StoreError::Overloaded("this front-end's memory is full".to_owned()));
         }
         // A full store rejects a create itself, with the error that clients know from etcd.
-        let is_left_to_store = growth.is_create && self.room(Limit::Quota).free == 0;
+        let quota_room = self.room(Limit::Quota);
+        let is_left_to_store = growth.is_create && quota_room.free == 0;
         if growth.stored_bytes > 0 && !is_left_to_store {
-            check_share(Limit::Quota)?;
+            check_share(Limit::Quota, quota_room)?;
         }
         Ok(())
     }

@@ -27,8 +27,8 @@ pub(crate) struct StoreInner {
     pub registered: Arc<Notify>,
     pub reserve_mark: Mutex<ReserveMark>,
     pub was_short_before_reload: AtomicBool,
-    /// See [`crate::Store::is_exhausted`].
-    pub is_exhausted: AtomicBool,
+    /// Whether `excess` has begun. Each request reads this, so it takes no lock.
+    pub is_about_to_close: AtomicBool,
     pub excess: Mutex<Excess>,
     pub own_writes: OwnWrites,
     /// See [`crate::Store::defer`].

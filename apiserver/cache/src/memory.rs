@@ -50,8 +50,8 @@ impl MemoryShares {
         self.heap_for_data(18)
     }
 
-    /// With a larger heap, nothing may grow, and a closed front-end stays closed. The rest is for requests, and for what
-    /// a deletion adds: its timestamp, and the work of the collectors.
+    /// The objects may grow until the heap would be this large without requests. With a larger heap, a closed front-end
+    /// stays closed. The rest is for requests, and for what a deletion adds: its timestamp, and the collectors' work.
     pub fn heap_when_full(self) -> usize {
         self.heap_for_data(23)
     }

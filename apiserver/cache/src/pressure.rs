@@ -119,7 +119,7 @@ impl StoreInner {
         excess.least_data_bytes = Some(least_data_bytes);
 
         let is_exhausted = heap.saturating_sub(request_bytes) > shares.heap_max() && self.has_much_data();
-        self.is_exhausted.store(is_exhausted, Ordering::Relaxed);
+        self.is_about_to_close.store(is_exhausted, Ordering::Relaxed);
         if !is_exhausted {
             excess.since = None;
             return;
@@ -155,15 +155,14 @@ impl StoreInner {
         }
 
         match self.largest() {
-            Some(largest) if largest.weighted_bytes() > bytes * resource.weight() => largest.unload(),
+            Some(largest) if largest.weighted_bytes(0) > bytes * resource.weight() => largest.unload(),
             _ if resource.may_be_unloaded() => resource.unload(),
             _ => {}
         }
     }
 
     fn largest(&self) -> Option<Resource> {
-        let candidates = self.significant().into_iter().filter(Resource::may_be_unloaded);
-        candidates.max_by_key(Resource::weighted_bytes)
+        first_to_unload(&self.significant(), |_| 0).cloned()
     }
 
     /// Opens a closed front-end if it has all resources, has lost none since `since`, and has a margin.
@@ -237,8 +236,14 @@ impl StoreInner {
     }
 }
 
+/// Returns the resource that takes most, together with what a load has read of it.
+pub(crate) fn first_to_unload(resources: &[Resource], loaded_bytes: impl Fn(&Resource) -> usize) -> Option<&Resource> {
+    let candidates = resources.iter().filter(|resource| resource.may_be_unloaded());
+    candidates.max_by_key(|resource| resource.weighted_bytes(loaded_bytes(resource)))
+}
+
 impl Resource {
-    fn weighted_bytes(&self) -> usize {
-        self.cached_bytes() * self.weight()
+    fn weighted_bytes(&self, loaded_bytes: usize) -> usize {
+        (self.cached_bytes() + loaded_bytes) * self.weight()
     }
 }

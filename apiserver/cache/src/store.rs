@@ -381,12 +381,13 @@ impl Store {
     }
 
     /// Whether the front-end will close unless its heap shrinks, as of the last [`Store::close_if_exhausted`].
-    pub fn is_exhausted(&self) -> bool {
-        self.inner.is_exhausted.load(Ordering::Relaxed)
+    pub fn is_about_to_close(&self) -> bool {
+        self.inner.is_about_to_close.load(Ordering::Relaxed)
     }
 
     /// Closes the front-end at once if the heap is above [`MemoryShares::heap_max`]. It is for a task that builds
-    /// something large from the objects, between its steps.
+    /// something large from the objects, between its steps. What it builds can be most of the heap, so the front-end
+    /// closes however small the objects themselves are.
     pub fn close_unless_room(&self) {
         let memory = &self.inner.context.memory;
         if memory.heap() > memory.shares().heap_max() && memory.is_exhausted() {

@@ -29,7 +29,7 @@ impl<N: Stage<Request>> Stage<Request> for MemoryPause<N> {
             request.mark_terminated();
             return Err(ApiError::too_many_requests("this front-end has no memory for more watches", 1));
         }
-        if store.is_exhausted() && !is_urgent(request) {
+        if store.is_about_to_close() && !is_urgent(request) {
             Box::pin(pause(request)).await;
         }
         self.0.run(request, payload).await
@@ -43,7 +43,7 @@ fn is_urgent(request: &Request) -> bool {
 
 async fn pause(request: &Request) {
     let end = request.deadline.min(Instant::now() + PAUSE_MAX);
-    while request.app.store.is_exhausted() && Instant::now() < end {
+    while request.app.store.is_about_to_close() && Instant::now() < end {
         sleep(POLL_INTERVAL).await;
     }
 }

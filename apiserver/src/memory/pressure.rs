@@ -47,7 +47,7 @@ async fn watch_heap(app: &App, shortage: &Notify) {
         // On a front-end with room, the pool stays at its full size.
         let quarter = shares.pool_quarter(heap);
         if std::mem::replace(&mut pool_quarter, quarter) != quarter {
-            app.divide_pool();
+            app.divide_pool(quarter);
         }
         app.store.close_if_exhausted(app.overload.bodies.held());
         if let Some(purge_above) = app.config.observability.process.purge_above {

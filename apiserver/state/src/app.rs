@@ -319,12 +319,11 @@ impl App {
     /// Divides the memory between the caches, the request bodies and the responses.
     pub fn set_memory(&self, shares: MemoryShares) {
         self.store.set_memory(shares);
-        self.divide_pool();
+        self.divide_pool(shares.pool_quarter(self.store.memory_usage().heap));
     }
 
-    /// Limits the memory of requests and responses to what the last measured heap leaves free.
-    pub fn divide_pool(&self) {
-        let quarter = self.store.memory_shares().pool_quarter(self.store.memory_usage().heap);
+    /// Limits the memory of requests and responses. See [`MemoryShares::pool_quarter`].
+    pub fn divide_pool(&self, quarter: usize) {
         self.overload.bodies.set_pool(quarter);
         self.store.limit_pins(quarter);
         self.deliveries.set_limit(quarter / 2);

@@ -294,7 +294,7 @@ async fn requests_and_brief_peaks_close_nothing_and_pins_go_first() {
 
     assert!(!fixture.closes_at(95, 0) && list.eviction().is_pending());
     fixture.put_many(2000..2500).await;
-    assert!(!fixture.closes_at(95, 0) && fixture.store.is_exhausted());
+    assert!(!fixture.closes_at(95, 0) && fixture.store.is_about_to_close());
     tokio::time::advance(Duration::from_secs(60)).await;
     assert!(!fixture.closes_at(95, 10) && !fixture.closes_at(95, 0));
     tokio::time::advance(Duration::from_secs(4)).await;

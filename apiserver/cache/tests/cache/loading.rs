@@ -133,22 +133,18 @@ async fn reload_with(cluster: &Cluster, store: &Store, numbers: Range<usize>) {
     store.resource(SECRETS).unwrap().load_attempted().await;
 }
 
+fn count_without_body(resource: &Resource) -> usize {
+    let snapshot = resource.view().unwrap().snapshot();
+    snapshot.iter().filter(|object| !object.has_body()).count()
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_load_that_does_not_fit_goes_on_without_bodies() {
     let cluster = Cluster::new();
     put_secrets(&cluster, 0..200);
     let (_store, secrets) = small_front_end(&cluster, CachePolicy::IfRoom(Evictable::Bodies)).await;
 
-    assert_eq!(
-        secrets
-            .view()
-            .unwrap()
-            .snapshot()
-            .iter()
-            .filter(|secret| !secret.has_body())
-            .count(),
-        200
-    );
+    assert_eq!(count_without_body(&secrets), 200);
     assert_eq!(cluster.range_count(SECRETS), 1);
 }
 
@@ -213,16 +209,7 @@ async fn a_reload_that_does_not_fit_goes_on_without_bodies() {
     assert!(!secrets.is_evicted());
 
     reload_with(&cluster, &store, 50..200).await;
-    assert_eq!(
-        secrets
-            .view()
-            .unwrap()
-            .snapshot()
-            .iter()
-            .filter(|secret| !secret.has_body())
-            .count(),
-        200
-    );
+    assert_eq!(count_without_body(&secrets), 200);
     assert_eq!(cluster.range_count(SECRETS), 2);
 }
 

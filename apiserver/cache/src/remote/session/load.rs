@@ -10,6 +10,7 @@ use super::listing::{Listing, LoadError, Reader};
 use super::{Session, SessionEnd};
 use crate::inner::StoreInner;
 use crate::policy::CachePolicy;
+use crate::pressure::first_to_unload;
 use crate::remote::position::start_of;
 use crate::remote::read_client::ReadClient;
 use crate::resource::Resource;
@@ -121,7 +122,10 @@ impl Session {
             match self.list(&reader, &resources, &mut listing).await {
                 Ok(()) => return Ok((resources, listing)),
                 Err(LoadError::Status(status)) => return Err(status.into()),
-                Err(LoadError::TooLarge) => unload_largest(&resources, listing),
+                Err(LoadError::TooLarge) => {
+                    first_to_unload(&resources, |resource| listing.bytes_of(resource))
+                        .inspect(|largest| largest.unload());
+                }
             }
         }
     }
@@ -167,12 +171,4 @@ fn postpone_large_resources(store: &StoreInner) -> Vec<Resource> {
 
     small.retain(|resource| !resource.is_unloaded());
     small
-}
-
-/// Frees the memory of a listing that does not fit, and of the resource that takes most with it.
-fn unload_largest(resources: &[Resource], listing: Listing) {
-    let bytes = |resource: &&Resource| (resource.cached_bytes() + listing.bytes_of(resource)) * resource.weight();
-    if let Some(largest) = resources.iter().filter(|resource| resource.may_be_unloaded()).max_by_key(bytes) {
-        largest.unload();
-    }
 }
