@@ -4,16 +4,14 @@ KUORUM_BIN names the binary. The exit status is 1 if a seed fails, and 3 if no m
 """
 
 import argparse
-import multiprocessing
 import os
-import signal
 import sys
-from functools import partial
 from pathlib import Path
 
 from . import cgroup
+from .jobs import run_trials
 from .plan import LARGE_LIMIT_MIB, capacity_plans, draw_plan
-from .trial import Settings, run_trial
+from .trial import Settings
 
 NO_CGROUP_STATUS = 3
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/kuorum-target"))
@@ -54,17 +52,6 @@ def parse_arguments() -> argparse.Namespace:
     return args
 
 
-def exit_on_sigterm() -> None:
-    """Unwinds the stack, because servers and cgroups would outlive this process."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
-
-
-def prepare_worker() -> None:
-    # After Ctrl-C, the pool sends SIGTERM, which would interrupt a clean-up that had already begun.
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    exit_on_sigterm()
-
-
 def main() -> int:
     args = parse_arguments()
     plans = [draw_plan(seed, is_quick=args.quick, limit_mib=args.limit_mib) for seed in args.seeds]
@@ -74,17 +61,9 @@ def main() -> int:
         print(*(plan.in_full() for plan in plans), sep="\n\n")
         return 0
 
-    exit_on_sigterm()
-    failed = []
-    with cgroup.own() as parent, multiprocessing.Pool(args.jobs, prepare_worker) as pool:
+    with cgroup.own() as parent:
         settings = Settings(KUORUM.resolve(), parent, keeps_files=args.keep, is_verbose=args.verbose)
-        for result in pool.imap_unordered(partial(run_trial, settings), plans):
-            print(result.report, flush=True)
-            if not result.has_passed:
-                failed.append(result.seed)
-        # An idle worker can miss the SIGTERM with which the block ends.
-        pool.close()
-        pool.join()
+        failed = run_trials(settings, plans, args.jobs)
 
     print(f"{len(plans) - len(failed)} of {len(plans)} seeds passed")
     if failed:

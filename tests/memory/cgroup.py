@@ -8,6 +8,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from ..support.launcher import until
+
 ROOT = Path("/sys/fs/cgroup")
 PREFIX = "kuorum-memory-"
 ADVICE = "With cgroup v1, run as root. With v2, run under `systemd-run --user --scope -p Delegate=yes`."
@@ -24,12 +26,14 @@ class Cgroup:
 
     @contextmanager
     def child(self, limit_bytes: int) -> Iterator["Cgroup"]:
-        """Its processes must have ended before the block does."""
+        """Its processes must have been killed before the block ends."""
         child = Cgroup(Path(tempfile.mkdtemp(prefix=PREFIX, dir=self.directory)), self.is_v2)
         try:
             child.limit(limit_bytes)
             yield child
         finally:
+            threads_file = "cgroup.threads" if self.is_v2 else "tasks"
+            until(f"{child.directory} is empty", lambda: not child.read(threads_file))
             child.directory.rmdir()
 
     def limit(self, limit_bytes: int) -> None:

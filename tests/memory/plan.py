@@ -70,7 +70,7 @@ class Plan:
 
     def __str__(self) -> str:
         limits = "+".join(map(str, self.limits_mib))
-        return f"{self.topology.value}, {limits} MiB, {' '.join(map(str, self.populations))}"
+        return f"{self.topology.value}, {limits} MiB, {' '.join(map(str, self.populations))}".removesuffix(", ")
 
     def in_full(self) -> str:
         lines = [f"seed {self.seed}: {self}, {'with' if self.has_controllers else 'without'} controllers"]

@@ -28,8 +28,7 @@ class Server:
         self.start()
 
     def start(self) -> None:
-        # In its own session, so that Ctrl-C does not look like a crash.
-        self.process = Process(self.command, self.log, new_session=True)
+        self.process = Process(self.command, self.log)
         self.process.name = self.name
 
     def close(self) -> None:
@@ -102,7 +101,7 @@ class Cluster:
 
 
 @contextmanager
-def start_cluster(plan: Plan, kuorum: Path, directory: Path, parent: Cgroup) -> Iterator[Cluster]:
+def start_cluster(plan: Plan, kuorum: Path, directory: Path, cgroups: list[Cgroup]) -> Iterator[Cluster]:
     """Does not wait until the servers are ready."""
     pki = directory / "pki"
     subprocess.run([kuorum, "pki", "init", "--dir", pki, "--member=default=127.0.0.1"], check=True, capture_output=True)
@@ -120,8 +119,7 @@ def start_cluster(plan: Plan, kuorum: Path, directory: Path, parent: Cgroup) -> 
             role = ["apiserver", f"--storage-servers=http://127.0.0.1:{base_port + 100}", *certificate_flags(pki)]
 
         command = [str(kuorum), *role, *front_end_flags(plan, directory)]
-        for number, limit_mib in enumerate(plan.limits_mib, 1):
-            cgroup = stack.enter_context(parent.child(limit_mib << 20))
+        for number, cgroup in enumerate(cgroups, 1):
             front_end = FrontEnd(command, directory / f"front-end-{number}.log", base_port + number, cgroup)
             stack.callback(front_end.close)
             cluster.front_ends.append(front_end)

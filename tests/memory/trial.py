@@ -1,7 +1,5 @@
 """Runs one plan from the start of its servers to their end, and reports on it."""
 
-import shutil
-import tempfile
 import time
 import traceback
 from contextlib import closing
@@ -28,34 +26,20 @@ class Settings:
     is_verbose: bool
 
 
-@dataclass(frozen=True)
-class Result:
-    seed: int
-    has_passed: bool
-    report: str
-
-
-def run_trial(settings: Settings, plan: Plan) -> Result:
+def run_trial(settings: Settings, plan: Plan, directory: Path, cgroups: list[Cgroup]) -> bool:
+    """Prints a report, and returns whether the plan has passed."""
     began = time.monotonic()
-    # Not in /dev/shm, where the data of `standalone` would count towards its limit.
-    directory = Path(tempfile.mkdtemp(prefix=f"kuorum-memory-{plan.seed}-"))
-    try:
-        with (
-            start_cluster(plan, settings.kuorum, directory, settings.cgroup) as cluster,
-            closing(Player(plan, cluster)) as player,
-        ):
-            failure = play(player, is_verbose=settings.is_verbose)
-            figures = summary(player)
-    finally:
-        if not settings.keeps_files:
-            shutil.rmtree(directory)
+    with start_cluster(plan, settings.kuorum, directory, cgroups) as cluster, closing(Player(plan, cluster)) as player:
+        failure = play(player, is_verbose=settings.is_verbose)
+        figures = summary(player)
 
     report = f"seed {plan.seed} {'FAILED' if failure else 'ok'}: {plan}; {figures}, {time.monotonic() - began:.0f} s"
     if settings.keeps_files:
         report += f"; kept {directory}"
     if failure:
         report += "\n" + indent(failure, "    ")
-    return Result(plan.seed, not failure, report)
+    print(report, flush=True)
+    return not failure
 
 
 def play(player: Player, *, is_verbose: bool) -> str:
