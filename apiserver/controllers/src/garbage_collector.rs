@@ -8,6 +8,7 @@
 mod cross_namespace;
 mod extensions;
 mod finalizers;
+mod finalizing;
 mod graph;
 mod item;
 mod observer;
@@ -61,7 +62,7 @@ pub fn build(context: &Context) -> Built {
 impl Controller for GarbageCollector {
     /// Upstream: `attemptToDeleteItem` and `attemptToOrphanWorker`.
     async fn reconcile(&self, key: &str) -> Outcome {
-        if self.graph.queue_batch(key) {
+        if self.graph.queue_batch(key) || self.graph.finalizing.queue_batch(&self.app, key).await? {
             return Ok(Action::Done);
         }
         let Some(item) = self.find(key).await? else {
@@ -81,13 +82,13 @@ impl Controller for GarbageCollector {
         self.collect(&item).await
     }
 
-    async fn start(&self, queue: &Queue) {
+    async fn start(&self, _: &Queue) {
         self.enqueue_mirrored();
 
         for kind in self.app.kinds.load().registry.stored() {
             let Ok(resource) = self.app.resource(kind) else { continue };
-            for object in caches::objects_to_queue(&resource, "").filter(|object| observer::is_finalizing(object)) {
-                queue.add(&[&kind.storage_prefix, object.key()].concat());
+            for object in caches::objects_to_queue(&resource, "").filter(|object| finalizing::is_finalizing(object)) {
+                self.graph.finalizing.add(&kind.storage_prefix, &object);
             }
         }
     }

@@ -78,6 +78,27 @@ async fn more_dependents_than_one_batch_are_all_deleted() {
 }
 
 #[tokio::test]
+async fn more_finalizing_owners_than_the_backlog_holds_are_all_deleted() {
+    let server = Server::start().await;
+    let delete = async |numbers: std::ops::Range<u32>| {
+        for name in numbers.map(|number| format!("owner-{number}")) {
+            server.post(CONFIG_MAPS, &config_map(&name)).await.is(201);
+            server
+                .delete(&format!("{}?propagationPolicy=Orphan", path_of(&name)))
+                .await
+                .is(200);
+        }
+    };
+    delete(2000..3300).await;
+
+    // These sort before the place that the pass has reached.
+    let controllers = server.run_controllers("garbage-collector-controller");
+    delete(1000..1100).await;
+    server.wait_until(CONFIG_MAPS, |list| list["items"] == json!([])).await;
+    controllers.stop().await;
+}
+
+#[tokio::test]
 async fn foreground_deletion_waits_for_dependents() {
     for server in [Server::start().await, without_caches().await] {
         create_owner_chain(&server).await;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::finalizing::Finalizing;
 use super::item::OwnerReference;
 use crate::runtime::Queue;
 
@@ -19,6 +20,7 @@ const BATCH_DEPENDENTS: usize = 512;
 pub struct OwnerGraph {
     links: Mutex<Links>,
     pub queue: Queue,
+    pub finalizing: Finalizing,
 }
 
 /// An object that references an owner. Those that block the owner's deletion sort last.
@@ -82,7 +84,11 @@ impl Owner {
 
 impl OwnerGraph {
     pub fn new(queue: Queue) -> Self {
-        OwnerGraph { links: Mutex::default(), queue }
+        OwnerGraph {
+            links: Mutex::default(),
+            finalizing: Finalizing::new(queue.clone()),
+            queue,
+        }
     }
 
     /// Records the references of the object at `key`, and queues the objects that a change affects.

@@ -7,9 +7,10 @@ use std::sync::{Arc, Weak};
 use kuorum_apiserver_state::app::App;
 use kuorum_cache::{Object, Observer};
 
+use super::EVENTS;
+use super::finalizing::is_finalizing;
 use super::graph::{DeletedOwner, OwnerGraph};
 use super::item::{GcMetadata, OwnerReference};
-use super::{EVENTS, FOREGROUND, ORPHAN};
 
 /// Subscribes the graph to every resource but Events, including those that are registered later.
 pub fn observe_all(app: &Arc<App>, graph: Arc<OwnerGraph>) {
@@ -26,12 +27,6 @@ pub fn observe_all(app: &Arc<App>, graph: Arc<OwnerGraph>) {
             objects: AtomicUsize::new(0),
         }))
     });
-}
-
-/// Whether an object's deletion waits for the garbage collector.
-pub fn is_finalizing(object: &Object) -> bool {
-    let meta = object.deleting().then(|| GcMetadata::from_object(object));
-    meta.is_some_and(|meta| meta.has_finalizer(ORPHAN) || meta.has_finalizer(FOREGROUND))
 }
 
 /// Updates the graph from the events of one resource.
@@ -97,7 +92,9 @@ impl GraphObserver {
             self.graph.link(&key(), references(after));
         }
 
-        if after.is_some_and(is_finalizing) || before.is_some_and(is_finalizing) {
+        if after.is_some_and(is_finalizing) {
+            self.graph.finalizing.add(&self.prefix, object);
+        } else if before.is_some_and(is_finalizing) {
             self.graph.queue.add(&key());
         }
     }

@@ -71,6 +71,11 @@ impl Queue {
         self.0.changed.notify_one();
     }
 
+    /// Returns how many keys are about to run.
+    pub fn backlog(&self) -> usize {
+        self.0.schedule.lock().as_ref().map_or(0, Schedule::backlog)
+    }
+
     /// Whether no key is about to run, runs, waits or has failed.
     pub fn is_idle(&self) -> bool {
         self.0.schedule.lock().as_ref().is_none_or(Schedule::is_idle)

@@ -239,6 +239,10 @@ impl Schedule {
         tracing::warn!(controller, key, error, other_failing_keys, "a controller keeps failing; retrying");
     }
 
+    pub fn backlog(&self) -> usize {
+        self.added.len()
+    }
+
     /// Whether no key is about to run, runs, waits or has failed.
     pub fn is_idle(&self) -> bool {
         self.added.is_empty() && self.running.is_empty() && self.obstacles.is_empty()
