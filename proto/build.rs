@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(files, ["proto"])?;
     tonic_prost_build::configure()
         .bytes(".")
+        .btree_map(".kuorum.v1.Cost")
         .codec_path("crate::codec::Codec")
         .compile_fds(descriptors)?;
     Ok(())

@@ -1,18 +1,22 @@
 //! Finds this front-end's problems, and reports them to the store together with its accounts.
 
+mod components;
+mod dependencies;
+mod load;
 mod memory;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_apiserver_overload::throttled::Cause;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::app::diagnostics::FrontEndIdentity;
 use kuorum_cache::MemberState;
+use kuorum_diagnostics::report::{self, Assessment};
 use kuorum_diagnostics::{Overview, StoreSpace, TICK, Windows, certificate_problem, client_problems, reload_problem};
-use kuorum_platform::problems::{Problem, ProblemLog};
+use kuorum_platform::listener::CANNOT_ACCEPT;
+use kuorum_platform::problems::{self, Kind, Problem, ProblemLog, Recurring};
 use kuorum_platform::{cpu_shortage, reloading};
-use kuorum_proto::v1::{CertificateExpiry, FrontEndReport, UsageReport};
+use kuorum_proto::v1::{CertificateExpiry, FrontEndReport};
 
 pub use memory::{deletion_path, too_large};
 
@@ -25,18 +29,69 @@ pub async fn run(app: Arc<App>) {
     let mut of_clients = ProblemLog::default();
     let _ = tokio::time::timeout(TICK, app.store.wait_ready()).await;
 
-    let mut usage = memory::Usage::default();
+    let mut checks = Checks::new();
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let windows = app.diagnostics.accounts.tick();
-        let found = check(&app, usage.current(&app));
+        let (windows, failing) = app.diagnostics.accounts.tick();
+        let found = checks.run(&app, &windows, failing);
         app.diagnostics.problems.lock().update(found);
 
         let space = deliver(&app, report(&app, &windows)).await;
         of_clients.update(client_problems(&windows.minute.table, &windows.five_minutes.table, space));
     }
+}
+
+/// What the checks remember from one tick to the next.
+struct Checks {
+    usage: memory::Usage,
+    load: load::Load,
+    leases: components::Leases,
+    services: Recurring,
+}
+
+impl Checks {
+    fn new() -> Self {
+        Checks {
+            usage: memory::Usage::default(),
+            load: load::Load::default(),
+            leases: components::Leases::default(),
+            services: Recurring::new(2 * TICK),
+        }
+    }
+
+    /// Adds to the causes of failed requests. These stay in front, because they also tell who is affected.
+    fn run(&mut self, app: &App, windows: &Windows, mut found: Vec<Problem>) -> Vec<Problem> {
+        dependencies::services(app)
+            .into_iter()
+            .for_each(|problem| self.services.record(problem));
+        found.extend(self.services.lasting());
+        found.extend(problems::lasting().into_iter().map(|problem| with_connections(app, problem)));
+        found.extend(memory::problems(app, self.usage.current(app)));
+        found.extend(self.leases.lapsed(app));
+        found.extend(components::stuck_controllers(app));
+
+        let load = self.load.check(app, &windows.minute);
+        let is_short_of_cpu = load
+            .as_ref()
+            .is_some_and(|load| load.subject.starts_with(cpu_shortage::SHORT_OF_CPU));
+        if is_short_of_cpu || cpu_shortage::distorts_latencies() {
+            app.diagnostics.slow_calls.discard();
+        }
+        let slow = app.diagnostics.slow_calls.tick(&found);
+        found.into_iter().chain(load).chain(slow).collect()
+    }
+}
+
+fn with_connections(app: &App, mut problem: Problem) -> Problem {
+    if problem.subject == CANNOT_ACCEPT
+        && let Some((user, count)) = app.diagnostics.accounts.most_connected()
+    {
+        problem.details.insert(0, format!("user {user:?} holds most of them, {count}"));
+        problem.names_clients = true;
+    }
+    problem
 }
 
 /// A failure shows on the other front-ends, as a missing report.
@@ -81,30 +136,40 @@ fn identity(app: &App) -> FrontEndIdentity {
 
 fn report(app: &App, windows: &Windows) -> FrontEndReport {
     let FrontEndIdentity { lease, address } = identity(app);
-    FrontEndReport {
-        id: lease,
-        address,
-        problems: problems(app),
-        last_minute: windows.minute.to_wire(),
-        last_five_minutes: windows.five_minutes.to_wire(),
-        ..FrontEndReport::default()
-    }
+    let mut report = FrontEndReport { id: lease, address, ..FrontEndReport::default() };
+    report::fill(&mut report, assessment(app), windows);
+    report
 }
 
-/// Returns the results of [`check`], and the problems that their own mechanisms log.
-fn problems(app: &App) -> Vec<String> {
-    let mut problems = Vec::new();
-    if !app.store.available() {
-        problems.push("no leader answers it, so it refuses writes and consistent reads".to_owned());
-    }
-    problems.extend(cpu_shortage::current());
-    problems.extend(app.diagnostics.problems.lock().texts());
-    problems.extend(certificates(app).iter().filter_map(certificate_problem));
-    problems.extend(reloading::failures().iter().map(|file| reload_problem(file)));
+fn assessment(app: &App) -> Assessment {
+    let mut assessment = Assessment {
+        host: kuorum_platform::hostname().unwrap_or_default(),
+        problems: problems(app),
+        trust: Vec::new(),
+    };
 
-    for gate in app.config.unbuilt_gates(app.features().release()) {
-        problems.push(format!("the feature gate {} is turned on, but not implemented", gate.name()));
+    let keys = app.authenticator.service_account_keys.all();
+    assessment.trusts("service account keys", keys.iter().map(|key| key.key.id().as_bytes()));
+    let roots = app.authenticator.client_ca.as_ref().and_then(|ca| ca.roots());
+    assessment.trusts("client CA", roots.iter().flat_map(|roots| roots.certificates()));
+    assessment
+}
+
+/// Returns the results of the [`Checks`], and the problems that their own mechanisms log.
+fn problems(app: &App) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(app.diagnostics.problems.lock().problems().cloned());
+    for problem in dependencies::data(app) {
+        if problems.iter().all(|known| known.subject != problem.subject) {
+            problems.push(problem);
+        }
     }
+
+    let mut settings = Vec::from_iter(certificates(app).iter().filter_map(certificate_problem));
+    settings.extend(reloading::failures().iter().map(|file| reload_problem(file)));
+    for gate in app.config.unbuilt_gates(app.features().release()) {
+        settings.push(format!("the feature gate {} is turned on, but not implemented", gate.name()));
+    }
+    problems.extend(settings.into_iter().map(|text| Problem::new(Kind::Configuration, text)));
     problems
 }
 
@@ -115,25 +180,4 @@ pub fn certificates(app: &App) -> Vec<CertificateExpiry> {
         lifetime_seconds: expiry.lifetime_seconds(),
     });
     expiries.collect()
-}
-
-fn check(app: &App, usage: Option<&UsageReport>) -> Vec<Problem> {
-    let cpu = cpu_queues(app);
-    if cpu.is_some() || cpu_shortage::distorts_latencies() {
-        app.diagnostics.webhooks.discard();
-    }
-    cpu.into_iter()
-        .chain(memory::problems(app, usage))
-        .chain(app.diagnostics.webhooks.tick())
-        .collect()
-}
-
-fn cpu_queues(app: &App) -> Option<Problem> {
-    let throttled = app.overload.throttled.latest();
-    let is_short = throttled
-        .iter()
-        .any(|(_, cause, counts)| *cause == Cause::Cpu && counts.age() < TICK);
-    is_short.then(|| {
-        Problem::new("it is short of CPU for its requests", "stop the heaviest client, or add cores or front-ends")
-    })
 }

@@ -29,6 +29,7 @@ use kuorum_auth::authn::tokens::TokenChain;
 use kuorum_auth::authn::{Authenticated, AuthnError};
 use kuorum_diagnostics::LastReceiver;
 use kuorum_platform::clock::unix_now;
+use kuorum_schema::request::Cause;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::Notify;
 
@@ -246,7 +247,7 @@ impl Authenticator {
             Err(error) if error.undecided().is_some() => {}
             _ => connection.unauthenticated.notify_one(),
         }
-        identity?.ok_or_else(ApiError::unauthorized)
+        identity?.ok_or_else(|| ApiError::unauthorized(Cause::ANONYMOUS, "the request has no credentials"))
     }
 
     /// Returns `None` without a certificate, or without a revocation list.
@@ -290,6 +291,7 @@ impl Authenticator {
         };
 
         let mut rejections = Vec::new();
+        let mut cause = Cause::Credentials;
         let websocket = match &credentials.websocket {
             Some(Ok(token)) => Some(token.as_str()),
             Some(Err(reason)) => {
@@ -304,7 +306,10 @@ impl Authenticator {
             let Some(token) = token else { continue };
             match self.tokens.authenticate(token, connection.address.ip()).await {
                 Ok(user) => return Ok(Some(user)),
-                Err(AuthnError::Invalid(reason)) => rejections.push(without_token(&reason, token)),
+                Err(AuthnError::Invalid(of_token, reason)) => {
+                    cause = of_token;
+                    rejections.push(without_token(&reason, token));
+                }
                 Err(AuthnError::Undecided(undecided)) => return Err(undecided.into()),
             }
         }
@@ -312,12 +317,15 @@ impl Authenticator {
         // Naming the certificate parses it, which a request with a valid token must not pay for.
         if let Some((certificate, reason)) = rejected_certificate {
             rejections.insert(0, certificate.describe(&reason));
+            cause = certificate.user.expired_user().map_or(cause, Cause::ExpiredCertificate);
         }
         if rejections.is_empty() {
             return Ok(self.anonymous.user(path));
         }
-        self.rejections.log(connection.address, &rejections.join("; "));
-        Err(ApiError::unauthorized())
+
+        let explanation = rejections.join("; ");
+        self.rejections.log(connection.address, &explanation);
+        Err(ApiError::unauthorized(cause, explanation))
     }
 
     /// Tries a certificate as the front proxy's, and then as a user's.

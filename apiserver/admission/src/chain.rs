@@ -12,6 +12,7 @@ use kuorum_apiserver_state::objects::transaction::Transaction;
 use kuorum_apiserver_telemetry::traces::Span;
 use kuorum_cache::Resource;
 use kuorum_schema::Value;
+use kuorum_schema::request::Cause;
 
 use super::latency::{AdmissionMetrics, Phase};
 use super::review::Pass;
@@ -194,8 +195,14 @@ impl Chain {
     }
 }
 
-/// Marks every error of a webhook or policy in one place, so that none can take a Secret into the audit log.
+/// Names the plugin as the cause, unless it has named a more specific one. Also marks every error of a webhook or policy
+/// in one place, so that none can take a Secret into the audit log.
 fn mark_origin(plugin: &dyn Plugin, error: ApiError) -> ApiError {
+    let error = if error.cause() == Some(&Cause::AUTHORIZATION) {
+        error.caused_by(Cause::Denied(format!("the admission plugin {}", plugin.name()).into()))
+    } else {
+        error.arisen_in(Cause::Plugin(plugin.name()))
+    };
     if plugin.is_dynamic() { error.in_dynamic_admission() } else { error }
 }
 

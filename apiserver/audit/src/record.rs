@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use futures_util::future::join_all;
-use kuorum_schema::request::Attributes;
+use kuorum_schema::request::{Attributes, Cause};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
@@ -92,28 +92,28 @@ impl Record {
 
     /// Emits `RequestReceived`. Returns `false` if the request must be rejected: a strict backend has failed, or a
     /// blocking one has not written the event by the deadline.
-    pub async fn emit_received(&self) -> bool {
+    pub async fn emit_received(&self) -> Result<(), Cause> {
         self.emit_and_wait(Stage::RequestReceived).await
     }
 
     /// Emits `ResponseStarted` for a long-running request.
     pub async fn emit_response_started(&self, code: u16) {
         self.event.lock().response_status = Some(ResponseStatus::from_response(code, None));
-        self.emit_and_wait(Stage::ResponseStarted).await;
+        let _too_late_to_refuse = self.emit_and_wait(Stage::ResponseStarted).await;
     }
 
     /// Records a request that was rejected before the audit stage, as a single `ResponseStarted` event.
     pub async fn emit_early_rejection(&self, status: ResponseStatus) {
         self.complete.store(true, Ordering::SeqCst);
         self.event.lock().response_status = Some(status);
-        self.emit_and_wait(Stage::ResponseStarted).await;
+        let _too_late_to_refuse = self.emit_and_wait(Stage::ResponseStarted).await;
     }
 
     /// Emits `ResponseComplete`.
     pub async fn emit_completed(&self, status: ResponseStatus) {
         self.complete.store(true, Ordering::SeqCst);
         self.event.lock().response_status = Some(status);
-        self.emit_and_wait(Stage::ResponseComplete).await;
+        let _too_late_to_refuse = self.emit_and_wait(Stage::ResponseComplete).await;
     }
 
     /// Emits `ResponseComplete` for a long-running request, with the status that its response started with.
@@ -127,7 +127,7 @@ impl Record {
         self.complete.store(true, Ordering::SeqCst);
         let status = ResponseStatus::new("Failure", "InternalError", format!("APIServer panic'd: {message}"), 500);
         self.event.lock().response_status = Some(status);
-        self.emit_and_wait(Stage::Panic).await;
+        let _too_late_to_refuse = self.emit_and_wait(Stage::Panic).await;
     }
 
     /// Adds an annotation. The first value of a key wins.
@@ -209,10 +209,10 @@ impl Record {
     }
 
     /// Returns whether the request may continue.
-    async fn emit_and_wait(&self, stage: Stage) -> bool {
+    async fn emit_and_wait(&self, stage: Stage) -> Result<(), Cause> {
         let mut writes = self.emit(stage);
         let written = timeout_at(self.deadline, join_all(writes.iter_mut().map(Write::wait))).await;
-        written.is_ok_and(|results| !results.contains(&false))
+        Ok(written.map_err(|_| Cause::Timeout)?.into_iter().collect::<Result<(), _>>()?)
     }
 }
 

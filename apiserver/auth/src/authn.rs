@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use kuorum_platform::clock::unix_now;
 use kuorum_schema::request::user::User;
-use kuorum_schema::request::{GuardError, Undecided};
+use kuorum_schema::request::{Cause, Dependency, GuardError, Undecided};
 
 /// The result of a successful authentication.
 #[derive(Clone, Debug)]
@@ -50,22 +50,23 @@ impl Authenticated {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthnError {
     /// The credentials are invalid. The message appears in a TokenReview, but never in the client's 401.
-    #[error("{0}")]
-    Invalid(String),
+    #[error("{1}")]
+    Invalid(Cause, String),
     #[error(transparent)]
     Undecided(#[from] Undecided),
 }
 
 impl AuthnError {
     pub fn invalid(reason: impl Into<String>) -> Self {
-        AuthnError::Invalid(reason.into())
+        AuthnError::Invalid(Cause::Credentials, reason.into())
     }
-}
 
-/// As in kube-apiserver, a token is invalid while its webhook or issuer fails.
-impl From<GuardError> for AuthnError {
-    fn from(error: GuardError) -> Self {
-        error.into_failure().map_or_else(AuthnError::Undecided, AuthnError::Invalid)
+    /// As in kube-apiserver, a token is invalid while its webhook or issuer fails.
+    fn of_guard(guard: Dependency, error: GuardError) -> Self {
+        match error.into_failure() {
+            Ok(failure) => AuthnError::Invalid(guard.into(), failure),
+            Err(undecided) => undecided.into(),
+        }
     }
 }
 

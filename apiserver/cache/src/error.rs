@@ -1,6 +1,6 @@
 //! Store errors. The API server's `status.rs` maps each to an HTTP status.
 
-use kuorum_schema::request::Undecided;
+use kuorum_schema::request::{Cause, Dependency, Limit, Undecided};
 
 use crate::reserve::Refusal;
 
@@ -13,7 +13,11 @@ pub struct NotLoaded {
 
 impl From<NotLoaded> for Undecided {
     fn from(error: NotLoaded) -> Self {
-        Undecided::Busy { reason: error.to_string(), retry_after_seconds: 1 }
+        Undecided::Busy {
+            cause: Cause::Loading,
+            reason: error.to_string(),
+            retry_after_seconds: 1,
+        }
     }
 }
 
@@ -47,6 +51,9 @@ pub enum StoreError {
     /// The store is rejecting new work. Nothing was written. 429 with `Retry-After`.
     #[error("the store is overloaded: {0}")]
     Overloaded(String),
+    /// The same for this front-end, whose heap is full for now.
+    #[error("the store is overloaded: {0}")]
+    HeapFull(&'static str),
     /// The deadline passed before the request was sent: nothing was written. 504.
     #[error("the deadline passed before the request was sent to the store")]
     Deadline,
@@ -59,4 +66,31 @@ pub enum StoreError {
     /// The store sent a response that this front-end does not understand. 500.
     #[error("unexpected response from the store: {0}")]
     Internal(String),
+}
+
+impl StoreError {
+    pub fn cause(&self) -> Cause {
+        match self {
+            StoreError::Unavailable(_) | StoreError::OutcomeUnknown(_) | StoreError::Internal(_) => Cause::Store,
+            StoreError::NoSpace(_)
+            | StoreError::OverPrefixQuota(_)
+            | StoreError::NoMemory(_)
+            | StoreError::Refused(_) => Limit::Growth.into(),
+            StoreError::NotLoaded(_) => Cause::Loading,
+            StoreError::TooLarge(_) => Limit::ObjectSize.into(),
+            StoreError::Overloaded(_) => Limit::StoreLoad.into(),
+            StoreError::HeapFull(_) => Limit::Memory.into(),
+            StoreError::Deadline => Cause::Timeout,
+            // A key is `/registry/<group>/<plural>/…`.
+            StoreError::Unreadable { key, .. } => {
+                Cause::Unreadable(key.split('/').nth(3).unwrap_or("objects").to_owned())
+            }
+            StoreError::EncryptionFailed(_) => Dependency::KmsPlugin.into(),
+        }
+    }
+
+    /// Converts the error of a guard's lookup, which proves nothing about the object.
+    pub fn into_undecided(self) -> Undecided {
+        Undecided::Unavailable(self.cause(), self.to_string())
+    }
 }

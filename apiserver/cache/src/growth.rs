@@ -116,7 +116,7 @@ impl StoreInner {
 
         // Either requests fill the heap, which passes, or objects that take much more than their estimate.
         if self.context.memory.is_overfull() {
-            return Err(StoreError::Overloaded("this front-end's memory is full".to_owned()));
+            return Err(StoreError::HeapFull("this front-end's memory is full"));
         }
         // A full store rejects a create itself, with the error that clients know from etcd.
         let quota_room = self.room(Limit::Quota);

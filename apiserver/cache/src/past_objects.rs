@@ -41,7 +41,7 @@ impl Resource {
             objects.extend(batch.iter().cloned());
             // The resource may have been much larger at that revision than it is now.
             if self.shared.store.upgrade().is_some_and(|store| store.memory.is_exhausted()) {
-                return Err(StoreError::Overloaded("the list does not fit into memory; use a limit".to_owned()).into());
+                return Err(StoreError::HeapFull("the list does not fit into memory; use a limit").into());
             }
         }
 

@@ -122,6 +122,7 @@ impl AvailabilityController {
         checker.fetch_discovery(checked.as_ref().ok()).await;
 
         let failure = checked.as_ref().err();
+        checker.extension.record_check(failure.map(|failure| failure.message.clone()));
         self.record_metrics(&checker.extension.name, failure);
         let reported = self
             .report(&checker.extension, failure.cloned().unwrap_or_else(Availability::passed))

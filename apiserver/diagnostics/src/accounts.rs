@@ -1,29 +1,25 @@
 //! A front-end's accounts: the live ones that requests are charged to, and the condensed ones of the last minutes.
 
 use std::collections::{HashMap, VecDeque};
-use std::hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState};
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use kuorum_platform::problems::Problem;
 use kuorum_proto::v1::{Cost, Tally};
 use parking_lot::{Mutex, RwLock};
 
+use crate::failures::{Failure, Failures};
 use crate::overview::{Costs, Window};
 use crate::table::{Key, KeyParts, Table, cut};
-use crate::tally;
+use crate::tally::{self, fingerprint};
 
 /// When this many accounts have been opened, they are condensed before the tick ends.
 const NEW_ACCOUNTS_MAX: usize = 1024;
 
-/// How a request has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    Success,
-    /// With 401 or 403.
-    Denial,
-    Failure,
-}
+/// Stands for the status code of a request whose client has gone, as in nginx.
+pub const GIVEN_UP: u16 = 499;
 
 /// What a request asks for, as far as it tells a repetition from other work.
 #[derive(Clone, Copy)]
@@ -39,16 +35,9 @@ impl<'a> Target<'a> {
     }
 }
 
-/// The hash has no random key, because the fingerprints of all front-ends are compared.
-fn fingerprint(item: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    item.hash(&mut hasher);
-    hasher.finish()
-}
-
 /// The cost of a request up to the head of its response.
 pub struct RequestCost<'a> {
-    pub outcome: Outcome,
+    pub code: u16,
     pub written_bytes: u64,
     /// The size of the objects that it has tried to create, also in a store that is full.
     pub created_bytes: u64,
@@ -63,6 +52,8 @@ pub struct Account {
     /// These two grow with each event of a watch, and therefore take no lock.
     cpu_nanos: AtomicU64,
     sent_bytes: AtomicU64,
+    /// Those whose [`LastReceiver`] this is.
+    connections: AtomicU64,
     state: Mutex<AccountState>,
 }
 
@@ -85,10 +76,12 @@ impl Account {
     pub fn add_request(&self, charge: &RequestCost<'_>) {
         let cost = &mut self.state.lock().cost;
         cost.requests += 1;
-        cost.failures += u64::from(charge.outcome != Outcome::Success);
-        cost.denials += u64::from(charge.outcome == Outcome::Denial);
         cost.written_bytes += charge.written_bytes;
 
+        if charge.code >= 400 {
+            cost.failures += 1;
+            *cost.codes.entry(charge.code.into()).or_default() += 1;
+        }
         if let Some(target) = charge.target {
             tally::add(&mut cost.repeats, target.fingerprint, 1, || cut(target.path));
         }
@@ -143,18 +136,28 @@ impl Drop for OpenWatch {
 /// The account that has last given data to a connection. It pays for the connection's encryption and system calls,
 /// which are most of the cost of a list or an event.
 #[derive(Default)]
-pub struct LastReceiver(Mutex<Option<Arc<Account>>>);
+pub struct LastReceiver(Mutex<Option<Connection>>);
+
+/// Counts as a connection of its account until it is dropped.
+struct Connection(Arc<Account>);
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.0.connections.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 impl LastReceiver {
     pub fn set(&self, account: &Arc<Account>) {
         let mut last = self.0.lock();
-        if last.as_ref().is_none_or(|last| !Arc::ptr_eq(last, account)) {
-            *last = Some(account.clone());
+        if last.as_ref().is_none_or(|last| !Arc::ptr_eq(&last.0, account)) {
+            account.connections.fetch_add(1, Ordering::Relaxed);
+            *last = Some(Connection(account.clone()));
         }
     }
 
     pub fn add_cpu(&self, time: Duration) {
-        if let Some(account) = &*self.0.lock() {
+        if let Some(Connection(account)) = &*self.0.lock() {
             account.add_cpu(time);
         }
     }
@@ -166,6 +169,7 @@ pub struct Accounts {
     live: RwLock<Live>,
     /// The periods of the last minutes. The newest, which is in front, has not ended.
     periods: Mutex<VecDeque<Period>>,
+    failures: Mutex<Failures>,
 }
 
 #[derive(Default)]
@@ -192,6 +196,7 @@ impl Default for Accounts {
             hasher: RandomState::new(),
             live: RwLock::default(),
             periods: Mutex::new([Period::begin()].into()),
+            failures: Mutex::default(),
         }
     }
 }
@@ -221,20 +226,38 @@ impl Accounts {
             key: Arc::new(parts.into()),
             cpu_nanos: AtomicU64::new(0),
             sent_bytes: AtomicU64::new(0),
+            connections: AtomicU64::new(0),
             state: Mutex::default(),
         });
         self.live.write().by_hash.entry(hash).or_insert(account).clone()
     }
 
-    /// Ends the current period. Call it every [`TICK`](crate::TICK).
-    pub fn tick(&self) -> Windows {
+    /// Adds the cause of a request that has been charged to `account`.
+    pub fn add_failure(&self, account: &Account, failure: &Failure<'_>) {
+        self.failures.lock().add(&account.key, failure);
+    }
+
+    /// Returns the user who holds most connections, and how many.
+    pub fn most_connected(&self) -> Option<(String, u64)> {
+        let live = self.live.read();
+        let mut by_user = HashMap::<&str, u64>::new();
+        for account in live.by_hash.values() {
+            *by_user.entry(&account.key.user).or_default() += account.connections.load(Ordering::Relaxed);
+        }
+        let (user, count) = by_user.into_iter().max_by_key(|(_, count)| *count)?;
+        Some((user.to_owned(), count))
+    }
+
+    /// Ends the current period, and also returns the causes of failures that last. Call it every [`TICK`](crate::TICK).
+    pub fn tick(&self) -> (Windows, Vec<Problem>) {
         self.harvest();
+        let failing = self.failures.lock().tick();
         let mut periods = self.periods.lock();
         periods.push_front(Period::begin());
         periods.truncate(1 + Window::FiveMinutes.ticks());
 
         drop(periods);
-        self.harvested_windows()
+        (self.harvested_windows(), failing)
     }
 
     /// Returns the costs up to now.
@@ -274,6 +297,9 @@ impl Accounts {
         let mut table = Table::default();
         for account in self.close_unused() {
             let cost = account.harvest();
+            if cost.requests > 0 {
+                self.failures.lock().count_requests(&account.key, cost.requests);
+            }
             if cost != Cost::default() {
                 table.add(&account.key, &cost);
             }

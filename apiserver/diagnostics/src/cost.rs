@@ -46,11 +46,14 @@ impl Dimension {
 pub fn add_counts(total: &mut Cost, part: &Cost) {
     total.requests = total.requests.saturating_add(part.requests);
     total.failures = total.failures.saturating_add(part.failures);
-    total.denials = total.denials.saturating_add(part.denials);
     total.cpu_micros = total.cpu_micros.saturating_add(part.cpu_micros);
     total.sent_bytes = total.sent_bytes.saturating_add(part.sent_bytes);
     total.written_bytes = total.written_bytes.saturating_add(part.written_bytes);
     total.open_watches = total.open_watches.saturating_add(part.open_watches);
+    for (code, count) in &part.codes {
+        let sum = total.codes.entry(*code).or_default();
+        *sum = sum.saturating_add(*count);
+    }
 }
 
 pub fn add(total: &mut Cost, part: &Cost) {
@@ -60,9 +63,11 @@ pub fn add(total: &mut Cost, part: &Cost) {
 }
 
 pub fn to_json(cost: &Cost) -> Value {
+    let codes = cost.codes.iter().map(|(code, count)| (code.to_string(), Value::from(*count)));
     json!({
         "requests": cost.requests,
         "failures": cost.failures,
+        "codes": Value::Object(codes.collect()),
         "cpuSeconds": cost.cpu_micros as f64 / 1e6,
         "sentBytes": cost.sent_bytes,
         "writtenBytes": cost.written_bytes,

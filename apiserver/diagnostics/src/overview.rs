@@ -1,27 +1,33 @@
 //! Adds up what all members and front-ends of a cluster report.
 
+mod front_ends;
 pub mod members;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kuorum_cache::MemberState;
+use kuorum_platform::problems::{Kind, Problem, Severity};
 use kuorum_proto::v1::{AccountWindow, Diagnosis, Election, FrontEndReport};
 use kuorum_proto::{Prefix, REPORT_LIFETIME};
 use kuorum_schema::{Value, json};
-use prost::bytes::Bytes;
 use prost::{DecodeError, Message};
 
+use crate::clients::{StoreSpace, client_problems};
 use crate::cost::{self, Dimension};
-use crate::findings::{StoreSpace, client_problems};
+use crate::report::Assessment;
 use crate::table::{Client, Table};
 use crate::{TICK, TICKS_PER_MINUTE};
+use front_ends::FrontEnd;
 
 /// A front-end whose last report is older has missed two.
 const REPORT_AGE_MAX: Duration = TICK.saturating_mul(3);
 /// The leader is unstable if this many elections fall within [`UNSTABLE_PERIOD`]. A rolling restart causes fewer.
 const UNSTABLE_ELECTIONS: usize = 5;
 const UNSTABLE_PERIOD: Duration = Duration::from_secs(120);
+
+/// The number of problems of each kind, after its name.
+pub type ProblemCounts = [(&'static str, usize); Kind::ALL.len()];
 
 /// The period that costs are shown for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,30 +53,26 @@ pub struct Costs {
 }
 
 impl Costs {
-    /// Returns an encoded [`AccountWindow`].
-    pub fn to_wire(&self) -> Bytes {
-        let window = AccountWindow {
+    pub(crate) fn to_wire(&self) -> AccountWindow {
+        AccountWindow {
             duration_ms: self.duration.as_millis() as u64,
             accounts: self.table.to_wire(),
-        };
-        window.encode_to_vec().into()
+            assessment: None,
+        }
     }
 
-    fn add(&mut self, encoded: &[u8]) -> Result<(), DecodeError> {
+    fn add(&mut self, encoded: &[u8]) -> Result<AccountWindow, DecodeError> {
         let window = AccountWindow::decode(encoded)?;
         self.duration = self.duration.max(Duration::from_millis(window.duration_ms));
         self.table.merge_wire(&window.accounts);
-        Ok(())
+        Ok(window)
     }
 }
 
 /// The state of one cluster. Its text comes from clients and other servers, and must be escaped for a terminal.
 #[derive(Default)]
 pub struct Overview {
-    /// What is wrong with members and front-ends.
-    pub server_problems: Vec<String>,
-    /// These name users, and are for administrators only.
-    pub client_problems: Vec<String>,
+    findings: Vec<Problem>,
     /// The newest first.
     pub elections: Vec<Election>,
     /// The addresses of the front-ends whose costs are included.
@@ -85,50 +87,68 @@ impl Overview {
     /// `own` is the report of a front-end that asks, which is newer than the one that a member has.
     pub fn new(members: &[MemberState], prefix: &Prefix, own: Option<&FrontEndReport>) -> Self {
         let mut overview = Overview {
-            server_problems: members::problems(members, prefix),
+            findings: members::problems(members, prefix),
             elections: elections(members),
             ..Overview::default()
         };
-        overview.server_problems.extend(unstable_leadership(&overview.elections));
+        overview.findings.extend(unstable_leadership(&overview.elections));
 
         let reports = diagnoses(members).flat_map(|diagnosis| &diagnosis.reports);
-        for report in newest_reports(own.into_iter().chain(reports)) {
-            overview.add(report);
-        }
+        let reports = newest_reports(own.into_iter().chain(reports));
+        let front_ends = Vec::from_iter(reports.into_iter().filter_map(|report| overview.add_report(report)));
+        overview.findings.extend(front_ends::problems(&front_ends));
+        overview.front_ends = front_ends.into_iter().map(|front_end| front_end.address).collect();
 
-        let problems = client_problems(&overview.minute.table, &overview.five_minutes.table, store_space(members));
-        overview.client_problems = problems.iter().map(ToString::to_string).collect();
+        let of_clients = client_problems(&overview.minute.table, &overview.five_minutes.table, store_space(members));
+        overview.findings.extend(of_clients);
         overview
     }
 
-    fn add(&mut self, report: &FrontEndReport) {
+    /// Adds the costs of a front-end, and returns it if it runs.
+    fn add_report(&mut self, report: &FrontEndReport) -> Option<FrontEnd> {
         self.reporters.insert(report.id.clone());
-        let address = &report.address;
+        let address = report.address.clone();
         let age = Duration::from_millis(report.age_ms);
         if report.stopped {
-            return;
+            return None;
         }
         if age > REPORT_AGE_MAX {
-            self.server_problems.push(silence_problem(address, age));
-            return;
+            let assessment = AccountWindow::decode(&*report.last_minute)
+                .ok()
+                .and_then(|window| window.assessment);
+            self.findings
+                .push(silence_problem(&address, &assessment.unwrap_or_default().host, age));
+            return None;
         }
 
-        let problems = report.problems.iter().map(|problem| format!("front-end {address}: {problem}"));
-        self.server_problems.extend(problems);
-        self.front_ends.push(address.clone());
-
-        let added = self.minute.add(&report.last_minute);
-        if let Err(error) = added.and_then(|()| self.five_minutes.add(&report.last_five_minutes)) {
-            self.server_problems
-                .push(format!("front-end {address}: its report is invalid: {error}"));
-        }
+        let added = self.five_minutes.add(&report.last_five_minutes);
+        let assessment = match added.and_then(|_| self.minute.add(&report.last_minute)) {
+            Ok(minute) => Assessment::from_wire(minute.assessment, &report.problems),
+            Err(error) => Assessment {
+                problems: vec![Problem::new(Kind::Unforeseen, "its report is invalid").detail(error.to_string())],
+                ..Assessment::default()
+            },
+        };
+        Some(FrontEnd { address, assessment })
     }
 
     /// Adds a front-end that has stopped renewing its Lease. Its last report is lost if its member has failed with it.
-    pub fn add_silent(&mut self, id: &str, address: &str, silence: Duration) {
+    pub fn add_silent(&mut self, id: &str, address: &str, host: &str, silence: Duration) {
         if !self.reporters.contains(id) && silence < REPORT_LIFETIME {
-            self.server_problems.push(silence_problem(address, silence));
+            self.findings.push(silence_problem(address, host, silence));
         }
+    }
+
+    pub fn add(&mut self, problem: Problem) {
+        self.findings.push(problem);
+    }
+
+    /// Leaves out what names clients, for a viewer who may not know them. The verdict stays the same.
+    pub fn conceal_clients(&mut self, substitute: &str) {
+        let concealed = self.problems().find(|problem| problem.names_clients);
+        let substitute = concealed.map(|problem| Problem::new(problem.kind, substitute).severity(problem.severity));
+        self.findings.retain(|finding| !finding.names_clients);
+        self.findings.extend(substitute);
     }
 
     pub fn costs(&self, window: Window) -> &Costs {
@@ -138,16 +158,54 @@ impl Overview {
         }
     }
 
-    pub fn problems(&self) -> impl Iterator<Item = &String> {
-        self.server_problems.iter().chain(&self.client_problems)
+    /// Returns what makes the cluster unhealthy.
+    pub fn problems(&self) -> impl Iterator<Item = &Problem> {
+        let severity = self.severity_of_problems();
+        self.findings.iter().filter(move |finding| finding.severity == severity)
+    }
+
+    pub fn notes(&self) -> impl Iterator<Item = &Problem> {
+        let severity = self.severity_of_problems();
+        self.findings.iter().filter(move |finding| finding.severity < severity)
+    }
+
+    pub fn problem_counts(&self) -> ProblemCounts {
+        let count = |kind: Kind| (kind.name(), self.problems().filter(|problem| problem.kind == kind).count());
+        Kind::ALL.map(count)
+    }
+
+    fn severity_of_problems(&self) -> Severity {
+        self.findings
+            .iter()
+            .map(|finding| finding.severity)
+            .fold(Severity::Symptom, Ord::max)
     }
 
     /// Returns everything, with at most `limit` clients.
     pub fn to_json(&self, window: Window, by: Dimension, limit: usize) -> Value {
         let mut json = self.clients_json(window, by, limit);
-        json["problems"] = self.problems().cloned().collect();
+        json["problems"] = self.problems_json();
+        json["findings"] = self.findings_json();
         json["elections"] = self.elections_json();
         json
+    }
+
+    pub fn problems_json(&self) -> Value {
+        self.problems().map(Problem::to_string).collect()
+    }
+
+    /// Returns the problems, and then the notes, each in its parts.
+    pub fn findings_json(&self) -> Value {
+        let entry = |finding: &Problem, is_problem: bool| {
+            json!({
+                "kind": finding.kind.name(),
+                "isProblem": is_problem,
+                "summary": finding.subject,
+                "details": finding.details.iter().cloned().collect::<Value>(),
+            })
+        };
+        let problems = self.problems().map(|problem| entry(problem, true));
+        problems.chain(self.notes().map(|note| entry(note, false))).collect()
     }
 
     /// Returns the first `limit` clients, and what their costs cover.
@@ -174,9 +232,10 @@ impl Overview {
     }
 }
 
-fn silence_problem(address: &str, silence: Duration) -> String {
-    let seconds = silence.as_secs();
-    format!("front-end {address}: it has not reported for {seconds} s, so it is down or cannot reach the store")
+fn silence_problem(address: &str, host: &str, silence: Duration) -> Problem {
+    Problem::new(Kind::Component, format!("it has not reported for {} s", silence.as_secs()))
+        .detail("it is down, or cannot reach the store")
+        .of(&format!("front-end {}", front_ends::name(address, host)))
 }
 
 fn client_json(client: &Client<'_>) -> Value {
@@ -220,10 +279,11 @@ fn elections(members: &[MemberState]) -> Vec<Election> {
     by_term.into_values().rev().collect()
 }
 
-fn unstable_leadership(elections: &[Election]) -> Option<String> {
+fn unstable_leadership(elections: &[Election]) -> Option<Problem> {
     let is_recent = |election: &&Election| Duration::from_millis(election.age_ms) < UNSTABLE_PERIOD;
     let count = elections.iter().filter(is_recent).count();
-    (count >= UNSTABLE_ELECTIONS).then(|| format!("the store has held {count} elections in the last two minutes"))
+    let subject = || format!("the store has held {count} elections in the last two minutes");
+    (count >= UNSTABLE_ELECTIONS).then(|| Problem::new(Kind::Store, subject()))
 }
 
 fn store_space(members: &[MemberState]) -> StoreSpace {

@@ -32,6 +32,13 @@ impl Key {
         }
         format!("{} {}", self.verb, self.resource)
     }
+
+    /// Names the client and its action. Their text is escaped, so that it cannot pass for a log line of its own.
+    pub(crate) fn describe(&self) -> String {
+        // Kubernetes' own agents go on with their platform and commit.
+        let program = self.user_agent.split(' ').next().unwrap_or_default();
+        format!("user {:?} with agent {program:?} ({})", self.user, self.action().escape_debug())
+    }
 }
 
 /// A [`Key`] as a request has it, so that a known one is found without an allocation.

@@ -3,9 +3,18 @@
 //! An item's weight is never overstated, and is understated by at most a fifth of the stream's total. Summaries of
 //! several ticks or front-ends can be added with the same bounds.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use kuorum_proto::v1::Tally;
 
 const TALLIES_MAX: usize = 4;
+
+/// The hash has no random key, because the fingerprints of all front-ends are compared.
+pub fn fingerprint(item: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    item.hash(&mut hasher);
+    hasher.finish()
+}
 
 /// Adds `weight` to the item with this fingerprint.
 pub fn add(tallies: &mut Vec<Tally>, fingerprint: u64, mut weight: u64, text: impl FnOnce() -> String) {

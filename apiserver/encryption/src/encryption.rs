@@ -109,6 +109,11 @@ impl Encryption {
         Some(current.kms.iter().all(|kms| kms.health().is_ok()))
     }
 
+    /// Returns why a KMS plugin has failed its last status check.
+    pub fn kms_failure(&self) -> Option<TransformError> {
+        self.current.load().kms.iter().find_map(|kms| kms.health().err())
+    }
+
     /// Encrypts the value of a key under the resource `prefix`. Returns `None` if it is stored as plaintext.
     pub fn encrypt(&self, prefix: &str, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, TransformError> {
         self.current.load().encrypt(prefix, key, value)

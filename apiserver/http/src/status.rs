@@ -8,7 +8,7 @@ use std::fmt;
 use http::StatusCode;
 use kuorum_kinds::field::FieldError;
 use kuorum_schema::bug::OrReportBug;
-use kuorum_schema::request::{GuardError, Undecided};
+use kuorum_schema::request::{Cause, GuardError, Limit, Undecided};
 use serde::{Deserialize, Serialize};
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
@@ -40,6 +40,12 @@ pub struct Status {
     advice: Option<Advice>,
     #[serde(skip)]
     origin: Origin,
+    /// Every constructor of a 401, 403, 429 or 5xx sets it.
+    #[serde(skip)]
+    cause: Option<Cause>,
+    /// What the operator is told instead of `message`.
+    #[serde(skip)]
+    explanation: Option<String>,
 }
 
 /// Who has chosen the text of an error.
@@ -122,6 +128,8 @@ impl Status {
             message_without_values: None,
             advice: None,
             origin: Origin::Server,
+            cause: None,
+            explanation: None,
         }
     }
 
@@ -132,8 +140,8 @@ impl Status {
 }
 
 impl ApiError {
-    /// Creates an error with any code, reason and message.
-    pub fn new(code: StatusCode, reason: &'static str, message: impl Into<String>) -> Self {
+    /// Other crates have a constructor for each mistake of a client, and [`ApiError::failure`] for any other code.
+    pub(crate) fn new(code: StatusCode, reason: &'static str, message: impl Into<String>) -> Self {
         ApiError(Box::new(Status {
             code: code.as_u16(),
             reason: reason.into(),
@@ -142,11 +150,43 @@ impl ApiError {
         }))
     }
 
-    /// Replaces the code and reason.
-    pub fn with_code(mut self, code: StatusCode, reason: &str) -> Self {
-        self.0.code = code.as_u16();
-        self.0.reason = reason.to_owned().into();
+    /// Creates an error with any code, which the operator's diagnostics add up by its `cause`.
+    pub fn failure(
+        cause: impl Into<Cause>,
+        code: StatusCode,
+        reason: &'static str,
+        message: impl Into<String>,
+    ) -> Self {
+        Self::new(code, reason, message).caused_by(cause)
+    }
+
+    pub fn caused_by(mut self, cause: impl Into<Cause>) -> Self {
+        self.0.cause = Some(cause.into());
         self
+    }
+
+    /// Names the part in which a failure has arisen, unless something within that part is known to be its cause.
+    pub fn arisen_in(self, cause: impl Into<Cause>) -> Self {
+        if self.0.cause == Some(Cause::Unforeseen) {
+            self.caused_by(cause)
+        } else {
+            self
+        }
+    }
+
+    /// Sets what the operator is told. It must quote no object and no credential.
+    pub fn explained(mut self, explanation: impl Into<String>) -> Self {
+        self.0.explanation = Some(explanation.into());
+        self
+    }
+
+    /// Returns `None` for a client's own mistake, such as 404 or 409.
+    pub fn cause(&self) -> Option<&Cause> {
+        self.0.cause.as_ref()
+    }
+
+    pub fn explanation(&self) -> Option<&str> {
+        self.0.explanation.as_deref()
     }
 
     /// Marks an error whose message may quote an object or a patch. Audit events that omit objects get `summary`.
@@ -168,10 +208,13 @@ impl ApiError {
         self
     }
 
-    /// Marks the denial of a webhook or policy. `summary` names it, and must not contain its explanation.
-    pub fn denied_by(mut self, summary: String) -> Self {
-        self.0.origin = Origin::DynamicAdmission { denial: Some(summary) };
-        self
+    /// Makes this the denial of the webhook or policy `guard`, which chooses the code and the reason. `summary` must not
+    /// contain its explanation.
+    pub fn denied_by(mut self, guard: String, summary: String, code: StatusCode, reason: &str) -> Self {
+        self.0.code = code.as_u16();
+        self.0.reason = reason.to_owned().into();
+        self.0.origin = Origin::DynamicAdmission { denial: Some(summary.clone()) };
+        self.caused_by(Cause::Denied(guard.into())).explained(summary)
     }
 
     pub fn origin(&self) -> &Origin {
@@ -217,8 +260,9 @@ impl ApiError {
         Self::new(StatusCode::BAD_REQUEST, "BadRequest", message)
     }
 
-    pub fn unauthorized() -> Self {
-        Self::new(StatusCode::UNAUTHORIZED, "Unauthorized", "Unauthorized")
+    /// Only the operator learns the `explanation`.
+    pub fn unauthorized(cause: Cause, explanation: impl Into<String>) -> Self {
+        Self::failure(cause, StatusCode::UNAUTHORIZED, "Unauthorized", "Unauthorized").explained(explanation)
     }
 
     /// `pods "x" is forbidden: <reason>`, or `pods is forbidden: <reason>` without a name.
@@ -229,7 +273,8 @@ impl ApiError {
             (false, true) => format!("{target} is forbidden: {reason}"),
             (_, false) => format!("{target} {name:?} is forbidden: {reason}"),
         };
-        Self::new(StatusCode::FORBIDDEN, "Forbidden", message).with_object(group, resource, name)
+        Self::failure(Cause::AUTHORIZATION, StatusCode::FORBIDDEN, "Forbidden", message)
+            .with_object(group, resource, name)
     }
 
     /// `pods "x" not found`
@@ -253,10 +298,30 @@ impl ApiError {
         .with_details(StatusDetails::default())
     }
 
+    /// 405 for a verb that a resource lacks.
+    pub fn not_supported(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", message)
+    }
+
+    pub fn already_exists(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, "AlreadyExists", message)
+    }
+
+    /// 409 with the bare message.
+    pub fn plain_conflict(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, "Conflict", message)
+    }
+
+    /// 422 for a patch that does not apply.
+    pub fn unprocessable() -> Self {
+        let message = "the server rejected our request due to an error in our request";
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message).with_details(StatusDetails::default())
+    }
+
     /// `Operation cannot be fulfilled on pods "x": <reason>`
     pub fn conflict(group: &str, resource: &str, name: &str, reason: impl fmt::Display) -> Self {
         let message = format!("Operation cannot be fulfilled on {} {name:?}: {reason}", qualified(resource, group));
-        Self::new(StatusCode::CONFLICT, "Conflict", message).with_object(group, resource, name)
+        Self::plain_conflict(message).with_object(group, resource, name)
     }
 
     /// 409 for an outdated `resourceVersion`.
@@ -297,8 +362,8 @@ impl ApiError {
         self
     }
 
-    pub fn too_many_requests(message: impl Into<String>, seconds: u32) -> Self {
-        Self::new(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message).retry_after(seconds)
+    pub fn too_many_requests(cause: impl Into<Cause>, message: impl Into<String>, seconds: u32) -> Self {
+        Self::failure(cause, StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message).retry_after(seconds)
     }
 
     pub fn too_large(message: impl Into<String>) -> Self {
@@ -313,28 +378,29 @@ impl ApiError {
         Self::new(StatusCode::NOT_ACCEPTABLE, "NotAcceptable", message)
     }
 
-    /// 500 with `Internal error occurred: <reason>`.
+    /// 500 with `Internal error occurred: <reason>`. Its cause is [`Cause::Unforeseen`] until it gets another.
     pub fn internal(reason: impl fmt::Display) -> Self {
         let reason = reason.to_string();
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", format!("Internal error occurred: {reason}"))
+        let message = format!("Internal error occurred: {reason}");
+        Self::failure(Cause::Unforeseen, StatusCode::INTERNAL_SERVER_ERROR, "InternalError", message)
             .with_cause("", reason, "")
     }
 
     /// 500 with the bare message, which is how kube-apiserver reports an error that is not an API status.
     pub fn plain_500(message: impl Into<String>) -> Self {
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
+        Self::failure(Cause::Unforeseen, StatusCode::INTERNAL_SERVER_ERROR, "", message)
     }
 
     /// 500 for a write that the store has no room for.
     pub fn no_space() -> Self {
-        let mut error = Self::plain_500(NO_SPACE);
+        let mut error = Self::plain_500(NO_SPACE).caused_by(Limit::Growth);
         error.0.advice = Some(Advice("the store is full: `kuorum ctl usage` shows what fills it"));
         error
     }
 
     /// The same for a write that exceeds the cluster's own quota or the room for Events, with the store's explanation.
     pub fn over_prefix_quota(reason: &str) -> Self {
-        Self::plain_500(format!("{NO_SPACE}: {reason}"))
+        Self::plain_500(format!("{NO_SPACE}: {reason}")).caused_by(Limit::Growth)
     }
 
     /// Sets the advice, which an error that wraps another must take over.
@@ -348,25 +414,25 @@ impl ApiError {
     }
 
     /// 503: nothing was done, and the client should retry after `seconds`.
-    pub fn unavailable(message: impl Into<String>, seconds: u32) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message).retry_after(seconds)
+    pub fn unavailable(cause: impl Into<Cause>, message: impl Into<String>, seconds: u32) -> Self {
+        Self::failure(cause, StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message).retry_after(seconds)
     }
 
     /// 504: the outcome is unknown or the deadline has passed.
-    pub fn timeout(message: impl Into<String>) -> Self {
-        Self::new(StatusCode::GATEWAY_TIMEOUT, "Timeout", message)
+    pub fn timeout(cause: impl Into<Cause>, message: impl Into<String>) -> Self {
+        Self::failure(cause, StatusCode::GATEWAY_TIMEOUT, "Timeout", message)
     }
 
     /// 504 for a request whose deadline has passed.
     pub fn deadline_exceeded() -> Self {
-        Self::timeout("Timeout: request did not complete within the allotted timeout").with_details(Default::default())
+        Self::timeout(Cause::Timeout, "Timeout: request did not complete within the allotted timeout")
+            .with_details(Default::default())
     }
 
     /// 504 for a version that this server has not reached yet, with its machine-readable cause.
     pub fn version_too_large(requested: u64, current: u64) -> Self {
-        Self::new(
-            StatusCode::GATEWAY_TIMEOUT,
-            "Timeout",
+        Self::timeout(
+            Cause::FutureVersion,
             format!("Timeout: Too large resource version: {requested}, current: {current}"),
         )
         .with_cause("ResourceVersionTooLarge", "Too large resource version", "")
@@ -385,10 +451,11 @@ impl ApiError {
     pub fn undecided(&self) -> Option<Undecided> {
         match self.code() {
             StatusCode::TOO_MANY_REQUESTS => Some(Undecided::Busy {
+                cause: self.cause_for_guard(),
                 reason: self.to_string(),
                 retry_after_seconds: self.retry_after_seconds().unwrap_or(1),
             }),
-            StatusCode::SERVICE_UNAVAILABLE => Some(Undecided::Unavailable(self.to_string())),
+            StatusCode::SERVICE_UNAVAILABLE => Some(Undecided::Unavailable(self.cause_for_guard(), self.to_string())),
             StatusCode::GATEWAY_TIMEOUT => Some(Undecided::Deadline),
             _ => None,
         }
@@ -396,12 +463,21 @@ impl ApiError {
 
     /// Converts the error of a step that only this server can fail, so that no failure policy applies to it.
     pub fn into_undecided(self) -> Undecided {
-        self.undecided().unwrap_or_else(|| Undecided::Unavailable(self.to_string()))
+        self.undecided()
+            .unwrap_or_else(|| Undecided::Unavailable(self.cause_for_guard(), self.to_string()))
+    }
+
+    fn cause_for_guard(&self) -> Cause {
+        self.0.cause.clone().unwrap_or(Cause::Unforeseen)
     }
 
     /// Wraps an error in another, unless the client should retry it.
     pub fn map_final(self, wrap: impl FnOnce(ApiError) -> ApiError) -> ApiError {
-        if self.undecided().is_some() { self } else { wrap(self) }
+        if self.undecided().is_some() {
+            return self;
+        }
+        let cause = self.cause_for_guard();
+        wrap(self).arisen_in(cause)
     }
 
     /// Seconds for the `Retry-After` header.
@@ -421,8 +497,10 @@ impl std::error::Error for ApiError {}
 impl From<Undecided> for ApiError {
     fn from(undecided: Undecided) -> Self {
         match undecided {
-            Undecided::Busy { reason, retry_after_seconds } => ApiError::too_many_requests(reason, retry_after_seconds),
-            Undecided::Unavailable(reason) => ApiError::unavailable(reason, 1),
+            Undecided::Busy { cause, reason, retry_after_seconds } => {
+                ApiError::too_many_requests(cause, reason, retry_after_seconds)
+            }
+            Undecided::Unavailable(cause, reason) => ApiError::unavailable(cause, reason, 1),
             Undecided::Deadline => ApiError::deadline_exceeded(),
         }
     }

@@ -15,7 +15,7 @@ use kuorum_certificates::Roots;
 use kuorum_platform::backoff::RetryPolicy;
 use kuorum_schema::Value;
 use kuorum_schema::messages::with_causes;
-use kuorum_schema::request::{GuardError, Undecided};
+use kuorum_schema::request::{Cause, GuardError, Undecided};
 use kuorum_schema::url::clean_path;
 use rustls_pki_types::ServerName;
 use tokio::task::JoinSet;
@@ -219,7 +219,7 @@ impl Client {
 
         match task.join_next().await {
             Some(Ok(result)) => Ok(result?),
-            _ => Err(Undecided::Unavailable("the call of a webhook was canceled".to_owned()).into()),
+            _ => Err(Undecided::Unavailable(Cause::Unforeseen, "the call of a webhook was canceled".to_owned()).into()),
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{StatusCode, Uri};
 use kuorum_schema::Value;
-use kuorum_schema::request::{GuardError, Undecided};
+use kuorum_schema::request::{GuardError, Limit, Undecided};
 use rustls::CertificateError;
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -159,7 +159,7 @@ impl From<CallError> for GuardError<CallError> {
         match error {
             CallError::NotSent(cause) => {
                 let reason = format!("too many requests: a webhook or identity provider could not be called: {cause}");
-                Undecided::Busy { reason, retry_after_seconds: 1 }.into()
+                Undecided::Busy { cause: Limit::Calls.into(), reason, retry_after_seconds: 1 }.into()
             }
             error => GuardError::Failed(error),
         }

@@ -16,12 +16,11 @@ use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_fairness::spec::{CATCH_ALL, EXEMPT};
 use kuorum_fairness::{Departure, Flow, Level, Nanos, Reason, RequestType, Throttled, Ticket, scrape};
 use kuorum_schema::Verb;
-use kuorum_schema::request::User;
+use kuorum_schema::request::{Limit, User};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::priority::is_administrator;
 use crate::request_counts::{CountGuard, RequestCounts};
-use crate::throttled::Cause;
 use crate::{Overloaded, SeatRequest};
 
 type Engine = kuorum_fairness::Fairness<RequestDetail>;
@@ -147,7 +146,7 @@ impl Fairness {
         };
 
         result.map_err(|rejection| Overloaded {
-            cause: Cause::Seats,
+            cause: Limit::Seats,
             retry_after_seconds: rejection.retry_after_seconds,
         })
     }

@@ -29,10 +29,10 @@ use std::time::Duration;
 use futures_util::poll;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_options::Config;
+use kuorum_diagnostics::steps::Step;
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
-use kuorum_platform::steps::Step;
-use kuorum_schema::request::User;
+use kuorum_schema::request::{Limit, User};
 use tokio::time::Instant;
 
 use bodies::BodyMemory;
@@ -42,9 +42,9 @@ use fairness::{Classification, Fairness};
 use in_flight::InFlight;
 use owner::Owner;
 use request_counts::RequestCounts;
-use throttled::{Cause, Outcome, Throttled};
+use throttled::{Outcome, Throttled};
 
-/// The response header that names the [`Cause`] of a 429.
+/// The response header that names the [`Limit`] of a 429.
 pub const CAUSE_HEADER: http::HeaderName = http::HeaderName::from_static("x-kuorum-throttled");
 /// A request that waits longer than this in one queue counts as delayed.
 const REPORTED_WAIT_MIN: Duration = Duration::from_millis(75);
@@ -78,12 +78,12 @@ pub struct SeatRequest<'a> {
 /// The request was rejected for lack of capacity.
 #[derive(Clone, Copy)]
 pub struct Overloaded {
-    pub cause: Cause,
+    pub cause: Limit,
     pub retry_after_seconds: u32,
 }
 
-impl From<Cause> for Overloaded {
-    fn from(cause: Cause) -> Self {
+impl From<Limit> for Overloaded {
+    fn from(cause: Limit) -> Self {
         Overloaded { cause, retry_after_seconds: 1 }
     }
 }
@@ -119,7 +119,7 @@ impl Overload {
             (Seats::InFlight(limits), _) => limits
                 .try_acquire(request.user, request.info)
                 .map(Permit::InFlight)
-                .ok_or(Cause::Seats.into()),
+                .ok_or(Limit::Seats.into()),
             (Seats::Fairness(fairness), Some(flow)) => fairness.acquire(flow, request).await.map(Permit::Fairness),
             (Seats::Fairness(_), None) => Ok(Permit::NoSeats),
         }
@@ -129,14 +129,14 @@ impl Overload {
     pub async fn wait<T>(
         &self,
         owner: impl FnOnce() -> Owner,
-        cause: Cause,
+        cause: Limit,
         wait: impl Future<Output = Result<T, Overloaded>>,
     ) -> Result<T, Overloaded> {
         let mut wait = pin!(wait);
         let (result, is_long) = match poll!(wait.as_mut()) {
             std::task::Poll::Ready(result) => (result, false),
             std::task::Poll::Pending => {
-                let _step = Step::Queue(cause.name()).begin();
+                let _step = Step::Queue(cause).begin();
                 let since = Instant::now();
                 (wait.await, since.elapsed() > REPORTED_WAIT_MIN)
             }

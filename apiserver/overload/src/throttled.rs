@@ -7,32 +7,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::owner::Owner;
+use kuorum_schema::request::Limit;
 
 /// The entry that was updated the longest ago makes room for a new one.
 const ENTRIES_MAX: usize = 16;
-
-/// What a request has had to wait for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Cause {
-    /// Those of its priority level, or of the max-in-flight limits.
-    Seats,
-    Cpu,
-    /// The share for request bodies.
-    Memory,
-    /// Its owner's other large responses.
-    LargeResponses,
-}
-
-impl Cause {
-    pub fn name(self) -> &'static str {
-        match self {
-            Cause::Seats => "seats",
-            Cause::Cpu => "cpu",
-            Cause::Memory => "memory",
-            Cause::LargeResponses => "large-responses",
-        }
-    }
-}
 
 /// How a wait has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,16 +33,16 @@ impl Counts {
 }
 
 #[derive(Default)]
-pub struct Throttled(Mutex<HashMap<(Owner, Cause), Counts>>);
+pub struct Throttled(Mutex<HashMap<(Owner, Limit), Counts>>);
 
 impl Throttled {
-    pub fn record(&self, owner: &Owner, cause: Cause, outcome: Outcome) {
+    pub fn record(&self, owner: &Owner, cause: Limit, outcome: Outcome) {
         let result = match outcome {
             Outcome::Delayed => "delayed",
             Outcome::Rejected => "rejected",
         };
         metrics::counter!("kuorum_throttled_requests_total", "cause" => cause.name(), "result" => result).increment(1);
-        if outcome == Outcome::Rejected && cause == Cause::Cpu {
+        if outcome == Outcome::Rejected && cause == Limit::Cpu {
             metrics::counter!("kuorum_shed_requests_total").increment(1);
         }
 
@@ -87,7 +65,7 @@ impl Throttled {
     }
 
     /// Returns the latest entries, the newest first.
-    pub fn latest(&self) -> Vec<(Owner, Cause, Counts)> {
+    pub fn latest(&self) -> Vec<(Owner, Limit, Counts)> {
         let entries = self.0.lock();
         let mut latest: Vec<_> = entries
             .iter()

@@ -9,7 +9,7 @@ use kuorum_cache::{CachePolicy, DataSize, Evictable, Limit, Refusal, Resource, U
 use kuorum_diagnostics::format_bytes;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
-use kuorum_platform::problems::Problem;
+use kuorum_platform::problems::{self, Problem};
 use kuorum_proto::v1::UsageReport;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -67,6 +67,10 @@ pub fn problems(app: &App, usage: Option<&UsageReport>) -> Vec<Problem> {
     refusals.chain(shortage(app, &resources)).collect()
 }
 
+fn limit_problem(subject: impl Into<String>, detail: String) -> Problem {
+    Problem::new(problems::Kind::Limit, subject).detail(detail)
+}
+
 /// Returns the kinds that have not fit since the front-end was last open.
 pub fn too_large(app: &App) -> Vec<Arc<Kind>> {
     let prefixes = app.store.too_large();
@@ -89,7 +93,7 @@ fn closed(app: &App, resources: &Resources, usage: Option<&UsageReport>) -> Vec<
         ),
         None => "Deleting some frees no memory while no front-end is ready".to_owned(),
     };
-    let closed = Problem::new(
+    let closed = limit_problem(
         "it is not ready, because it has closed for lack of memory",
         format!("it has no room for {}, and {}; raise it. {alternative}", names.join(", "), describe_limit(app)),
     );
@@ -102,7 +106,7 @@ fn closed(app: &App, resources: &Resources, usage: Option<&UsageReport>) -> Vec<
             largest(&usage.resources, |row| &row.resource),
             largest(&usage.namespaces, |row| &row.namespace)
         );
-        Problem::new("its data needs more memory", detail)
+        limit_problem("its data needs more memory", detail)
     });
     [closed].into_iter().chain(size).collect()
 }
@@ -150,7 +154,7 @@ fn refused(app: &App, Refusal { occupant, limit, bytes }: &Refusal) -> Problem {
         Limit::Memory => ("its memory", format!("raise the limit ({})", describe_limit(app))),
         Limit::Quota => ("the store's quota", "raise --quota-backend-bytes".to_owned()),
     };
-    Problem::new(
+    limit_problem(
         format!("it refuses growth in {occupant}, because {short} is nearly used up"),
         format!(
             "that takes {}; stop what creates its objects and delete some, or {remedy}. `kuorum ctl usage` shows which",
@@ -178,5 +182,5 @@ fn shortage(app: &App, resources: &Resources) -> Option<Problem> {
     } else {
         format!("it has no room for {}, which it serves from the store", evicted.join(", "))
     };
-    Some(Problem::new("it is short of memory", format!("{detail}; delete objects, or raise its memory limit")))
+    Some(limit_problem("it is short of memory", format!("{detail}; delete objects, or raise its memory limit")))
 }

@@ -10,9 +10,11 @@ use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_state::documents::git_version;
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_cache::{CachePolicy, Limit, Resource};
+use kuorum_diagnostics::{ProblemCounts, TICK};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::{Features, Gate, Stage};
 use metrics::{counter, gauge};
+use tokio::time::Instant;
 
 use crate::diagnosis;
 
@@ -21,7 +23,7 @@ const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=u
 /// Renders the metrics in the Prometheus text format.
 pub async fn scrape(request: Request) -> HandlerResponse {
     let app = &request.app;
-    let store_bytes = app.store.size_bytes().await;
+    let (store_bytes, problems) = tokio::join!(app.store.size_bytes(), count_problems(app));
 
     // This runs outside `sample`, because a resource cache that is opened here must register its series in the global
     // recorder.
@@ -32,6 +34,9 @@ pub async fn scrape(request: Request) -> HandlerResponse {
         app.expiries.record_metrics();
         health::record_metrics(app);
         record_memory(app);
+        for (kind, count) in problems.into_iter().flatten() {
+            gauge!("kuorum_problems", "kind" => kind).set(count as f64);
+        }
         if let Some(bytes) = store_bytes {
             gauge!("apiserver_storage_size_bytes", "storage_cluster_id" => "etcd-0").set(bytes as f64);
         }
@@ -51,6 +56,19 @@ pub async fn scrape(request: Request) -> HandlerResponse {
     })];
     texts.extend(app.overload.render_flows());
     respond_filtered(app, monitoring::render_with(texts))
+}
+
+/// Counts the problems of the whole cluster, as `ctl top` shows them. That needs the members' reports, so only a
+/// front-end that is scraped pays for it.
+async fn count_problems(app: &Arc<App>) -> Option<ProblemCounts> {
+    let mut counted = app.diagnostics.problem_counts.lock().await;
+    if counted.as_ref().is_none_or(|(at, _)| at.elapsed() >= TICK) {
+        let members = app.store.members_with_reports().await;
+        let app = app.clone();
+        let counts = tokio::task::spawn_blocking(move || diagnosis::overview(&app, &members).problem_counts());
+        *counted = counts.await.ok().map(|counts| (Instant::now(), counts));
+    }
+    counted.map(|(_, counts)| counts)
 }
 
 /// Renders only the results of health checks.

@@ -5,7 +5,7 @@ mod route;
 use std::sync::Arc;
 
 use axum::extract::State;
-use http::{Method, StatusCode};
+use http::Method;
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::info::{RequestInfo, verb_on_object};
@@ -193,11 +193,7 @@ fn respond_unsupported(request: &Request, kind: &Kind, route: Option<Route>) -> 
 
     if watches && request.parts().method == Method::GET && descriptor.verbs.contains(&Verb::List) {
         let text = format!("watch is not supported on resources of kind {:?}", descriptor.plural);
-        return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", text).with_object(
-            descriptor.group,
-            descriptor.plural,
-            "",
-        ));
+        return Err(ApiError::not_supported(text).with_object(descriptor.group, descriptor.plural, ""));
     }
 
     if kind.is_unstructured() {

@@ -1,21 +1,26 @@
-//! Decides which account a request is charged to, and which requests count as identical.
+//! Decides which account a request is charged to, which requests count as identical, and why one has failed.
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use http::header::USER_AGENT;
 use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_auth::authn::CREDENTIAL_ID;
-use kuorum_diagnostics::{Account, KeyParts, Outcome, RequestCost, Target};
+use kuorum_diagnostics::{Account, Failure, GIVEN_UP, KeyParts, RequestCost, Target};
 use kuorum_schema::Verb;
+use kuorum_schema::request::Cause;
 
 use super::traces::without_rest;
 
+/// A client that gives up sooner has not waited for the server.
+const PATIENCE_MIN: Duration = Duration::from_secs(1);
+
 /// Charges a request up to the head of its response. There is no `code` if the client has given up.
-pub fn charge(request: &ReceivedRequest, code: Option<StatusCode>) -> Arc<Account> {
+pub fn charge(request: &ReceivedRequest, code: Option<StatusCode>, started: Instant) -> Arc<Account> {
     let diagnostics = &request.app.diagnostics;
     let record = &request.record;
     let info = request.info();
@@ -32,18 +37,51 @@ pub fn charge(request: &ReceivedRequest, code: Option<StatusCode>) -> Arc<Accoun
         subresource: info.subresource(),
     });
 
-    let outcome = outcome(code);
-    let may_be_loop = outcome != Outcome::Denial && is_suspect_if_repeated(request, info);
+    let is_denied = matches!(code, Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN));
+    let may_be_loop = !is_denied && is_suspect_if_repeated(request, info);
     account.add_cpu(Duration::from_nanos(record.cpu_nanos.get()));
     account.add_request(&RequestCost {
-        outcome,
+        code: code.map_or(GIVEN_UP, |code| code.as_u16()),
         written_bytes: record.written_bytes.get(),
         created_bytes: record.created_bytes.get(),
         namespace: info.namespace,
         target: may_be_loop.then(|| target(request)),
     });
-    diagnostics.webhooks.record(record.steps.webhooks());
+    diagnostics.slow_calls.record(record.steps.calls());
+
+    if code.is_none_or(|code| code >= StatusCode::BAD_REQUEST) {
+        let duration = started.elapsed();
+        if let Some((cause, message)) = &cause(request, code, duration) {
+            let code = code.map(|code| code.as_u16());
+            let failure = Failure { cause, code, message, namespace: info.namespace, duration };
+            diagnostics.accounts.add_failure(&account, &failure);
+        }
+    }
     account
+}
+
+/// Returns why a request has failed, unless that is the client's own affair.
+fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration) -> Option<(Cause, String)> {
+    let record = &request.record;
+    let is_anonymous = record.user.get().is_some_and(|user| user.is_anonymous());
+    let timeout = |what: &str| {
+        let (step, cause) = record.steps.blame(duration).filter(|_| duration >= PATIENCE_MIN)?;
+        Some((cause, format!("{what} after {duration:.1?}, with {step}")))
+    };
+
+    match (code, record.failure()) {
+        (None, _) => timeout("the client has given up"),
+        (_, Some(failure @ (Cause::Timeout, _))) => {
+            timeout("the request has timed out").or_else(|| Some(failure.clone()))
+        }
+        (_, Some((Cause::Denied(_), message))) if is_anonymous => Some((Cause::ANONYMOUS, message.clone())),
+        (_, Some(failure)) => Some(failure.clone()),
+        // The checks of a probe have problems of their own.
+        (Some(code), None) if code.is_server_error() && !health::is_probe(request.info().path) => {
+            Some((Cause::Unforeseen, code.canonical_reason().unwrap_or_default().to_owned()))
+        }
+        (Some(_), None) => None,
+    }
 }
 
 /// An impersonator pays for its requests, because it can choose any number of names.
@@ -65,14 +103,6 @@ fn first_segment(path: &str) -> &str {
     match path.match_indices('/').nth(1) {
         Some((end, _)) => &path[..end],
         None => path,
-    }
-}
-
-fn outcome(code: Option<StatusCode>) -> Outcome {
-    match code {
-        Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => Outcome::Denial,
-        Some(code) if code < StatusCode::BAD_REQUEST => Outcome::Success,
-        _ => Outcome::Failure,
     }
 }
 

@@ -100,13 +100,13 @@ async fn run_audited(
     request: &Request,
     work: impl Future<Output = Result<Response, ApiError>>,
 ) -> Result<Response, ApiError> {
-    if !record.emit_received().await {
+    if let Err(cause) = record.emit_received().await {
         metrics::counter!("apiserver_audit_requests_rejected_total").increment(1);
         let is_late = request.deadline <= Instant::now();
         return Err(if is_late {
             ApiError::deadline_exceeded()
         } else {
-            ApiError::internal("failed to store audit event")
+            ApiError::internal("failed to store audit event").caused_by(cause)
         });
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::context::{ReceivedRequest, Request};
-use kuorum_platform::steps::Step;
+use kuorum_diagnostics::steps::Step;
 use tokio::time::timeout_at;
 
 use super::{Stage, StageResult, audit, deadline, overload, traces};

@@ -6,7 +6,7 @@ use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_state::permission;
-use kuorum_platform::steps::Step;
+use kuorum_diagnostics::steps::Step;
 use kuorum_schema::Verb;
 
 use super::{Stage, StageResult};

@@ -15,6 +15,7 @@ use kuorum_apiserver_options::ServingOptions;
 use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_schema::pattern::{self, Pattern};
+use kuorum_schema::request::Cause;
 
 use super::Stage;
 
@@ -34,6 +35,11 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
         let rejects =
             app.rejects_while_draining() && request.connection.watches.as_ref().is_some_and(WatchDrain::has_ended_all);
         let rejection = if rejects { reject_while_draining(parts) } else { None };
+        if rejection.is_some() {
+            request
+                .record
+                .fail(Cause::Ordinary("clients are sent away during a drain"), "the front-end is shutting down");
+        }
         let mut response = match rejection.or_else(|| self.preflight(parts)) {
             Some(response) => response,
             None => self.next.run(request, payload).await,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kuorum_apiserver_http::audit::redact::status_without_values;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::body::delivery::SendLimits;
 use kuorum_apiserver_http::request::negotiate::Accept;
@@ -17,6 +18,13 @@ pub struct EncodeErrors<N>(pub N);
 impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for EncodeErrors<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
         let mut response = self.0.run(request, payload).await.unwrap_or_else(|error| {
+            if let Some(cause) = error.cause() {
+                let redacted = || status_without_values(&error, request.info()).message;
+                request
+                    .record
+                    .fail(cause.clone(), error.explanation().map_or_else(redacted, str::to_owned));
+            }
+
             let headers = &request.parts().headers;
             let pretty = request.query().get("pretty");
             let offers_cbor = request.app.features().enabled(Gate::CBORServingAndStorage);

@@ -10,6 +10,7 @@ use kuorum_apiserver_overload::priority::Priority;
 use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::Request;
 use kuorum_schema::Verb;
+use kuorum_schema::request::Limit;
 use tokio::time::{Instant, sleep};
 
 use super::{Stage, StageResult};
@@ -27,7 +28,7 @@ impl<N: Stage<Request>> Stage<Request> for MemoryPause<N> {
         // A watch keeps its memory, so to delay it would not help.
         if request.info().verb == Verb::Watch && store.is_overfull() && request.priority() <= Priority::Workload {
             request.mark_terminated();
-            return Err(ApiError::too_many_requests("this front-end has no memory for more watches", 1));
+            return Err(ApiError::too_many_requests(Limit::Memory, "this front-end has no memory for more watches", 1));
         }
         if store.is_about_to_close() && !is_urgent(request) {
             Box::pin(pause(request)).await;

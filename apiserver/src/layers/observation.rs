@@ -31,7 +31,7 @@ impl Observation {
         self.has_responded = true;
         let request = &self.request;
         let code = response.status();
-        let account = accounting::charge(request, Some(code));
+        let account = accounting::charge(request, Some(code), self.started);
         request.connection.last_receiver.set(&account);
 
         let ending = Ending { started: self.started, code: Some(code), sending_since: None };
@@ -69,7 +69,7 @@ fn charge_parts(request: &ReceivedRequest, account: &Arc<Account>, response: &mu
 impl Drop for Observation {
     fn drop(&mut self) {
         if !self.has_responded {
-            accounting::charge(&self.request, None);
+            accounting::charge(&self.request, None, self.started);
             request_log::log(&self.request, Ending { started: self.started, code: None, sending_since: None });
         }
     }

@@ -10,13 +10,13 @@ use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_overload::fairness::{Classification, queue_deadline};
 use kuorum_apiserver_overload::owner::Owner;
 use kuorum_apiserver_overload::priority::Priority;
-use kuorum_apiserver_overload::throttled::Cause;
 use kuorum_apiserver_overload::transfer::{Postponed, Transfer, TransferGuard};
 use kuorum_apiserver_overload::{CAUSE_HEADER, Overloaded, Permit, SeatRequest};
 use kuorum_apiserver_state::context::{ReceivedRequest, Request};
 use kuorum_fairness::Reason;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use kuorum_schema::Verb;
+use kuorum_schema::request::Limit;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Stage, StageResult};
@@ -70,7 +70,7 @@ impl<N: Stage<Request>> Overload<N> {
             request
                 .app
                 .overload
-                .wait(|| request.owner(), Cause::LargeResponses, turn)
+                .wait(|| request.owner(), Limit::LargeResponses, turn)
                 .await?;
             payload = Bytes::new().into();
         }
@@ -112,9 +112,9 @@ async fn wait_for_cpu(request: &Request, priority: Priority) -> Result<(), Overl
 
     let turn = async {
         let has_turn = overload.cpu.take_turn(&owner, priority, until).await;
-        has_turn.then_some(()).ok_or(Cause::Cpu.into())
+        has_turn.then_some(()).ok_or(Limit::Cpu.into())
     };
-    overload.wait(|| owner.clone(), Cause::Cpu, turn).await
+    overload.wait(|| owner.clone(), Limit::Cpu, turn).await
 }
 
 /// Slows a client down whose request has failed before it could be classified, as if it were anonymous.
@@ -141,7 +141,7 @@ async fn wait_for_seats(request: &Request, flow: Option<&Classification>) -> Res
 
     let _wait = request.excluded_time.begin_wait();
     overload
-        .wait(|| request.owner(), Cause::Seats, overload.acquire_seats(&asking))
+        .wait(|| request.owner(), Limit::Seats, overload.acquire_seats(&asking))
         .await
 }
 
@@ -173,7 +173,7 @@ async fn wait_for_turn(
         .zip(flow)
         .map(|(fairness, flow)| fairness.reject(flow, reason));
     Err(Overloaded {
-        cause: Cause::LargeResponses,
+        cause: Limit::LargeResponses,
         retry_after_seconds: backoff.unwrap_or(1),
     })
 }
@@ -197,6 +197,10 @@ fn hold_while_sending(
 /// Builds a 429 in plain text, as kube-apiserver does.
 fn too_many_requests(request: &Request, overloaded: Overloaded, priority: Priority) -> Response {
     request.mark_terminated();
+    let level = request.record.flow.get().map_or("none", Classification::level);
+    request
+        .record
+        .fail(overloaded.cause, format!("too many requests (priority level {level})"));
     // A level's backoff reaches 32 s, which is longer than a kubelet or a leader waits.
     let seconds = if priority > Priority::Workload {
         1

@@ -11,6 +11,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_apiserver_state::tasks::panic_message;
 use kuorum_schema::bug;
+use kuorum_schema::request::Cause;
 
 use super::Stage;
 
@@ -18,22 +19,25 @@ pub struct PanicGuard<N>(pub N);
 
 impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Response> for PanicGuard<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
-        guard(std::pin::pin!(self.0.run(request, payload))).await
+        guard(std::pin::pin!(self.0.run(request, payload)))
+            .await
+            .unwrap_or_else(|error| {
+                request.record.fail(Cause::Unforeseen, error.to_string());
+                respond::from_error(&error, &Accept::default())
+            })
     }
 }
 
 /// Runs `work`. A panic is logged and becomes a 500.
-async fn guard(work: impl Future<Output = Response>) -> Response {
+async fn guard(work: impl Future<Output = Response>) -> Result<Response, ApiError> {
     // Unwind safety: partial state does not outlive the request. Shared state has its own locks, and parking_lot's
     // locks are not poisoned.
     match AssertUnwindSafe(bug::detect_in(work)).catch_unwind().await {
-        Ok(Ok(response)) => response,
-        Ok(Err(bug)) => respond::from_error(&ApiError::internal(bug), &Accept::default()),
+        Ok(outcome) => outcome.map_err(ApiError::internal),
         Err(panic) => {
             tracing::error!(panic = panic_message(&*panic), "request handler panicked; responding with 500");
             metrics::counter!("apiserver_request_panics_total").increment(1);
-            let error = ApiError::plain_500("This request caused apiserver to panic. Look in the logs for details.");
-            respond::from_error(&error, &Accept::default())
+            Err(ApiError::plain_500("This request caused apiserver to panic. Look in the logs for details."))
         }
     }
 }
@@ -44,8 +48,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_is_a_500() {
-        let response = guard(async { panic!("deliberate test panic") }).await;
-        assert_eq!(response.status(), 500);
+        let outcome = guard(async { panic!("deliberate test panic") }).await;
+        assert!(outcome.is_err_and(|error| error.code() == 500));
     }
 
     #[tokio::test]
@@ -54,6 +58,6 @@ mod tests {
             bug::simulate();
             Response::new(kuorum_apiserver_http::body::Body::full("{}"))
         };
-        assert_eq!(guard(work).await.status(), 500);
+        assert!(guard(work).await.is_err_and(|error| error.code() == 500));
     }
 }

@@ -5,6 +5,7 @@ use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::context::Request;
 use kuorum_schema::Verb;
+use kuorum_schema::request::Cause;
 
 use super::{Stage, StageResult};
 
@@ -15,7 +16,8 @@ impl<N: Stage<Request>> Stage<Request> for ReadOnly<N> {
         let info = request.info();
         if request.app.config.is_read_only() && !only_reads_data(info) {
             let reason = "this server is a read-only copy of a cluster, and has no connection to its nodes";
-            return Err(ApiError::forbidden(info.group, info.resource, info.name(), reason));
+            return Err(ApiError::forbidden(info.group, info.resource, info.name(), reason)
+                .caused_by(Cause::Ordinary("a read-only copy refuses writes")));
         }
         self.0.run(request, payload).await
     }

@@ -9,8 +9,9 @@ use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::query::{Query, encode_query};
 use kuorum_apiserver_overload::fairness::Classification;
 use kuorum_apiserver_state::context::ReceivedRequest;
+use kuorum_diagnostics::GIVEN_UP;
+use kuorum_diagnostics::steps::StepTime;
 use kuorum_platform::log_throttle::Throttle;
-use kuorum_platform::steps::StepTime;
 
 use super::accounting::user_agent;
 use super::request_metrics::verb;
@@ -65,8 +66,7 @@ macro_rules! log_request {
             srcIP = %$request.connection.address,
             apf_pl = $request.record.flow.get().map(Classification::level),
             apf_fs = $request.record.flow.get().map(Classification::schema),
-            // nginx has this code for a client that has gone.
-            resp = $ending.code.map_or(499, |code| code.as_u16()),
+            resp = $ending.code.map_or(GIVEN_UP, |code| code.as_u16()),
             user = $request.record.user.get().map(|user| cut(&user.name)),
             impersonatedUser = $request.record.impersonated_user.get().map(|user| cut(&user.name)),
             $($rest)*
@@ -85,12 +85,18 @@ pub fn log(request: &ReceivedRequest, ending: Ending) {
     }
 }
 
+/// The steps add up to the request's time. Its CPU time is spread over all of them.
 fn steps(request: &ReceivedRequest, ending: Ending) -> String {
-    let mut steps: Vec<_> = request.record.steps.list().iter().map(StepTime::to_string).collect();
-    if let Some(since) = ending.sending_since {
-        steps.push(format!("sending {:.1?}", since.elapsed()));
-    }
-    steps.push(format!("CPU {:.1?}", Duration::from_nanos(request.record.cpu_nanos.get())));
+    let record = &request.record;
+    let mut steps: Vec<_> = record.steps.list().iter().map(StepTime::to_string).collect();
+    let sending = ending.sending_since.map(|since| since.elapsed());
+    steps.extend(sending.map(|time| format!("sending {time:.1?}")));
+
+    let other = ending
+        .started
+        .elapsed()
+        .saturating_sub(record.steps.explained() + sending.unwrap_or_default());
+    steps.push(format!("other {other:.1?} (CPU {:.1?} in all)", Duration::from_nanos(record.cpu_nanos.get())));
     steps.join(", ")
 }
 

@@ -20,6 +20,7 @@ use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::core_v1::{Service, ServiceSpec};
 use kuorum_schema::api::networking_v1::{IPAddress, ServiceCIDR};
 use kuorum_schema::patch::gofmt::quote;
+use kuorum_schema::request::Limit;
 use kuorum_schema::{Value, json};
 
 use super::invalid;
@@ -125,6 +126,7 @@ pub fn allocate(
             let full = || {
                 let name = quote(Service::of(service).metadata().name());
                 ApiError::internal(format!("failed to allocate a serviceIP for Service {name}: range is full"))
+                    .caused_by(Limit::ClusterIps)
             };
             let (range, address) = candidate.ok_or_else(full)?;
             ips[index] = address.to_string();

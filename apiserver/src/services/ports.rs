@@ -13,6 +13,7 @@ use kuorum_kinds::field::FieldError;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Service, ServicePort};
+use kuorum_schema::request::Limit;
 
 use super::invalid;
 
@@ -120,7 +121,9 @@ pub fn allocate(
             AllocationError::Duplicate { protocol, port } => {
                 ApiError::plain_500(format!("duplicate nodePort: {{{protocol} {port}}}"))
             }
-            AllocationError::Full(reason) => ApiError::internal(format!("failed to allocate a nodePort: {reason}")),
+            AllocationError::Full(reason) => {
+                ApiError::internal(format!("failed to allocate a nodePort: {reason}")).caused_by(Limit::NodePorts)
+            }
         })?;
 
         if let Some(spec) = Service::of_mut(service).spec_mut().existing() {

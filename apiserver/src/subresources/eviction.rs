@@ -23,6 +23,7 @@ use kuorum_schema::api::meta_v1::Condition;
 use kuorum_schema::api::policy_v1::{Eviction, PodDisruptionBudget};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
+use kuorum_schema::request::Cause;
 use kuorum_schema::selector::Selector;
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, object};
@@ -199,7 +200,8 @@ fn may_evict_unhealthy(budget: &PodDisruptionBudget) -> bool {
 fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Features) -> Result<Value, ApiError> {
     let name = budget.metadata().name();
     let violation = |message: String| {
-        ApiError::new(
+        ApiError::failure(
+            Cause::Ordinary("a PodDisruptionBudget holds evictions back"),
             StatusCode::TOO_MANY_REQUESTS,
             "TooManyRequests",
             "Cannot evict pod as it would violate the pod's disruption budget.",

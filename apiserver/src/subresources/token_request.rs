@@ -16,6 +16,7 @@ use kuorum_apiserver_state::response::api_response;
 use kuorum_auth::authn::service_account::{
     BoundTo, EXTENDED_EXPIRATION_SECONDS, Reference, TokenSpec, WARN_AFTER_SECONDS,
 };
+use kuorum_diagnostics::steps::Step;
 use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::authentication_v1::{TokenRequest, TokenRequestSpec, TokenRequestStatus};
@@ -23,6 +24,7 @@ use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::codec;
 use kuorum_schema::features::Gate;
+use kuorum_schema::request::Dependency;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json, object};
 
@@ -66,7 +68,11 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     let mut seconds = token_request.spec().expiration_seconds().unwrap_or(EXPIRATION_SECONDS);
     let configured_max = request.app.config.authentication.service_account_max_token_expiration.as_secs();
     let signer_max = match issuer.external_signer() {
-        Some(signer) => Some(signer.expiration_seconds_max().await.map_err(ApiError::internal)?),
+        Some(signer) => {
+            let _step = Step::Call(Dependency::TokenSigner).begin();
+            let seconds = signer.expiration_seconds_max().await;
+            Some(seconds.map_err(|error| ApiError::internal(error).caused_by(Dependency::TokenSigner))?)
+        }
         None => None,
     };
     let max_seconds = i64::try_from(configured_max)
@@ -106,7 +112,9 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     };
 
     let token = issuer.token(&spec).await;
-    let token = token.map_err(|error| ApiError::plain_500(format!("failed to generate token: {error}")))?;
+    let token = token.map_err(|error| {
+        ApiError::plain_500(format!("failed to generate token: {error}")).caused_by(Dependency::TokenSigner)
+    })?;
     request
         .annotations
         .add("authentication.kubernetes.io/issued-credential-id", format!("JTI={}", spec.id));

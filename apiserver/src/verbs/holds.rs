@@ -15,6 +15,7 @@ use kuorum_apiserver_overload::fair_queue::Permit;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::conversion;
 use kuorum_cache::{Pinned, UNPINNED_BYTES_MAX};
+use kuorum_schema::request::Limit;
 
 /// A page of an evicted resource ends after this much, whatever its limit.
 pub const PAGE_BYTES: usize = 4 << 20;
@@ -53,7 +54,11 @@ impl Holds {
             Reservation::Inherited => {}
             _ if bytes <= UNPINNED_BYTES_MAX => self.reservation = Reservation::Empty,
             _ if bytes > request.app.store.memory_shares().transient().max(PAGE_BYTES) => {
-                return Err(ApiError::too_many_requests("the list does not fit into memory; use a limit", 1));
+                return Err(ApiError::too_many_requests(
+                    Limit::Memory,
+                    "the list does not fit into memory; use a limit",
+                    1,
+                ));
             }
             Reservation::Empty => {
                 let permit = request.base.reserve_memory(&request.app.overload.bodies.lists, bytes).await?;
@@ -62,7 +67,7 @@ impl Holds {
             Reservation::Held(permit) => {
                 if !permit.resize(bytes) {
                     let message = "too many lists are being read from the store; use a limit";
-                    return Err(ApiError::too_many_requests(message, 1));
+                    return Err(ApiError::too_many_requests(Limit::Memory, message, 1));
                 }
             }
         }

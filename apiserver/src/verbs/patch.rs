@@ -242,12 +242,7 @@ fn patch_error(error: PatchError) -> ApiError {
         PatchError::TooLarge(message) => ApiError::too_large(format!("Request entity too large: {message}")),
         PatchError::Unprocessable(_) | PatchError::TestFailed(_) => {
             tracing::debug!(message = %error, "patch does not apply");
-            ApiError::new(
-                http::StatusCode::UNPROCESSABLE_ENTITY,
-                "Invalid",
-                "the server rejected our request due to an error in our request",
-            )
-            .with_details(Default::default())
+            ApiError::unprocessable()
         }
         PatchError::Internal(message) => {
             ApiError::plain_500(message).quoting_values("the patch does not fit the object")

@@ -295,10 +295,6 @@ fn already_exists(request: &ResourceRequest<'_>, object: &Value, existing: Optio
         text.insert_str(0, "object is being deleted: ");
     }
 
-    let error = ApiError::new(StatusCode::CONFLICT, "AlreadyExists", text).with_object(
-        descriptor.group,
-        descriptor.plural,
-        name,
-    );
+    let error = ApiError::already_exists(text).with_object(descriptor.group, descriptor.plural, name);
     if generates { error.retry_after(1) } else { error }
 }

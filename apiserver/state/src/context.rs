@@ -27,15 +27,15 @@ use kuorum_apiserver_overload::fair_queue::{FairQueue, Permit, Urgency};
 use kuorum_apiserver_overload::fairness::queue_deadline;
 use kuorum_apiserver_overload::owner::Owner;
 use kuorum_apiserver_overload::priority::Priority;
-use kuorum_apiserver_overload::throttled::Cause;
 use kuorum_apiserver_overload::transfer::{LARGE_BYTES_MIN, Transfer};
 use kuorum_apiserver_overload::{CAUSE_HEADER, Overloaded};
 use kuorum_apiserver_telemetry::monitoring::excluded_time::ExcludedTime;
 use kuorum_apiserver_telemetry::traces::RequestSpan;
 use kuorum_cache::UnloadCount;
+use kuorum_diagnostics::steps::Step;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
-use kuorum_schema::request::Undecided;
+use kuorum_schema::request::{Cause, Limit, Undecided};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::time::{Instant, timeout_at};
@@ -198,7 +198,11 @@ impl Request {
             && let Some(transfer) = self.transfer.get()
             && !transfer.admit(queue, &self.owner(), bytes, urgency)
         {
-            return Err(ApiError::too_many_requests("too many large responses are being sent", 1));
+            return Err(ApiError::too_many_requests(
+                Limit::LargeResponses,
+                "too many large responses are being sent",
+                1,
+            ));
         }
         Ok(())
     }
@@ -212,9 +216,11 @@ impl Request {
         } else {
             LARGE_INPUT_BYTES
         };
+        let receiving = Step::Receiving.begin();
         let (body, upload) = payload
             .read(free_bytes, |bytes| self.reserve_memory(&memory.uploads, bytes))
             .await?;
+        drop(receiving);
 
         if upload.is_some() {
             let bytes = decoded_bytes(&body);
@@ -225,7 +231,11 @@ impl Request {
             let decoding = Box::pin(self.reserve_memory(&memory.decoded, bytes)).await?;
             // The queue admits any request that is alone.
             if bytes > store.memory_shares().unused(store.memory_usage().heap) {
-                return Err(ApiError::too_many_requests("the data leaves too little memory for this request", 1));
+                return Err(ApiError::too_many_requests(
+                    Limit::Memory,
+                    "the data leaves too little memory for this request",
+                    1,
+                ));
             }
             *self.body_memory.lock() = Some(decoding);
         }
@@ -235,7 +245,7 @@ impl Request {
     /// Waits for `bytes` of a memory budget, or fails with 429.
     pub async fn reserve_memory(&self, queue: &FairQueue, bytes: usize) -> Result<Permit, ApiError> {
         let owner = self.owner();
-        let rejection = Overloaded::from(Cause::Memory);
+        let rejection = Overloaded::from(Limit::Memory);
         let turn = async {
             let mut permit = queue.enqueue(&owner, bytes, Urgency::Normal).ok_or(rejection)?;
             timeout_at(queue_deadline(self.deadline), permit.granted())
@@ -244,11 +254,15 @@ impl Request {
             Ok(permit)
         };
 
-        let granted = self.app.overload.wait(|| owner.clone(), Cause::Memory, turn).await;
+        let granted = self.app.overload.wait(|| owner.clone(), Limit::Memory, turn).await;
         granted.map_err(|_| {
             self.mark_terminated();
-            self.add_response_header(CAUSE_HEADER, HeaderValue::from_static(Cause::Memory.name()));
-            ApiError::too_many_requests("too many large requests are in progress for this front-end's memory", 1)
+            self.add_response_header(CAUSE_HEADER, HeaderValue::from_static(Limit::Memory.name()));
+            ApiError::too_many_requests(
+                Limit::Memory,
+                "too many large requests are in progress for this front-end's memory",
+                1,
+            )
         })
     }
 
@@ -265,7 +279,10 @@ impl Request {
             return Err(self.app.not_loaded(self.priority()));
         }
         if self.app.authorization.has_unreadable_source(attributes.namespace) {
-            return Err(Undecided::Unavailable("an RBAC object that may allow this cannot be decrypted".to_owned()));
+            return Err(Undecided::Unavailable(
+                Cause::Unreadable("RBAC objects".to_owned()),
+                "an RBAC object that may allow this cannot be decrypted".to_owned(),
+            ));
         }
         Ok(decision)
     }

@@ -17,7 +17,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
-use kuorum_schema::request::GuardError;
+use kuorum_schema::request::{Dependency, GuardError};
 use kuorum_schema::{Verb, codec};
 use tokio::time::Instant;
 
@@ -152,8 +152,11 @@ pub async fn convert_all(
 
         // Many watchers receive an event at once. One calls the webhook, and the others find the cached result.
         let lock = tokio::time::timeout_at(deadline, webhook.lock.lock()).await;
-        let _lock = lock
-            .map_err(|_| ApiError::timeout(format!("conversion webhook for {} is busy", kind.qualified_resource())))?;
+        let _lock = lock.map_err(|_| {
+            let resource = kind.qualified_resource();
+            let message = format!("conversion webhook for {resource} is busy");
+            ApiError::timeout(Dependency::ConversionWebhook(resource), message)
+        })?;
         let mut batch = Vec::new();
         let mut bytes = 0;
 
@@ -267,7 +270,7 @@ pub async fn with_conversions<T>(
         let call = review::convert(request.base, &needed.to, vec![needed.object.clone()], request.deadline);
         match Box::pin(call).await {
             Ok(mut converted) => conversions.lock().done.push((needed, converted.pop().or_report_bug())),
-            Err(GuardError::Failed(review::ConversionError { from, message })) if !required => {
+            Err(GuardError::Failed(review::ConversionError { from, message, .. })) if !required => {
                 tracing::warn!(from, cause = message, "conversion webhook failed; updating managed fields without it");
                 conversions.lock().has_failed = true;
             }

@@ -9,7 +9,6 @@ mod serving;
 
 use std::sync::Arc;
 
-use http::StatusCode;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::request::target::Target;
 use kuorum_apiserver_http::response::{Response, respond};
@@ -18,7 +17,7 @@ use kuorum_cache::Resource;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
-use kuorum_schema::request::Undecided;
+use kuorum_schema::request::{Cause, Undecided};
 use tokio::time::Instant;
 
 use crate::app::App;
@@ -108,7 +107,7 @@ async fn wait_until_applied(app: &App, changes: u64, deadline: Instant) -> Resul
     let caught_up = served.wait_for(|served| *served >= changes);
     match tokio::time::timeout_at(deadline, caught_up).await {
         Ok(Ok(_)) => Ok(()),
-        _ => Err(ApiError::unavailable("the custom resources are not loaded yet".to_owned(), 1)),
+        _ => Err(ApiError::unavailable(Cause::Loading, "the custom resources are not loaded yet".to_owned(), 1)),
     }
 }
 
@@ -226,7 +225,11 @@ async fn equivalent_crd_revision(request: &ResourceRequest<'_>) -> Result<u64, A
         Some(revision) if latest.is_kind(Some(request.kind)) => Ok(revision),
         _ => {
             let name = request.kind.qualified_resource();
-            Err(ApiError::unavailable(format!("{name} has a changed CustomResourceDefinition, please try again"), 1))
+            Err(ApiError::unavailable(
+                Cause::Loading,
+                format!("{name} has a changed CustomResourceDefinition, please try again"),
+                1,
+            ))
         }
     }
 }
@@ -257,7 +260,8 @@ pub fn check_not_terminating(request: &ResourceRequest<'_>, name: &str) -> Resul
         return Ok(());
     }
     let message = "create not allowed while custom resource definition is terminating";
-    Err(ApiError::forbidden(request.kind.descriptor.group, request.kind.descriptor.plural, name, message))
+    Err(ApiError::forbidden(request.kind.descriptor.group, request.kind.descriptor.plural, name, message)
+        .caused_by(Cause::Ordinary("clients create objects of a terminating CRD")))
 }
 
 /// Responds to a path or method that a custom kind does not support.
@@ -274,11 +278,7 @@ pub fn respond_unsupported(kind: &Kind, info: &RequestInfo<'_>) -> Result<Respon
     }
 
     let message = format!("{} is not supported on resources of kind {:?}", info.verb, kind.qualified_resource());
-    Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", message).with_object(
-        descriptor.group,
-        descriptor.plural,
-        "",
-    ))
+    Err(ApiError::not_supported(message).with_object(descriptor.group, descriptor.plural, ""))
 }
 
 /// Returns the CRD kind and its cache.

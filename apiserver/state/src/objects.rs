@@ -17,10 +17,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Object, Resource, StoreError, Txn, value};
+use kuorum_diagnostics::steps::Step;
 use kuorum_kinds::hooks::Written;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
-use kuorum_platform::steps::Step;
 use kuorum_schema::Value;
 use kuorum_schema::codec;
 
@@ -338,19 +338,23 @@ pub fn set_resource_version(object: &mut Value, revision: u64) {
 
 /// Maps a store error to an API error. Transient errors never become a 500.
 pub fn store_error(error: StoreError) -> ApiError {
+    let cause = error.cause();
     match &error {
-        StoreError::Unavailable(_) => ApiError::unavailable(error.to_string(), 1),
-        StoreError::Overloaded(_) | StoreError::NotLoaded(_) => ApiError::too_many_requests(error.to_string(), 1),
+        StoreError::Unavailable(_) => ApiError::unavailable(cause, error.to_string(), 1),
+        StoreError::Overloaded(_) | StoreError::HeapFull(_) | StoreError::NotLoaded(_) => {
+            ApiError::too_many_requests(cause, error.to_string(), 1)
+        }
         StoreError::Deadline => ApiError::deadline_exceeded(),
-        StoreError::OutcomeUnknown(_) => ApiError::timeout(error.to_string()),
-        StoreError::TooLarge(_) => ApiError::too_large(error.to_string()),
+        StoreError::OutcomeUnknown(_) => ApiError::timeout(cause, error.to_string()),
+        StoreError::TooLarge(_) => ApiError::too_large(error.to_string()).caused_by(cause),
         StoreError::NoSpace(_) => ApiError::no_space(),
         StoreError::NoMemory(_) | StoreError::Refused(_) => {
-            ApiError::new(http::StatusCode::INSUFFICIENT_STORAGE, "InsufficientStorage", error.to_string())
+            ApiError::failure(cause, http::StatusCode::INSUFFICIENT_STORAGE, "InsufficientStorage", error.to_string())
         }
         StoreError::OverPrefixQuota(reason) => ApiError::over_prefix_quota(reason),
-        StoreError::Unreadable { .. } | StoreError::EncryptionFailed(_) => ApiError::internal(error),
-        StoreError::Internal(_) => ApiError::internal(error),
+        StoreError::Unreadable { .. } | StoreError::EncryptionFailed(_) | StoreError::Internal(_) => {
+            ApiError::internal(&error).caused_by(cause).explained(error.to_string())
+        }
     }
 }
 

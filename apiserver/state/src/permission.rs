@@ -8,7 +8,7 @@ use kuorum_apiserver_access::auth::authorizer::{Attributes, Decision, Denial, Re
 use kuorum_apiserver_http::audit;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_auth::authz::message::forbidden;
-use kuorum_schema::request::Undecided;
+use kuorum_schema::request::{Cause, Undecided};
 
 use crate::context::{Request, ResourceRequest};
 
@@ -45,7 +45,9 @@ pub async fn authorize_in_handler(request: &Request, verb: &str) -> Result<(), A
     let info = request.info();
     match denial(request, &Attributes { verb, ..info.attributes(&request.user) }).await? {
         None => Ok(()),
-        Some(Denial { error: Some(error), .. }) => Err(ApiError::plain_500(error)),
+        Some(Denial { error: Some(error), failed_webhook, .. }) => {
+            Err(ApiError::plain_500(error).caused_by(failed_webhook.map_or(Cause::Unforeseen, Cause::from)))
+        }
         Some(denial) => Err(ApiError::forbidden(info.group, info.resource, info.name(), denial.reason)),
     }
 }
@@ -70,7 +72,8 @@ async fn denial(request: &Request, attributes: &Attributes<'_>) -> Result<Option
 /// Converts a denial to 403, or to 500 if an authorizer failed.
 fn denial_to_error(attributes: &Attributes<'_>, denial: &Denial) -> ApiError {
     if let Some(error) = &denial.error {
-        return ApiError::internal(error);
+        return ApiError::internal(error)
+            .caused_by(denial.failed_webhook.clone().map_or(Cause::Unforeseen, Cause::from));
     }
     let message = forbidden(attributes, &denial.reason);
     let resource = if attributes.is_resource { attributes.resource } else { "" };

@@ -5,7 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_overload::fairness::Classification;
-use kuorum_platform::steps::Steps;
+use kuorum_diagnostics::steps::Steps;
+use kuorum_schema::request::Cause;
 
 #[derive(Default)]
 pub struct RequestRecord {
@@ -19,6 +20,19 @@ pub struct RequestRecord {
     pub written_bytes: Sum,
     /// The size of the objects that it has tried to create, also in a store that is full.
     pub created_bytes: Sum,
+    failure: OnceLock<(Cause, String)>,
+}
+
+impl RequestRecord {
+    /// Records why the request fails. An `ApiError` knows that itself, so this is for responses that are built without
+    /// one. The message must quote no object and no credential.
+    pub fn fail(&self, cause: impl Into<Cause>, message: impl Into<String>) {
+        self.failure.get_or_init(|| (cause.into(), message.into()));
+    }
+
+    pub fn failure(&self) -> Option<&(Cause, String)> {
+        self.failure.get()
+    }
 }
 
 #[derive(Default)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use kuorum_diagnostics::{Costs, Dimension, Overview, Window, format_bytes};
+use kuorum_platform::problems::{Kind, Problem};
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::{Cost, StatusRequest};
 
@@ -13,6 +14,10 @@ use super::client::Client;
 use crate::cli::table::Table;
 use crate::cli::terminal::{printable, printable_json};
 
+/// The columns of a terminal that the output fits.
+const WIDTH: usize = 120;
+/// What the figures leave of that for a client's name. The JSON has all of it.
+const NAME_WIDTH: usize = 56;
 /// The verbs and resources that are shown for a client. The JSON has all.
 const ROWS_PER_CLIENT: usize = 3;
 /// Older elections are only in the JSON.
@@ -79,14 +84,13 @@ pub(super) async fn run(args: &TopArgs, client: &Client, out: Output) -> Result<
         .await?;
     let mut overview = Overview::new(&members, &args.etcd_prefix, None);
     if overview.front_ends.is_empty() {
-        overview
-            .server_problems
-            .push(format!("no front-end with the --etcd-prefix {} reports", args.etcd_prefix));
+        let subject = format!("no front-end with the --etcd-prefix {} reports", args.etcd_prefix);
+        overview.add(Problem::new(Kind::Component, subject));
     }
 
     match out {
         Output::Table => {
-            print_problems(&overview);
+            print!("{}", verdict(&overview));
             print_elections(&overview);
             print_clients(&overview, args);
         }
@@ -98,15 +102,31 @@ pub(super) async fn run(args: &TopArgs, client: &Client, out: Output) -> Result<
     Ok(())
 }
 
-fn print_problems(overview: &Overview) {
-    if overview.problems().next().is_none() {
-        return println!("No problems.");
+/// Each problem has one line, and its details below that. A note has only its line, and the rest in the JSON.
+fn verdict(overview: &Overview) -> String {
+    let mut text = String::from(if overview.problems().next().is_some() {
+        "Problems:\n"
+    } else {
+        "No problems.\n"
+    });
+    for problem in overview.problems() {
+        text += &wrap("- ", "  ", &problem.subject);
+        text.extend(problem.details.iter().map(|detail| wrap("    ", "      ", detail)));
     }
 
-    println!("Problems:");
-    for problem in overview.problems() {
-        println!("- {}", printable(problem));
+    if overview.notes().next().is_some() {
+        text += "\nNotes:\n";
+        text.extend(overview.notes().map(|note| wrap("- ", "  ", &note.subject)));
     }
+    text
+}
+
+fn wrap(first_indent: &str, later_indent: &str, text: &str) -> String {
+    let options = textwrap::Options::new(WIDTH)
+        .initial_indent(first_indent)
+        .subsequent_indent(later_indent)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    textwrap::fill(&printable(text), options) + "\n"
 }
 
 fn print_elections(overview: &Overview) {
@@ -139,28 +159,71 @@ fn print_clients(overview: &Overview, args: &TopArgs) {
     }
 
     let Costs { duration, table: costs } = overview.costs(args.window());
-    let mut table = Table::new(["USER", "CPU", "REQUESTS", "FAILED", "SENT", "WRITTEN", "WATCHES", "USER AGENT"]);
+    let mut table = Table::new(["CLIENT", "CPU", "REQUESTS", "FAILED", "SENT", "WRITTEN", "WATCHES"]);
     for client in costs.clients(args.dimension()).iter().take(args.top) {
-        table.row(row(client.user.to_owned(), &client.total, *duration, client.user_agent));
+        table.row(row(client.user, &client.total, *duration));
+        let mut agent: [String; 7] = Default::default();
+        agent[0] = shorten(&format!("  agent {}", client.user_agent));
+        table.row(agent);
         for (key, cost) in client.rows.iter().take(ROWS_PER_CLIENT) {
-            table.row(row(format!("  {}", key.action()), cost, *duration, ""));
+            table.row(row(&format!("  {}", key.action()), cost, *duration));
         }
     }
 
-    println!("\nClients in the last {} s, on {}:", duration.as_secs(), printable(&overview.front_ends.join(", ")));
-    print!("{}", table.plain());
+    let heading = format!("Clients in the last {} s, on {}:", duration.as_secs(), overview.front_ends.join(", "));
+    print!("\n{}{}", wrap("", "", &heading), table.plain());
 }
 
-fn row(name: String, cost: &Cost, duration: Duration, user_agent: &str) -> [String; 8] {
+fn row(name: &str, cost: &Cost, duration: Duration) -> [String; 7] {
     let millicores = cost.cpu_micros as f64 / 1000.0 / duration.as_secs_f64().max(1.0);
     [
-        name,
+        shorten(name),
         format!("{millicores:.0}m"),
         cost.requests.to_string(),
-        cost.failures.to_string(),
+        failures(cost),
         format_bytes(cost.sent_bytes),
         format_bytes(cost.written_bytes),
         cost.open_watches.to_string(),
-        user_agent.to_owned(),
     ]
+}
+
+/// Returns the number of failures with their commonest status code, such as `12 (403)`. `+` stands for further codes.
+fn failures(cost: &Cost) -> String {
+    match cost.codes.iter().max_by_key(|(_, count)| **count) {
+        Some((code, _)) => format!("{} ({code}{})", cost.failures, if cost.codes.len() > 1 { "+" } else { "" }),
+        None => cost.failures.to_string(),
+    }
+}
+
+fn shorten(name: &str) -> String {
+    let name = printable(name);
+    match name.chars().count() {
+        ..=NAME_WIDTH => name,
+        _ => name.chars().take(NAME_WIDTH - 1).chain(['…']).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_platform::problems::Severity;
+
+    use super::*;
+
+    #[test]
+    fn the_verdict_is_first_and_long_details_are_wrapped_below_their_problem() {
+        let mut overview = Overview::default();
+        overview.add(
+            Problem::new(Kind::Client, "a loop")
+                .detail("its figures")
+                .severity(Severity::Note),
+        );
+        assert_eq!(verdict(&overview), "No problems.\n\nNotes:\n- a loop\n");
+
+        overview
+            .add(Problem::new(Kind::Dependency, "a webhook fails").detail("\x1b[2J".to_owned() + &" word".repeat(60)));
+        let text = verdict(&overview);
+        assert!(text.starts_with("Problems:\n- a webhook fails\n    \\u{1b}[2J word"), "{text}");
+        assert_eq!(text.matches("word").count(), 60);
+        assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");
+    }
 }

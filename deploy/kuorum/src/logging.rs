@@ -1,5 +1,6 @@
 //! Logging setup. Logs go to standard error, as text or JSON.
 
+mod repetition;
 mod stderr;
 
 use anyhow::{Context, Result};
@@ -155,7 +156,10 @@ pub fn init(level: &str, format: Format, warnings: &[String]) -> Result<()> {
     };
 
     let filter = EnvFilter::try_new(directives).with_context(|| format!("--log-level {level:?}"))?;
-    let filtered = tracing_subscriber::registry().with(Filter(filter)).with(QuietShutdown);
+    let filtered = tracing_subscriber::registry()
+        .with(Filter(filter))
+        .with(QuietShutdown)
+        .with(repetition::LimitRepetition::default());
     let writer = stderr::Queued::start(std::io::stderr()).context("start the thread that writes the log")?;
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)

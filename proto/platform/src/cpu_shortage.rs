@@ -12,6 +12,11 @@ use parking_lot::Mutex;
 
 use crate::run_queue_waits;
 
+use crate::problems::{Kind, Problem};
+
+/// The subject of the problem.
+pub const SHORT_OF_CPU: &str = "it is short of CPU";
+
 const TICK: Duration = Duration::from_millis(250);
 const TICKS_PER_PERIOD: u32 = 12;
 /// A timer that is this late counts as a pause, and not as a shortage.
@@ -50,7 +55,7 @@ pub fn start() -> io::Result<()> {
 }
 
 /// Describes the shortage of CPU time, if there is one.
-pub fn current() -> Option<String> {
+pub fn current() -> Option<Problem> {
     let shortage = STATE.lock().recent_shortage()?;
     Some(describe(shortage.waiting_share))
 }
@@ -64,12 +69,10 @@ pub fn distorts_latencies() -> bool {
     is_overdue || has_paused || state.recent_shortage().is_some()
 }
 
-fn describe(waiting_share: f64) -> String {
-    format!(
-        "it is short of CPU: the system keeps it waiting {:.0}% of the time; raise its CPU limit, or move other work off \
-         its machine",
-        100.0 * waiting_share
-    )
+fn describe(waiting_share: f64) -> Problem {
+    Problem::new(Kind::Slowness, SHORT_OF_CPU)
+        .detail(format!("the system keeps it waiting {:.0}% of the time", 100.0 * waiting_share))
+        .detail("raise its CPU limit, or move other work off its machine")
 }
 
 fn watch() {

@@ -21,7 +21,6 @@ pub mod profile;
 pub mod reloading;
 pub mod silence;
 mod single_flight;
-pub mod steps;
 pub mod token_bucket;
 pub mod ttl_cache;
 

@@ -8,6 +8,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
+use crate::problems::{self, Kind, Problem};
+
+/// The subject of the problem of a listener.
+pub const CANNOT_ACCEPT: &str = "it cannot accept connections";
+
 /// The address that stands for all interfaces in IPv4 alone: `::ffff:0.0.0.0`.
 pub const ALL_IPV4: IpAddr = IpAddr::V6(Ipv4Addr::UNSPECIFIED.to_ipv6_mapped());
 
@@ -131,7 +136,12 @@ impl Listener {
     /// Waits for a connection, and returns it with the client's address. An IPv4 client has an IPv4 address, also on a
     /// socket for both families. No connection is lost if the call is cancelled.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        let (stream, client) = self.socket.accept().await?;
+        let (stream, client) = self.socket.accept().await.inspect_err(|error| {
+            let problem = Problem::new(Kind::Limit, CANNOT_ACCEPT).detail(format!("last error: {error}"));
+            problems::record(
+                problem.detail("stop the client that keeps connections, or raise the limit on open files"),
+            );
+        })?;
         Ok((stream, canonical(client)))
     }
 

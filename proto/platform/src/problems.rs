@@ -1,92 +1,132 @@
-//! The current problems of a server, each of which is logged when it begins and when it ends.
+//! What a server tells its operator about itself. `docs/decisions/diagnostics.md` has the reasons.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+mod log;
+mod recurring;
 
-use tokio::time::Instant;
+pub use log::ProblemLog;
+pub use recurring::{Recurring, lasting, record};
 
-/// A problem ends when it has not been found for this long, so that one near its threshold does not flood the log.
-const LINGER: Duration = Duration::from_secs(15);
-/// A lasting problem is logged again after this time.
-const REPEAT: Duration = Duration::from_secs(300);
+/// The label under which a problem is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Something that a front-end calls, other than the store.
+    Dependency,
+    Store,
+    Limit,
+    /// Credentials are rejected.
+    Access,
+    Client,
+    /// A front-end, a controller or the scheduler has stopped working.
+    Component,
+    Configuration,
+    Slowness,
+    Unforeseen,
+}
+
+impl Kind {
+    pub const ALL: [Kind; 9] = [
+        Kind::Dependency,
+        Kind::Store,
+        Kind::Limit,
+        Kind::Access,
+        Kind::Client,
+        Kind::Component,
+        Kind::Configuration,
+        Kind::Slowness,
+        Kind::Unforeseen,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Dependency => "dependency",
+            Kind::Store => "store",
+            Kind::Limit => "limit",
+            Kind::Access => "access",
+            Kind::Client => "client",
+            Kind::Component => "component",
+            Kind::Configuration => "configuration",
+            Kind::Slowness => "slowness",
+            Kind::Unforeseen => "unforeseen",
+        }
+    }
+}
+
+/// What a finding means for the verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// It harms nobody, or is what the operator has asked for.
+    Note,
+    /// It usually follows from something else, such as a timeout. It is a problem only while no other is known.
+    Symptom,
+    Problem,
+}
 
 /// Something that an operator should look at.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// What is wrong. It stays the same while the problem lasts.
+    pub kind: Kind,
+    pub severity: Severity,
+    /// What is wrong, in one short line. It stays the same while the problem lasts.
     pub subject: String,
     /// The current figures, and what to do.
-    pub detail: String,
+    pub details: Vec<String>,
+    /// Whether only administrators may read it.
+    pub names_clients: bool,
 }
 
 impl Problem {
-    pub fn new(subject: impl Into<String>, detail: impl Into<String>) -> Self {
-        Problem { subject: subject.into(), detail: detail.into() }
+    pub fn new(kind: Kind, subject: impl Into<String>) -> Self {
+        Problem {
+            kind,
+            severity: Severity::Problem,
+            subject: subject.into(),
+            details: Vec::new(),
+            names_clients: false,
+        }
+    }
+
+    /// Reverses `to_string`, for what another server has sent as text.
+    pub fn from_text(kind: Kind, text: &str) -> Self {
+        match text.split_once(": ") {
+            Some((subject, detail)) => Problem::new(kind, subject).detail(detail),
+            None => Problem::new(kind, text),
+        }
+    }
+
+    pub fn detail(mut self, detail: impl Into<String>) -> Self {
+        self.details.push(detail.into());
+        self
+    }
+
+    pub fn severity(self, severity: Severity) -> Self {
+        Problem { severity, ..self }
+    }
+
+    pub fn naming_clients(self) -> Self {
+        Problem { names_clients: true, ..self }
+    }
+
+    /// Names the server that has the problem.
+    pub fn of(self, server: &str) -> Self {
+        Problem { subject: format!("{server}: {}", self.subject), ..self }
     }
 }
 
 impl std::fmt::Display for Problem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}: {}", self.subject, self.detail)
-    }
-}
-
-/// The current problems, by subject.
-#[derive(Default)]
-pub struct ProblemLog(BTreeMap<String, Entry>);
-
-struct Entry {
-    text: String,
-    found_at: Instant,
-    logged_at: Instant,
-}
-
-impl ProblemLog {
-    /// Records the result of a periodic check.
-    pub fn update(&mut self, found: impl IntoIterator<Item = Problem>) {
-        let now = Instant::now();
-        for problem in found {
-            let text = problem.to_string();
-            let logged_at = match self.0.get(&problem.subject) {
-                Some(entry) if now - entry.logged_at < REPEAT => entry.logged_at,
-                _ => {
-                    tracing::warn!("{text}");
-                    now
-                }
-            };
-            self.0.insert(problem.subject, Entry { text, found_at: now, logged_at });
+        f.write_str(&self.subject)?;
+        if !self.details.is_empty() {
+            write!(f, ": {}", self.details.join("; "))?;
         }
-
-        self.0.retain(|subject, entry| {
-            let lasts = now - entry.found_at < LINGER;
-            if !lasts {
-                tracing::info!("this problem has ended: {subject}");
-            }
-            lasts
-        });
-    }
-
-    pub fn texts(&self) -> Vec<String> {
-        self.0.values().map(|entry| entry.text.clone()).collect()
+        Ok(())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_problem_has_its_latest_figures_and_outlasts_a_short_gap() {
-        let mut log = ProblemLog::default();
-        log.update([Problem::new("slow", "1 s")]);
-        log.update([Problem::new("slow", "2 s")]);
-
-        tokio::time::advance(LINGER / 2).await;
-        log.update([]);
-        assert_eq!(log.texts(), ["slow: 2 s"]);
-
-        tokio::time::advance(LINGER / 2).await;
-        log.update([]);
-        assert!(log.texts().is_empty());
+/// Returns a duration in the largest unit of which it has two, such as `90 s` or `3 h`.
+pub fn format_duration(duration: std::time::Duration) -> String {
+    match duration.as_secs() {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3600),
     }
 }

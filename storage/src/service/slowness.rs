@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kuorum_platform::cpu_shortage;
-use kuorum_platform::problems::{Problem, ProblemLog};
+use kuorum_platform::problems::{self, Kind, Problem, ProblemLog};
 use kuorum_proto::v1::MemberListRequest;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_raft::ports::DiskSpace;
@@ -32,7 +32,8 @@ pub struct Slowness(Arc<Mutex<ProblemLog>>);
 
 impl Slowness {
     pub(super) fn warnings(&self) -> Vec<String> {
-        cpu_shortage::current().into_iter().chain(self.0.lock().texts()).collect()
+        let (shortage, log) = (cpu_shortage::current(), self.0.lock());
+        shortage.iter().chain(log.problems()).map(Problem::to_string).collect()
     }
 
     /// Keeps checking. A round trip is slow if it takes longer than `heartbeat_interval`.
@@ -48,7 +49,7 @@ impl Slowness {
             if cpu_shortage::distorts_latencies() {
                 problems.clear();
             }
-            self.0.lock().update(problems);
+            self.0.lock().update(problems.into_iter().chain(problems::lasting()));
         }
     }
 }
@@ -67,8 +68,8 @@ fn slow(subject: &str, operations: &str, latency: Latency) -> Option<Problem> {
     let Latency { count, max, .. } = latency;
     let mean = latency.mean();
     let is_slow = max >= SINGLE_MAX || (count >= MEAN_COUNT_MIN && mean >= MEAN_MAX);
-    is_slow
-        .then(|| Problem::new(subject, format!("{count} {operations} took {mean:.0?} on average, and up to {max:.0?}")))
+    let detail = || format!("{count} {operations} took {mean:.0?} on average, and up to {max:.0?}");
+    is_slow.then(|| Problem::new(Kind::Slowness, subject).detail(detail()))
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -93,11 +94,13 @@ fn link_problems(followers: Vec<(String, RoundTrip)>) -> Vec<Problem> {
 
     match slow.iter().min() {
         Some((time, _)) if slow.len() > 1 && slow.len() == followers.len() => {
-            vec![Problem::new("its link to all other members is slow", detail(*time))]
+            vec![Problem::new(Kind::Slowness, "its link to all other members is slow").detail(detail(*time))]
         }
         _ => slow
             .into_iter()
-            .map(|(time, name)| Problem::new(format!("its link to {name} is slow"), detail(time)))
+            .map(|(time, name)| {
+                Problem::new(Kind::Slowness, format!("its link to {name} is slow")).detail(detail(time))
+            })
             .collect(),
     }
 }

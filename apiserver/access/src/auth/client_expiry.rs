@@ -47,21 +47,26 @@ pub fn check_accepted(Subject { common_name: user, expires, .. }: &Subject, now:
     }
 }
 
-/// Logs and counts an expired certificate from `ca`. Anyone can present other expired certificates, which
-/// must neither fill the log nor raise an alert.
-pub fn check_rejected(leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>], ca: &ClientCa, now: i64) {
-    let Ok(Subject { common_name: user, expires, .. }) = Subject::parse(leaf) else {
-        return;
-    };
-
+/// Logs and counts an expired certificate from `ca`, and returns its user. Anyone can present other expired
+/// certificates, which must neither fill the log nor raise an alert.
+pub fn check_rejected(
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    ca: &ClientCa,
+    now: i64,
+) -> Option<String> {
+    let Subject { common_name: user, expires, .. } = Subject::parse(leaf).ok()?;
     let was_trusted =
         |roots: &Roots| roots.has_signed(leaf) || roots.verify(leaf, intermediates, Purpose::Client, expires).is_ok();
-    if expires < now && ca.roots().as_deref().is_some_and(was_trusted) {
-        certificate_lifetimes().record(0.0);
-        if EXPIRED.lock().admit(&user, now) {
-            tracing::warn!(?user, "client certificate expired at {}; renew it", format_time(expires));
-        }
+    if expires >= now || !ca.roots().as_deref().is_some_and(was_trusted) {
+        return None;
     }
+
+    certificate_lifetimes().record(0.0);
+    if EXPIRED.lock().admit(&user, now) {
+        tracing::warn!(?user, "client certificate expired at {}; renew it", format_time(expires));
+    }
+    Some(user)
 }
 
 fn format_time(seconds: i64) -> String {

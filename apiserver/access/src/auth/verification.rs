@@ -26,6 +26,7 @@ struct Cached<T> {
     path: Option<VerifiedPath>,
     /// The generation of the last revocation list that has spared the path.
     spared_by: Option<u64>,
+    expired_user: Option<String>,
 }
 
 impl<T> Default for CachedVerification<T> {
@@ -54,9 +55,11 @@ impl<T: Clone> CachedVerification<T> {
         }
 
         let (leaf, others) = chain.split_first().ok_or("no certificate")?;
-        let verified = ca
-            .verify(leaf, others, now)
-            .inspect_err(|_| client_expiry::check_rejected(leaf, others, ca, now));
+        let verified = ca.verify(leaf, others, now);
+        let expired_user = verified
+            .as_ref()
+            .err()
+            .and_then(|_| client_expiry::check_rejected(leaf, others, ca, now));
         let expires = verified.as_ref().map_or(now + FAILURE_SECONDS, |path| path.expires);
         let subject = verified.as_ref().map_err(String::clone).and_then(|_| Subject::parse(leaf));
         let result = subject
@@ -64,8 +67,20 @@ impl<T: Clone> CachedVerification<T> {
             .and_then(read);
 
         let path = verified.ok().or_else(|| last.take()?.path);
-        let cached = last.insert(Cached { generation, expires, result, path, spared_by: None });
+        let cached = last.insert(Cached {
+            generation,
+            expires,
+            result,
+            path,
+            spared_by: None,
+            expired_user,
+        });
         cached.result.clone()
+    }
+
+    /// Returns the user, if [`Self::verify`] has found a certificate from its CA that has expired.
+    pub fn expired_user(&self) -> Option<String> {
+        self.0.lock().as_ref()?.expired_user.clone()
     }
 
     /// Whether the path that [`Self::verify`] has found is revoked.

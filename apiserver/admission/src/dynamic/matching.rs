@@ -12,7 +12,6 @@ use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::{
     MatchResources, MutatingWebhook, NamedRuleWithOperations, RuleWithOperations,
 };
-use kuorum_schema::request::Undecided;
 use kuorum_schema::selector::Selector;
 use kuorum_schema::{Value, object};
 
@@ -202,7 +201,7 @@ pub async fn get_namespace(review: &Review<'_>) -> Result<Option<Arc<Object>>, A
     fence(review.request.app, review.request.deadline).await?;
     namespaces
         .check_readable("", review.namespace)
-        .map_err(|error| Undecided::Unavailable(error.to_string()))?;
+        .map_err(|error| error.into_undecided())?;
     namespaces
         .view()?
         .get("", review.namespace)

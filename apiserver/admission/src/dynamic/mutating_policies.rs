@@ -223,9 +223,9 @@ impl<'a> MutationPass<'a> {
 
         let first = self.denials.first()?;
         let descriptor = &review.kind.descriptor;
+        let guard = format!("the MutatingAdmissionPolicy {:?}", first.policy);
         let rejection = ApiError::bad_request(text(first))
-            .denied_by(summary(first))
-            .with_code(StatusCode::FORBIDDEN, first.reason.unwrap_or("Forbidden"))
+            .denied_by(guard, summary(first), StatusCode::FORBIDDEN, first.reason.unwrap_or("Forbidden"))
             .with_object(descriptor.group, descriptor.plural, review.name_for_errors(self.object));
         Some(
             self.denials

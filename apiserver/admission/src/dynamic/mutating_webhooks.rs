@@ -126,10 +126,17 @@ impl MutatingWebhooks {
 
         let Some(object) = object else {
             let reason = "attempted to modify the object, which is not supported for this operation";
-            return Err(ApiError::internal(format!("admission webhook {:?} {reason}", hook.name)));
+            return Err(
+                ApiError::internal(format!("admission webhook {:?} {reason}", hook.name)).caused_by(hook.dependency())
+            );
         };
 
-        let (mutated, _) = versioned.decode(patch.apply(versioned.object.clone()).map_err(ApiError::internal)?)?;
+        let patched = patch.apply(versioned.object.clone()).map_err(ApiError::internal);
+        let (mutated, _) = patched.and_then(|patched| versioned.decode(patched)).map_err(|error| {
+            error
+                .caused_by(hook.dependency())
+                .explained("its patch does not yield a valid object")
+        })?;
         // A patch can contain Secret data, so it is audited only at levels that include the request object.
         self.annotate(hook, review, "patch", |record| {
             if !record.wants_request_object() {

@@ -173,7 +173,7 @@ impl ParamRef {
         let namespace = self.namespace(review, resource.spec().namespaced)?;
 
         // A parameter that this front-end cannot decrypt is no failure of the policy.
-        let unreadable = |error: StoreError| Undecided::Unavailable(error.to_string());
+        let unreadable = StoreError::into_undecided;
         if !self.name.is_empty() {
             let object = resource
                 .read(namespace, &self.name, review.request.deadline)

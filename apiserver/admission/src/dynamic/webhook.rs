@@ -9,17 +9,19 @@ use kuorum_apiserver_http::status::{ApiError, StatusDetails};
 use kuorum_apiserver_state::backends::webhook::{Webhook, WebhookCallError, review_version};
 use kuorum_apiserver_state::objects::identity::new_uid;
 use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
+use kuorum_diagnostics::record_background_failure;
+use kuorum_diagnostics::steps::Step;
 use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_outbound::HostCredentials;
-use kuorum_platform::steps::Step;
+use kuorum_platform::problems::Severity;
 use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
 use kuorum_schema::api::meta_v1::Status;
 use kuorum_schema::features::Gate;
 use kuorum_schema::patch::JsonPatch;
-use kuorum_schema::request::GuardError;
+use kuorum_schema::request::{Dependency, GuardError};
 use kuorum_schema::{Value, codec};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -199,7 +201,9 @@ impl Hook {
         if !self.fails_open
             && let Some(cause) = error
         {
-            return Err(ApiError::forbidden(review.group, review.resource, review.requested_name(), cause.to_string()));
+            return Err(ApiError::forbidden(review.group, review.resource, review.requested_name(), cause.to_string())
+                .caused_by(self.dependency())
+                .explained("its match conditions cannot be evaluated"));
         }
         Ok(None)
     }
@@ -247,14 +251,20 @@ impl Hook {
         outcome
     }
 
+    pub fn dependency(&self) -> Dependency {
+        Dependency::AdmissionWebhook(self.name.clone())
+    }
+
     fn apply_failure_policy(&self, cause: &str) -> Result<WebhookOutcome, ApiError> {
         let webhook = &self.name;
         if !self.fails_open {
             tracing::warn!(webhook, cause, "admission webhook failed; rejecting the request (failurePolicy Fail)");
-            return Err(ApiError::internal(format!("failed calling webhook {webhook:?}: {cause}")));
+            let error = ApiError::internal(format!("failed calling webhook {webhook:?}: {cause}"));
+            return Err(error.caused_by(self.dependency()).explained(cause));
         }
 
         tracing::warn!(webhook, cause, "admission webhook failed; admitting the request (failurePolicy Ignore)");
+        record_background_failure(self.dependency(), Severity::Note, format_args!("{cause} (failurePolicy Ignore)"));
         let labels = [("name", webhook.clone()), ("type", self.type_label().to_owned())];
         metrics::counter!("apiserver_admission_webhook_fail_open_count", &labels).increment(1);
         Ok(WebhookOutcome::FailedOpen)
@@ -283,7 +293,7 @@ impl Hook {
         });
         span.set_text("webhook", &self.name);
 
-        let step = Step::webhook("admission", &self.name).begin();
+        let step = Step::Call(self.dependency()).begin();
         let wait = request.base.excluded_time.begin_wait();
         let body = server
             .post(request.base, admission_review(version, &uid, versioned), self.timeout, request.deadline, &span)
@@ -335,9 +345,9 @@ impl Hook {
             .try_into()
             .ok()
             .and_then(|code| StatusCode::from_u16(code).ok());
-        let denial = ApiError::bad_request(message)
-            .with_code(code.unwrap_or(StatusCode::BAD_REQUEST), reason)
-            .denied_by(denied);
+        let code = code.unwrap_or(StatusCode::BAD_REQUEST);
+        let denial =
+            ApiError::bad_request(message).denied_by(format!("the {}", self.dependency()), denied, code, reason);
         match StatusDetails::deserialize(&**status.details()) {
             Ok(details) => denial.with_details(details),
             Err(_) => denial,

@@ -9,6 +9,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_platform::token_bucket::TokenBucket;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Event;
+use kuorum_schema::request::Cause;
 use parking_lot::Mutex;
 use serde::Deserialize;
 
@@ -110,7 +111,13 @@ impl Plugin for EventRateLimit {
             LimitType::SourceAndObject => source_and_object(Event::of(event)),
         };
         let reason = self.try_acquire(key, Instant::now()).err()?;
-        Some(reject(ApiError::new(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", too_many_requests(&reason))))
+        let cause = Cause::Ordinary("EventRateLimit rejects Events");
+        Some(reject(ApiError::failure(
+            cause,
+            StatusCode::TOO_MANY_REQUESTS,
+            "TooManyRequests",
+            too_many_requests(&reason),
+        )))
     }
 }
 

@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_diagnostics::record_background_failure;
+use kuorum_diagnostics::steps::Step;
 use kuorum_kinds::pod_template::container_list;
 use kuorum_outbound::{CallError, Client, Kubeconfig};
 use kuorum_platform::backoff::RetryPolicy;
+use kuorum_platform::problems::Severity;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
-use kuorum_schema::request::GuardError;
+use kuorum_schema::request::{Dependency, GuardError};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Map, Value, json};
 use serde::Deserialize;
@@ -109,10 +112,15 @@ impl ImagePolicyWebhook {
                 }
                 Err(GuardError::Failed(error)) if self.default_allow => {
                     tracing::warn!(%error, "image policy webhook failed; admitting the pod because defaultAllow is set");
+                    record_background_failure(Dependency::ImagePolicyWebhook, Severity::Note, &error);
                     review.annotate(format!("{AUDIT_PREFIX}failed-open"), "true");
                     return Ok(());
                 }
-                Err(error) => return Err(review.forbidden(error.into_failure()?)),
+                Err(error) => {
+                    return Err(review
+                        .forbidden(error.into_failure()?)
+                        .caused_by(Dependency::ImagePolicyWebhook));
+                }
             },
         };
 
@@ -134,6 +142,7 @@ impl ImagePolicyWebhook {
             "apiVersion": "imagepolicy.k8s.io/v1alpha1", "kind": "ImageReview",
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"allowed": false},
         });
+        let _step = Step::Call(Dependency::ImagePolicyWebhook).begin();
         self.client
             .review(&review.user.name, &image_review, TIMEOUT, self.backoff)
             .await

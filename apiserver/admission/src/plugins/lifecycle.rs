@@ -14,6 +14,7 @@ use kuorum_cache::Object;
 use kuorum_kinds::descriptor::{Backend, Scope};
 use kuorum_schema::Value;
 use kuorum_schema::changes::Change;
+use kuorum_schema::request::Cause;
 
 use crate::lister::check_with_fresh_retry;
 use crate::{AdmissionFuture, Operation, Plugin, Review, reject};
@@ -116,6 +117,7 @@ async fn active_namespace(request: &ResourceRequest<'_>, object: &str) -> Result
     let descriptor = &request.kind.descriptor;
     let name = namespace.name();
     let reason = format!("unable to create new content in namespace {name} because it is being terminated");
-    let error = ApiError::forbidden(descriptor.group, descriptor.plural, object, reason);
+    let error = ApiError::forbidden(descriptor.group, descriptor.plural, object, reason)
+        .caused_by(Cause::Ordinary("clients create objects in a terminating namespace"));
     Err(error.with_cause("NamespaceTerminating", format!("namespace {name} is being terminated"), "metadata.namespace"))
 }

@@ -19,6 +19,7 @@ use kuorum_apiserver_state::objects::transaction::Transaction;
 use kuorum_kinds::descriptor::Scope as KindScope;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1;
+use kuorum_schema::request::Cause;
 use serde::Deserialize;
 
 use self::check::{LimitedResource, QuotaError, QuotaRequest};
@@ -152,6 +153,7 @@ impl ResourceQuota {
             let updates = check::check_request(&request, &parsed, &limited).map_err(|error| match error {
                 QuotaError::Forbidden(reason) => {
                     ApiError::forbidden(descriptor.group, descriptor.plural, &name, reason)
+                        .caused_by(Cause::Ordinary("a ResourceQuota refuses objects"))
                 }
                 QuotaError::Internal(reason) => ApiError::plain_500(reason),
             })?;

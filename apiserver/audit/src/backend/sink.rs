@@ -6,6 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use kuorum_diagnostics::record_background_failure;
+use kuorum_diagnostics::steps::Step;
+use kuorum_platform::problems::Severity;
+use kuorum_schema::request::Dependency;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
@@ -45,17 +49,22 @@ pub struct Write {
     /// Yields whether the event was written. `None` afterwards.
     progress: Option<BoxFuture<'static, bool>>,
     is_strict: bool,
-    name: &'static str,
+    backend: Dependency,
     background: Arc<Semaphore>,
 }
 
 impl Write {
-    /// Returns whether the request may continue.
-    pub async fn wait(&mut self) -> bool {
-        let Some(progress) = &mut self.progress else { return true };
+    /// Fails with the backend if the request may not continue.
+    pub async fn wait(&mut self) -> Result<(), Dependency> {
+        let Some(progress) = &mut self.progress else { return Ok(()) };
+        let _step = Step::Call(self.backend.clone()).begin();
         let is_written = progress.await;
         self.progress = None;
-        is_written || !self.is_strict
+        if is_written || !self.is_strict {
+            Ok(())
+        } else {
+            Err(self.backend.clone())
+        }
     }
 }
 
@@ -71,7 +80,7 @@ impl Drop for Write {
 
         match self.background.clone().try_acquire_owned() {
             Ok(permit) => drop(runtime.spawn(progress.map(|_| drop(permit)))),
-            Err(_) => record_failure(self.name, "too many events wait for the backend", 1),
+            Err(_) => record_failure(&self.backend, "too many events wait for the backend", 1),
         }
     }
 }
@@ -124,16 +133,16 @@ impl Sink {
             Destination::Log { format, .. } => format.line(event),
             Destination::Webhook { .. } => event.json(),
         };
-        let name = self.destination.name();
+        let backend = self.destination.dependency();
         let Some(bytes) = encode_within_limit(self.truncate, event, encode) else {
-            record_failure(name, "event is too large even after truncating", 1);
+            record_failure(&backend, "event is too large even after truncating", 1);
             return None;
         };
 
         if self.mode == Mode::Batch {
             let queued = self.queue.lock().as_ref().map(|queue| queue.try_send(bytes));
             if !matches!(queued, Some(Ok(()))) {
-                record_failure(name, "audit buffer queue blocked", 1);
+                record_failure(&backend, "audit buffer queue blocked", 1);
             }
             return None;
         }
@@ -144,7 +153,7 @@ impl Sink {
         Some(Write {
             progress: Some(progress),
             is_strict,
-            name,
+            backend,
             background: self.background.clone(),
         })
     }
@@ -156,18 +165,18 @@ impl Sink {
         if let Some(worker) = worker
             && let Err(error) = worker.await
         {
-            let backend = self.destination.name();
-            tracing::error!(%error, backend, "audit worker has failed, so events may be lost");
+            let backend = self.destination.dependency();
+            tracing::error!(%error, %backend, "audit worker has failed, so events may be lost");
         }
         let _ = self.background.acquire_many(BACKGROUND_EVENTS_MAX).await;
     }
 }
 
 impl Destination {
-    fn name(&self) -> &'static str {
+    fn dependency(&self) -> Dependency {
         match self {
-            Destination::Log { .. } => "log",
-            Destination::Webhook { .. } => "webhook",
+            Destination::Log { .. } => Dependency::AuditLog,
+            Destination::Webhook { .. } => Dependency::AuditWebhook,
         }
     }
 
@@ -183,12 +192,14 @@ impl Destination {
             }
         };
         result
-            .inspect_err(|error| record_failure(self.name(), &error.to_string(), events.len()))
+            .inspect_err(|error| record_failure(&self.dependency(), &error.to_string(), events.len()))
             .is_ok()
     }
 }
 
-fn record_failure(plugin: &'static str, error: &str, events: usize) {
+fn record_failure(backend: &Dependency, error: &str, events: usize) {
+    let plugin = if *backend == Dependency::AuditLog { "log" } else { "webhook" };
+    record_background_failure(backend.clone(), Severity::Problem, format_args!("{error}, so events are lost"));
     tracing::error!(plugin, error, events, "audit backend failed; these events are lost");
     metrics::counter!("apiserver_audit_error_total", "plugin" => plugin).increment(events as u64);
 }

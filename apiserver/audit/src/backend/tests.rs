@@ -123,7 +123,7 @@ async fn log_records_every_stage_with_objects_by_level() {
         let auditor =
             auditor(&format!("rules: [{{level: {level}}}]"), vec![Sink::log(&log(&path, Mode::Blocking)).unwrap()]);
         let record = begin(&auditor, "one");
-        assert!(record.emit_received().await);
+        assert!(record.emit_received().await.is_ok());
 
         record.fill_object_ref(&kuorum_schema::json!({"name": "s", "namespace": "other", "uid": "u"}));
         record.set_request_object(br#"{"data":{"planted":"1"}}"#);
@@ -216,18 +216,18 @@ async fn webhook_is_retried_up_to_five_attempts() {
     server.errors.lock().extend(["timeout", "400"]);
     let auditor = auditor("rules: [{level: Metadata}]", vec![Sink::webhook(&server.webhook(Mode::BlockingStrict))]);
     let record = begin(&auditor, "one");
-    assert!(record.emit_received().await);
+    assert!(record.emit_received().await.is_ok());
     assert_eq!(server.batches(), [1]);
 
     server.errors.lock().extend(["502"; 5]);
     let record = begin(&auditor, "two");
-    assert!(!record.emit_received().await, "strict mode rejects a request that cannot be audited");
+    assert!(record.emit_received().await.is_err(), "strict mode rejects a request that cannot be audited");
     assert!(server.errors.lock().is_empty(), "five attempts");
 
     let lenient = Sink::webhook(&server.webhook(Mode::Blocking));
     let auditor = self::auditor("rules: [{level: Metadata}]", vec![lenient]);
     server.errors.lock().extend(["502"; 5]);
-    assert!(begin(&auditor, "four").emit_received().await);
+    assert!(begin(&auditor, "four").emit_received().await.is_ok());
 }
 
 #[tokio::test]
@@ -236,7 +236,7 @@ async fn only_strict_mode_rejects_on_a_log_failure() {
         // A device that is always full.
         let sink = Sink::log(&log(std::path::Path::new("/dev/full"), mode)).unwrap();
         let auditor = auditor("rules: [{level: Metadata}]", vec![sink]);
-        assert_eq!(begin(&auditor, "one").emit_received().await, continues);
+        assert_eq!(begin(&auditor, "one").emit_received().await.is_ok(), continues);
     }
 }
 
@@ -274,7 +274,7 @@ async fn a_request_waits_for_a_blocked_log_until_its_deadline_and_loses_no_event
     let blocker = std::fs::File::open(&path).unwrap();
     blocker.lock().unwrap();
     let record = begin(&auditor, "one");
-    assert!(!record.emit_received().await);
+    assert!(record.emit_received().await.is_err());
 
     record.emit_completed(code(504)).await;
     drop(blocker);

@@ -3,9 +3,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kuorum_cache::{Object, Resource, Store};
+use kuorum_cache::{Object, Resource, Store, StoreError};
 use kuorum_schema::bug::OrReportBug;
-use kuorum_schema::request::Undecided;
+use kuorum_schema::request::{Cause, Undecided};
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -71,17 +71,13 @@ impl Objects {
         let object = resource.read(namespace, name, Instant::now() + FENCE_TIMEOUT).await;
         // One that cannot be decrypted is not absent, so the credential may well be valid.
         let object = resource.check_readable(namespace, name).and(object);
-        object.map_err(|e| Undecided::Unavailable(e.to_string()))
+        object.map_err(StoreError::into_undecided)
     }
 
     /// Waits until the cache contains every write acknowledged so far by any front-end.
     pub async fn fence(&self) -> Result<(), Undecided> {
         let deadline = Instant::now() + FENCE_TIMEOUT;
-        self.store
-            .fence(deadline)
-            .await
-            .map(drop)
-            .map_err(|e| Undecided::Unavailable(e.to_string()))
+        self.store.fence(deadline).await.map(drop).map_err(StoreError::into_undecided)
     }
 
     /// Waits for the initial load of the cache. Before that, a miss proves nothing.
@@ -90,7 +86,7 @@ impl Objects {
             return Ok(());
         }
         let loaded = tokio::time::timeout(FENCE_TIMEOUT, self.store.wait_ready()).await;
-        loaded.map_err(|_| Undecided::Unavailable("the store's objects are not loaded yet".to_owned()))
+        loaded.map_err(|_| Undecided::Unavailable(Cause::Loading, "the store's objects are not loaded yet".to_owned()))
     }
 }
 

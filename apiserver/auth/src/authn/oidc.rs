@@ -13,14 +13,16 @@ mod tests;
 
 use std::time::Duration;
 
-use kuorum_schema::request::GuardError;
+use kuorum_diagnostics::record_background_failure;
+use kuorum_platform::problems::Severity;
 use kuorum_schema::request::user::User;
+use kuorum_schema::request::{Cause, GuardError};
 use kuorum_schema::{Map, Value, codec};
 
 use super::{Authenticated, AuthnError, AuthnResult};
 use crate::jwt::{Jwt, LEEWAY_SECONDS, has_passed};
 use claims::Registered;
-use provider::Provider;
+use provider::{Provider, ProviderError};
 
 pub use config::{AnonymousSpec, AuthenticationConfiguration, ConfigError, Flags, JwtSpec};
 pub use mapping::{ClaimRule, Mapping, Mappings, UserRule};
@@ -32,6 +34,15 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 pub struct Oidc {
     spec: JwtSpec,
     provider: Provider,
+}
+
+/// Why a token is not valid.
+struct Rejection(Cause, String);
+
+impl From<String> for Rejection {
+    fn from(reason: String) -> Self {
+        Rejection(Cause::Credentials, reason)
+    }
 }
 
 impl Oidc {
@@ -51,6 +62,7 @@ impl Oidc {
     pub async fn initialize(&self) {
         while let Err(error) = self.provider.discover().await {
             tracing::error!(issuer = self.spec.issuer_url, %error, "OIDC issuer cannot be reached; its tokens are rejected until a retry succeeds");
+            record_background_failure(self.provider.dependency(), Severity::Problem, &error);
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -79,15 +91,17 @@ impl Oidc {
         }
 
         let invalid = |reason: String| AuthnError::invalid(format!("oidc: {reason}"));
-        self.provider
-            .check_initialized()
-            .map_err(|error| error.map(|e| format!("oidc: {e}")))?;
+        let of_issuer = |error: GuardError, context: &str| {
+            AuthnError::of_guard(self.provider.dependency(), error.map(|e| format!("oidc: {context}{e}")))
+        };
+        self.provider.check_initialized().map_err(|error| of_issuer(error, ""))?;
 
         let verified = self.verify(&self.provider, &jwt, now).await;
-        let (mut claims, registered) = verified.map_err(|e| invalid(format!("verify token: {e}")))?;
+        let (mut claims, registered) =
+            verified.map_err(|Rejection(cause, e)| AuthnError::Invalid(cause, format!("oidc: verify token: {e}")))?;
         self.resolve_distributed_claims(&mut claims, &registered, now)
             .await
-            .map_err(|error| error.map(|e| format!("oidc: could not expand distributed claims: {e}")))?;
+            .map_err(|error| of_issuer(error, "could not expand distributed claims: "))?;
 
         let user = self.map_user(claims).map_err(invalid)?;
         Ok(Some(Authenticated {
@@ -97,38 +111,47 @@ impl Oidc {
     }
 
     /// Verifies a token's signature, issuer, audience and validity period, and returns its claims.
-    async fn verify(&self, provider: &Provider, jwt: &Jwt<'_>, now: i64) -> Result<(Map, Registered), String> {
+    async fn verify(&self, provider: &Provider, jwt: &Jwt<'_>, now: i64) -> Result<(Map, Registered), Rejection> {
         if !self.spec.signing_algorithms.iter().any(|a| a == jwt.algorithm()) {
             let expected = &self.spec.signing_algorithms;
             let got = jwt.algorithm();
-            return Err(format!("oidc: malformed jwt: unexpected signature algorithm {got:?}; expected {expected:?}"));
+            return Err(
+                format!("oidc: malformed jwt: unexpected signature algorithm {got:?}; expected {expected:?}").into()
+            );
         }
 
-        let payload = provider
-            .verify(jwt)
-            .await
-            .map_err(|e| format!("failed to verify signature: {e}"))?;
+        let payload = provider.verify(jwt).await.map_err(|error| {
+            let is_of_issuer = !matches!(error, ProviderError::Signature);
+            let cause = if is_of_issuer {
+                provider.dependency().into()
+            } else {
+                Cause::Credentials
+            };
+            Rejection(cause, format!("failed to verify signature: {error}"))
+        })?;
         let Ok(Value::Object(claims)) = codec::parse(&payload) else {
-            return Err("oidc: failed to unmarshal claims".to_owned());
+            return Err("oidc: failed to unmarshal claims".to_owned().into());
         };
         let registered = Registered::read(&claims)?;
         let Registered { issuer, audiences, expires, not_before, .. } = &registered;
         if canonical_issuer(issuer) != provider.issuer() {
             let expected = provider.issuer();
-            return Err(format!("oidc: id token issued by a different provider, expected {expected:?} got {issuer:?}"));
+            return Err(
+                format!("oidc: id token issued by a different provider, expected {expected:?} got {issuer:?}").into()
+            );
         }
 
         if has_passed(*expires, now) {
             let at = kuorum_schema::time::Timestamp { seconds: (*expires).max(0), nanos: 0 }.to_rfc3339();
-            return Err(format!("oidc: token is expired (Token Expiry: {at})"));
+            return Err(format!("oidc: token is expired (Token Expiry: {at})").into());
         }
         if not_before.is_some_and(|at| now.saturating_add(LEEWAY_SECONDS) < at) {
-            return Err("oidc: current time is before the nbf (not before) time".to_owned());
+            return Err("oidc: current time is before the nbf (not before) time".to_owned().into());
         }
 
         if !audiences.iter().any(|a| self.spec.audiences.contains(a)) {
             let expected = &self.spec.audiences;
-            return Err(format!("oidc: expected audience in {expected:?} got {audiences:?}"));
+            return Err(format!("oidc: expected audience in {expected:?} got {audiences:?}").into());
         }
         Ok((claims, registered))
     }
@@ -171,7 +194,8 @@ impl Oidc {
         };
 
         let verified = self.verify(provider, &jwt, now).await;
-        let (mut distributed, _) = verified.map_err(|e| format!("verify distributed claim token: {e}"))?;
+        let (mut distributed, _) =
+            verified.map_err(|Rejection(_, e)| format!("verify distributed claim token: {e}"))?;
         let value = distributed.remove(claim).ok_or_else(|| {
             format!("jwt returned by distributed claim endpoint {url:?} did not contain claim: {claim}")
         })?;

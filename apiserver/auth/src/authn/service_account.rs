@@ -18,6 +18,9 @@ mod tests;
 use std::sync::Arc;
 
 use kuorum_cache::Object;
+use kuorum_diagnostics::steps::Step;
+use kuorum_schema::request::Cause;
+use kuorum_schema::request::Dependency::TokenSigner;
 
 pub use bound::NODE_NAME;
 pub use claims::{BoundTo, Claims, Reference, TokenSpec};
@@ -107,6 +110,7 @@ impl Verifier {
         }
 
         if let (Some(signer), Some(id)) = (&self.signer, jwt.key_id()) {
+            let _step = Step::Call(TokenSigner).begin();
             signer.ensure_key(id).await;
         }
 
@@ -146,7 +150,10 @@ impl Verifier {
             .filter(|key| jwt.matches_key_id(key.id()))
             .peekable();
         if keys.peek().is_none() {
-            return Err(AuthnError::invalid("invalid signature, no keys found"));
+            return Err(AuthnError::Invalid(
+                self.cause_of_unknown_key(),
+                "invalid signature, no keys found".to_owned(),
+            ));
         }
 
         let mut errors: Vec<String> = Vec::new();
@@ -164,7 +171,15 @@ impl Verifier {
                 }
             }
         }
-        Err(AuthnError::Invalid(kuorum_schema::messages::aggregate(&errors)))
+        Err(AuthnError::Invalid(Cause::ServiceAccountKey, kuorum_schema::messages::aggregate(&errors)))
+    }
+
+    fn cause_of_unknown_key(&self) -> Cause {
+        if self.signer.is_some() {
+            TokenSigner.into()
+        } else {
+            Cause::ServiceAccountKey
+        }
     }
 
     /// Intersects the token's audiences with the requested ones. A token without audiences is valid only for the API

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use kuorum_schema::messages::aggregate;
-use kuorum_schema::request::Undecided;
+use kuorum_schema::request::{Cause, Undecided};
 
 use super::bootstrap::BootstrapAuthenticator;
 use super::cache::TokenCache;
@@ -109,7 +109,7 @@ impl TokenChain {
             match bootstrap.authenticate(token, now).await {
                 Ok(Some(authenticated)) => return Some(authenticated),
                 Ok(None) => {}
-                Err(AuthnError::Invalid(reason)) => errors.of_bootstrap_token = Some(reason),
+                Err(AuthnError::Invalid(_, reason)) => errors.of_bootstrap_token = Some(reason),
                 Err(undecided) => errors.add(undecided),
             }
         }
@@ -128,6 +128,8 @@ impl TokenChain {
 #[derive(Default)]
 struct Errors {
     texts: Vec<String>,
+    /// The first that is more specific than [`Cause::Credentials`].
+    cause: Option<Cause>,
     /// As upstream, a TokenReview does not tell which bootstrap tokens exist.
     of_bootstrap_token: Option<String>,
     undecided: Option<Undecided>,
@@ -136,7 +138,10 @@ struct Errors {
 impl Errors {
     fn add(&mut self, error: AuthnError) {
         match error {
-            AuthnError::Invalid(text) => self.texts.push(text),
+            AuthnError::Invalid(cause, text) => {
+                self.cause = self.cause.take().or((cause != Cause::Credentials).then_some(cause));
+                self.texts.push(text);
+            }
             AuthnError::Undecided(undecided) => self.undecided = Some(undecided),
         }
     }
@@ -156,7 +161,10 @@ impl Errors {
     fn for_review(self) -> AuthnError {
         match self.undecided {
             Some(undecided) => undecided.into(),
-            None => AuthnError::Invalid(aggregate(&[vec![INVALID.to_owned()], self.texts].concat())),
+            None => {
+                let text = aggregate(&[vec![INVALID.to_owned()], self.texts].concat());
+                AuthnError::Invalid(self.cause.unwrap_or(Cause::Credentials), text)
+            }
         }
     }
 }

@@ -3,12 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kuorum_diagnostics::steps::Step;
 use kuorum_outbound::{Client, Kubeconfig};
 use kuorum_platform::backoff::RetryPolicy;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::authentication_v1::{TokenReviewSpec, TokenReviewStatus};
 use kuorum_schema::json;
+use kuorum_schema::request::Dependency;
 use kuorum_schema::request::user::User;
 
 use super::{Authenticated, AuthnError, AuthnResult};
@@ -94,7 +96,7 @@ impl WebhookTokens {
         match response {
             ReviewResult::Authenticated(authenticated) => Ok(Some(authenticated)),
             ReviewResult::Unauthenticated(None) => Ok(None),
-            ReviewResult::Unauthenticated(Some(reason)) => Err(AuthnError::Invalid(reason)),
+            ReviewResult::Unauthenticated(Some(reason)) => Err(AuthnError::invalid(reason)),
         }
     }
 
@@ -115,15 +117,17 @@ impl WebhookTokens {
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"user": {}},
         });
 
+        let _step = Step::Call(Dependency::TokenWebhook).begin();
         let status = self
             .client
             .review(owner, &review, TIMEOUT, self.backoff)
             .await
             .map_err(|error| {
-                error.map(|error| {
+                let error = error.map(|error| {
                     tracing::error!(%error, "authentication webhook failed; rejecting the token");
                     error.to_string()
-                })
+                });
+                AuthnError::of_guard(Dependency::TokenWebhook, error)
             })?;
         Ok(parse_status(TokenReviewStatus::of(&status), requested, api_audiences))
     }

@@ -45,6 +45,7 @@ fn merge(all: &mut Denial, one: Denial) {
         all.reason.push_str(&one.reason);
     }
 
+    all.failed_webhook = all.failed_webhook.take().or(one.failed_webhook);
     if let Some(error) = one.error {
         all.error = Some(match all.error.take() {
             None => error,
@@ -90,7 +91,11 @@ mod tests {
         );
 
         let fixed = |d: Decision| -> Box<dyn Authorizer> { Box::new(FixedAuthorizer(d)) };
-        let failed = Denial { reason: "b".into(), error: Some("down".into()) };
+        let failed = Denial {
+            reason: "b".into(),
+            error: Some("down".into()),
+            ..Denial::default()
+        };
         let chain = Chain::new(vec![
             fixed(Decision::no_opinion("a")),
             fixed(Decision::NoOpinion(failed.clone())),

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use kuorum_schema::request::user::User;
-use kuorum_schema::request::{Attributes, Undecided};
+use kuorum_schema::request::{Attributes, Dependency, Undecided};
 
 use super::rbac::Grant;
 use super::rbac::rule::PolicyRule;
@@ -39,11 +39,13 @@ pub struct Denial {
     pub reason: String,
     /// The error that prevented a decision. The request fails with 500 unless another authorizer allows it.
     pub error: Option<String>,
+    /// The first webhook that has had an error.
+    pub failed_webhook: Option<Dependency>,
 }
 
 impl Denial {
     pub fn new(reason: impl Into<String>) -> Self {
-        Denial { reason: reason.into(), error: None }
+        Denial { reason: reason.into(), ..Denial::default() }
     }
 }
 

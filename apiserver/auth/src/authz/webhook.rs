@@ -5,14 +5,16 @@ mod evaluation;
 use std::time::{Duration, Instant};
 
 use kuorum_cel::identity::{CelError, Program, Variable};
+use kuorum_diagnostics::record_background_failure;
+use kuorum_diagnostics::steps::Step;
 use kuorum_outbound::Client;
 use kuorum_platform::backoff::RetryPolicy;
-use kuorum_platform::steps::Step;
+use kuorum_platform::problems::Severity;
 use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::authorization_v1::{SubjectAccessReviewSpec, SubjectAccessReviewStatus};
 use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
 use kuorum_schema::request::user::User;
-use kuorum_schema::request::{Attributes, Requirement, Selector, Undecided};
+use kuorum_schema::request::{Attributes, Dependency, Requirement, Selector, Undecided};
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 
@@ -108,7 +110,7 @@ impl Webhook {
             "status": {"allowed": false},
         });
 
-        let _step = Step::webhook("authorization", &self.name).begin();
+        let _step = Step::Call(self.dependency()).begin();
         let evaluation = Evaluation::start(&self.name);
         let Settings { timeout, backoff, failure_policy, .. } = self.settings;
         let status = match self.client.review(&attributes.user.name, &review, timeout, backoff).await {
@@ -158,8 +160,18 @@ impl Webhook {
         if is_excluded { Ok(false) } else { failure.map_or(Ok(true), Err) }
     }
 
+    fn dependency(&self) -> Dependency {
+        Dependency::AuthorizationWebhook(self.name.clone())
+    }
+
     fn apply_failure_policy(&self, error: String) -> Decision {
-        let denial = Denial { reason: String::new(), error: Some(error) };
+        // A later authorizer may allow the request, which then does not fail.
+        record_background_failure(self.dependency(), Severity::Note, &error);
+        let denial = Denial {
+            reason: String::new(),
+            error: Some(error),
+            failed_webhook: Some(self.dependency()),
+        };
         match self.settings.failure_policy {
             FailurePolicy::NoOpinion => Decision::NoOpinion(denial),
             FailurePolicy::Deny => Decision::Deny(denial),
@@ -198,6 +210,7 @@ fn parse_status(status: &SubjectAccessReviewStatus) -> Decision {
     match (allowed, denied) {
         (true, true) => Decision::Deny(Denial {
             reason,
+            failed_webhook: None,
             error: Some("webhook subject access review returned both allow and deny response".to_owned()),
         }),
         (false, true) => Decision::Deny(Denial::new(reason)),

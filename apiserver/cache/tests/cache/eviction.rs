@@ -219,7 +219,7 @@ async fn only_objects_use_up_the_reserve() {
         fixture.store.check_growth(&fixture.things, growth)
     };
     assert_eq!([check_at(55).await, check_at(80).await], [Ok(()), Ok(())]);
-    assert!(matches!(check_at(85).await, Err(StoreError::Overloaded(_))));
+    assert!(matches!(check_at(85).await, Err(StoreError::HeapFull(_))));
 
     fixture.put("more", MEMORY_BYTES / 10).await.unwrap();
     assert!(matches!(check_at(80).await, Err(StoreError::NoMemory(_))));

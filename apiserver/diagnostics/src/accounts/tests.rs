@@ -1,4 +1,5 @@
 use kuorum_proto::REPORT_BYTES_MAX;
+use prost::Message;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -6,7 +7,7 @@ use super::*;
 use crate::cost::Dimension;
 
 pub const SUCCESS: RequestCost<'static> = RequestCost {
-    outcome: Outcome::Success,
+    code: 200,
     written_bytes: 0,
     created_bytes: 0,
     namespace: "",
@@ -70,10 +71,10 @@ fn the_largest_report_fits_its_limit() {
         account.add_sent(random.random_range(1..1 << 40));
         for item in 0..4 {
             account.add_request(&RequestCost {
-                outcome: if random.random_bool(0.5) {
-                    Outcome::Denial
+                code: if random.random_bool(0.5) {
+                    random.random_range(400..600)
                 } else {
-                    Outcome::Success
+                    200
                 },
                 written_bytes: random.random_range(1..1 << 30),
                 created_bytes: 1,
@@ -84,7 +85,7 @@ fn the_largest_report_fits_its_limit() {
     }
 
     let Windows { minute, five_minutes } = accounts.windows();
-    assert!(minute.to_wire().len() + five_minutes.to_wire().len() < REPORT_BYTES_MAX * 3 / 4);
+    assert!(minute.to_wire().encoded_len() + five_minutes.to_wire().encoded_len() < REPORT_BYTES_MAX * 3 / 4);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kuorum_cache::MemberState;
 use kuorum_certificates::expiry::is_due;
+use kuorum_platform::problems::{Kind, Problem};
 use kuorum_proto::Prefix;
 use kuorum_proto::clock::wall_clock_ms;
 use kuorum_proto::v1::{BackupStatus, CertificateExpiry, StatusResponse};
@@ -12,20 +13,23 @@ const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// The lag of a backup that needs attention, as in `deploy/monitoring/rules.yaml`.
 const BACKUP_LAG_MAX_MS: u64 = 60_000;
 
-pub fn problems(members: &[MemberState], prefix: &Prefix) -> Vec<String> {
+pub fn problems(members: &[MemberState], prefix: &Prefix) -> Vec<Problem> {
     let mut problems = Vec::new();
     for MemberState { name, status, .. } in members {
         let own = match status {
             Ok(status) => own_problems(status),
             Err(error) => vec![error.clone()],
         };
-        problems.extend(own.into_iter().map(|problem| format!("{name}: {problem}")));
+        problems.extend(own.into_iter().map(|text| Problem::from_text(Kind::Store, &text).of(name)));
     }
 
     let statuses = || members.iter().flat_map(|member| &member.status);
-    problems.extend(statuses().flat_map(StatusResponse::clock_warnings));
-    problems.extend(backups(members).iter().filter_map(backup_problem));
-    problems.extend(earlier_front_ends(statuses(), prefix));
+    let of_servers = statuses()
+        .flat_map(StatusResponse::clock_warnings)
+        .chain(earlier_front_ends(statuses(), prefix));
+    problems.extend(of_servers.map(|text| Problem::new(Kind::Configuration, text)));
+    let of_backups = backups(members).into_iter().filter_map(|backup| backup_problem(&backup));
+    problems.extend(of_backups.map(|text| Problem::new(Kind::Store, text)));
     problems
 }
 

@@ -19,12 +19,93 @@ fn report(address: &str, age_seconds: u64, lists: u32) -> FrontEndReport {
     let list = RequestCost { target: Some(Target::new("/api/v1/pods", ())), ..SUCCESS };
     (0..lists).for_each(|_| accounts.account(pods("alice", "a", "list")).add_request(&list));
     FrontEndReport {
+        age_ms: age_seconds * 1000,
+        ..assessed(address, Assessment::default(), &accounts)
+    }
+}
+
+fn assessed(address: &str, assessment: Assessment, accounts: &Accounts) -> FrontEndReport {
+    let mut report = FrontEndReport {
         id: address.to_owned(),
         address: address.to_owned(),
-        last_minute: accounts.windows().minute.to_wire(),
-        age_ms: age_seconds * 1000,
         ..FrontEndReport::default()
-    }
+    };
+    crate::report::fill(&mut report, assessment, &accounts.windows());
+    report
+}
+
+/// The overview of front-ends that have these problems, and a service account key with this ID.
+fn overview_of(front_ends: &[(&[&Problem], &str)]) -> Overview {
+    let reports = front_ends.iter().enumerate().map(|(number, (problems, key))| {
+        let mut assessment = Assessment {
+            host: format!("cp-{number}.example.test"),
+            problems: problems.iter().copied().cloned().collect(),
+            trust: Vec::new(),
+        };
+        assessment.trusts("keys", [key.as_bytes()].into_iter());
+        assessed(&number.to_string(), assessment, &Accounts::default())
+    });
+    overview(&[keeping("m1", reports.collect())], None)
+}
+
+fn subjects<'a>(problems: impl Iterator<Item = &'a Problem>) -> Vec<&'a str> {
+    problems.map(|problem| problem.subject.as_str()).collect()
+}
+
+#[test]
+fn a_problem_names_its_front_ends_unless_all_have_it() {
+    let webhook = &Problem::new(Kind::Dependency, "the webhook fails");
+    let memory = &Problem::new(Kind::Limit, "it is short of memory");
+    let all = overview_of(&[(&[webhook, memory], ""), (&[webhook, memory], "")]);
+    assert_eq!(subjects(all.problems()), ["every front-end: it is short of memory", "the webhook fails"]);
+
+    let some = overview_of(&[(&[webhook], ""), (&[memory], ""), (&[memory], "")]);
+    assert_eq!(
+        subjects(some.problems()),
+        ["2 of 3 front-ends: it is short of memory", "front-end cp-0 (0): the webhook fails"]
+    );
+}
+
+#[test]
+fn a_front_end_with_other_keys_is_blamed_for_the_clients_that_it_rejects() {
+    let rotating = overview_of(&[(&[], "old"), (&[], "new")]);
+    assert_eq!(subjects(rotating.problems()), [""; 0]);
+    assert_eq!(subjects(rotating.notes()), ["the front-ends differ in their keys"]);
+
+    let rejected = &Problem::new(Kind::Access, "credentials are rejected").detail("renew them");
+    let wrong = overview_of(&[(&[], "right"), (&[rejected], "wrong")]);
+    assert_eq!(
+        Vec::from_iter(wrong.problems().map(Problem::to_string)),
+        ["front-end cp-1 (1): it rejects clients, and differs from the others in its keys: credentials are rejected; \
+          give all front-ends the same files"]
+    );
+}
+
+#[test]
+fn a_symptom_is_a_problem_only_without_another_and_every_viewer_gets_the_same_verdict() {
+    let symptom = &Problem::new(Kind::Component, "a controller fails").severity(Severity::Symptom);
+    let note = &Problem::new(Kind::Client, "alice loops")
+        .severity(Severity::Note)
+        .naming_clients();
+    assert_eq!(subjects(overview_of(&[(&[note], "")]).problems()), [""; 0]);
+    assert_eq!(subjects(overview_of(&[(&[symptom, note], "")]).problems()), ["a controller fails"]);
+
+    let cause = &Problem::new(Kind::Dependency, "the webhook fails alice").naming_clients();
+    let mut explained = overview_of(&[(&[symptom, note, cause], "")]);
+    assert_eq!(subjects(explained.problems()), ["the webhook fails alice"]);
+    explained.conceal_clients("concealed");
+    assert_eq!(subjects(explained.problems()), ["concealed"]);
+    assert_eq!(subjects(explained.notes()), ["a controller fails"]);
+}
+
+#[test]
+fn a_front_end_of_the_previous_release_has_its_problems_as_text() {
+    let earlier = FrontEndReport {
+        address: "a".to_owned(),
+        problems: vec!["it is short of memory: delete objects".to_owned()],
+        ..FrontEndReport::default()
+    };
+    assert_eq!(subjects(overview(&[], Some(&earlier)).problems()), ["front-end a: it is short of memory"]);
 }
 
 fn overview(members: &[MemberState], own: Option<&FrontEndReport>) -> Overview {
@@ -38,8 +119,8 @@ fn each_front_end_counts_once_and_a_loop_is_found_in_their_sum() {
     let overview = overview(&members, Some(&report("b", 0, 50)));
 
     assert_eq!(overview.front_ends, ["a", "b"]);
-    assert_eq!(overview.server_problems, [""; 0]);
-    assert!(overview.client_problems[0].contains("110 lists"), "{:?}", overview.client_problems);
+    assert_eq!(subjects(overview.problems()), [""; 0]);
+    assert!(overview.notes().any(|note| note.to_string().contains("110 lists")), "{:?}", overview.findings);
     assert_eq!(overview.to_json(Window::Minute, Dimension::Cpu, 1)["clients"][0]["cost"]["requests"], json!(110));
 }
 
@@ -63,12 +144,15 @@ fn what_cannot_be_asked_is_a_problem_unless_it_has_stopped() {
     };
 
     assert_eq!(
-        overview(&[current, earlier, lost], None).problems().collect::<Vec<_>>(),
+        overview(&[current, earlier, lost], None)
+            .problems()
+            .map(Problem::to_string)
+            .collect::<Vec<_>>(),
         [
             "m2: it runs release 0.5.0, which reports neither its slowness nor the front-ends that use it",
             "m3: no response",
             "a front-end runs release 0.5.0, which reports neither its problems nor its clients",
-            "front-end silent: it has not reported for 40 s, so it is down or cannot reach the store",
+            "front-end silent: it has not reported for 40 s: it is down, or cannot reach the store",
         ]
     );
 }
@@ -77,9 +161,12 @@ fn what_cannot_be_asked_is_a_problem_unless_it_has_stopped() {
 fn a_silent_lease_stands_in_for_a_report_that_was_lost_with_its_member() {
     let mut overview = overview(&[keeping("m1", vec![report("known", 40, 0)])], None);
     for (name, seconds) in [("known", 40), ("lost", 41), ("forgotten", 1000)] {
-        overview.add_silent(name, name, Duration::from_secs(seconds));
+        overview.add_silent(name, name, "", Duration::from_secs(seconds));
     }
-    let named: Vec<_> = overview.problems().filter_map(|problem| problem.split(':').next()).collect();
+    let named: Vec<_> = overview
+        .problems()
+        .filter_map(|problem| problem.subject.split(':').next())
+        .collect();
     assert_eq!(named, ["front-end known", "front-end lost"]);
 }
 
@@ -103,8 +190,8 @@ fn an_election_has_the_cause_that_its_winner_knows() {
     let few = overview(&[seen("m1", 2..4), seen("m2", 3..4), seen("m3", 3..4)], None);
     let causes: Vec<_> = few.elections.iter().map(|election| election.cause.as_str()).collect();
     assert_eq!(causes, ["as m2 saw it", "as m1 saw it"]);
-    assert_eq!(few.server_problems, [""; 0]);
+    assert_eq!(subjects(few.problems()), [""; 0]);
 
     let many = overview(&[seen("m1", 2..9)], None);
-    assert_eq!(many.server_problems, ["the store has held 7 elections in the last two minutes"]);
+    assert_eq!(subjects(many.problems()), ["the store has held 7 elections in the last two minutes"]);
 }

@@ -83,7 +83,10 @@ mod tests {
         let error = ApiError::new(StatusCode::CONFLICT, "planted", "planted")
             .with_object("planted", "planted", "planted")
             .with_cause("planted", "planted", "planted");
-        let denial = error.clone().denied_by("w denied the request".to_owned());
+        let denial =
+            error
+                .clone()
+                .denied_by("w".to_owned(), "w denied the request".to_owned(), error.code(), "planted");
 
         for (error, message) in [(error, SECRET_MESSAGE), (denial, "w denied the request")] {
             let error = error.in_dynamic_admission();

@@ -1,16 +1,18 @@
 //! The result of a guard (an authenticator, authorizer, admission plugin, webhook or policy) that this server could not
 //! ask, or did not wait for.
 
+use super::Cause;
+
 /// The reason, within this server, why a guard made no decision. The client gets an error that it can retry. Unlike the
 /// failure of a webhook or policy, it is not subject to a failure policy, because a client can provoke it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Undecided {
     /// A queue is full, or a cache is loading: 429.
     #[error("{reason}")]
-    Busy { reason: String, retry_after_seconds: u32 },
+    Busy { cause: Cause, reason: String, retry_after_seconds: u32 },
     /// Something that the guard reads is out of reach, such as the store: 503.
-    #[error("{0}")]
-    Unavailable(String),
+    #[error("{1}")]
+    Unavailable(Cause, String),
     /// The request's own deadline has passed: 504.
     #[error("context deadline exceeded")]
     Deadline,

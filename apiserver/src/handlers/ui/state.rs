@@ -14,7 +14,7 @@ use kuorum_apiserver_state::documents::git_version;
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_cache::MemberState;
 use kuorum_certificates::expiry::is_due;
-use kuorum_diagnostics::{Dimension, Overview, Window, alarms_and_errors, backup_problem};
+use kuorum_diagnostics::{Dimension, Window, alarms_and_errors, backup_problem};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_proto::v1::{BackupStatus, CertificateExpiry};
 use kuorum_schema::api::coordination_v1::Lease;
@@ -45,7 +45,15 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
         let front_ends = front_ends(&app, &members)?;
         let mut overview = diagnosis::overview(&app, &members);
         for silent in front_ends.iter().filter(|front_end| front_end.readiness == NOT_RESPONDING) {
-            overview.add_silent(&silent.name, &silent.address, Duration::from_secs(silent.silent_seconds));
+            overview.add_silent(
+                &silent.name,
+                &silent.address,
+                &silent.host,
+                Duration::from_secs(silent.silent_seconds),
+            );
+        }
+        if !may_see_clients {
+            overview.conceal_clients(&format!("a problem names clients; only those who may get {CLIENTS_PATH} see it"));
         }
 
         let metrics = monitoring::render();
@@ -54,7 +62,8 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
             "version": git_version(app.features().release()),
             "address": app.external_address,
             "storeAvailable": app.store.available(),
-            "problems": problems(&overview, may_see_clients),
+            "problems": overview.problems_json(),
+            "findings": overview.findings_json(),
             "elections": overview.elections_json(),
             "top": may_see_clients.then(|| overview.clients_json(Window::Minute, Dimension::Cpu, HEAVIEST_CLIENTS)),
             "members": members.iter().map(member_json).collect::<Value>(),
@@ -74,17 +83,6 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
         }))
     });
     gathering.await.map_err(|error| ApiError::internal(error.to_string()))?
-}
-
-/// The verdict is the same for every viewer.
-fn problems(overview: &Overview, may_see_clients: bool) -> Value {
-    let mut problems = overview.server_problems.clone();
-    if may_see_clients {
-        problems.extend_from_slice(&overview.client_problems);
-    } else if !overview.client_problems.is_empty() {
-        problems.push(format!("a client is at fault; only those who may get {CLIENTS_PATH} are shown which"));
-    }
-    problems.into_iter().collect()
 }
 
 fn member_json(state: &MemberState) -> Value {

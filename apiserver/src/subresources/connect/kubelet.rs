@@ -10,6 +10,7 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::pod_template::all_containers;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, Node, Pod};
+use kuorum_schema::request::{Cause, Dependency};
 
 /// The kubelet port for a node that reports none.
 const DEFAULT_PORT: i64 = 10250;
@@ -67,6 +68,11 @@ impl Kubelet {
     pub fn url(&self, action: &str, pod: &RequestInfo<'_>) -> String {
         format!("https://{}/{action}/{}/{}", host_port(&self.host, self.port), pod.namespace, pod.name())
     }
+}
+
+/// Returns the cause for the failures of a pod's kubelet.
+pub fn kubelet_of(pod: &Value) -> Cause {
+    Dependency::Kubelet(Pod::of(pod).spec().node_name().to_owned()).into()
 }
 
 /// Returns the requested container, or the pod's only one. Otherwise fails with 400. Upstream: `validateContainer`.

@@ -13,6 +13,7 @@ use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::backends::proxy;
+use kuorum_schema::request::Cause;
 use kuorum_schema::url::clean_path;
 use regex::bytes::{Captures, Regex};
 
@@ -82,7 +83,12 @@ impl LinkRewriter {
         }
 
         let unreadable = |error: &dyn std::fmt::Display| {
-            ApiError::new(StatusCode::BAD_GATEWAY, "", format!("the proxied page cannot be read: {error}"))
+            ApiError::failure(
+                Cause::Unforeseen,
+                StatusCode::BAD_GATEWAY,
+                "",
+                format!("the proxied page cannot be read: {error}"),
+            )
         };
         let page = Limited::new(body, PAGE_BYTES_MAX)
             .collect()

@@ -16,10 +16,11 @@ use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_outbound::redirect_target;
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::features::Gate;
+use kuorum_schema::request::Cause;
 use kuorum_schema::time::Timestamp;
 
 use super::get_cached;
-use super::kubelet::{Kubelet, resolve_container};
+use super::kubelet::{Kubelet, kubelet_of, resolve_container};
 
 const ALL_STREAMS: &str = "All";
 const STREAMS: [&str; 3] = [ALL_STREAMS, "Stderr", "Stdout"];
@@ -50,21 +51,24 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
         return Ok(respond::empty(StatusCode::NO_CONTENT));
     }
 
-    let url = format!(
-        "{}/{container}{}",
-        Kubelet::for_pod(base, &pod)?.url("containerLogs", request.info),
-        kubelet_query(query, splits_streams)?
-    );
+    let relay = async {
+        let url = Kubelet::for_pod(base, &pod)?.url("containerLogs", request.info);
+        relay_log(request, &format!("{url}/{container}{}", kubelet_query(query, splits_streams)?)).await
+    };
+    proxy::blaming(kubelet_of(&pod), base, relay).await
+}
 
+async fn relay_log(request: &ResourceRequest<'_>, url: &str) -> Result<Response, ApiError> {
+    let (base, query) = (request.base, request.query);
     let clients = &request.app.node_clients;
     let client = if query.flag("insecureSkipTLSVerifyBackend") {
         &clients.unverified_kubelet
     } else {
         &clients.kubelet
     };
-    let kubelet_response = proxy::send(base, client, proxy::new_request(Method::GET, &url)?)
+    let kubelet_response = proxy::send(base, client, proxy::new_request(Method::GET, url)?)
         .await
-        .map_err(|error| ApiError::plain_500(error.format_with_request("Get", &url)))?;
+        .map_err(|error| ApiError::plain_500(error.format_with_request("Get", url)))?;
     if let Some(target) = redirect_target(&kubelet_response) {
         return Err(ApiError::plain_500(format!("Get {target:?}: redirects forbidden")));
     }
@@ -120,8 +124,14 @@ fn kubelet_error(request: &ResourceRequest<'_>, code: StatusCode, text: String) 
 
     let name = request.info.name();
     let message = format!("{} ( pods/log {name})", kuorum_outbound::status_text(code, &text));
-    ApiError::new(if code.is_informational() { StatusCode::BAD_GATEWAY } else { code }, reason, message)
-        .with_object("", "pods/log", name)
+    let code = if code.is_informational() { StatusCode::BAD_GATEWAY } else { code };
+    // A kubelet has no log of a container that is gone.
+    let cause = if code == StatusCode::NOT_FOUND {
+        Cause::Ordinary("clients ask for logs that are gone")
+    } else {
+        Cause::Unforeseen
+    };
+    ApiError::failure(cause, code, reason, message).with_object("", "pods/log", name)
 }
 
 fn validate_log_options(query: &Query<'_>) -> Result<Errors, ApiError> {

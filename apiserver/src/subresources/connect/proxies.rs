@@ -14,6 +14,7 @@ use kuorum_apiserver_state::response::compression::accepts_gzip;
 use kuorum_outbound::{CallError, Client};
 use kuorum_schema::api::core_v1::{ContainerPort, EndpointAddress, Endpoints, Pod, Service};
 use kuorum_schema::names::ip::{is_global_unicast, parse_ip_sloppy};
+use kuorum_schema::request::{Cause, Dependency};
 use kuorum_schema::url::clean_path;
 use rand::seq::IndexedRandom;
 
@@ -37,6 +38,16 @@ struct ProxyTarget<'a> {
 }
 
 pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: Payload) -> Result<Response, ApiError> {
+    let backend = match SchemeNamePort::parse(request.info.name()) {
+        Some(node) if request.info.resource == "nodes" && node.port.is_empty() => {
+            Dependency::Kubelet(node.name.to_owned()).into()
+        }
+        _ => Cause::Ordinary("proxied applications fail"),
+    };
+    proxy::blaming(backend, request.base, relay(request, path, payload)).await
+}
+
+async fn relay(request: &ResourceRequest<'_>, path: &str, payload: Payload) -> Result<Response, ApiError> {
     let base = request.base;
     let parts = request.base.parts();
     let ProxyTarget { client, scheme, address } = resolve_target(request)?;
@@ -199,7 +210,7 @@ fn pick_endpoint(
 }
 
 fn unavailable(message: String) -> ApiError {
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
+    ApiError::failure(Cause::Unforeseen, StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
 }
 
 impl<'a> SchemeNamePort<'a> {

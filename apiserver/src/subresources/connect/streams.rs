@@ -12,23 +12,27 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions};
 use kuorum_schema::features::Gate;
 
-use super::kubelet::{Kubelet, resolve_container};
+use super::kubelet::{Kubelet, kubelet_of, resolve_container};
 use super::{get_cached, translate, tunnel};
 
 /// Maximum size of a WebSocket message from a client; Go's limit.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
 pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Response, ApiError> {
-    let base = request.base;
     let pod = get_cached(request, request.info.name())?;
+    proxy::blaming(kubelet_of(&pod), request.base, open_at_kubelet(request, &pod, options)).await
+}
+
+async fn open_at_kubelet(request: &ResourceRequest<'_>, pod: &Value, options: &Value) -> Result<Response, ApiError> {
+    let base = request.base;
     let forwards = request.info.subresource() == "portforward";
     let container = if forwards {
         None
     } else {
-        Some(resolve_container(&pod, PodExecOptions::of(options).container())?)
+        Some(resolve_container(pod, PodExecOptions::of(options).container())?)
     };
 
-    let kubelet = Kubelet::for_pod(base, &pod)?;
+    let kubelet = Kubelet::for_pod(base, pod)?;
     let url = match container {
         Some(container) => {
             format!("{}/{container}{}", kubelet.url(request.info.subresource(), request.info), kubelet_query(options))

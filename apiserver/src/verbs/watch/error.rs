@@ -5,6 +5,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::objects::store_error;
 use kuorum_cache::StoreError;
 use kuorum_cache::watch::WatchError;
+use kuorum_schema::request::Cause;
 
 /// Why the events of a watch end early.
 pub enum WatchEnd {
@@ -36,12 +37,18 @@ pub(super) fn is_sent_as_event(error: &ApiError) -> bool {
 /// Returns the response to a watch that the store has kept from starting.
 pub(super) fn start_error(error: StoreError) -> ApiError {
     match error {
-        StoreError::Unavailable(_) | StoreError::Deadline => ApiError::too_many_requests(error.to_string(), 1),
+        StoreError::Unavailable(_) | StoreError::Deadline => {
+            ApiError::too_many_requests(Cause::Store, error.to_string(), 1)
+        }
         error => store_error(error),
     }
 }
 
 /// Returns the response to a watch on stale caches. Unlike a stream that ends at once, it causes no relist.
 pub(super) fn stale_error() -> ApiError {
-    ApiError::too_many_requests("this front-end has lost the store, and cannot show that its cache is current", 2)
+    ApiError::too_many_requests(
+        Cause::Store,
+        "this front-end has lost the store, and cannot show that its cache is current",
+        2,
+    )
 }

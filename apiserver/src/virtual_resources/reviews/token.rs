@@ -39,7 +39,7 @@ pub async fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Val
             status.user_mut().set(user_info(&identity.user));
             status.audiences_mut().set(identity.audiences);
         }
-        Err(AuthnError::Invalid(message)) => status.error_mut().set(message),
+        Err(AuthnError::Invalid(_, message)) => status.error_mut().set(message),
         Err(AuthnError::Undecided(undecided)) => return Err(undecided.into()),
     }
     Ok(value)

@@ -2,16 +2,19 @@
 
 use std::sync::OnceLock;
 
-use kuorum_diagnostics::{Accounts, WebhookLatencies};
+use kuorum_diagnostics::{Accounts, ProblemCounts, SlowCalls};
 use kuorum_platform::problems::ProblemLog;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 #[derive(Default)]
 pub struct Diagnostics {
     pub accounts: Accounts,
-    pub webhooks: WebhookLatencies,
+    pub slow_calls: SlowCalls,
     /// The problems of this front-end that a periodic check has found.
     pub problems: Mutex<ProblemLog>,
+    /// What the last scrape has counted, and when.
+    pub problem_counts: tokio::sync::Mutex<Option<(Instant, ProblemCounts)>>,
     /// Set once the port is known.
     pub identity: OnceLock<FrontEndIdentity>,
 }

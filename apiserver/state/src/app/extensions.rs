@@ -8,6 +8,7 @@ use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_cache::{Object, Observer};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiregistration_v1::APIService;
+use kuorum_schema::request::Dependency;
 use kuorum_schema::value::ToValue;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
@@ -37,6 +38,8 @@ pub struct Extension {
     pub spec: Value,
     /// The `Available` condition, which any front-end may have written.
     available: AtomicBool,
+    /// Why this front-end's last check of the server has failed.
+    failure: Mutex<Option<String>>,
     pub waiting: Semaphore,
     pub client: OnceLock<Result<kuorum_outbound::Client, String>>,
     /// The documents last fetched from the server.
@@ -60,6 +63,18 @@ impl Extension {
     pub fn version(&self) -> &str {
         let (_, version) = self.group_version();
         version
+    }
+
+    pub fn dependency(&self) -> Dependency {
+        Dependency::ApiService(self.name.clone())
+    }
+
+    pub fn record_check(&self, failure: Option<String>) {
+        *self.failure.lock() = failure;
+    }
+
+    pub fn last_failure(&self) -> Option<String> {
+        self.failure.lock().clone()
     }
 
     /// Whether the `Available` condition is true or this front-end reaches the server itself, so that one partitioned
@@ -146,6 +161,7 @@ impl Extensions {
                 name: name.to_owned(),
                 spec: spec.to_value(),
                 available: AtomicBool::new(false),
+                failure: Mutex::default(),
                 waiting: Semaphore::new(WAITING_MAX),
                 client: OnceLock::new(),
                 documents: ArcSwap::from_pointee(ExtensionDocuments::empty(spec)),

@@ -24,6 +24,7 @@ const TOKEN_SIGNER: &str = "token-signer";
 /// The store check, under the name that kube-apiserver's probes and scripts use. It is not part of `/livez`, because
 /// restarting a front-end does not bring the store back. `/livez/etcd` is still served.
 const STORE: &str = "etcd";
+pub const SHUTDOWN: &str = "shutdown";
 
 impl Check {
     fn exists(&self, app: &App) -> bool {
@@ -84,7 +85,7 @@ const CHECKS: &[Check] = &[
         passes: |app| app.bootstrapped.load(Ordering::Acquire),
     },
     Check {
-        name: "shutdown",
+        name: SHUTDOWN,
         endpoints: &["readyz"],
         passes: |app| !app.stopping.load(Ordering::Acquire) || app.shares_port.load(Ordering::Acquire),
     },

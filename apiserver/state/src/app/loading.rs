@@ -5,7 +5,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::priority::Priority;
 use kuorum_auth::authz::node::NODES;
 use kuorum_cache::Resource;
-use kuorum_schema::request::Undecided;
+use kuorum_schema::request::{Cause, Undecided};
 use tokio::time::{Duration, Instant};
 
 use super::App;
@@ -97,7 +97,7 @@ impl App {
         let mut definitions = API_DEFINITIONS.iter().filter_map(|prefix| self.store.resource(prefix));
         definitions
             .try_for_each(|resource| resource.check_all_readable(""))
-            .map_err(|error| Undecided::Unavailable(error.to_string()))
+            .map_err(|error| error.into_undecided())
     }
 
     /// Whether the authorizers have all objects that could grant `user` a permission. Until then, a denial is
@@ -122,7 +122,7 @@ impl App {
     pub fn not_loaded(&self, priority: Priority) -> Undecided {
         if self.features.initialized() && !self.store.ready() {
             // The front-end has left service, and its clients must list again anyway.
-            return Undecided::Unavailable(NOT_LOADED.to_owned());
+            return Undecided::Unavailable(Cause::Loading, NOT_LOADED.to_owned());
         }
 
         let is_closed = self.store.is_closed();
@@ -132,6 +132,7 @@ impl App {
         };
         let seconds = backoff.clamp(1, RETRY_AFTER_SECONDS_MAX);
         Undecided::Busy {
+            cause: Cause::Loading,
             reason: format!("storage is (re)initializing: {}", if is_closed { CLOSED } else { NOT_LOADED }),
             retry_after_seconds: seconds,
         }

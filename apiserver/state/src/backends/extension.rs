@@ -15,7 +15,6 @@ use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_telemetry::monitoring::SeriesOwner;
 use kuorum_outbound::{Body, Client, Endpoint, Kubeconfig, Route};
-use kuorum_platform::steps::Step;
 use kuorum_schema::Value;
 use kuorum_schema::api::apiregistration_v1::APIServiceSpec;
 use kuorum_schema::features::Gate;
@@ -187,21 +186,27 @@ fn set_identity_headers(headers: &mut HeaderMap, user: &User) -> Result<(), http
 }
 
 /// Upstream: `proxyError`, whose count makes the alert KubeAPITerminatedRequests fire.
-fn unavailable(request: &Request) -> Response {
+fn unavailable(request: &Request, extension: &Extension, reason: impl Into<String>) -> Response {
     request.mark_terminated();
+    request.record.fail(extension.dependency(), reason);
     respond::extension_unavailable()
 }
 
 /// Proxies an authorized request to the extension API server.
 pub async fn forward(request: &Request, extension: &Extension, payload: Payload) -> Result<Response, ApiError> {
-    let Ok(ExtensionEndpoint { client, address }) = resolve(&request.app, extension) else {
-        return Ok(unavailable(request));
+    proxy::blaming(extension.dependency().into(), request, relay(request, extension, payload)).await
+}
+
+async fn relay(request: &Request, extension: &Extension, payload: Payload) -> Result<Response, ApiError> {
+    let ExtensionEndpoint { client, address } = match resolve(&request.app, extension) {
+        Ok(endpoint) => endpoint,
+        Err(reason) => return Ok(unavailable(request, extension, reason)),
     };
     if !extension.is_available() {
-        return Ok(unavailable(request));
+        return Ok(unavailable(request, extension, extension.last_failure().unwrap_or("it is unavailable".to_owned())));
     }
     let Ok(_waiting) = extension.waiting.try_acquire() else {
-        return Ok(unavailable(request));
+        return Ok(unavailable(request, extension, "too many requests wait for it"));
     };
 
     let path = format!("/{}", encode_path(request.info().path.trim_start_matches('/')));
@@ -228,7 +233,6 @@ pub async fn forward(request: &Request, extension: &Extension, payload: Payload)
         proxy::set_header(headers, name, text);
     }
 
-    let _step = Step::ExtensionServer.begin();
     let rejects_redirects = request.app.config.backends.aggregator_reject_forwarding_redirect;
     Ok(match proxy::send(request, client, outgoing).await {
         Ok(response)
@@ -242,6 +246,7 @@ pub async fn forward(request: &Request, extension: &Extension, payload: Payload)
         Ok(response) => proxy::relay_response(request, response),
         Err(error) => {
             span.fail();
+            request.record.fail(extension.dependency(), error.to_string());
             respond::text(StatusCode::SERVICE_UNAVAILABLE, format!("error trying to reach service: {error}\n"))
         }
     })

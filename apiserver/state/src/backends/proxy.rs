@@ -14,8 +14,10 @@ use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_apiserver_http::request::upgrade::is_upgrade;
 use kuorum_apiserver_http::response::{RejectedUpgrade, Response};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_diagnostics::steps::Step;
 use kuorum_outbound::{CallError, Client, LongRunning};
 use kuorum_schema::Verb;
+use kuorum_schema::request::{Cause, Limit};
 use tokio::time::Instant;
 
 use super::pipe;
@@ -114,6 +116,26 @@ fn strip_hop_by_hop(headers: &mut HeaderMap) {
     }
 }
 
+/// Runs a `call` that relays a backend's response, and records that backend as the cause if it fails.
+pub async fn blaming(
+    backend: Cause,
+    request: &Request,
+    call: impl Future<Output = Result<Response, ApiError>>,
+) -> Result<Response, ApiError> {
+    let _step = match &backend {
+        Cause::Dependency(dependency) => Some(Step::Call(dependency.clone()).begin()),
+        _ => None,
+    };
+    let response = call.await.map_err(|error| error.arisen_in(backend.clone()))?;
+
+    // A 403 is the backend's verdict on the client, and a 401 that on this front-end's certificate.
+    let code = response.status();
+    if code.is_server_error() || matches!(code, StatusCode::UNAUTHORIZED | StatusCode::TOO_MANY_REQUESTS) {
+        request.record.fail(backend, "the backend has responded so");
+    }
+    Ok(response)
+}
+
 /// Sends a request. Long-running requests are cancelled when the front-end drains.
 pub async fn send(
     request: &Request,
@@ -178,9 +200,9 @@ pub async fn request_upgrade(
 ) -> Result<http::Response<Incoming>, ApiError> {
     let backend_response = tokio::time::timeout_at(request.deadline, send(request, client, outgoing)).await;
     let backend_response = backend_response
-        .map_err(|_| ApiError::timeout("error dialing backend: context deadline exceeded"))?
+        .map_err(|_| ApiError::timeout(Cause::Timeout, "error dialing backend: context deadline exceeded"))?
         .map_err(|error| match error {
-            CallError::NotSent(cause) => ApiError::unavailable(cause, 1),
+            CallError::NotSent(cause) => ApiError::unavailable(Limit::Calls, cause, 1),
             CallError::Closed => ApiError::plain_500("unexpected EOF"),
             error => ApiError::plain_500(format!("error dialing backend: {error}")),
         })?;

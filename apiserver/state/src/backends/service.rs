@@ -47,7 +47,7 @@ impl ServiceRef {
         services
             .map_or(Ok(()), |services| services.check_readable(&self.namespace, &self.name))
             .and(slices.map_or(Ok(()), |slices| slices.check_all_readable(&self.namespace)))
-            .map_err(|error| Undecided::Unavailable(error.to_string()))
+            .map_err(|error| error.into_undecided())
     }
 
     pub fn service(&self, app: &App) -> Option<Value> {

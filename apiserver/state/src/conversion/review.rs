@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_diagnostics::steps::Step;
 use kuorum_kinds::field::Errors;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::{validate_annotations, validate_labels};
 use kuorum_kinds::path::Path;
-use kuorum_platform::steps::Step;
 use kuorum_schema::api::apiextensions_v1::WebhookConversion;
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata, Status};
-use kuorum_schema::request::GuardError;
+use kuorum_schema::request::{Dependency, GuardError};
 use kuorum_schema::{Value, json};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -52,14 +52,15 @@ pub fn webhook_for(kind: &Arc<Kind>) -> Arc<ConversionWebhook> {
 }
 
 pub struct ConversionError {
+    webhook: Dependency,
     /// The source GroupVersionKind, for the error message.
     pub from: String,
     pub message: String,
 }
 
 impl From<ConversionError> for ApiError {
-    fn from(ConversionError { from, message }: ConversionError) -> Self {
-        ApiError::plain_500(format!("conversion webhook for {from} {message}"))
+    fn from(ConversionError { webhook, from, message }: ConversionError) -> Self {
+        ApiError::plain_500(format!("conversion webhook for {from} {message}")).caused_by(webhook)
     }
 }
 
@@ -94,7 +95,10 @@ pub async fn convert(
         "succeeded" => conversion.is_ok().to_string(),
     )
     .record(started.elapsed());
-    conversion.map_err(|(_, message)| GuardError::Failed(ConversionError { from: format_gvk(first), message }))
+    conversion.map_err(|(_, message)| {
+        let webhook = Dependency::ConversionWebhook(to.qualified_resource());
+        GuardError::Failed(ConversionError { webhook, from: format_gvk(first), message })
+    })
 }
 
 impl ConversionWebhook {
@@ -116,7 +120,7 @@ impl ConversionWebhook {
         span.set_number("objects", objects.len() as u64);
 
         let server = self.server.as_ref().map_err(String::clone)?;
-        let _step = Step::webhook("conversion", to.qualified_resource()).begin();
+        let _step = Step::Call(Dependency::ConversionWebhook(to.qualified_resource())).begin();
         let call = server.post(request, review.to_string().into(), TIMEOUT, deadline, &span);
         let response_review = call.await.map_err(|error| error.map(|failure| failure.message))?;
         Ok(self.converted_objects(&review, &response_review)?)

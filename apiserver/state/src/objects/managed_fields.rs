@@ -218,7 +218,7 @@ pub fn apply_error(error: ApplyError) -> ApiError {
             ApiError::invalid(&group, &kind, &name, &[FieldError::invalid(field.path, &field.value, &field.detail)])
         }
         ApplyError::Conflicts(conflicts) => {
-            let mut error = ApiError::new(http::StatusCode::CONFLICT, "Conflict", conflicts.message());
+            let mut error = ApiError::plain_conflict(conflicts.message());
             for conflict in &conflicts.listed {
                 let text = format!("conflict with {}", conflict.manager);
                 error = error.with_cause("FieldManagerConflict", text, &conflict.field);

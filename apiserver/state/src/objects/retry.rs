@@ -28,7 +28,8 @@ use std::time::Duration;
 
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Lookup, Object};
-use kuorum_platform::steps::Step;
+use kuorum_diagnostics::steps::Step;
+use kuorum_schema::request::Limit;
 
 use super::epoch::AdmissionEpoch;
 use super::transaction::{AttemptError, PreconditionReason, Transaction};
@@ -299,6 +300,7 @@ where
     Err(match last_conflict {
         PreconditionReason::Object => ApiError::modified(descriptor.group, descriptor.plural, observed.name()),
         _ => ApiError::too_many_requests(
+            Limit::Contention,
             "too many concurrent changes to objects that this write depends on, please try again",
             1,
         ),

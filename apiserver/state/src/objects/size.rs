@@ -6,6 +6,7 @@ use kuorum_cache::Object;
 use kuorum_schema::Value;
 use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::protobuf;
+use kuorum_schema::request::Limit;
 
 use super::{EncodedObject, ObjectStorage};
 
@@ -60,11 +61,11 @@ impl ObjectStorage<'_> {
         if bytes > MESSAGE_BYTES_MAX {
             return Err(ApiError::plain_500(format!(
                 "rpc error: code = ResourceExhausted desc = trying to send message larger than max ({bytes} vs. {MESSAGE_BYTES_MAX})"
-            )));
+            )).caused_by(Limit::ObjectSize));
         }
 
         if bytes > request_bytes_max {
-            return Err(ApiError::plain_500("etcdserver: request is too large"));
+            return Err(ApiError::plain_500("etcdserver: request is too large").caused_by(Limit::ObjectSize));
         }
         if json.len() > JSON_BYTES_MAX {
             return Err(ApiError::too_large(format!("the object exceeds the limit of {JSON_BYTES_MAX} bytes as JSON")));

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use http::StatusCode;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_telemetry::traces::Span;
 use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
-use kuorum_platform::steps::Step;
+use kuorum_diagnostics::steps::Step;
 use kuorum_schema::bug;
 use smallvec::SmallVec;
 
@@ -189,7 +188,7 @@ fn committed_revision(
                 // Another attempt would have the same precondition. Only the controller can decide anew.
                 Some(PreconditionReason::Controller) => {
                     let message = "the controller's term or the basis of its decision has changed";
-                    AttemptError::Final(ApiError::new(StatusCode::CONFLICT, "Conflict", message))
+                    AttemptError::Final(ApiError::plain_conflict(message))
                 }
                 Some(&reason) => AttemptError::Conflict { reason, current },
                 None => {

@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use kuorum_diagnostics::record_background_failure;
 use kuorum_outbound::{egress, unix};
+use kuorum_platform::problems::Severity;
+use kuorum_schema::request::Dependency;
 use opentelemetry_otlp::WithTonicConfig;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
@@ -48,6 +51,9 @@ impl Exporter {
     fn report(&self, spans: usize, result: &OTelSdkResult) {
         let label = if result.is_ok() { "success" } else { "failure" };
         metrics::counter!("kuorum_exported_spans_total", "result" => label).increment(spans as u64);
+        if let Err(error) = result {
+            record_background_failure(Dependency::TraceCollector, Severity::Note, error);
+        }
         match (self.is_failing.swap(result.is_err(), Ordering::Relaxed), result) {
             (false, Err(error)) => tracing::warn!(%error, "trace collector is unavailable; dropping spans"),
             (true, Ok(())) => tracing::info!("trace collector is available again"),

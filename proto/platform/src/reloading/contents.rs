@@ -4,17 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use nix::errno::Errno;
+
 /// A file or directory that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot read {}: {reason}", path.display())]
 pub struct ReadError {
     path: PathBuf,
     reason: String,
+    /// The process had no descriptor left, which says nothing about the file.
+    lacked_descriptor: bool,
 }
 
 impl ReadError {
     pub(super) fn new(path: &Path, error: &io::Error) -> Self {
-        ReadError { path: path.to_owned(), reason: error.to_string() }
+        let errno = error.raw_os_error().map(Errno::from_raw);
+        ReadError {
+            path: path.to_owned(),
+            reason: error.to_string(),
+            lacked_descriptor: matches!(errno, Some(Errno::EMFILE | Errno::ENFILE)),
+        }
     }
 }
 
@@ -31,6 +40,10 @@ impl Contents {
     pub fn of(&self, path: &Path) -> Result<&[u8], ReadError> {
         let content = self.all()?.get(path).map(Vec::as_slice);
         content.ok_or_else(|| ReadError::new(path, &io::ErrorKind::NotFound.into()))
+    }
+
+    pub(super) fn is_unknown(&self) -> bool {
+        self.0.as_ref().is_err_and(|error| error.lacked_descriptor)
     }
 
     /// Returns the content of a group that has one file.

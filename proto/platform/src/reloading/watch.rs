@@ -101,6 +101,9 @@ impl WatchedFiles {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let contents = self.source.read();
+            if contents.is_unknown() {
+                continue;
+            }
 
             let mut handled = self.handled.lock();
             if contents != *handled && previous.as_ref() == Some(&contents) {

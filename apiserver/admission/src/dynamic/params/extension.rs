@@ -9,7 +9,7 @@ use kuorum_apiserver_state::loopback::Client;
 use kuorum_schema::Value;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;
 use kuorum_schema::api::apiregistration_v1::APIServiceSpec;
-use kuorum_schema::request::{GuardError, Undecided};
+use kuorum_schema::request::{Cause, Dependency, GuardError, Undecided};
 use kuorum_schema::value::name::ITEMS;
 
 pub struct ExtensionKind {
@@ -40,7 +40,10 @@ impl ExtensionKind {
                 is_namespaced: resource.scope() == "Namespaced",
             })),
             None if documents.current => Ok(None),
-            None => Err(Undecided::Unavailable(format!("the resources of {} are not known yet", extension.name))),
+            None => Err(Undecided::Unavailable(
+                Dependency::ApiService(extension.name.clone()).into(),
+                format!("the resources of {} are not known yet", extension.name),
+            )),
         }
     }
 
@@ -70,7 +73,7 @@ impl ExtensionKind {
             Err(error) => {
                 let reason = format!("a policy's parameters cannot be read: {error}");
                 match error.code {
-                    429 | 504 => Err(Undecided::Unavailable(reason).into()),
+                    429 | 504 => Err(Undecided::Unavailable(Cause::Timeout, reason).into()),
                     _ => Err(reason.into()),
                 }
             }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use kuorum_certificates::Roots;
+use kuorum_diagnostics::steps::Step;
 use kuorum_outbound::egress::Network;
 use kuorum_outbound::{CallError, Client, LoadError, Pem, Route, TrustError};
 use kuorum_schema::Value;
-use kuorum_schema::request::{GuardError, Undecided};
+use kuorum_schema::request::{Dependency, GuardError, Undecided};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -102,6 +103,10 @@ impl Provider {
         &self.issuer
     }
 
+    pub fn dependency(&self) -> Dependency {
+        Dependency::OidcIssuer(self.issuer.clone())
+    }
+
     /// Fails without keys. That is the issuer's failure only after an attempt to fetch them.
     pub fn check_initialized(&self) -> Result<(), GuardError> {
         match self.keys.load().is_some() {
@@ -109,7 +114,11 @@ impl Provider {
             false if self.has_failed_discovery.load(Ordering::Relaxed) => {
                 Err(ProviderError::NotInitialized.to_string().into())
             }
-            false => Err(Undecided::Unavailable("the keys of the token's issuer are not loaded yet".to_owned()).into()),
+            false => Err(Undecided::Unavailable(
+                self.dependency().into(),
+                "the keys of the token's issuer are not loaded yet".to_owned(),
+            )
+            .into()),
         }
     }
 
@@ -140,6 +149,8 @@ impl Provider {
         if let Some(payload) = verify_with(jwt, &cached) {
             return Ok(payload);
         }
+
+        let _step = Step::Call(self.dependency()).begin();
         let asked = Instant::now();
         let mut fetched = self.fetched.lock().await;
 

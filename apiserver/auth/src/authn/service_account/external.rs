@@ -8,7 +8,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kuorum_diagnostics::record_background_failure;
+use kuorum_platform::problems::Severity;
 use kuorum_schema::Value;
+use kuorum_schema::request::Dependency;
 use metrics::{counter, gauge, histogram};
 use serde::Deserialize;
 use tokio::sync::{Mutex, OnceCell};
@@ -233,6 +236,7 @@ impl ExternalSigner {
             }
             if let Err(error) = self.fetch(&mut fetched).await {
                 tracing::error!(%error, "external signer did not return its keys; keeping the old ones");
+                record_background_failure(Dependency::TokenSigner, Severity::Problem, &error);
                 fetched.next_refresh = Instant::now() + RETRY_INTERVAL;
             }
         }

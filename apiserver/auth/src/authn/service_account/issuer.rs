@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use kuorum_diagnostics::steps::Step;
 use kuorum_schema::json;
+use kuorum_schema::request::Dependency;
 
 use super::external::{ExternalSigner, SignerError};
 use super::{LEGACY_ISSUER, Reference, TokenSpec, user_name};
@@ -40,7 +42,10 @@ impl Issuer {
             Signer::Local(key) => key
                 .sign(&claims)
                 .ok_or_else(|| SignerError::InvalidResponse("the system random number generator failed".to_owned())),
-            Signer::External(signer) => signer.sign(&claims).await,
+            Signer::External(signer) => {
+                let _step = Step::Call(Dependency::TokenSigner).begin();
+                signer.sign(&claims).await
+            }
         }
     }
 

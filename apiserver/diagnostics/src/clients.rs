@@ -1,20 +1,25 @@
 //! Recognizes clients that are at fault, as opposed to busy.
 //!
-//! A rule counts identical requests from one process, so that neither a controller with much work nor a DaemonSet with
-//! many replicas meets it.
+//! A loop is counted in identical requests from one process, so that neither a controller with much work nor a DaemonSet
+//! with many replicas is in one.
 
-use kuorum_platform::problems::Problem;
+use std::collections::HashMap;
+use std::time::Duration;
+
+use kuorum_platform::problems::{Kind, Problem, Severity};
 use kuorum_proto::v1::{Cost, Tally};
 
 use crate::cost::Dimension;
+use crate::overview::Costs;
 use crate::table::{Key, OTHERS, Table};
 use crate::tally;
 use crate::units::format_bytes;
 
-// Per minute. client-go's default rate limit lets a loop reach 300.
+// Per minute.
 const IDENTICAL_LISTS_MAX: u64 = 100;
 const WRITES_OF_ONE_OBJECT_MAX: u64 = 240;
-const DENIALS_MAX: u64 = 100;
+/// client-go's default rate limit lets a loop reach 300. Nothing holds back a faster one, and lists cost most.
+const UNCHECKED_LISTS: u64 = 400;
 /// A loop is at least one in this many of its client's requests. Otherwise it is part of the client's work.
 const LOOP_ONE_IN: u64 = 4;
 /// An informer needs one.
@@ -25,6 +30,9 @@ const IDENTICAL_WATCHES_MAX: u64 = 50;
 const FAST_GROWTH: f64 = 0.25;
 const NEARLY_FULL: f64 = 0.8;
 const STEADY_GROWTH: f64 = 0.001;
+
+/// A user with less than a twentieth of a core is not why a front-end is busy.
+const HEAVY_CORE_SHARE: f64 = 0.05;
 
 /// Only the worst are reported, because clients choose how many there are.
 const PROBLEMS_MAX: usize = 10;
@@ -44,33 +52,28 @@ pub fn client_problems(minute: &Table, five_minutes: &Table, space: StoreSpace) 
             continue;
         }
         for (key, cost) in client.rows {
-            problems.extend(denials(key, cost).or_else(|| repetition(key, cost, client.total.requests)));
+            problems.extend(repetition(key, cost, client.total.requests));
         }
     }
 
-    problems.truncate(PROBLEMS_MAX);
-    problems
+    problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+    problems.into_iter().take(PROBLEMS_MAX).map(Problem::naming_clients).collect()
 }
 
-/// Clients' text is quoted and escaped, so that it cannot pass for a log line of its own.
-fn name(key: &Key) -> String {
-    format!("user {:?} with agent {:?}", key.user, key.user_agent)
-}
-
-fn action(key: &Key) -> String {
-    key.action().escape_debug().to_string()
-}
-
-fn denials(key: &Key, cost: &Cost) -> Option<Problem> {
-    if cost.denials < DENIALS_MAX {
-        return None;
+/// Returns the user who has most of the CPU time, however many processes share it, and the size of that share.
+pub fn heaviest_user(Costs { duration, table }: &Costs) -> Option<(&str, f64)> {
+    let mut by_user = HashMap::<&str, Duration>::new();
+    for (key, cost) in table.rows() {
+        *by_user.entry(&key.user).or_default() += Duration::from_micros(cost.cpu_micros);
     }
-    Some(Problem::new(
-        format!("{} keeps being denied to {}", name(key), action(key)),
-        format!("{} responses with 401 or 403 in the last minute", cost.denials),
-    ))
+
+    let total: Duration = by_user.values().sum();
+    let (user, time) = by_user.into_iter().max_by_key(|(_, time)| *time)?;
+    let is_heavy = user != OTHERS && time > total / 2 && time > duration.mul_f64(HEAVY_CORE_SHARE);
+    is_heavy.then(|| (user, time.div_duration_f64(total)))
 }
 
+/// A loop that is slow enough to harm nobody is a note.
 fn repetition(key: &Key, cost: &Cost, client_requests: u64) -> Option<Problem> {
     let Tally { text: path, weight: count, .. } = tally::heaviest(&cost.repeats)?;
     let dominates = *count >= client_requests / LOOP_ONE_IN;
@@ -86,7 +89,11 @@ fn repetition(key: &Key, cost: &Cost, client_requests: u64) -> Option<Problem> {
         }
         _ => return None,
     };
-    Some(Problem::new(format!("{} {fault} ({})", name(key), action(key)), detail))
+
+    let is_unchecked = key.verb == "list" && *count >= UNCHECKED_LISTS;
+    let problem = Problem::new(Kind::Client, format!("user {:?} {fault} ({})", key.user, key.action().escape_debug()));
+    let problem = problem.detail(detail).detail(format!("its agent is {:?}", key.user_agent));
+    Some(problem.severity(if is_unchecked { Severity::Problem } else { Severity::Note }))
 }
 
 /// Names the namespace that grows fastest, and its writer.
@@ -110,21 +117,19 @@ fn growth(five_minutes: &Table, space: StoreSpace) -> Option<Problem> {
         "" => "outside of namespaces".to_owned(),
         name => format!("in namespace {name:?}"),
     };
-    Some(Problem::new(
-        format!("{} fills the store {place} ({})", name(key), action(key)),
-        format!(
-            "{} of new objects in the last five minutes, and {:.0}% of the quota is used; see `kuorum ctl usage`",
-            format_bytes(namespace.weight),
-            100.0 * used
-        ),
-    ))
+    let size = format_bytes(namespace.weight);
+    Some(
+        Problem::new(Kind::Client, format!("user {:?} fills the store {place}", key.user))
+            .detail(format!("{} has added {size} in the last five minutes", key.describe()))
+            .detail(format!("{:.0}% of the quota is used, and `kuorum ctl usage` shows by what", 100.0 * used)),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::accounts::tests::{SUCCESS, pods};
-    use crate::{Accounts, Outcome, RequestCost, Target};
+    use crate::{Accounts, RequestCost, Target};
 
     const HALF_FULL: StoreSpace = StoreSpace { used_bytes: 500_000, quota_bytes: 1_000_000 };
 
@@ -169,18 +174,47 @@ mod tests {
         };
         repeat("update", 300, RequestCost { target: Some(target), ..SUCCESS });
         repeat("list", 200, RequestCost { target: Some(target), ..SUCCESS });
-        repeat("get", 150, RequestCost { outcome: Outcome::Denial, ..SUCCESS });
         let watcher = accounts.account(pods("alice", "a\n\x1b", "watch"));
         let _watches: Vec<_> = (0..60).map(|_| watcher.open_watch(target)).collect();
 
         let expected = [
             r#"is in a loop of writes (update pods): 300 writes of "/p" in the last minute"#,
             r#"is in a loop of lists (list pods): 200 lists of "/p" in the last minute"#,
-            "keeps being denied to get pods: 150 responses with 401 or 403 in the last minute",
             r#"leaks watches (watch pods): 60 watches of "/p" are open"#,
         ];
-        let expected = expected.map(|rest| format!(r#"user "alice" with agent "a\n\u{{1b}}" {rest}"#));
+        let expected = expected.map(|text| format!(r#"user "alice" {text}; its agent is "a\n\u{{1b}}""#));
         assert_eq!(problems(&accounts, HALF_FULL), expected);
+
+        let severities = || {
+            let minute = accounts.windows().minute.table;
+            Vec::from_iter(
+                client_problems(&minute, &minute, HALF_FULL)
+                    .iter()
+                    .map(|problem| problem.severity),
+            )
+        };
+        assert_eq!(severities(), [Severity::Note; 3]);
+        repeat("list", 200, RequestCost { target: Some(target), ..SUCCESS });
+        assert_eq!(severities(), [Severity::Problem, Severity::Note, Severity::Note]);
+    }
+
+    #[test]
+    fn a_user_is_heavy_with_most_of_the_time_of_all_its_agents_unless_that_is_little() {
+        let accounts = Accounts::default();
+        let spend = |user, agent: &str, millis| {
+            accounts
+                .account(pods(user, agent, "list"))
+                .add_cpu(Duration::from_millis(millis));
+            let costs = Costs {
+                duration: Duration::from_secs(60),
+                table: accounts.windows().minute.table,
+            };
+            heaviest_user(&costs).map(|(user, _)| user.to_owned())
+        };
+        assert_eq!(spend("light", "a", 2000), None);
+        assert_eq!(spend("single", "a", 8000).as_deref(), Some("single"));
+        (1..40).for_each(|number| drop(spend("daemon", &number.to_string(), 500)));
+        assert_eq!(spend("daemon", "40", 500).as_deref(), Some("daemon"));
     }
 
     #[test]
@@ -197,6 +231,6 @@ mod tests {
         assert!(problems(&accounts, StoreSpace { used_bytes: 900_000, ..HALF_FULL })[0].contains(r#""large""#));
 
         create("large", 250_000);
-        assert!(problems(&accounts, HALF_FULL)[0].contains(r#"fills the store in namespace "large" (create pods)"#));
+        assert!(problems(&accounts, HALF_FULL)[0].contains(r#"fills the store in namespace "large""#));
     }
 }

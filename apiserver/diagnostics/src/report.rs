@@ -1,0 +1,79 @@
+//! What a front-end tells the members about itself, and how a reader gets it back.
+
+use kuorum_platform::problems::{Kind, Problem, Severity};
+use kuorum_proto::v1::{self, AccountWindow, FrontEndReport};
+use prost::Message;
+
+use crate::accounts::Windows;
+
+/// Fills in the problems and the costs of a report.
+pub fn fill(report: &mut FrontEndReport, assessment: Assessment, windows: &Windows) {
+    let is_public = |problem: &&Problem| problem.severity > Severity::Note && !problem.names_clients;
+    report.problems = assessment.problems.iter().filter(is_public).map(Problem::to_string).collect();
+
+    let assessment = v1::Assessment {
+        host: assessment.host,
+        findings: assessment.problems.into_iter().map(to_wire).collect(),
+        trust: assessment.trust,
+    };
+    let minute = AccountWindow { assessment: Some(assessment), ..windows.minute.to_wire() };
+    report.last_minute = minute.encode_to_vec().into();
+    report.last_five_minutes = windows.five_minutes.to_wire().encode_to_vec().into();
+}
+
+/// What a front-end has found out about itself.
+#[derive(Default)]
+pub struct Assessment {
+    pub host: String,
+    pub problems: Vec<Problem>,
+    /// What all front-ends must have in common to accept the same clients.
+    pub trust: Vec<v1::Trust>,
+}
+
+impl Assessment {
+    /// A front-end of 0.6.0 sends only the `texts`.
+    pub(crate) fn from_wire(assessment: Option<v1::Assessment>, texts: &[String]) -> Self {
+        match assessment {
+            Some(v1::Assessment { host, findings, trust }) => Assessment {
+                host,
+                problems: findings.into_iter().map(from_wire).collect(),
+                trust,
+            },
+            None => {
+                let problems = texts.iter().map(|text| Problem::from_text(Kind::Unforeseen, text));
+                Assessment { problems: problems.collect(), ..Assessment::default() }
+            }
+        }
+    }
+
+    /// Adds something that the front-end trusts. The order of its `parts` does not matter.
+    pub fn trusts<'a>(&mut self, name: &str, parts: impl Iterator<Item = &'a [u8]>) {
+        let fingerprint = crate::tally::fingerprint(std::collections::BTreeSet::from_iter(parts));
+        self.trust.push(v1::Trust { name: name.to_owned(), fingerprint });
+    }
+}
+
+fn to_wire(Problem { kind, severity, subject, details, names_clients }: Problem) -> v1::Finding {
+    v1::Finding {
+        kind: kind.name().to_owned(),
+        is_note: severity == Severity::Note,
+        is_symptom: severity == Severity::Symptom,
+        subject,
+        details,
+        names_clients,
+    }
+}
+
+fn from_wire(finding: v1::Finding) -> Problem {
+    let v1::Finding { kind, is_note, is_symptom, subject, details, names_clients } = finding;
+    let kind = Kind::ALL
+        .into_iter()
+        .find(|known| known.name() == kind)
+        .unwrap_or(Kind::Unforeseen);
+    let severity = match (is_note, is_symptom) {
+        (true, _) => Severity::Note,
+        (false, true) => Severity::Symptom,
+        (false, false) => Severity::Problem,
+    };
+    Problem { kind, severity, subject, details, names_clients }
+}

@@ -1,0 +1,45 @@
+//! Finds what is broken even if no request has needed it yet.
+
+use kuorum_apiserver_state::app::{App, health};
+use kuorum_diagnostics::problem_of;
+use kuorum_platform::problems::{Kind, Problem, Severity};
+use kuorum_schema::request::{Cause, Dependency};
+
+/// Returns what counts at once: a store or stored objects that are out of reach.
+pub fn data(app: &App) -> Vec<Problem> {
+    let served = app.kinds.load();
+    let resources = served.registry.stored().filter_map(|kind| app.resource(kind).ok());
+    let unreadable = resources.filter_map(|resource| resource.check_all_readable("").err());
+    let unreadable = unreadable.map(|error| problem_of(&error.cause(), error).naming_clients());
+
+    let no_leader = "no leader answers it, so it refuses writes and consistent reads";
+    let store = (!app.store.available()).then(|| problem_of(&Cause::Store, no_leader));
+    store.into_iter().chain(unreadable).collect()
+}
+
+/// Returns what counts only if it lasts, because it is normal during a start or a rollout.
+pub fn services(app: &App) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for extension in app.extensions.all().iter() {
+        problems.extend(
+            extension
+                .last_failure()
+                .map(|error| problem_of(&extension.dependency().into(), error)),
+        );
+    }
+    if let Some(error) = app.encryption.get().and_then(|encryption| encryption.kms_failure()) {
+        problems.push(problem_of(&Dependency::KmsPlugin.into(), error));
+    }
+
+    // A drain may take long, and is no fault.
+    let failing = health::failing_checks(app);
+    if !failing.is_empty() && !failing.contains(&health::SHUTDOWN) {
+        let detail = format!("/readyz fails {}", failing.join(", "));
+        problems.push(
+            Problem::new(Kind::Configuration, "it is not ready")
+                .detail(detail)
+                .severity(Severity::Symptom),
+        );
+    }
+    problems
+}

@@ -1,0 +1,92 @@
+//! Tells a failure that keeps recurring from one that has passed, where no request fails with it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{Problem, format_duration};
+
+/// A restart or an election takes less.
+const LASTING: Duration = Duration::from_secs(20);
+/// Further subjects are not followed.
+const SUBJECTS_MAX: usize = 128;
+
+/// The gap is longer than any background task's timeout together with its pause.
+static OF_PROCESS: Mutex<Recurring> = Mutex::new(Recurring::new(Duration::from_secs(60)));
+
+/// Records a failure of this process's background work.
+pub fn record(problem: Problem) {
+    OF_PROCESS.lock().record(problem);
+}
+
+/// Returns the failures of this process's background work that keep recurring.
+pub fn lasting() -> Vec<Problem> {
+    OF_PROCESS.lock().lasting()
+}
+
+/// Runs of failures, by subject.
+pub struct Recurring {
+    gap_max: Duration,
+    runs: BTreeMap<String, Run>,
+}
+
+struct Run {
+    problem: Problem,
+    first: Instant,
+    last: Instant,
+}
+
+impl Recurring {
+    /// A run ends when it has had no failure for `gap_max`.
+    pub const fn new(gap_max: Duration) -> Self {
+        Recurring { gap_max, runs: BTreeMap::new() }
+    }
+
+    pub fn record(&mut self, problem: Problem) {
+        let last = Instant::now();
+        let earlier = self.runs.remove(&problem.subject).filter(|run| last - run.last < self.gap_max);
+        if self.runs.len() < SUBJECTS_MAX {
+            let first = earlier.map_or(last, |run| run.first);
+            self.runs.insert(problem.subject.clone(), Run { problem, first, last });
+        }
+    }
+
+    /// Returns the latest failure of each run that has lasted, with its duration.
+    pub fn lasting(&mut self) -> Vec<Problem> {
+        self.runs.retain(|_, run| run.last.elapsed() < self.gap_max);
+        let lasting = self.runs.values().filter(|run| run.last - run.first >= LASTING);
+        let with_duration = |run: &Run| {
+            let mut problem = run.problem.clone();
+            problem
+                .details
+                .insert(0, format!("it began {} ago", format_duration(run.first.elapsed())));
+            problem
+        };
+        lasting.map(with_duration).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::problems::Kind;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_unbroken_run_lasts_and_it_ends_with_a_gap() {
+        let mut recurring = Recurring::new(Duration::from_secs(12));
+        for second in (0..=30).step_by(5) {
+            recurring.record(Problem::new(Kind::Dependency, "steady").detail(format!("error {second}")));
+            if second % 15 == 0 {
+                recurring.record(Problem::new(Kind::Dependency, "now and then"));
+            }
+            tokio::time::advance(Duration::from_secs(5)).await;
+        }
+        let texts = Vec::from_iter(recurring.lasting().iter().map(Problem::to_string));
+        assert_eq!(texts, ["steady: it began 35 s ago; error 30"]);
+
+        tokio::time::advance(Duration::from_secs(7)).await;
+        assert_eq!(recurring.lasting(), []);
+    }
+}
