@@ -126,8 +126,8 @@ impl StoreInner {
         }
 
         // This front-end has long refused growth. A deletion adds little, so more than is left must have come through
-        // another one, and will not stop.
-        let has_grown = data_bytes - least_data_bytes > shares.unused(heap);
+        // another one, and will not stop. During a peak nothing is left, and a little proves nothing.
+        let has_grown = data_bytes - least_data_bytes > shares.unused(heap).max(shares.reserve() / 2);
         let has_lasted = excess.since.get_or_insert_with(Instant::now).elapsed() > EXCESS_TIME_MAX;
         if (has_grown || has_lasted) && self.unload_largest() {
             *excess = Excess::default();

@@ -370,9 +370,10 @@ impl Store {
         self.inner.close_if_exhausted(request_bytes);
     }
 
-    /// Whether the heap is above [`MemoryShares::heap_when_full`].
-    pub fn is_full(&self) -> bool {
-        self.inner.context.memory.room().free == 0
+    /// Whether the heap is above [`MemoryShares::heap_for_eviction`].
+    pub fn is_tight(&self) -> bool {
+        let memory = &self.inner.context.memory;
+        memory.heap() > memory.shares().heap_for_eviction()
     }
 
     /// Whether the heap is so large that neither objects nor watches should be added.

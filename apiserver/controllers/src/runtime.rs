@@ -30,8 +30,8 @@ pub use retries::backoff;
 pub use schedule::{Action, Outcome};
 pub use watch::Change;
 
-/// Each attempt holds several decoded copies of its object, for which a full heap has little room.
-const ATTEMPTS_WHEN_FULL: usize = 8;
+/// Each attempt holds several decoded copies of its object, so they must become fewer well before the heap is full.
+const ATTEMPTS_WHEN_TIGHT: usize = 8;
 
 pub trait Controller: Send + Sync {
     /// Brings the object at `key` closer to its desired state. The key is retried after an error.
@@ -117,7 +117,7 @@ impl Runner {
     async fn dispatch(&self, store: &Store) {
         let mut attempts = FuturesUnordered::new();
         loop {
-            let has_room = attempts.len() < ATTEMPTS_WHEN_FULL || !store.is_full();
+            let has_room = attempts.len() < ATTEMPTS_WHEN_TIGHT || !store.is_tight();
             tokio::select! {
                 biased;
                 key = self.queue.next(), if has_room => attempts.push(self.attempt(key)),

@@ -170,8 +170,7 @@ fn shortage(app: &App, resources: &Resources) -> Option<Problem> {
     let evicted = resources.iter().filter(|(_, resource)| is_evicted(resource));
     let evicted: Vec<String> = evicted.take(NAMES_MAX).map(|(kind, _)| kind.qualified_resource()).collect();
 
-    let is_full = app.store.memory_usage().heap > app.store.memory_shares().heap_for_eviction();
-    if evicted.is_empty() && !is_full {
+    if evicted.is_empty() && !app.store.is_tight() {
         return None;
     }
 

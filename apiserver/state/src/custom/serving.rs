@@ -169,10 +169,12 @@ impl CrdReconciler<'_> {
             let parse = |(name, object, existing): (String, Option<Arc<Object>>, Option<ServedCrd>)| {
                 (name, object.and_then(|object| ServedCrd::parse(registry, &object, existing)))
             };
-            // Parsed CRDs are several times as large as their JSON, and can be what does not fit.
+            // Parsed CRDs are several times as large as their JSON, and can be what does not fit. One that is served
+            // already has fit, and may only be on its way out.
             let mut parsed = HashMap::new();
             for changed in objects {
-                if !parsed.is_empty() {
+                let is_new = matches!(changed, (_, Some(_), None));
+                if is_new && !parsed.is_empty() {
                     app.store.close_unless_room();
                 }
                 if app.store.unload_count() != unload_count {
