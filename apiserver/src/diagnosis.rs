@@ -66,13 +66,17 @@ impl Checks {
         dependencies::services(app)
             .into_iter()
             .for_each(|problem| self.services.record(problem));
-        found.extend(self.services.lasting());
-        found.extend(problems::lasting().into_iter().map(|problem| with_connections(app, problem)));
+        found.extend(self.services.findings());
+        found.extend(
+            problems::of_background()
+                .into_iter()
+                .map(|problem| with_connections(app, problem)),
+        );
         found.extend(memory::problems(app, self.usage.current(app)));
         found.extend(self.leases.lapsed(app));
         found.extend(components::stuck_controllers(app));
 
-        let load = self.load.check(app, &windows.minute);
+        let load = self.load.check(app, &windows.minute.table);
         let is_short_of_cpu = load
             .as_ref()
             .is_some_and(|load| load.subject.starts_with(cpu_shortage::SHORT_OF_CPU));
@@ -159,7 +163,11 @@ fn assessment(app: &App) -> Assessment {
 fn problems(app: &App) -> Vec<Problem> {
     let mut problems = Vec::from_iter(app.diagnostics.problems.lock().problems().cloned());
     for problem in dependencies::data(app) {
-        if problems.iter().all(|known| known.subject != problem.subject) {
+        if problems
+            .iter()
+            .all(|known| known.subject != problem.subject || known.severity < problem.severity)
+        {
+            problems.retain(|known| known.subject != problem.subject);
             problems.push(problem);
         }
     }

@@ -10,7 +10,6 @@ use kuorum_platform::problems::{Kind, Problem, Severity};
 use kuorum_proto::v1::{Cost, Tally};
 
 use crate::cost::Dimension;
-use crate::overview::Costs;
 use crate::table::{Key, OTHERS, Table};
 use crate::tally;
 use crate::units::format_bytes;
@@ -31,8 +30,8 @@ const FAST_GROWTH: f64 = 0.25;
 const NEARLY_FULL: f64 = 0.8;
 const STEADY_GROWTH: f64 = 0.001;
 
-/// A user with less than a twentieth of a core is not why a front-end is busy.
-const HEAVY_CORE_SHARE: f64 = 0.05;
+/// A user with less than a twentieth of a core in the last minute is not why a front-end is busy.
+const HEAVY_TIME_MIN: Duration = Duration::from_secs(3);
 
 /// Only the worst are reported, because clients choose how many there are.
 const PROBLEMS_MAX: usize = 10;
@@ -61,15 +60,15 @@ pub fn client_problems(minute: &Table, five_minutes: &Table, space: StoreSpace) 
 }
 
 /// Returns the user who has most of the CPU time, however many processes share it, and the size of that share.
-pub fn heaviest_user(Costs { duration, table }: &Costs) -> Option<(&str, f64)> {
+pub fn heaviest_user(minute: &Table) -> Option<(&str, f64)> {
     let mut by_user = HashMap::<&str, Duration>::new();
-    for (key, cost) in table.rows() {
+    for (key, cost) in minute.rows() {
         *by_user.entry(&key.user).or_default() += Duration::from_micros(cost.cpu_micros);
     }
 
     let total: Duration = by_user.values().sum();
     let (user, time) = by_user.into_iter().max_by_key(|(_, time)| *time)?;
-    let is_heavy = user != OTHERS && time > total / 2 && time > duration.mul_f64(HEAVY_CORE_SHARE);
+    let is_heavy = user != OTHERS && time > total / 2 && time > HEAVY_TIME_MIN;
     is_heavy.then(|| (user, time.div_duration_f64(total)))
 }
 
@@ -205,11 +204,7 @@ mod tests {
             accounts
                 .account(pods(user, agent, "list"))
                 .add_cpu(Duration::from_millis(millis));
-            let costs = Costs {
-                duration: Duration::from_secs(60),
-                table: accounts.windows().minute.table,
-            };
-            heaviest_user(&costs).map(|(user, _)| user.to_owned())
+            heaviest_user(&accounts.windows().minute.table).map(|(user, _)| user.to_owned())
         };
         assert_eq!(spend("light", "a", 2000), None);
         assert_eq!(spend("single", "a", 8000).as_deref(), Some("single"));

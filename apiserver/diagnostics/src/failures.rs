@@ -10,7 +10,7 @@ mod streak;
 mod tests;
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
@@ -141,6 +141,20 @@ impl Failures {
         }
 
         let mut by_family = HashMap::<Family, Vec<Problem>>::new();
+        let hit = self
+            .streaks
+            .values()
+            .filter(|streak| streak.is_hit())
+            .map(|streak| &streak.cause);
+        for cause in HashSet::<&Cause>::from_iter(hit)
+            .into_iter()
+            .filter(|cause| !by_cause.contains_key(cause))
+        {
+            if let Cause::Dependency(dependency) = cause {
+                let suspicion = dependency_problem(dependency).severity(Severity::Suspicion);
+                by_family.entry(family(cause)).or_default().push(suspicion);
+            }
+        }
         for (cause, streaks) in by_cause {
             by_family.entry(family(cause)).or_default().extend(problem(cause, streaks));
         }
@@ -187,7 +201,8 @@ fn affected(streaks: &[&Streak]) -> String {
 /// Keeps a few problems of a family, and has the last tell of the rest.
 fn abridge(mut problems: Vec<Problem>) -> Vec<Problem> {
     problems.sort_by(|a, b| b.severity.cmp(&a.severity).then_with(|| a.subject.cmp(&b.subject)));
-    let left_out = problems.len().saturating_sub(PROBLEMS_PER_FAMILY_MAX);
+    let shown = problems.iter().filter(|problem| problem.severity > Severity::Suspicion);
+    let left_out = shown.count().saturating_sub(PROBLEMS_PER_FAMILY_MAX);
     problems.truncate(PROBLEMS_PER_FAMILY_MAX);
     if let Some(last) = problems.last_mut().filter(|_| left_out > 0) {
         last.details.push(format!("at least {left_out} more are like this one"));

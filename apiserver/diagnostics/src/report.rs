@@ -1,7 +1,7 @@
 //! What a front-end tells the members about itself, and how a reader gets it back.
 
 use kuorum_platform::problems::{Kind, Problem, Severity};
-use kuorum_proto::v1::{self, AccountWindow, FrontEndReport};
+use kuorum_proto::v1::{self, AccountWindow, FrontEndReport, finding};
 use prost::Message;
 
 use crate::accounts::Windows;
@@ -54,10 +54,15 @@ impl Assessment {
 }
 
 fn to_wire(Problem { kind, severity, subject, details, names_clients }: Problem) -> v1::Finding {
+    let severity = match severity {
+        Severity::Problem => finding::Severity::Problem,
+        Severity::Symptom => finding::Severity::Symptom,
+        Severity::Note => finding::Severity::Note,
+        Severity::Suspicion => finding::Severity::Suspicion,
+    };
     v1::Finding {
         kind: kind.name().to_owned(),
-        is_note: severity == Severity::Note,
-        is_symptom: severity == Severity::Symptom,
+        severity: severity.into(),
         subject,
         details,
         names_clients,
@@ -65,15 +70,16 @@ fn to_wire(Problem { kind, severity, subject, details, names_clients }: Problem)
 }
 
 fn from_wire(finding: v1::Finding) -> Problem {
-    let v1::Finding { kind, is_note, is_symptom, subject, details, names_clients } = finding;
+    let severity = match finding.severity() {
+        finding::Severity::Problem => Severity::Problem,
+        finding::Severity::Symptom => Severity::Symptom,
+        finding::Severity::Note => Severity::Note,
+        finding::Severity::Suspicion => Severity::Suspicion,
+    };
+    let v1::Finding { kind, subject, details, names_clients, .. } = finding;
     let kind = Kind::ALL
         .into_iter()
         .find(|known| known.name() == kind)
         .unwrap_or(Kind::Unforeseen);
-    let severity = match (is_note, is_symptom) {
-        (true, _) => Severity::Note,
-        (false, true) => Severity::Symptom,
-        (false, false) => Severity::Problem,
-    };
     Problem { kind, severity, subject, details, names_clients }
 }

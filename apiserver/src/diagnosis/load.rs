@@ -1,7 +1,7 @@
 //! Tells whether requests have to wait, and names the user who causes that.
 
 use kuorum_apiserver_state::app::App;
-use kuorum_diagnostics::{Costs, TICK, heaviest_user};
+use kuorum_diagnostics::{TICK, Table, heaviest_user};
 use kuorum_platform::cpu_shortage::{self, SHORT_OF_CPU};
 use kuorum_platform::problems::{Kind, Problem};
 use kuorum_schema::request::Limit;
@@ -17,7 +17,7 @@ pub struct Load {
 
 impl Load {
     /// Returns the problem of this tick, if the front-end cannot keep up.
-    pub fn check(&mut self, app: &App, minute: &Costs) -> Option<Problem> {
+    pub fn check(&mut self, app: &App, minute: &Table) -> Option<Problem> {
         let mut queues = app.overload.throttled.latest();
         queues.retain(|(.., counts)| counts.age() < TICK);
         self.queued_ticks = if queues.is_empty() { 0 } else { self.queued_ticks + 1 };

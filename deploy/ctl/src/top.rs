@@ -162,9 +162,11 @@ fn print_clients(overview: &Overview, args: &TopArgs) {
     let mut table = Table::new(["CLIENT", "CPU", "REQUESTS", "FAILED", "SENT", "WRITTEN", "WATCHES"]);
     for client in costs.clients(args.dimension()).iter().take(args.top) {
         table.row(row(client.user, &client.total, *duration));
-        let mut agent: [String; 7] = Default::default();
-        agent[0] = shorten(&format!("  agent {}", client.user_agent));
-        table.row(agent);
+        if !client.user_agent.is_empty() {
+            let mut agent: [String; 7] = Default::default();
+            agent[0] = shorten(&format!("  agent {}", client.user_agent));
+            table.row(agent);
+        }
         for (key, cost) in client.rows.iter().take(ROWS_PER_CLIENT) {
             table.row(row(&format!("  {}", key.action()), cost, *duration));
         }

@@ -4,7 +4,7 @@ mod log;
 mod recurring;
 
 pub use log::ProblemLog;
-pub use recurring::{Recurring, lasting, record};
+pub use recurring::{Recurring, of_background, record};
 
 /// The label under which a problem is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +54,8 @@ impl Kind {
 /// What a finding means for the verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
+    /// It has not lasted yet, and is shown to nobody. It keeps the first front-end to report an outage from being blamed.
+    Suspicion,
     /// It harms nobody, or is what the operator has asked for.
     Note,
     /// It usually follows from something else, such as a timeout. It is a problem only while no other is known.
@@ -66,7 +68,7 @@ pub enum Severity {
 pub struct Problem {
     pub kind: Kind,
     pub severity: Severity,
-    /// What is wrong, in one short line. It stays the same while the problem lasts.
+    /// What is wrong, in one short line. Up to its first comma, it stays the same while the problem lasts.
     pub subject: String,
     /// The current figures, and what to do.
     pub details: Vec<String>,
@@ -91,6 +93,10 @@ impl Problem {
             Some((subject, detail)) => Problem::new(kind, subject).detail(detail),
             None => Problem::new(kind, text),
         }
+    }
+
+    fn identity(&self) -> &str {
+        self.subject.split(", ").next().unwrap_or_default()
     }
 
     pub fn detail(mut self, detail: impl Into<String>) -> Self {

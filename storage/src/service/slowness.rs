@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kuorum_platform::cpu_shortage;
-use kuorum_platform::problems::{self, Kind, Problem, ProblemLog};
+use kuorum_platform::problems::{self, Kind, Problem, ProblemLog, Severity};
 use kuorum_proto::v1::MemberListRequest;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_raft::ports::DiskSpace;
@@ -33,7 +33,8 @@ pub struct Slowness(Arc<Mutex<ProblemLog>>);
 impl Slowness {
     pub(super) fn warnings(&self) -> Vec<String> {
         let (shortage, log) = (cpu_shortage::current(), self.0.lock());
-        shortage.iter().chain(log.problems()).map(Problem::to_string).collect()
+        let lasting = log.problems().filter(|problem| problem.severity > Severity::Note);
+        shortage.iter().chain(lasting).map(Problem::to_string).collect()
     }
 
     /// Keeps checking. A round trip is slow if it takes longer than `heartbeat_interval`.
@@ -49,7 +50,7 @@ impl Slowness {
             if cpu_shortage::distorts_latencies() {
                 problems.clear();
             }
-            self.0.lock().update(problems.into_iter().chain(problems::lasting()));
+            self.0.lock().update(problems.into_iter().chain(problems::of_background()));
         }
     }
 }

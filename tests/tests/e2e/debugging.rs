@@ -61,14 +61,19 @@ fn only_administrators_see_clients_whose_text_stays_text() -> Result<()> {
 
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--insecure", "--noproxy", "*", "--user-agent", "evil\u{9b}2J\u{202e}"]);
-    script::run("curl", curl.arg(format!("{}/api/v1/%1b?n=[1-120]", cluster.admin(1).url)))?;
+    let pki = cluster.dir().join("pki");
+    curl.arg("--cert")
+        .arg(pki.join("admin.crt"))
+        .arg("--key")
+        .arg(pki.join("admin.key"));
+    script::run("curl", curl.arg(format!("{}/api/v1/%1b?n=[1-400]", cluster.admin(1).url)))?;
 
-    let top = wait::until("the loop of denials", || {
+    let top = wait::until("the loop", || {
         let top = operator.shell("kuorum ctl top --sort-by failed", "")?;
-        Ok(top.contains("keeps being denied").then_some(top))
+        Ok(top.contains("is in a loop of lists").then_some(top))
     })?;
     let json = operator.shell("kuorum ctl top -w json", "")?;
-    let line = cluster.wait_for_log("apiserver-1", "keeps being denied")?;
+    let line = cluster.wait_for_log("apiserver-1", "is in a loop of lists")?;
     for text in [top, json, line] {
         ensure!(text.contains("evil") && !text.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{text:?}");
     }
@@ -80,7 +85,7 @@ fn only_administrators_see_clients_whose_text_stays_text() -> Result<()> {
             .contains("Forbidden")
     );
     let page = wait::until("bob's page", || Ok(kubectl.run(&["get", "--raw", "/ui/state", "--as=bob"]).ok()))?;
-    ensure!(page.contains("a client is at fault") && !page.contains("evil"), "{page}");
+    ensure!(page.contains("a problem names clients") && !page.contains("evil"), "{page}");
     ensure!(serde_json::from_str::<Value>(&page)?["top"].is_null());
     Ok(())
 }

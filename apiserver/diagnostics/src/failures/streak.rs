@@ -103,6 +103,11 @@ impl Streak {
         self.history != 0 && self.last.elapsed() < SILENCE_MAX
     }
 
+    /// Whether the scope's last tick with requests has counted.
+    pub fn is_hit(&self) -> bool {
+        self.history & 1 == 1
+    }
+
     pub fn has_lasted(&self) -> bool {
         let (ticks_min, duration_min) = Class::of(&self.cause).lasting();
         self.history.count_ones() >= ticks_min && self.last - self.since >= duration_min

@@ -62,6 +62,10 @@ fn differences(front_ends: &[FrontEnd]) -> Vec<&str> {
 /// Makes one problem of those that have the same subject.
 fn merge(reports: &[(&FrontEnd, &Problem)], front_end_count: usize, differences: &[&str]) -> Option<Problem> {
     let (front_end, problem) = reports.iter().max_by_key(|(_, problem)| problem.severity)?;
+    if problem.severity == Severity::Suspicion {
+        return None;
+    }
+
     let mut problem = Problem::clone(problem);
     let is_on_all = reports.len() == front_end_count;
 

@@ -59,6 +59,10 @@ fn a_problem_names_its_front_ends_unless_all_have_it() {
     let all = overview_of(&[(&[webhook, memory], ""), (&[webhook, memory], "")]);
     assert_eq!(subjects(all.problems()), ["every front-end: it is short of memory", "the webhook fails"]);
 
+    let suspected = &webhook.clone().severity(Severity::Suspicion);
+    assert_eq!(subjects(overview_of(&[(&[webhook], ""), (&[suspected], "")]).problems()), ["the webhook fails"]);
+    assert_eq!(overview_of(&[(&[suspected], "")]).findings, []);
+
     let some = overview_of(&[(&[webhook], ""), (&[memory], ""), (&[memory], "")]);
     assert_eq!(
         subjects(some.problems()),

@@ -19,7 +19,7 @@ pub struct ProblemLog(BTreeMap<String, Entry>);
 struct Entry {
     problem: Problem,
     found_at: Instant,
-    logged_at: Instant,
+    logged: Option<(Instant, Severity)>,
 }
 
 impl ProblemLog {
@@ -27,26 +27,27 @@ impl ProblemLog {
     pub fn update(&mut self, found: impl IntoIterator<Item = Problem>) {
         let now = Instant::now();
         let mut found = Vec::from_iter(found);
-        found.sort_by(|a, b| a.subject.cmp(&b.subject).then(b.severity.cmp(&a.severity)));
-        found.dedup_by(|later, first| later.subject == first.subject);
+        found.sort_by(|a, b| a.identity().cmp(b.identity()).then(b.severity.cmp(&a.severity)));
+        found.dedup_by(|later, first| later.identity() == first.identity());
 
         for problem in found {
-            let logged_at = match self.0.get(&problem.subject) {
-                Some(entry) if now - entry.logged_at < REPEAT && problem.severity <= entry.problem.severity => {
-                    entry.logged_at
-                }
-                _ => {
-                    log(&problem);
-                    now
-                }
+            let earlier = self.0.get(problem.identity()).and_then(|entry| entry.logged);
+            let is_due = match earlier {
+                Some((at, severity)) => now - at >= REPEAT || problem.severity > severity,
+                None => true,
+            };
+            let logged = if is_due && log(&problem) {
+                Some((now, problem.severity))
+            } else {
+                earlier
             };
             self.0
-                .insert(problem.subject.clone(), Entry { problem, found_at: now, logged_at });
+                .insert(problem.identity().to_owned(), Entry { problem, found_at: now, logged });
         }
 
         self.0.retain(|subject, entry| {
             let lasts = now - entry.found_at < LINGER;
-            if !lasts {
+            if !lasts && entry.logged.is_some() {
                 tracing::info!("this problem has ended: {subject}");
             }
             lasts
@@ -58,11 +59,14 @@ impl ProblemLog {
     }
 }
 
-fn log(problem: &Problem) {
+/// Returns whether the finding is worth a line.
+fn log(problem: &Problem) -> bool {
     match problem.severity {
+        Severity::Suspicion => return false,
         Severity::Note => tracing::info!("{problem}"),
         Severity::Symptom | Severity::Problem => tracing::warn!("{problem}"),
     }
+    true
 }
 
 #[cfg(test)]
@@ -75,7 +79,11 @@ mod tests {
         let slow = |detail| Problem::new(Kind::Slowness, "slow").detail(detail);
         let mut log = ProblemLog::default();
         log.update([slow("1 s")]);
-        log.update([slow("a note").severity(Severity::Note), slow("2 s"), slow("from another check")]);
+        log.update([
+            slow("a note").severity(Severity::Note),
+            slow("2 s"),
+            Problem::new(Kind::Slowness, "slow, as before"),
+        ]);
 
         tokio::time::advance(LINGER / 2).await;
         log.update([]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Problem, format_duration};
+use super::{Problem, Severity, format_duration};
 
 /// A restart or an election takes less.
 const LASTING: Duration = Duration::from_secs(20);
@@ -21,9 +21,9 @@ pub fn record(problem: Problem) {
     OF_PROCESS.lock().record(problem);
 }
 
-/// Returns the failures of this process's background work that keep recurring.
-pub fn lasting() -> Vec<Problem> {
-    OF_PROCESS.lock().lasting()
+/// Returns the recent failures of this process's background work.
+pub fn of_background() -> Vec<Problem> {
+    OF_PROCESS.lock().findings()
 }
 
 /// Runs of failures, by subject.
@@ -53,18 +53,21 @@ impl Recurring {
         }
     }
 
-    /// Returns the latest failure of each run that has lasted, with its duration.
-    pub fn lasting(&mut self) -> Vec<Problem> {
+    /// Returns the latest failure of each run, with its duration. It is only a suspicion until the run has lasted.
+    pub fn findings(&mut self) -> Vec<Problem> {
         self.runs.retain(|_, run| run.last.elapsed() < self.gap_max);
-        let lasting = self.runs.values().filter(|run| run.last - run.first >= LASTING);
-        let with_duration = |run: &Run| {
+        let finding = |run: &Run| {
             let mut problem = run.problem.clone();
             problem
                 .details
                 .insert(0, format!("it began {} ago", format_duration(run.first.elapsed())));
-            problem
+            if run.last - run.first < LASTING {
+                problem.severity(Severity::Suspicion)
+            } else {
+                problem
+            }
         };
-        lasting.map(with_duration).collect()
+        self.runs.values().map(finding).collect()
     }
 }
 
@@ -83,10 +86,11 @@ mod tests {
             }
             tokio::time::advance(Duration::from_secs(5)).await;
         }
-        let texts = Vec::from_iter(recurring.lasting().iter().map(Problem::to_string));
-        assert_eq!(texts, ["steady: it began 35 s ago; error 30"]);
+        let found = Vec::from_iter(recurring.findings().iter().map(|found| (found.severity, found.to_string())));
+        assert_eq!(found[0].0, Severity::Suspicion);
+        assert_eq!(found[1], (Severity::Problem, "steady: it began 35 s ago; error 30".to_owned()));
 
         tokio::time::advance(Duration::from_secs(7)).await;
-        assert_eq!(recurring.lasting(), []);
+        assert_eq!(recurring.findings(), []);
     }
 }
