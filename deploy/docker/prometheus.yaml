@@ -1,4 +1,4 @@
-# The service `prometheus` of compose.yaml. The job names are those that kubernetes-mixin and etcd-mixin expect.
+# The service `prometheus` of compose.yaml. The job names are those that rules.yaml, kubernetes-mixin and etcd-mixin expect.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

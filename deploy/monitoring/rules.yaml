@@ -1,5 +1,67 @@
-# Alerts that kubernetes-mixin and etcd-mixin do not cover. Load those too: docs/monitoring.md.
+# kuorum's alerts. They need no other rule set: docs/monitoring.md.
 groups:
+- name: kuorum-availability
+  rules:
+  # A dead server has only `up`, so the job's name must say what it is. Compose and the manual use `apiserver` and `etcd`.
+  # The Helm chart uses NAME and NAME-store, where NAME always contains `kuorum`.
+  - record: kuorum:front_end_up
+    expr: up{job=~"apiserver|.*kuorum.*", job!~".*-store"}
+  - record: kuorum:member_up
+    expr: up{job=~"etcd|.*kuorum.*-store"}
+  - alert: KuorumAPIDown
+    # Service discovery drops the targets of deleted pods, so a job is remembered for a day.
+    expr: >-
+      group by (cluster, namespace, job) (last_over_time(kuorum:front_end_up[1d]))
+      unless group by (cluster, namespace, job) (kuorum:front_end_up == 1)
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: No front-end responds.
+      description: Prometheus reaches no front-end of the job {{ $labels.job }}. Start them, and read their logs.
+  - alert: KuorumStoreDown
+    expr: >-
+      group by (cluster, namespace, job) (last_over_time(kuorum:member_up[1d]))
+      unless group by (cluster, namespace, job) (kuorum:member_up == 1 unless etcd_server_has_leader == 0)
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: The store has no quorum, or no member responds.
+      description: Prometheus reaches no member of the job {{ $labels.job }} that has a leader. Run `kuorum ctl status --cluster`.
+  - alert: KuorumFrontEndDown
+    expr: kuorum:front_end_up == 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A front-end does not respond.
+      description: Prometheus cannot scrape front-end {{ $labels.instance }}. Start it, and read its log.
+  - alert: KuorumMemberDown
+    expr: kuorum:member_up == 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A member does not respond.
+      description: Prometheus cannot scrape member {{ $labels.instance }}. Start it before another one fails, and read its log.
+  - alert: KuorumRequestsFail
+    # The window is shorter than `for`, so that the errors of one election or restart do not fire it.
+    expr: >-
+      sum by (cluster, namespace, job) (rate(apiserver_request_total{job=~"apiserver|.*kuorum.*", code=~"5.."}[3m]))
+      / sum by (cluster, namespace, job) (rate(apiserver_request_total{job=~"apiserver|.*kuorum.*"}[3m])) > 0.05
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: More than 5 % of the API's requests fail with a server error.
+      description: '{{ $value | humanizePercentage }} of the requests to the job {{ $labels.job }} get 5xx. `kuorum ctl top` names the cause.'
+  - alert: KuorumProblem
+    # Several servers may report the same problem, which is one alert.
+    expr: max by (cluster, namespace, job, kind) (kuorum_problems) > 0
+    for: 2m
+    labels:
+      severity: '{{ if match "^(client|configuration|slowness)$" $labels.kind }}warning{{ else }}critical{{ end }}'
+    annotations:
+      summary: kuorum has diagnosed a problem.
+      description: >-
+        The job {{ $labels.job }} has a problem of the kind `{{ $labels.kind }}`. Run `kuorum ctl top`, which names it and who is
+        affected, and see docs/operations/troubleshooting.md.
 - name: kuorum
   rules:
   - alert: KuorumAlarmRaised

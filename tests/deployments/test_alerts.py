@@ -17,6 +17,8 @@ SELECTED = """apiserver_request_total{verb="POST",code="201"} apiserver_request_
     etcd_network_peer_round_trip_time_seconds_bucket{To!=""} grpc_server_handled_total{grpc_code="OK"} grpc_server_handling_seconds_bucket
     etcd_mvcc_db_total_size_in_bytes>=etcd_mvcc_db_total_size_in_use_in_bytes etcd_server_quota_backend_bytes""".split()
 OWN_SERIES = ["kuorum_stands_still", "kuorum_file_reload_failed", "kuorum_member_clock_skew_seconds", "kuorum_front_end_clock_skew_seconds"]
+# The jobs of front-ends and members: under Compose and in the manual, and of the Helm releases `kuorum` and `shop`.
+JOBS = [("apiserver", "etcd"), ("kuorum", "kuorum-store"), ("shop-kuorum", "shop-kuorum-store")]
 # About programs that do not run here, and a forecast of hours from seconds.
 BESIDE_THE_POINT = {"KubeletDown", "KubeSchedulerDown", "KubeControllerManagerDown", "KubeProxyDown", "etcdExcessiveDatabaseGrowth"}
 
@@ -82,11 +84,66 @@ class Alerts(Case):
         }
         self.assert_fires("KuorumFileReloadFailed", series, ["broken"])
 
-    def assert_fires(self, alert: str, series: dict[str, str], instances: list[str]) -> None:
+    def test_dead_servers_fire_under_the_job_names_of_every_deployment(self) -> None:
+        for front_ends, members in JOBS:
+            series = {
+                f'up{{job="{front_ends}", instance="dead-front-end"}}': "1 0x9",
+                f'up{{job="{front_ends}", instance="restarted-front-end"}}': "1x7 0 0 1",
+                f'up{{job="{members}", instance="dead-member"}}': "1 0x9",
+                f'up{{job="{members}", instance="member"}}': "1x10",
+                'up{job="node", instance="another-program"}': "0x10",
+            }
+            self.assert_fires("KuorumFrontEndDown", series, ["dead-front-end"])
+            self.assert_fires("KuorumMemberDown", series, ["dead-member"])
+            self.assert_fires("KuorumAPIDown|KuorumStoreDown", series, [])
+
+    def test_a_job_whose_targets_are_all_dead_or_gone_fires_beside_a_healthy_one(self) -> None:
+        healthy = {'up{job="other-kuorum", instance="a"}': "1x10", 'up{job="other-kuorum-store", instance="a"}': "1x10"}
+        for front_ends, members in JOBS:
+            for values in ["1 0x9", "0x10", "1 1 stale"]:
+                series = healthy | {f'up{{job="{job}", instance="{name}"}}': values for job in (front_ends, members) for name in "ab"}
+                self.assert_fires("KuorumAPIDown", series, [front_ends], label="job")
+                self.assert_fires("KuorumStoreDown", series, [members], label="job")
+
+    def test_a_member_that_is_left_without_a_leader_does_not_keep_the_store_up(self) -> None:
+        series = {
+            'up{job="etcd", instance="alone"}': "1x10",
+            'etcd_server_has_leader{job="etcd", instance="alone"}': "1 0x9",
+            'up{job="kuorum-store", instance="electing"}': "1x10",
+            'etcd_server_has_leader{job="kuorum-store", instance="electing"}': "1x9 0",
+        }
+        self.assert_fires("KuorumStoreDown", series, ["etcd"], label="job")
+
+    def test_only_a_lasting_share_of_server_errors_fires(self) -> None:
+        failures = {
+            "apiserver": ("500", "0+10x10"),
+            "kuorum-rarely": ("500", "0+1x10"),
+            "kuorum-briefly": ("503", "0x5 100x4"),
+            "kuorum-denying": ("403", "0+100x10"),
+        }
+        series = {}
+        for job, (code, values) in failures.items():
+            series[f'apiserver_request_total{{job="{job}", code="200"}}'] = "0+100x10"
+            series[f'apiserver_request_total{{job="{job}", code="{code}"}}'] = values
+        self.assert_fires("KuorumRequestsFail", series, ["apiserver"], label="job")
+
+    def test_a_lasting_problem_fires_once_with_the_severity_of_its_kind(self) -> None:
+        series = {
+            'kuorum_problems{instance="a", kind="dependency"}': "1x10",
+            'kuorum_problems{instance="b", kind="dependency"}': "2x10",
+            'kuorum_problems{instance="a", kind="store"}': "0x10",
+            'kuorum_problems{instance="a", kind="limit"}': "0x9 1",
+        }
+        self.assert_fires("KuorumProblem", series, ["dependency"], label="kind")
+        self.assert_fires("KuorumProblem", series, ["critical"], label="severity")
+        self.assert_fires("KuorumProblem", {'kuorum_problems{kind="client"}': "1x10"}, ["warning"], label="severity")
+
+    def assert_fires(self, alert: str, series: dict[str, str], expected: list[str], label: str = "instance") -> None:
+        """After ten minutes of `series`, the alert fires once for each expected value of `label`, and for no other."""
         firing = {
-            "expr": f'count by (instance) (ALERTS{{alertname="{alert}", alertstate="firing"}})',
+            "expr": f'count by ({label}) (ALERTS{{alertname=~"{alert}", alertstate="firing"}})',
             "eval_time": "10m",
-            "exp_samples": [{"labels": f'{{instance="{name}"}}', "value": 1} for name in instances],
+            "exp_samples": [{"labels": f'{{{label}="{value}"}}', "value": 1} for value in expected],
         }
         inputs = [{"series": name, "values": values} for name, values in series.items()]
         test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [firing]}
@@ -106,10 +163,11 @@ class Alerts(Case):
 
         until("six scrapes of every server", scraped_under_load)
         panels = json.loads((OURS / "dashboard.json").read_text())["panels"]
-        drawn = [target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel["targets"]]
+        drawn = [target["expr"].replace("$__rate_interval", "1m").replace("$job", "apiserver") for panel in panels for target in panel["targets"]]
         self.assertEqual([expression for expression in SELECTED + drawn + OWN_SERIES if not query(expression)], [])
         until("every rule to evaluate", lambda: all(rule["health"] == "ok" for rule in rules()))
-        self.assertEqual(alerts(), set())
+        # Other tests share the machine, and the servers rightly report a shortage of CPU as a problem.
+        self.assertEqual(alerts() - {"KuorumProblem"}, set())
 
         run(KUORUM, "pki", "rotate", "--dir", cluster.dir / "pki", "--days=1")
         for name, ahead in [("KuorumCertificateExpiresSoon", 80000), ("KuorumCertificateExpiresNow", 86000)]:
@@ -134,15 +192,20 @@ class Alerts(Case):
 
         followers = [int(series["metric"]["instance"].split(":")[1]) - BALANCER - 100 for series in query("etcd_server_is_leader == 0")]
         os.kill(cluster.pid(f"storage-{followers[0]}"), signal.SIGKILL)
-        self.expect({"KuorumFollowerFails"}, {"etcdMembersDown"})
+        self.expect({"KuorumFollowerFails", "KuorumMemberDown"}, {"etcdMembersDown"})
         until("failed sends", lambda: query("rate(etcd_network_peer_sent_failures_total[1m]) > 0"))
-        self.assertNotIn("KuorumFrontEndWithoutStore", alerts())
+        self.assertFalse({"KuorumFrontEndWithoutStore", "KuorumStoreDown"} & alerts())
 
         os.kill(cluster.pid(f"storage-{followers[1]}"), signal.SIGKILL)
-        self.expect({"KuorumFrontEndWithoutStore"}, {"etcdNoLeader", "etcdInsufficientMembers"})
+        self.expect({"KuorumFrontEndWithoutStore", "KuorumStoreDown", "KuorumProblem"}, {"etcdNoLeader", "etcdInsufficientMembers"})
         failing = lambda: cluster.call("GET", "/api/v1/namespaces")[0] == 503
         until("errors", lambda: failing() and query('rate(apiserver_request_total{verb="LIST",code="503"}[1m]) > 0'))
+        until("an alert for the errors", lambda: failing() and "KuorumRequestsFail" in alerts())
         self.expect(set(), {"KubeAPIErrorBudgetBurn"})
+
+        for name in ["apiserver-1", "apiserver-2"]:
+            os.kill(cluster.pid(name), signal.SIGKILL)
+        self.expect({"KuorumFrontEndDown", "KuorumAPIDown"}, set())
 
 
 if __name__ == "__main__":
