@@ -243,8 +243,13 @@ impl Setting<'_> {
             return (*spelling).to_owned();
         }
 
-        let needs_quotes =
-            text == "null" || text.starts_with(['*', '!', ':']) || text.contains(": ") || text.contains(',');
+        // Without quotes, these words would be booleans, which as flags they are not.
+        let is_yaml_boolean = takes_booleans && ["no", "on"].contains(&text);
+        let needs_quotes = is_yaml_boolean
+            || text == "null"
+            || text.starts_with(['*', '!', ':'])
+            || text.contains(": ")
+            || text.contains(',');
         match random.random_range(0..6) {
             0 => format!("'{}'", text.replace('\'', "''")),
             choice if choice == 1 || needs_quotes => format!("\"{text}\""),
