@@ -21,6 +21,7 @@ mod revoked;
 mod scraper;
 pub mod self_signed;
 mod signer;
+mod users;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -85,7 +86,7 @@ enum PkiCommand {
     /// Run the phases trust, sign and retire in this order. After each, give the changed files to all servers and
     /// clients. Repeating a phase changes nothing. The old key is kept in the subdirectory `replaced`.
     Replace(ReplaceArgs),
-    /// List the certificates and their expiration dates
+    /// List the certificates and their expiration dates, and the users that have one
     List(ListArgs),
 }
 
@@ -170,6 +171,9 @@ struct RevokeArgs {
     /// from the environment
     #[arg(long = "store", id = "command_line_only_store")]
     store: bool,
+    /// Do not print which files to copy where, for a script that distributes them itself
+    #[arg(long)]
+    omit_steps: bool,
     /// Directory of certificates and keys
     #[arg(long, value_name = "DIR", default_value = "pki")]
     dir: PathBuf,
@@ -269,12 +273,24 @@ pub fn run(args: PkiArgs) -> Result<()> {
             let users = args.users.into_iter().map(Selector::User);
             let selectors: Vec<_> = files.chain(users).chain(args.fingerprints).chain(args.serials).collect();
             let audience = if args.store { Audience::Members } else { Audience::FrontEnds };
-            revoke::revoke(&Layout::new(args.dir), &selectors, audience, args.days)?.print();
+            let mut report = revoke::revoke(&Layout::new(args.dir), &selectors, audience, args.days)?;
+            if args.omit_steps {
+                report.steps.clear();
+            }
+            report.print();
         }
         PkiCommand::Replace(ReplaceArgs { signers, phase, dir, days, kubeconfigs }) => {
-            for signer in signers {
-                print("wrote", replace::replace(&Layout::new(&dir), signer, phase, &kubeconfigs.paths, days)?);
+            let layout = Layout::new(dir);
+            for &signer in &signers {
+                print("wrote", replace::replace(&layout, signer, phase, &kubeconfigs.paths, days)?);
                 println!("{}", phase.describe(signer));
+            }
+
+            if signers.contains(&Signer::ClusterCa) {
+                let users = replace::users_left_out(&layout, &kubeconfigs.paths)?;
+                if !users.is_empty() {
+                    eprintln!("Warning: {}", phase.warning_for(&users));
+                }
             }
         }
         PkiCommand::List(args) => list::list(&Layout::new(args.dir), &args.kubeconfigs.paths)?,

@@ -195,6 +195,80 @@ fn an_older_archive_undoes_no_revocation() -> Result<()> {
 }
 
 #[test]
+fn a_new_ca_reaches_the_kubeconfigs_that_are_still_there_and_the_other_users_are_named() -> Result<()> {
+    let machine = Machine::new()?;
+    for command in ["add-user jane --group dev", "add-user bob", "add-user eve", "revoke --user eve"] {
+        machine.pki(command)?;
+    }
+    fs::remove_file(machine.path("out/bob.kubeconfig"))?;
+    fs::remove_file(machine.path("out/eve.kubeconfig"))?;
+
+    let earlier_cluster = Machine::new()?;
+    earlier_cluster.pki("add-user stale")?;
+    let stale = earlier_cluster.read("out/stale.kubeconfig")?;
+    machine.write("out/stale.kubeconfig", &stale)?;
+
+    let trusted_by = |file: &str| -> Result<String> {
+        let kubeconfig = machine.read(file)?;
+        let line = kubeconfig.lines().find(|line| line.contains("certificate-authority-data"));
+        Ok(line.context("an embedded CA")?.to_owned())
+    };
+    for phase in ["trust", "sign", "retire"] {
+        let before = machine.read("out/jane.kubeconfig")?;
+        let output = machine.pki(&format!("replace cluster-ca --phase {phase}"))?;
+        ensure!(machine.read("out/jane.kubeconfig")? != before, "{phase}: {output}");
+        ensure!(output.contains(r#"these users are not updated: "bob". "#), "{phase}: {output}");
+        ensure!(output.contains("stale.kubeconfig is not updated"), "{phase}: {output}");
+    }
+    ensure!(trusted_by("out/jane.kubeconfig")? == trusted_by("out/kubeconfig")?);
+    ensure!(machine.read("out/stale.kubeconfig")? == stale);
+
+    let listed = machine.pki("list")?;
+    ensure!(users_in(&listed) == ["bob::CA retired", "eve::CA retired", "jane:dev:364"], "{listed}");
+    Ok(())
+}
+
+#[test]
+fn users_are_listed_without_their_kubeconfigs() -> Result<()> {
+    let machine = Machine::new()?;
+    ensure!(users_in(&machine.pki("list")?).is_empty());
+
+    for command in ["add-user jane --group dev --days 30", "add-user eve --group ops", "revoke --user eve"] {
+        machine.pki(command)?;
+    }
+    fs::remove_file(machine.path("out/jane.kubeconfig"))?;
+    let listed = machine.pki("list")?;
+    ensure!(users_in(&listed) == ["eve:ops:revoked", "jane:dev:29"], "{listed}");
+
+    machine.pki("rotate")?;
+    let listed = machine.pki("list")?;
+    let earlier_administrator = "kubernetes-admin:system:masters:364".to_owned();
+    ensure!(users_in(&listed).contains(&earlier_administrator), "a renewal leaves it valid: {listed}");
+    Ok(())
+}
+
+/// Returns the rows of the users' table of `pki list`, as `USER:GROUPS:DAYS LEFT`.
+fn users_in(listed: &str) -> Vec<String> {
+    let rows = listed.lines().skip_while(|line| !line.starts_with("| USER ")).skip(1);
+    rows.filter(|line| line.starts_with('|'))
+        .map(|line| line.split('|').map(str::trim).collect::<Vec<_>>())
+        .map(|cells| format!("{}:{}:{}", cells[1], cells[2], cells[4]))
+        .collect()
+}
+
+#[test]
+fn a_revocation_leaves_nothing_to_do_by_hand() -> Result<()> {
+    let machine = Machine::new()?;
+    machine.pki("add-user eve")?;
+
+    let output = machine.pki("revoke --user eve")?;
+    ensure!(output.contains("revoked \"CN=eve\"") && output.contains("Compose has given"), "{output}");
+    ensure!(!output.contains("Copy") && !output.contains("kubernetes-admin"), "{output}");
+    ensure!(machine.read("certs/apiserver/ca.crl")? == machine.read("pki/ca.crl")?);
+    Ok(())
+}
+
+#[test]
 fn a_new_key_reaches_the_target_of_a_link_on_the_host() -> Result<()> {
     let machine = Machine::new()?;
     machine.pki("")?;

@@ -24,6 +24,8 @@ pub struct Record {
     pub der: CertificateDer<'static>,
     /// The common name, which is empty if there is none.
     pub user: String,
+    /// The organizations.
+    pub groups: Vec<String>,
     pub serial: Serial,
     pub not_after: OffsetDateTime,
     not_before: OffsetDateTime,
@@ -36,9 +38,11 @@ impl Record {
         let der = pem::certificates(text.as_bytes()).into_iter().next()?;
         let (_, certificate) = parse_x509_certificate(&der).ok()?;
         let common_name = certificate.subject().iter_common_name().last();
+        let organizations = certificate.subject().iter_organization();
         Some(Self {
             der: der.clone(),
             user: common_name.and_then(|name| name.as_str().ok()).unwrap_or_default().to_owned(),
+            groups: organizations.flat_map(|group| group.as_str()).map(str::to_owned).collect(),
             serial: Serial::new(certificate.raw_serial()),
             not_after: certificate.validity().not_after.to_datetime(),
             not_before: certificate.validity().not_before.to_datetime(),

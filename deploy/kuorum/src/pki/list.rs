@@ -1,4 +1,4 @@
-//! `kuorum pki list`: prints when the certificates of a directory and of kubeconfigs expire.
+//! `kuorum pki list`: prints when the certificates of a directory and of kubeconfigs expire, and who else has one.
 
 use std::path::PathBuf;
 
@@ -7,12 +7,14 @@ use clap::ValueEnum;
 use kuorum_certificates::pem;
 use kuorum_ctl::cli::table::Table;
 
+use super::ca::now;
 use super::directory::{certificates_in, read, read_bundle};
 use super::embedded::Kubeconfig;
 use super::inspect::{inspect, is_ca};
 use super::layout::Layout;
 use super::revoked::Revoked;
 use super::signer::Signer;
+use super::users::{self, State, UserCertificate};
 
 pub fn list(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
     let revoked = Revoked::read(layout)?;
@@ -38,12 +40,37 @@ pub fn list(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
     }
 
     print!("{table}");
+    print_users(layout)?;
+
     for signer in Signer::value_variants()
         .iter()
         .filter(|signer| signer.paths(layout).next().exists())
     {
         println!("The replacement of {signer} is unfinished: see `kuorum pki replace`.");
     }
+    Ok(())
+}
+
+fn print_users(layout: &Layout) -> Result<()> {
+    let certificates = users::certificates(layout)?;
+    if certificates.is_empty() {
+        return Ok(());
+    }
+
+    let mut table = Table::new(["USER", "GROUPS", "EXPIRES", "DAYS LEFT", "SERIAL"]);
+    for UserCertificate { record, state } in certificates {
+        let days = match state {
+            State::Valid => (record.not_after - now()).whole_days().to_string(),
+            State::NotYetValid => "not yet valid".to_owned(),
+            State::Revoked => "revoked".to_owned(),
+            State::Expired => "expired".to_owned(),
+            State::CaRetired => "CA retired".to_owned(),
+        };
+        let expires = record.not_after.date().to_string();
+        table.row([record.user, record.groups.join(", "), expires, days, record.serial.to_string()]);
+    }
+
+    print!("\n{table}");
     Ok(())
 }
 

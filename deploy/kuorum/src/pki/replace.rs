@@ -3,6 +3,7 @@
 //! The phase follows from the files alone. The new pair waits in `next/` until the last phase, and the old one goes to
 //! `replaced/`. A phase that is repeated, also after a crash, writes only what is missing.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
@@ -11,13 +12,15 @@ use clap::ValueEnum;
 use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, parent_of};
 
 use super::bundle::{Bundle, PublicKey};
-use super::ca::client_leaf;
+use super::ca::{client_leaf, now};
 use super::directory::{keep_pair, load_ca, lock, pair_exists, read, read_bundle, write, write_leaf, write_signer};
 use super::embedded::{Kubeconfig, User};
+use super::issued::Record;
 use super::layout::{CertKeyPaths, Layout, replaced_dir};
 use super::renew::{LeafFile, leaves, renew_user};
 use super::revoked::{self, Revoked};
 use super::signer::Signer;
+use super::users::{self, State};
 use crate::files::create_private_dir;
 
 /// The state that a replacement is brought to.
@@ -52,6 +55,47 @@ impl Phase {
             Self::Retire => format!("The old {signer} is retired. That takes effect once {who} the change."),
         }
     }
+
+    /// Says what this phase means for the [`users_left_out`].
+    pub fn warning_for(self, users: &BTreeSet<String>) -> String {
+        let names: Vec<String> = users.iter().map(|user| format!("{user:?}")).collect();
+        let consequence = match self {
+            Self::Trust => "They stop working at --phase sign. Name them with --kubeconfig, or issue new ones after it",
+            Self::Sign => "They no longer work. Repeat this phase with --kubeconfig, or issue new ones",
+            Self::Retire => "They no longer work. Issue new ones",
+        };
+        format!("the kubeconfigs of these users are not updated: {}. {consequence}.", names.join(", "))
+    }
+}
+
+/// Returns the users that the replacement of the cluster CA locks out, because none of `kubeconfigs` is theirs and the
+/// new CA has issued them no certificate. Call it after a phase.
+pub fn users_left_out(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<BTreeSet<String>> {
+    let replacement = Replacement::open(layout, Signer::ClusterCa)?;
+    let outgoing = replacement.outgoing()?;
+
+    let mut left_out = BTreeSet::new();
+    let mut updated: BTreeSet<String> = users::in_files(layout)?.into_iter().map(|record| record.user).collect();
+    for certificate in users::certificates(layout)? {
+        let record = certificate.record;
+        let pem = record.pem();
+        if outgoing.has_signed(&pem) {
+            if record.not_after > now() && !replacement.revoked.has_api_certificate(&pem) {
+                left_out.insert(record.user);
+            }
+        } else if certificate.state == State::Valid {
+            updated.insert(record.user);
+        }
+    }
+
+    // Until the phase `sign`, an updated kubeconfig still has its old certificate.
+    for path in kubeconfigs {
+        let kubeconfig = Kubeconfig::open(path, &replacement.trusted)?;
+        for user in kubeconfig.users_of(&replacement.trusted) {
+            updated.extend(Record::parse(&user.credentials.cert_pem).map(|record| record.user));
+        }
+    }
+    Ok(&left_out - &updated)
 }
 
 /// Brings the replacement of `signer` to `phase`, and returns the paths written. Only the cluster CA concerns
@@ -220,6 +264,15 @@ impl<'a> Replacement<'a> {
 
     fn old(&self) -> Result<Bundle> {
         read_bundle(&self.old_path())
+    }
+
+    /// Returns the CA that is being replaced, which is the signing one until the phase `sign`.
+    fn outgoing(&self) -> Result<Bundle> {
+        if self.next.key.exists() && PublicKey::of_private(&read(&self.next.key)?)? != self.key {
+            Ok(self.trusted.only(&self.key))
+        } else {
+            self.old()
+        }
     }
 
     fn leaves_of(&self, old: &Bundle) -> Result<Vec<LeafFile>> {

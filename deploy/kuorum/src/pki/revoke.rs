@@ -27,6 +27,8 @@ use super::renew::{self, LeafFile};
 pub struct Report {
     pub revoked: Vec<String>,
     pub written: Vec<PathBuf>,
+    /// Which files to copy where, in order.
+    pub steps: Vec<String>,
     pub advice: Vec<String>,
     pub warnings: Vec<String>,
 }
@@ -35,6 +37,7 @@ impl Report {
     pub fn print(&self) {
         self.revoked.iter().for_each(|certificate| println!("revoked {certificate}"));
         self.written.iter().for_each(|path| println!("wrote {}", path.display()));
+        self.steps.iter().for_each(|step| println!("{step}"));
         self.advice.iter().for_each(|advice| println!("{advice}"));
         self.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}"));
     }
@@ -79,7 +82,7 @@ pub fn revoke(layout: &Layout, selectors: &[Selector], default_audience: Audienc
 
     // Servers may read this very directory, so the renewed files go first. The lists are saved whatever comes of that.
     let renewed = renew_files(layout, &selection.certificates, days, &mut report);
-    report.advice = advice::steps(layout, renewed.as_deref().unwrap_or_default(), &files);
+    report.steps = advice::steps(layout, renewed.as_deref().unwrap_or_default(), &files);
     for file in files {
         file.save(&mut report.written)?;
     }

@@ -226,7 +226,7 @@ fn in_the_directory_of_kubeadm_only_the_list_is_written() {
 
     let report = pki.revoke(Selector::File(pki.layout.kubelet_client().cert)).unwrap();
     assert_eq!(report.written, [pki.layout.revocation_list()]);
-    assert!(report.advice.concat().contains("The file is new"), "{report:?}");
+    assert!(report.steps.concat().contains("The file is new"), "{report:?}");
     assert!(report.warnings.concat().contains("is not renewed"), "{report:?}");
     assert!(pki.revokes(&leaked));
 }
@@ -370,6 +370,6 @@ fn renewed_files_are_written_and_advised_before_the_list() {
 
     assert_eq!(report.written, [front_end.key.clone(), front_end.cert.clone(), list.clone()]);
     let copy = format!("1. Copy {} and {} to all front-ends.", front_end.key.display(), front_end.cert.display());
-    assert_eq!(report.advice[1], copy);
-    assert!(report.advice[3].starts_with(&format!("3. Copy {} to all members", list.display())), "{report:?}");
+    assert_eq!(report.steps[1], copy);
+    assert!(report.steps[3].starts_with(&format!("3. Copy {} to all members", list.display())), "{report:?}");
 }
