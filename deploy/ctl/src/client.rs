@@ -29,6 +29,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an endpoint has to respond before the next one is asked too.
 const HEAD_START: Duration = Duration::from_millis(500);
 
+/// How long a report waits for a member with a leader, once one without has responded.
+const LEADER_GRACE: Duration = Duration::from_millis(500);
+
 /// The pause between attempts to find the leader.
 const ELECTION_POLL: Duration = Duration::from_millis(100);
 
@@ -216,6 +219,37 @@ impl Client {
         .await
     }
 
+    /// Returns the member list for a command that goes on to ask every member. Unlike [`Self::members`], it does not wait
+    /// for silent endpoints, because that command would then wait for them twice.
+    async fn members_to_ask(&self) -> Result<Vec<Member>> {
+        let ask = async |endpoint: &String| -> Result<(StatusResponse, Vec<Member>)> {
+            let (mut connection, status) = self.status(endpoint).await?;
+            Ok((status, list_members(endpoint, &mut connection).await?))
+        };
+        let mut asked: FuturesUnordered<_> = self.target.endpoints.iter().map(ask).collect();
+
+        let mut failures = Vec::new();
+        let leaderless = loop {
+            match asked.next().await {
+                Some(Ok((status, members))) if status.leader_id != 0 => return Ok(members),
+                Some(Ok((_, members))) => break members,
+                Some(Err(error)) => failures.push(format!("{error:#}")),
+                None => bail!("no member responded: {}", failures.join("; ")),
+            }
+        };
+
+        // A member that is cut off may have missed a change of the membership.
+        let deadline = tokio::time::Instant::now() + LEADER_GRACE;
+        while let Ok(Some(response)) = tokio::time::timeout_at(deadline, asked.next()).await {
+            if let Ok((status, members)) = response
+                && status.leader_id != 0
+            {
+                return Ok(members);
+            }
+        }
+        Ok(leaderless)
+    }
+
     /// Asks every member for its status, in the order of their names.
     pub async fn member_states(&self, request: StatusRequest) -> Result<Vec<MemberState>> {
         let ask = async |member: &Member| {
@@ -225,13 +259,16 @@ impl Client {
             Ok(response.map_err(|status| rpc_error(url, status))?.into_inner())
         };
 
-        let mut members = self.members().await?;
+        let mut members = self.members_to_ask().await?;
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let statuses: Vec<Result<StatusResponse>> = join_all(members.iter().map(ask)).await;
         let states = members.into_iter().zip(statuses).map(|(member, status)| MemberState {
             name: member.name,
             is_voter: !member.learner,
-            status: status.map_err(|error| format!("{error:#}")),
+            status: status.map_err(|error| match error.downcast_ref::<MemberError>() {
+                Some(MemberError { endpoint, reason, .. }) => format!("no status from {endpoint}: {reason}"),
+                None => format!("{error:#}"),
+            }),
         });
         Ok(states.collect())
     }
@@ -241,7 +278,7 @@ impl Client {
         let mut urls: Vec<String> = Vec::new();
         if targets == Targets::WholeCluster {
             urls.extend(
-                self.members()
+                self.members_to_ask()
                     .await?
                     .into_iter()
                     .filter_map(|member| member.client_urls.into_iter().next()),

@@ -1,5 +1,6 @@
 //! Opens gRPC connections to members and to etcd: over TCP or a Unix socket, with or without TLS.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -38,8 +39,18 @@ impl Route {
         };
 
         let handshake = tokio::time::timeout(self.handshake_timeout, tls.handshake(&url, stream));
-        let stream = handshake.await.map_err(|_| "TLS handshake timed out")??;
-        Ok(TokioIo::new(Either::Right(stream)))
+        match handshake.await {
+            Ok(Ok(stream)) => Ok(TokioIo::new(Either::Right(stream))),
+            // Compose's proxy accepts every connection, and closes it if it cannot reach the member.
+            Ok(Err(error)) if self.socket.is_some() && is_closed(error.kind()) => {
+                Err("its container is not running, or cannot be reached".into())
+            }
+            Ok(Err(error)) => Err(error.into()),
+            Err(_) => {
+                Err(format!("no response within {:?}: it is frozen, overloaded or cut off", self.handshake_timeout)
+                    .into())
+            }
+        }
     }
 
     fn tcp(&self) -> HttpConnector {
@@ -48,4 +59,8 @@ impl Route {
         tcp.set_connect_timeout(Some(self.connect_timeout));
         tcp
     }
+}
+
+fn is_closed(error: ErrorKind) -> bool {
+    matches!(error, ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
 }

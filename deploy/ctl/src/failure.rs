@@ -25,7 +25,12 @@ impl std::error::Error for MemberError {}
 
 /// Converts a gRPC status from a member into a one-line error.
 pub fn rpc_error(endpoint: &str, status: Status) -> anyhow::Error {
-    let reason = format!("{} ({})", failure_reason(&status), status.code());
+    // The code of a failed connection is not the member's, and adds nothing to the reason.
+    let reason = if status.code() == Code::Unavailable && std::error::Error::source(&status).is_some() {
+        failure_reason(&status)
+    } else {
+        format!("{} ({})", failure_reason(&status), status.code())
+    };
     MemberError {
         endpoint: endpoint.to_owned(),
         reason,

@@ -39,6 +39,7 @@ pub use self::front_ends::wait_for_keys;
 pub use self::local::{COPY_DIRECTORY, STORE_SOCKET};
 pub use self::snapshot::MomentArgs;
 pub use self::snapshot::inspection::{ClusterData, Survey};
+use self::status::Width;
 
 /// Arguments of `kuorum ctl`.
 #[derive(Debug, Args)]
@@ -63,8 +64,14 @@ pub enum Output {
 
 #[derive(Debug, Subcommand)]
 enum CtlCommand {
-    /// Show each member's version, feature level, database size, role and Raft progress
-    Status(AllMembers),
+    /// Show the members' problems, and each member's role, version, size and lag
+    Status {
+        #[command(flatten)]
+        members: AllMembers,
+        /// Print the problems in full, and further columns: IDs, feature levels and Raft's progress
+        #[arg(long)]
+        wide: bool,
+    },
     /// Check that each member responds and knows a leader
     Health(AllMembers),
     /// Show what is wrong with the cluster, its latest elections, and the clients that cost most
@@ -233,7 +240,10 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
     }
 
     match command {
-        CtlCommand::Status(members) => status::status(&client, members.targets(), out).await,
+        CtlCommand::Status { members, wide } => {
+            let width = if wide { Width::Wide } else { Width::Narrow };
+            status::status(&client, members.targets(), width, out).await
+        }
         CtlCommand::Health(members) => cluster::health(&client, members.targets(), out).await,
         CtlCommand::Top(args) => top::run(&args, &client, out).await,
         CtlCommand::Verbosity { members, verbosity } => {

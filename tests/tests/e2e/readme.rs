@@ -55,7 +55,7 @@ fn undo_works_on_the_development_server() -> Result<()> {
 
         let socket = terminal.dir().join("kuorum-data/store.sock");
         ensure!(fs::metadata(&socket)?.permissions().mode() & 0o777 == 0o600);
-        ensure!(terminal.run("cd / && kuorum ctl status --cluster")?.contains("true"), "the kubeconfig leads to it");
+        ensure!(terminal.run("cd / && kuorum ctl status --cluster")?.contains("leader"), "the kubeconfig leads to it");
         expect_failure(&mut terminal, "kuorum ctl member add b --peer-urls https://127.0.0.1:1", "cannot be changed")?;
         terminal.run("kubectl delete deployment web")?;
         terminal.run("env -u KUBECONFIG kuorum ctl recover deployment/web --yes && kubectl get deployment web")?;

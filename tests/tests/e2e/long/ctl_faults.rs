@@ -1,5 +1,7 @@
 //! Every `kuorum ctl` command that calls a member ends if that member freezes, and is safe to repeat.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::freezing_proxy::{Freeze, FreezingProxy};
@@ -181,6 +183,39 @@ fn a_restore_or_drop_at_a_frozen_member_ends_and_can_be_repeated() -> Result<()>
 
     ensure!(!measure(cluster, "prefix list")?.1.contains("/copy"));
     Ok(())
+}
+
+#[test]
+fn a_report_waits_only_once_for_a_frozen_majority() -> Result<()> {
+    use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
+    // The helper's command timeout is 3 s.
+    const TWO_TIMEOUTS: Duration = Duration::from_secs(6);
+
+    let _machine = lock_machine();
+    let cluster = &Cluster::start(3, 1)?;
+    let endpoints = cluster.endpoints();
+    let endpoints: Vec<&str> = endpoints.iter().map(String::as_str).collect();
+    let frozen = [cluster.pid("storage-1")?, cluster.pid("storage-2")?];
+
+    let check = || -> Result<()> {
+        wait::until("the loss of the leader", || {
+            let (_, output, _) = ctl(cluster, &endpoints[2..], "status")?;
+            Ok(output.starts_with("No leader").then_some(()))
+        })?;
+
+        for command in ["top", "status --cluster"] {
+            let started = Instant::now();
+            let (_, output, errors) = ctl(cluster, &endpoints, command)?;
+            ensure!(started.elapsed() < TWO_TIMEOUTS, "{command} took {:?}", started.elapsed());
+            ensure!(output.matches("no response within 3s").count() == 2, "{command}: {output}{errors}");
+        }
+        Ok(())
+    };
+
+    frozen.iter().try_for_each(|&pid| kuorum_tests::process::signal(pid, SIGSTOP))?;
+    let result = check();
+    frozen.iter().try_for_each(|&pid| kuorum_tests::process::signal(pid, SIGCONT))?;
+    result
 }
 
 #[test]
