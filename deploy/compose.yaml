@@ -244,11 +244,14 @@ services:
       - ${KUORUM_OUT:-./out}:/out
       - backup:/backup:ro
 
+  # Reports name a front-end by its host name, which would otherwise be the container's ID.
   apiserver-1:
     <<: *apiserver
+    hostname: apiserver-1
 
   apiserver-2:
     <<: *apiserver
+    hostname: apiserver-2
 
   haproxy:
     image: ${HAPROXY_IMAGE:-haproxy:2.6}

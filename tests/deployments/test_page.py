@@ -28,6 +28,9 @@ class Tab:
     def text(self, selector):
         return self.value(f"document.querySelector('{selector}')?.innerText") or ""
 
+    def summaries(self):
+        return self.value("[...document.querySelectorAll('#problems .summary')].map(e => e.innerText).join('\\n')")
+
     def show(self, name, width, height, scheme):
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
@@ -65,11 +68,11 @@ class Page(Case):
         self.addCleanup(tab.socket.close)
         tab.call("Page.navigate", url="http://127.0.0.1:8001/ui/")
         # Other tests share the machine, which the page rightly reports.
-        is_only_slow = lambda: re.fullmatch(r"(.*(short of CPU|slow).*\n?)+", tab.text("#problems"))
+        is_only_slow = lambda: re.fullmatch(r"(.*(short of CPU|slow).*\n?)+", tab.summaries())
         until("a healthy cluster", lambda: (tab.text("#verdict") == "Healthy" or is_only_slow()) and "learner" not in tab.text("#members"))
         roles = dict(row.split()[:2] for row in tab.text("#members").splitlines())
         self.assertEqual(sorted(roles.values()), ["follower", "follower", "leader"])
-        until("two ready front-ends", lambda: len(re.findall(r"127\.0\.0\.1:\d+\t.*\tready\t", tab.text("#front-ends"))) == 2)
+        until("two ready front-ends", lambda: len(re.findall(r"\t127\.0\.0\.1:\d+\tready\t", tab.text("#front-ends"))) == 2)
         self.assertEqual(tab.text("#tolerance"), "1 more member may fail")
         self.assertRegex(tab.text("#certificates"), r"certificate expires in 36\d days")
         self.assertRegex(tab.text("#kinds"), r"^configmaps\t\d+\t9\d\d kB")
@@ -88,12 +91,16 @@ class Page(Case):
         markup = "<img src=x onerror=alert(1)>"
         for _ in range(110):
             cluster.call("GET", "/api/v1/namespaces/default/pods", headers={"User-Agent": markup})
-        until("a loop of lists", lambda: f'"{markup}" is in a loop of lists' in tab.text("#problems"))
+            cluster.call("GET", "/api/v1/namespaces/default/pods/missing", headers={"User-Agent": markup})
+        # A loop is a note, unless the machine is busy enough for it to harm others.
+        until("a loop of lists", lambda: re.search(f"(?s)(?=.*loop of lists).*{re.escape(markup)}", tab.text("#problems") + tab.text("#notes")))
+        until("the failures' status code", lambda: "\t110\t404 (110)\t" in tab.text("#clients"))
         self.assertEqual(tab.value("document.images.length"), 0, "a client's text stays text")
 
         first, second = (name for name, role in roles.items() if role == "follower")
         os.kill(cluster.pid(first), signal.SIGKILL)
         until("a lost member", lambda: f"{first}: no connection" in tab.text("#problems"))
+        self.assertEqual(tab.text("#verdict"), "Needs attention")
         self.assertEqual(tab.text("#tolerance"), "no more members may fail")
         self.assertLess(tab.show("phone", 390, 844, "dark"), 50)
         os.kill(cluster.pid(second), signal.SIGKILL)

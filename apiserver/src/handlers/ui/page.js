@@ -13,13 +13,15 @@
  * @typedef {{controller: string, key: string, cause: string, failures: number, seconds: number}} StuckObject
  * @typedef {{term: number, leader: string, cause: string, secondsAgo: number}} Election
  * @typedef {{requests: number, failures: number, cpuSeconds: number, sentBytes: number, writtenBytes: number,
- *   openWatches: number}} Cost
+ *   openWatches: number, codes?: Record<string, number>}} Cost
+ * @typedef {{isProblem: boolean, summary: string, details: string[]}} Finding
  * @typedef {{user: string, userAgent: string, cost: Cost, byRequest: {verb: string, resource: string}[]}} Client
  * @typedef {{frontEnds: string[], windowSeconds: number, clients: Client[]}} Top
  * @typedef {{version: string, address: string, storeAvailable: boolean, members: Member[], frontEnds: FrontEnd[],
  *   faultTolerance: number, certificates: Certificate[], requests: Record<string, Requests>, kinds: Kind[],
- *   uncached: string[], throttled: Throttled[], backups: Backup[], problems?: string[], elections?: Election[],
- *   top?: Top | null, controllersLeader: string | null, stuckObjects: StuckObject[], at: number}} State
+ *   uncached: string[], throttled: Throttled[], backups: Backup[], problems?: string[], findings?: Finding[],
+ *   elections?: Election[], top?: Top | null, controllersLeader: string | null, stuckObjects: StuckObject[],
+ *   at: number}} State
  * @typedef {Kind & {historyBytes: number, writesPerMinute: number | null}} Share
  * @typedef {{resources: Share[], namespaces: Share[], problem?: string}} Usage
  * @typedef {{cells: string[], tone?: string}} Row
@@ -72,7 +74,7 @@ function memberRow({ name, role, problems, data }) {
 /** @type {(frontEnd: FrontEnd) => Row} */
 function frontEndRow({ address, host, readiness, silentSeconds }) {
   const tone = readiness === "ready" ? "good" : readiness.startsWith("not ") ? "bad" : "";
-  return { cells: [address, host, readiness, `${number(silentSeconds)} s ago`], tone };
+  return { cells: [host, address, readiness, `${number(silentSeconds)} s ago`], tone };
 }
 
 /** @type {(members: number) => string} */
@@ -115,19 +117,46 @@ function drawRequests(state) {
     .map(([verb, now]) => requestRow(verb, now, first?.requests[verb] ?? NONE, seconds)));
 }
 
-/** @type {(verdict: string, problems: string[]) => void} */
-function showVerdict(verdict, problems) {
+/** @type {(finding: Finding) => HTMLElement} */
+function findingItem({ summary, details }) {
+  const item = document.createElement("li");
+  item.append(Object.assign(element("div", summary), { className: "summary" }));
+  item.append(...details.map((detail) => element("p", detail)));
+  return item;
+}
+
+/** @type {(verdict: string, findings: Finding[]) => void} */
+function showVerdict(verdict, findings) {
   document.title = `kuorum: ${verdict}`;
-  Object.assign(find("#verdict"), { textContent: verdict, className: problems.length ? "bad" : "good" });
-  find("#problems").replaceChildren(...problems.map((problem) => element("li", problem)));
+  Object.assign(find("#verdict"), { textContent: verdict, className: verdict === "Healthy" ? "good" : "bad" });
+  find("#problems").replaceChildren(...findings.filter(({ isProblem }) => isProblem).map(findingItem));
+  find("#notes").replaceChildren(...findings.filter(({ isProblem }) => !isProblem).map(findingItem));
+}
+
+/** @type {(summary: string, ...details: string[]) => Finding} */
+const problem = (summary, ...details) => ({ isProblem: true, summary, details });
+
+/** @type {(state: State) => Finding[]} */
+function findingsOf({ findings, problems, address }) {
+  if (findings) return findings;
+  // Behind a load balancer, the state may come from an earlier release.
+  const summaries = problems ?? [`front-end ${address}: it runs an earlier release, which reports no problems`];
+  return summaries.map((summary) => problem(summary));
+}
+
+/** @type {(cost: Cost) => string} */
+function commonestCodesFirst({ codes = {} }) {
+  const byCount = Object.entries(codes).sort(([, a], [, b]) => b - a);
+  return byCount.map(([code, count]) => `${code} (${number(count)})`).join(", ");
 }
 
 /** @type {(client: Client, seconds: number) => Row} */
 function clientRow({ user, userAgent, cost, byRequest: [{ verb, resource }] }, seconds) {
   const millicores = `${number(1000 * cost.cpuSeconds / Math.max(seconds, 1))}m`;
-  const figures = [number(cost.requests), number(cost.failures), size(cost.sentBytes), size(cost.writtenBytes)];
+  const requests = [number(cost.requests), number(cost.failures), commonestCodesFirst(cost)];
+  const traffic = [size(cost.sentBytes), size(cost.writtenBytes), number(cost.openWatches)];
   const action = verb === "(others)" ? "" : `${verb} ${resource}`;
-  return { cells: [user, userAgent, action, millicores, ...figures, number(cost.openWatches)] };
+  return { cells: [user, userAgent, action, millicores, ...requests, ...traffic] };
 }
 
 /** @type {(top: Top | null | undefined) => void} */
@@ -145,15 +174,14 @@ const electionRow = ({ term, leader, cause, secondsAgo }) =>
 
 /** @type {(state: State) => void} */
 function draw(state) {
-  // Behind a load balancer, the state may come from an earlier release.
-  const problems = state.problems ?? [`front-end ${state.address}: it runs an earlier release, which reports no problems`];
-  const verdict = problems.length ? "Needs attention" : "Healthy";
-  showVerdict(state.storeAvailable ? verdict : "No quorum", problems);
+  const findings = findingsOf(state);
+  const verdict = findings.some(({ isProblem }) => isProblem) ? "Needs attention" : "Healthy";
+  showVerdict(state.storeAvailable ? verdict : "No quorum", findings);
   drawClients(state.top);
   fill("#elections", (state.elections ?? []).slice(0, ELECTIONS_SHOWN).map(electionRow));
   find("#server").textContent = `${state.address} · ${state.version}`;
   fill("#members", state.members.map(memberRow));
-  find("#tolerance").textContent = state.members.length ? tolerance(state.faultTolerance) : "";
+  find("#tolerance").textContent = state.storeAvailable && state.members.length ? tolerance(state.faultTolerance) : "";
   fill("#front-ends", state.frontEnds.map(frontEndRow));
   find("#backups").textContent = state.backups.map(backupLag).join(" · ") || "No continuous backup is running";
   const first = state.certificates.at(0);
@@ -174,9 +202,9 @@ async function refresh() {
     const response = await fetch("state", { signal: AbortSignal.timeout(TIMEOUT_MS) });
     if (!response.ok) throw new Error(`status ${response.status}`);
     draw({ ...await response.json(), at: performance.now() });
-    find("main").className = "";
+    Object.assign(find("main"), { className: "", hidden: false });
   } catch (error) {
-    showVerdict("No response", [`The front-end does not respond (${error}). The values shown are stale.`]);
+    showVerdict("No response", [problem("The front-end does not respond.", `${error}`, "Any values below are stale.")]);
     find("main").className = "stale";
   }
   setTimeout(refresh, REFRESH_MS);
