@@ -102,7 +102,11 @@ fn problem(dependency: &Dependency, Calls { all, slow, slow_time }: Calls) -> Op
         return None;
     }
     let detail = format!("{slow} of {all} calls in the last minute took {:.1?} on average", slow_time / slow);
-    Some(Problem::new(Kind::Dependency, format!("the {dependency} is slow")).detail(detail))
+    Some(
+        Problem::new(Kind::Dependency, format!("the {dependency} is slow"))
+            .detail(detail)
+            .detail("repair it, or call it for fewer requests"),
+    )
 }
 
 #[cfg(test)]
@@ -126,8 +130,7 @@ mod tests {
         call("busy", 1000, 5);
         call("busy", 10, 600);
 
-        let expected =
-            r#"the admission webhook "slow" is slow: 4 of 4 calls in the last minute took 600.0ms on average"#;
+        let expected = r#"the admission webhook "slow" is slow: 4 of 4 calls in the last minute took 600.0ms on average; repair it, or call it for fewer requests"#;
         for _ in 0..TICKS_PER_MINUTE {
             assert_eq!(latencies.tick(&[]).iter().map(Problem::to_string).collect::<Vec<_>>(), [expected]);
         }

@@ -77,7 +77,9 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
         (_, Some((Cause::Denied(_), message))) if is_anonymous => Some((Cause::ANONYMOUS, message.clone())),
         (_, Some(failure)) => Some(failure.clone()),
         // The checks of a probe have problems of their own.
-        (Some(code), None) if code.is_server_error() && !health::is_probe(request.info().path) => {
+        (Some(code), None)
+            if matches!(code.as_u16(), 401 | 403 | 429 | 500..) && !health::is_probe(request.info().path) =>
+        {
             Some((Cause::Unforeseen, code.canonical_reason().unwrap_or_default().to_owned()))
         }
         (Some(_), None) => None,

@@ -288,7 +288,7 @@ fn admit_token_request<'a>(
         {
             return Ok(None);
         }
-        audiences::unreferenced_audience(review, request, Pod::of(&pod)).map_err(|reason| review.forbidden(reason))
+        audiences::unreferenced_audience(review, request, Pod::of(&pod))
     });
 
     match unreferenced {

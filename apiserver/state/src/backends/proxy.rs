@@ -17,7 +17,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_diagnostics::steps::Step;
 use kuorum_outbound::{CallError, Client, LongRunning};
 use kuorum_schema::Verb;
-use kuorum_schema::request::{Cause, Limit};
+use kuorum_schema::request::{Cause, Dependency, Limit};
 use tokio::time::Instant;
 
 use super::pipe;
@@ -128,10 +128,13 @@ pub async fn blaming(
     };
     let response = call.await.map_err(|error| error.arisen_in(backend.clone()))?;
 
-    // A 403 is the backend's verdict on the client, and a 401 that on this front-end's certificate.
-    let code = response.status();
-    if code.is_server_error() || matches!(code, StatusCode::UNAUTHORIZED | StatusCode::TOO_MANY_REQUESTS) {
-        request.record.fail(backend, "the backend has responded so");
+    match response.status().as_u16() {
+        // An extension API server authorizes the client. A kubelet authorizes this front-end.
+        403 if matches!(backend, Cause::Dependency(Dependency::ApiService(_))) => {
+            request.record.fail(Cause::AUTHORIZATION, "from an extension API server");
+        }
+        401 | 403 | 429 | 500.. => request.record.fail(backend, "from the backend"),
+        _ => {}
     }
     Ok(response)
 }

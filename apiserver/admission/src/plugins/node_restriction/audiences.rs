@@ -7,7 +7,7 @@ use kuorum_schema::api::authentication_v1::TokenRequest;
 use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use kuorum_schema::api::storage_v1::CSIDriver;
 use kuorum_schema::changes::Change;
-use kuorum_schema::request::Attributes;
+use kuorum_schema::request::{Attributes, GuardError};
 use kuorum_schema::value::Name;
 
 use crate::lister::Lister;
@@ -33,16 +33,18 @@ pub fn unreferenced_audience<'a>(
     review: &Review<'_>,
     request: &'a TokenRequest,
     pod: &Pod,
-) -> Result<Option<&'a str>, String> {
+) -> Result<Option<&'a str>, ApiError> {
     let audience = match request.spec().audiences().as_slice() {
         [] => "",
         [one] => one.as_str().unwrap_or_default(),
-        _ => return Err("node may only request 0 or 1 audiences".to_owned()),
+        _ => return Err(review.forbidden("node may only request 0 or 1 audiences")),
     };
     match pod_references_audience(review, pod, audience) {
         Ok(true) => Ok(None),
         Ok(false) => Ok(Some(audience)),
-        Err(reason) => Err(format!("error validating audience {audience:?}: {reason}")),
+        Err(error) => {
+            Err(review.forbidden(format!("error validating audience {audience:?}: {}", error.into_failure()?)))
+        }
     }
 }
 
@@ -70,7 +72,7 @@ pub async fn authorize_audience(review: &Review<'_>, audience: &str) -> Result<(
     }))
 }
 
-fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Result<bool, String> {
+fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Result<bool, GuardError> {
     let mut errors = Vec::new();
     for volume in pod.spec().volumes() {
         if projects_audience(volume, audience) {
@@ -80,7 +82,7 @@ fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Re
         let references = volume_driver(review, pod, volume).and_then(|driver| match driver {
             None => Ok(false),
             Some(name) => {
-                let csi_driver = DRIVERS.get::<Value>(review.request, &name).map_err(|e| e.to_string())?;
+                let csi_driver = DRIVERS.get::<Value>(review.request, &name)?;
                 let csi_driver = csi_driver.ok_or_else(|| format!("csidriver.storage.k8s.io {name:?} not found"))?;
                 Ok(CSIDriver::of(&csi_driver)
                     .spec()
@@ -93,10 +95,14 @@ fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Re
         match references {
             Ok(true) => return Ok(true),
             Ok(false) => {}
-            Err(reason) => errors.push(reason),
+            Err(error) => errors.push(error.into_failure()?),
         }
     }
-    if errors.is_empty() { Ok(false) } else { Err(aggregate(&errors)) }
+    if errors.is_empty() {
+        Ok(false)
+    } else {
+        Err(aggregate(&errors).into())
+    }
 }
 
 fn projects_audience(volume: &Volume, audience: &str) -> bool {
@@ -107,7 +113,7 @@ fn projects_audience(volume: &Volume, audience: &str) -> bool {
 }
 
 /// Returns the CSI driver of a pod's volume, resolving its PVC if it has one.
-fn volume_driver(review: &Review<'_>, pod: &Pod, volume: &Volume) -> Result<Option<String>, String> {
+fn volume_driver(review: &Review<'_>, pod: &Pod, volume: &Volume) -> Result<Option<String>, GuardError> {
     let claim = match volume.persistent_volume_claim().claim_name() {
         "" if volume.ephemeral().volume_claim_template().is_object() => {
             format!("{}-{}", pod.metadata().name(), volume.name())
@@ -116,12 +122,10 @@ fn volume_driver(review: &Review<'_>, pod: &Pod, volume: &Volume) -> Result<Opti
         name => name.to_owned(),
     };
 
-    let object = CLAIMS
-        .get_in::<Value>(review.request, review.namespace, &claim)
-        .map_err(|e| e.to_string())?;
+    let object = CLAIMS.get_in::<Value>(review.request, review.namespace, &claim)?;
     let object = object.ok_or_else(|| format!("persistentvolumeclaim {claim:?} not found"))?;
     let name = PersistentVolumeClaim::of(&object).spec().volume_name();
-    let object = VOLUMES.get::<Value>(review.request, name).map_err(|e| e.to_string())?;
+    let object = VOLUMES.get::<Value>(review.request, name)?;
     let object = object.ok_or_else(|| format!("persistentvolume {name:?} not found"))?;
     Ok(source_driver(PersistentVolume::of(&object).spec()))
 }
