@@ -219,8 +219,8 @@ impl Client {
         .await
     }
 
-    /// Returns the member list for a command that goes on to ask every member. Unlike [`Self::members`], it does not wait
-    /// for silent endpoints, because that command would then wait for them twice.
+    /// Returns the member list for a command that goes on to ask every member. Unlike [`Self::members`], it does not
+    /// wait for silent endpoints, because that command would then wait for them twice.
     async fn members_to_ask(&self) -> Result<Vec<Member>> {
         let ask = async |endpoint: &String| -> Result<(StatusResponse, Vec<Member>)> {
             let (mut connection, status) = self.status(endpoint).await?;
