@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::wait;
@@ -35,6 +35,13 @@ impl Admin {
     pub fn send(&self, method: &str, path: &str, object: &Value) -> Result<Response> {
         let flags = ["--request", method, "--header", "Content-Type: application/json", "--data-binary", "@-"];
         self.curl(path, &flags, &object.to_string())
+    }
+
+    /// Creates `object` in the collection at `path`, and returns the result.
+    pub fn create(&self, path: &str, object: &Value) -> Result<Value> {
+        let response = self.send("POST", path, object)?;
+        ensure!(response.code == 201, "{path}: {response:?}");
+        Ok(serde_json::from_str(&response.body)?)
     }
 
     /// Posts `object` `count` times, concurrently, and returns the status codes. It needs a `generateName`.

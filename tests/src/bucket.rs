@@ -72,6 +72,11 @@ impl MockBucket {
         Ok(Self { url, state, _runtime: runtime })
     }
 
+    /// `http://127.0.0.1:<port>`
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
     /// Returns the `AWS_*` variables.
     pub fn env(&self) -> Vec<(&'static str, String)> {
         let credentials = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| (name, "test".to_owned()));

@@ -191,6 +191,11 @@ impl Cluster {
         (1..=self.stores).map(|i| format!("storage-{i}")).collect()
     }
 
+    /// Returns the names of the front-ends' processes: `apiserver-1`, `apiserver-2` and so on.
+    pub fn front_end_names(&self) -> Vec<String> {
+        (1..=self.apiservers).map(|i| format!("apiserver-{i}")).collect()
+    }
+
     /// Returns the path of a process's log.
     pub fn log(&self, name: &str) -> PathBuf {
         self.dir.path().join(format!("{name}.log"))
@@ -238,8 +243,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() || std::env::var_os("KUORUM_KEEP").is_some() {
-            let front_ends = (1..=self.apiservers).map(|i| format!("apiserver-{i}"));
-            for name in self.store_names().into_iter().chain(front_ends) {
+            for name in self.store_names().into_iter().chain(self.front_end_names()) {
                 println!("{}", self.log_tail(&name));
             }
         }

@@ -1,6 +1,7 @@
 //! A front-end's dependencies, for the tests and for `benches/faults`: mocks that can fail, and a request for each.
 
 mod mocks;
+pub mod relay;
 
 use serde_json::{Value, json};
 

@@ -7,8 +7,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use tempfile::TempDir;
+
+use crate::preload;
 
 /// What the syncs of a process do.
 #[derive(Clone, Copy, Debug)]
@@ -35,13 +37,7 @@ impl HungDisks {
         let disks = Self {
             directory: tempfile::Builder::new().prefix("kuorum-hung-disks-").tempdir()?,
         };
-        let source = disks.directory.path().join("hung_disk.c");
-        fs::write(&source, include_str!("hung_disk.c"))?;
-
-        let mut compile = Command::new("cc");
-        compile.args(["-O2", "-shared", "-fPIC", "-o"]).args([disks.library(), source]);
-        let output = compile.output().context("start the C compiler (cc)")?;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        preload::compile(include_str!("hung_disk.c"), &disks.library())?;
         Ok(disks)
     }
 

@@ -7,6 +7,7 @@
 pub mod admin;
 pub mod backup;
 pub mod bucket;
+pub mod caller_id;
 pub mod cluster;
 pub mod compose;
 pub mod dependencies;
@@ -21,6 +22,7 @@ pub mod kubectl;
 pub mod launch;
 pub mod load;
 pub mod paths;
+mod preload;
 pub mod process;
 pub mod readme;
 pub mod runbook;

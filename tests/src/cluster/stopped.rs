@@ -68,11 +68,16 @@ pub struct Stopped<'a> {
 impl Stopped<'_> {
     /// Sets a flag for the next start, in place of its earlier value.
     pub fn set_flag(&mut self, flag: &str, value: &str) {
+        self.remove_flag(flag);
+        self.arguments.push(format!("{flag}={value}"));
+    }
+
+    /// Leaves out a flag and its value at the next start.
+    pub fn remove_flag(&mut self, flag: &str) {
         if let Some(index) = self.arguments.iter().position(|argument| argument == flag) {
             self.arguments.drain(index..=index + 1);
         }
         self.arguments.retain(|argument| !argument.starts_with(&format!("{flag}=")));
-        self.arguments.push(format!("{flag}={value}"));
     }
 
     /// Returns the value of a flag as `deploy/local/up` has passed it.

@@ -2,8 +2,8 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::Result;
 use base64::Engine;
@@ -11,12 +11,10 @@ use base64::engine::general_purpose::STANDARD;
 use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::runtime::Runtime;
-use tokio::sync::watch;
 
 use super::NAME_PREFIX;
+use super::relay::{Address, Behavior, Callers, FaultyRelay};
 use crate::kms::Kms;
 
 /// The files that a front-end reads again while it runs.
@@ -34,7 +32,16 @@ pub enum Fault {
     Restart,
 }
 
-type Faults = watch::Receiver<Option<Fault>>;
+impl Fault {
+    fn behavior(self) -> Behavior {
+        match self {
+            Fault::Refuse => Behavior::Refuse,
+            Fault::Hang => Behavior::Hang,
+            Fault::Slow => Behavior::Slow,
+            Fault::Restart => Behavior::Restart,
+        }
+    }
+}
 
 pub struct Mocks {
     dir: TempDir,
@@ -42,7 +49,7 @@ pub struct Mocks {
     /// Of the relay to `server`.
     host: String,
     port: u16,
-    fault: watch::Sender<Option<Fault>>,
+    relays: [FaultyRelay; 2],
     /// The writer of the audit log waits for this lock.
     audit_lock: Option<File>,
     _kms: Kms,
@@ -55,34 +62,23 @@ impl Mocks {
         let dir = tempfile::tempdir()?;
         let runtime = Runtime::new()?;
         let socket = dir.path().join("plugin.sock");
-        let (fault, faults) = watch::channel(None);
         let kms = Kms::start(&socket)?;
         let server = runtime.block_on(TestServer::start_as(host, MockResponses::default()));
-        let (tcp, unix) = runtime.block_on(async {
-            anyhow::Ok((
-                TcpListener::bind((host.replace("localhost", "127.0.0.1"), 0)).await?,
-                UnixListener::bind(dir.path().join("kms.sock"))?,
-            ))
-        })?;
 
-        let port = tcp.local_addr()?.port();
-        let target = server.url.replace("https://localhost", "127.0.0.1");
-        runtime.spawn(async move {
-            loop {
-                tokio::select! {
-                    Ok((client, _)) = tcp.accept() => tokio::spawn(relay(client, TcpStream::connect(target.clone()), faults.clone())),
-                    Ok((client, _)) = unix.accept() => tokio::spawn(relay(client, UnixStream::connect(socket.clone()), faults.clone())),
-                };
-            }
-        });
+        let address = SocketAddr::new(host.replace("localhost", "127.0.0.1").parse()?, 0);
+        let target = server.url.replace("https://localhost", "127.0.0.1").parse()?;
+        let to_server = runtime.block_on(FaultyRelay::start(Address::Tcp(address), Address::Tcp(target)))?;
+        let kms_address = Address::Unix(dir.path().join("kms.sock"));
+        let to_kms = runtime.block_on(FaultyRelay::start(kms_address, Address::Unix(socket)))?;
 
+        let port = to_server.port();
         set_responses(&server.responses, &format!("https://{host}:{port}"));
         Ok(Mocks {
             dir,
             server,
             host: host.to_owned(),
             port,
-            fault,
+            relays: [to_server, to_kms],
             audit_lock: None,
             _kms: kms,
             _runtime: runtime,
@@ -199,7 +195,9 @@ impl Mocks {
     }
 
     pub fn fail(&mut self, fault: Fault) -> Result<()> {
-        self.fault.send_replace(Some(fault));
+        for relay in &self.relays {
+            relay.set(fault.behavior(), Callers::All);
+        }
         if fault == Fault::Hang {
             self.audit_lock.insert(File::open(self.path("audit.log"))?).lock()?;
         }
@@ -232,7 +230,7 @@ impl Mocks {
         }
 
         self.audit_lock = None;
-        self.fault.send_replace(None);
+        self.relays.iter().for_each(FaultyRelay::repair);
         Ok(())
     }
 }
@@ -267,33 +265,4 @@ fn set_responses(responses: &MockResponses, url: &str) {
     ] {
         responses.set_text(path, 200, body.to_string());
     }
-}
-
-async fn relay<S: AsyncRead + AsyncWrite>(
-    client: S,
-    server: impl Future<Output = std::io::Result<S>>,
-    mut faults: Faults,
-) {
-    let is_refused = *faults.borrow_and_update() == Some(Fault::Refuse);
-    let (Ok(server), false) = (server.await, is_refused) else { return };
-    let (from_client, to_client) = tokio::io::split(client);
-    let (from_server, to_server) = tokio::io::split(server);
-    let up = copy(from_client, to_server, faults.clone());
-    let down = copy(from_server, to_client, faults.clone());
-    let closed = async {
-        while faults.changed().await.is_ok() && !matches!(*faults.borrow(), Some(Fault::Refuse | Fault::Restart)) {}
-    };
-    tokio::select! { _ = up => {}, _ = down => {}, () = closed => {} }
-}
-
-async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, mut faults: Faults) -> Result<()> {
-    let mut buffer = vec![0; 16 << 10];
-    while let count @ 1.. = from.read(&mut buffer).await? {
-        let fault = *faults.wait_for(|fault| *fault != Some(Fault::Hang)).await?;
-        if fault == Some(Fault::Slow) {
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
-        to.write_all(&buffer[..count]).await?;
-    }
-    Ok(())
 }
