@@ -164,8 +164,9 @@ torture: setup-build setup-test ## Inject faults into a cluster under load for D
 	KUORUM_BIN=$(BIN) $(dir $(BIN))torture $(ARGS)
 
 .PHONY: drills
-drills: setup-build setup-test ## Cause incidents, and check that the logs, the page and `ctl top` name them; ONLY=slow-disk for one
-	KUORUM_DRILLS=$(ONLY) deploy/scripts/test $(if $(DEBUG),--debug) --test e2e drills:: -- --ignored --nocapture
+drills: setup-build setup-test ## Cause incidents, and check that the logs, the page and `ctl top` name them; ONLY=slow-disk or kubelet/hangs for some
+	KUORUM_DRILLS=$(ONLY) KUORUM_SAMPLE=$(SAMPLE) KUORUM_SEED=$(SEED) \
+		deploy/scripts/test $(if $(DEBUG),--debug) --test e2e drills:: -- --ignored --nocapture
 
 .PHONY: compose-test
 compose-test: setup-build setup-test ## Follow docs/operations/compose.md on a Compose cluster, under a writer; needs Docker

@@ -1,20 +1,28 @@
 //! Incident drills. Each causes an incident on a cluster with default settings, and then reads the logs, the status
 //! page and `kuorum ctl top` as an operator would. All must name the cause within a minute, and blame nothing else.
 //!
-//! Clients use the second front-end, and the page is that of the first.
+//! Clients use the second front-end, and the page is that of the first. The drills here are about what is slow or
+//! wasteful, or only looks so. What fails is left to the generated [`outages`].
 
 mod clients;
+mod outages;
+mod quiet;
+mod reviews;
+mod rollout;
 mod scene;
 mod servers;
+mod verdict;
 mod webhooks;
 
-use std::fs;
+use std::{env, fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::{lock_machine, wait};
 use serde_json::Value;
 
+use self::outages::Case;
 use self::scene::Scene;
+use self::verdict::OF_A_BUSY_MACHINE;
 
 struct Drill {
     name: &'static str,
@@ -28,14 +36,18 @@ const fn drill(name: &'static str, run: fn(&Scene) -> Result<()>) -> Drill {
     Drill { name, env: &[], run }
 }
 
-const DRILLS: [Drill; 15] = [
+const DRILLS: [Drill; 16] = [
     drill("list-loop", clients::list_loop),
     drill("frozen-leader", servers::frozen_leader),
     drill("healthy", clients::ordinary_load),
     drill("write-loop", clients::write_loop),
     drill("leaked-watches", clients::leaked_watches),
-    drill("unauthorized", clients::unauthorized),
-    drill("forbidden", clients::forbidden),
+    drill("ordinary-errors", quiet::ordinary_errors),
+    drill("rolling-restart", quiet::rolling_restart),
+    Drill {
+        env: &[("KUORUM_CONTROLLERS", "-*")],
+        ..drill("rollout", rollout::run)
+    },
     Drill {
         env: &[("KUORUM_QUOTA_BACKEND_BYTES", "33554432")],
         ..drill("full-store", clients::filling_namespace)
@@ -50,8 +62,8 @@ const DRILLS: [Drill; 15] = [
 ];
 /// The first drills run with the long tests.
 const SAMPLE: usize = 2;
-/// Those run on shared machines, which may really be slow.
-const OF_A_BUSY_MACHINE: &[&str] = &["short of CPU", "its disk is slow", "it applies entries slowly"];
+/// So do this many outages, beside them.
+const OUTAGES_SAMPLE: usize = 8;
 
 /// What an operator must be told.
 struct Finding<'a> {
@@ -130,7 +142,6 @@ fn elections(view: &Value) -> Vec<String> {
 
 /// Runs all drills, also after one has failed.
 fn run<'a>(drills: impl Iterator<Item = &'a Drill>, tolerated: &'static [&'static str]) -> Result<()> {
-    let _machine = lock_machine();
     let mut failed = Vec::new();
     for drill in drills {
         let scene = Scene::start(drill.env, tolerated)?;
@@ -147,19 +158,47 @@ fn run<'a>(drills: impl Iterator<Item = &'a Drill>, tolerated: &'static [&'stati
     Ok(())
 }
 
-#[test]
-fn a_sample_of_incidents_is_explained() -> Result<()> {
-    run(DRILLS.iter().take(SAMPLE), OF_A_BUSY_MACHINE)
+/// Reads a number from the environment. The Makefile passes an empty value for none.
+fn number(variable: &str) -> Result<Option<u64>> {
+    let value = env::var(variable).unwrap_or_default();
+    if value.is_empty() {
+        return Ok(None);
+    }
+    value.parse().map(Some).with_context(|| format!("{variable}={value}"))
+}
+
+fn shuffled_outages() -> Result<Vec<Case>> {
+    Ok(Case::shuffled(number("KUORUM_SEED")?.unwrap_or(1)))
 }
 
 #[test]
-#[ignore = "takes minutes on an idle machine; `make drills` runs it"]
+fn a_sample_of_incidents_is_explained() -> Result<()> {
+    let _machine = lock_machine();
+    let quick = shuffled_outages()?.into_iter().filter(Case::is_quick);
+    let cases = quick.take(OUTAGES_SAMPLE).collect();
+    thread::scope(|scope| {
+        let outages = scope.spawn(|| outages::run(cases));
+        let drills = run(DRILLS.iter().take(SAMPLE), OF_A_BUSY_MACHINE);
+        outages.join().expect("the outages do not panic").and(drills)
+    })
+}
+
+#[test]
+#[ignore = "takes half an hour on an idle machine; `make drills` runs it"]
 fn every_incident_is_explained() -> Result<()> {
-    let only = std::env::var("KUORUM_DRILLS").unwrap_or_default();
-    let chosen: Vec<_> = DRILLS
-        .iter()
-        .filter(|drill| only.is_empty() || only.split(',').any(|name| name == drill.name))
-        .collect();
-    ensure!(!chosen.is_empty(), "there is no drill {only}");
-    run(chosen.into_iter(), &[])
+    let only = env::var("KUORUM_DRILLS").unwrap_or_default();
+    let mut drills: Vec<_> = DRILLS.iter().collect();
+    let mut cases = shuffled_outages()?;
+    if !only.is_empty() {
+        drills.retain(|drill| only.split(',').any(|name| name == drill.name));
+        cases.retain(|case| only.split(',').any(|pattern| case.matches(pattern)));
+    }
+    if let Some(count) = number("KUORUM_SAMPLE")? {
+        cases.truncate(count.try_into()?);
+    }
+    ensure!(!drills.is_empty() || !cases.is_empty(), "there is no drill {only}");
+
+    let _machine = lock_machine();
+    let outages = outages::run(cases);
+    run(drills.into_iter(), &[]).and(outages)
 }

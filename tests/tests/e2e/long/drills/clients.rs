@@ -2,25 +2,29 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use kuorum_tests::wait;
 use serde_json::Value;
 
-use super::scene::{AGENT, CONFIG_MAPS, Scene, USER, finish};
+use super::scene::{CONFIG_MAPS, Scene, USER, finish};
+use super::verdict::{Verdict, contains_any};
 use super::{Finding, problems};
 
 const MERGE_PATCH: [&str; 4] = ["--request", "PATCH", "--header", "Content-Type: application/merge-patch+json"];
 
-/// The incident has happened already.
-fn expect_client(scene: &Scene, user: &str, fault: &str) -> Result<()> {
-    let logged = format!("user {user:?} with agent {AGENT:?} {fault}");
-    let finding = Finding {
-        words: &[&logged],
-        log: "apiserver-2",
-        logged: &logged,
-        consequences: &[],
-    };
-    scene.expect(&finding, || Ok(()))
+/// The incident has happened already. It harms nobody, so it is only a note.
+fn expect_note(scene: &Scene, fault: &str) -> Result<()> {
+    let summary = format!("user {USER:?} {fault}");
+    let mut last = Vec::new();
+    let noted = wait::until(&summary, || {
+        last = vec![Verdict::of_page(&scene.cluster, 1)?, Verdict::of_command(&scene.cluster)?];
+        let mut problems = last.iter().flat_map(|verdict| &verdict.problems);
+        ensure!(problems.all(|problem| contains_any(problem, scene.tolerated)), "the verdict is not healthy");
+        let has_note = |verdict: &Verdict| verdict.findings.iter().any(|finding| finding.summary == summary);
+        Ok(last.iter().all(has_note).then_some(()))
+    });
+    noted.with_context(|| format!("{last:#?}"))?;
+    scene.cluster.wait_for_log("apiserver-2", &summary).map(drop)
 }
 
 fn workload(top: &Value) -> Option<&Value> {
@@ -30,7 +34,7 @@ fn workload(top: &Value) -> Option<&Value> {
 pub fn list_loop(scene: &Scene) -> Result<()> {
     scene.create_config_maps(5, 10_000)?;
     finish(&mut scene.client(&format!("{CONFIG_MAPS}?n=[1-150]")))?;
-    expect_client(scene, USER, "is in a loop of lists (list configmaps)")?;
+    expect_note(scene, "is in a loop of lists (list configmaps)")?;
 
     wait::until("the workload's whole cost", || {
         let top = scene.cluster.ctl(&["top", "--sort-by=sent"])?;
@@ -51,13 +55,13 @@ pub fn write_loop(scene: &Scene) -> Result<()> {
                 .args(["--data", &format!(r#"{{"data":{{"a":"{value}"}}}}"#)]),
         )?;
     }
-    expect_client(scene, USER, "is in a loop of writes (patch configmaps)")
+    expect_note(scene, "is in a loop of writes (patch configmaps)")
 }
 
 pub fn leaked_watches(scene: &Scene) -> Result<()> {
     let mut curl = scene.client(&format!("{CONFIG_MAPS}?watch=true&n=[1-60]"));
     let mut curl = curl.args(["--parallel", "--parallel-max", "60"]).spawn()?;
-    let result = expect_client(scene, USER, "leaks watches (watch configmaps)");
+    let result = expect_note(scene, "leaks watches (watch configmaps)");
     curl.kill()?;
     curl.wait()?;
     result?;
@@ -65,23 +69,13 @@ pub fn leaked_watches(scene: &Scene) -> Result<()> {
     wait::until("the end of the watches", || {
         let top = scene.cluster.ctl(&["top"])?;
         let has_none = workload(&top).is_some_and(|client| client["cost"]["openWatches"] == 0);
-        Ok((has_none && problems(&top).is_empty()).then_some(()))
+        Ok((has_none && !top["findings"].to_string().contains("leaks watches")).then_some(()))
     })
-}
-
-pub fn unauthorized(scene: &Scene) -> Result<()> {
-    finish(&mut scene.client_with("expired", &format!("{CONFIG_MAPS}?n=[1-150]")))?;
-    expect_client(scene, "unauthenticated at 127.0.0.1", "keeps being denied to list configmaps")
-}
-
-pub fn forbidden(scene: &Scene) -> Result<()> {
-    finish(&mut scene.client("/api/v1/nodes/node-[1-150]"))?;
-    expect_client(scene, USER, "keeps being denied to get nodes")
 }
 
 pub fn filling_namespace(scene: &Scene) -> Result<()> {
     scene.create_config_maps(80, 500_000)?;
-    let logged = format!("user {USER:?} with agent {AGENT:?} fills the store in namespace \"shop\"");
+    let logged = format!("user {USER:?} fills the store in namespace \"shop\"");
     let finding = Finding {
         words: &[&logged],
         log: "apiserver-2",

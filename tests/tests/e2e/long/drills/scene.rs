@@ -9,7 +9,7 @@ use kuorum_tests::wait;
 use serde_json::{Value, json};
 
 pub const USER: &str = "system:serviceaccount:shop:operator";
-pub const AGENT: &str = "shop-operator/v1.2";
+const AGENT: &str = "shop-operator/v1.2";
 pub const CONFIG_MAPS: &str = "/api/v1/namespaces/shop/configmaps";
 
 pub struct Scene {
@@ -55,19 +55,23 @@ impl Scene {
 
     /// Creates an object as the administrator.
     pub fn create(&self, path: &str, object: &Value) -> Result<Value> {
-        let response = self.cluster.admin(2).send("POST", path, object)?;
-        ensure!(response.code == 201, "{path}: {response:?}");
-        Ok(serde_json::from_str(&response.body)?)
+        self.cluster.admin(2).create(path, object)
     }
 
     /// Returns a curl that requests `path` as the workload. It repeats the request for a range such as `[1-100]`.
     pub fn client(&self, path: &str) -> Command {
-        self.client_with(&self.token, path)
-    }
-
-    pub fn client_with(&self, token: &str, path: &str) -> Command {
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--noproxy", "*", "--max-time", "120", "--user-agent", AGENT, "--oauth2-bearer", token]);
+        curl.args([
+            "--silent",
+            "--noproxy",
+            "*",
+            "--max-time",
+            "120",
+            "--user-agent",
+            AGENT,
+            "--oauth2-bearer",
+            &self.token,
+        ]);
         curl.arg("--cacert").arg(self.cluster.dir().join("pki/ca.crt"));
         curl.arg(format!("{}{path}", self.cluster.admin(2).url));
         curl.stdout(Stdio::null()).stderr(Stdio::null());

@@ -12,6 +12,7 @@ use nix::sys::signal::Signal;
 
 use super::Finding;
 use super::scene::Scene;
+use super::verdict::shown_name;
 
 /// Returns the leader and a follower.
 fn roles(scene: &Scene) -> Result<(String, String)> {
@@ -89,7 +90,7 @@ fn throttle(pids: &[u32], is_done: &AtomicBool) -> Result<()> {
 }
 
 pub fn short_of_cpu(scene: &Scene) -> Result<()> {
-    let front_end = scene.cluster.admin(2).url.replace("https://", "front-end ");
+    let front_end = format!("({})", shown_name(&scene.cluster, "apiserver-2"));
     let members = scene.cluster.store_names();
     let processes: Vec<(&str, &str)> = members.iter().map(|name| (&**name, &**name)).collect();
 
@@ -126,7 +127,7 @@ pub fn short_of_memory(scene: &Scene) -> Result<()> {
     front_end.set_flag("--memory-limit", "96Mi");
     front_end.start()?;
 
-    let address = scene.cluster.admin(2).url.replace("https://", "");
+    let address = shown_name(&scene.cluster, "apiserver-2");
     let finding = Finding {
         words: &[&address, "it is short of memory", "configmaps"],
         log: "apiserver-2",

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::Finding;
+use super::reviews::{CRDS, admission_webhook, approve, converted_crd, kubeconfig, new_order};
 use super::scene::{Scene, USER, finish};
 
 const DELAY: Duration = Duration::from_millis(700);
@@ -41,22 +42,8 @@ impl Webhooks {
     }
 }
 
-/// Each kind of review ignores the fields of the others.
 fn respond(review: &str) -> (u16, String) {
-    let review: Value = serde_json::from_str(review).unwrap_or_default();
-    let request = &review["request"];
-    let mut objects = request["objects"].as_array().cloned().unwrap_or_default();
-    for object in &mut objects {
-        object["apiVersion"] = request["desiredAPIVersion"].clone();
-    }
-
-    let response = json!({
-        "apiVersion": review["apiVersion"],
-        "kind": review["kind"],
-        "response": {"uid": request["uid"], "allowed": true, "convertedObjects": objects, "result": {"status": "Success"}},
-        "status": {"allowed": true},
-    });
-    (200, response.to_string())
+    (200, approve(&serde_json::from_str(review).unwrap_or_default()).to_string())
 }
 
 fn expect_webhook(scene: &Scene, webhook: &str, request: impl FnMut() -> Result<()>) -> Result<()> {
@@ -78,15 +65,7 @@ fn expect_webhook(scene: &Scene, webhook: &str, request: impl FnMut() -> Result<
 
 pub fn admission(scene: &Scene) -> Result<()> {
     let webhooks = Webhooks::start()?;
-    let webhook = |name: &str| {
-        json!({
-            "name": format!("{name}.example.com"),
-            "clientConfig": webhooks.client_config(&format!("/{name}")),
-            "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}],
-            "sideEffects": "None",
-            "admissionReviewVersions": ["v1"],
-        })
-    };
+    let webhook = |name: &str| admission_webhook(name, &webhooks.client_config(&format!("/{name}")));
     let configuration = json!({"metadata": {"name": "policies"}, "webhooks": [webhook("fast"), webhook("slow")]});
     scene.create("/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations", &configuration)?;
     expect_webhook(scene, r#"admission webhook "slow.example.com""#, || scene.create_config_maps(1, 10))
@@ -94,38 +73,18 @@ pub fn admission(scene: &Scene) -> Result<()> {
 
 pub fn conversion(scene: &Scene) -> Result<()> {
     let webhooks = Webhooks::start()?;
-    let version = |name: &str, is_stored: bool| json!({"name": name, "served": true, "storage": is_stored, "schema": {"openAPIV3Schema": {"type": "object"}}});
-    let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": webhooks.client_config("/slow")});
-    let crd = json!({
-        "metadata": {"name": "orders.example.com"},
-        "spec": {
-            "group": "example.com",
-            "scope": "Namespaced",
-            "names": {"plural": "orders", "kind": "Order"},
-            "versions": [version("v1", true), version("v2", false)],
-            "conversion": {"strategy": "Webhook", "webhook": webhook},
-        },
-    });
-    scene.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &crd)?;
+    scene.create(CRDS, &converted_crd(&webhooks.client_config("/slow")))?;
 
-    let order = json!({"apiVersion": "example.com/v2", "kind": "Order", "metadata": {"generateName": "a"}});
     expect_webhook(scene, r#"conversion webhook "orders.example.com""#, || {
         let mut curl = scene.client("/apis/example.com/v2/namespaces/shop/orders");
-        finish(curl.args(["--header", "Content-Type: application/json", "--data", &order.to_string()]))
+        finish(curl.args(["--header", "Content-Type: application/json", "--data", &new_order().to_string()]))
     })
 }
 
 pub fn authorization(scene: &Scene) -> Result<()> {
     let webhooks = Webhooks::start()?;
-    let endpoint = webhooks.client_config("/slow");
-    let cluster = json!({"server": endpoint["url"], "certificate-authority-data": endpoint["caBundle"]});
-    let kubeconfig = json!({
-        "clusters": [{"name": "a", "cluster": cluster}],
-        "contexts": [{"name": "a", "context": {"cluster": "a"}}],
-        "current-context": "a",
-    });
     let file = scene.cluster.dir().join("authorizer");
-    fs::write(&file, kubeconfig.to_string())?;
+    fs::write(&file, kubeconfig(&webhooks.client_config("/slow")).to_string())?;
 
     let mut front_end = scene.cluster.terminate("apiserver-2", || Ok(()))?;
     front_end.set_flag("--authorization-mode", "Node,RBAC,Webhook");
