@@ -23,6 +23,7 @@ STEPS = {
     "chart": clients.chart,
     "move-back": control_plane.move_back,
 }
+STEPS_THAT_END_ON_ETCD = ("init", "move-back")
 
 
 def parse_options() -> argparse.Namespace:
@@ -59,6 +60,8 @@ def run_steps(options: argparse.Namespace) -> None:
     for name in options.steps:
         with timed(name), nullcontext() if name == "init" else workload.unharmed():
             STEPS[name]()
+            if name not in STEPS_THAT_END_ON_ETCD:
+                control_plane.expect_no_problem()
 
 
 def main() -> None:

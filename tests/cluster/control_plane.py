@@ -95,6 +95,16 @@ def move_back() -> None:
     _expect_ciphertext_in_etcd()
 
 
+def expect_no_problem() -> None:
+    """Waits for a healthy verdict, because a step may just have restarted a server."""
+
+    def check() -> None:
+        problems = json.loads(_ctl("--write-out json top"))["problems"]
+        expect(not problems, f"`kuorum ctl top` reports {problems}")
+
+    eventually(check)
+
+
 def _report(output: str) -> None:
     print(textwrap.indent(output, "  | "), flush=True)
 
