@@ -164,7 +164,7 @@ struct Round<'a, 'r> {
 impl Round<'_, '_> {
     fn wait_for_first_health(&self) -> Result<()> {
         let mut problems = Vec::new();
-        let healthy = wait::until("a healthy verdict before the outage", || {
+        let healthy = wait::within(RECOVERY_MAX, "a healthy verdict before the outage", || {
             problems = Verdict::of_command(self.cluster)?.problems;
             problems.retain(|problem| !contains_any(problem, OF_A_BUSY_MACHINE));
             if !problems.is_empty() {

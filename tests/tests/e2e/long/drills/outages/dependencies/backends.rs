@@ -32,7 +32,7 @@ fn extension<'a>(setup: &mut Setup<'a>, case: &Case) -> Result<Installed<'a>> {
     const API: &str = "/apis/things.example.com/v1";
     let mock = Mock::start_as(setup, "things.default.svc", case.fault)?;
     mock.serve(API, |_| json!({"kind": "APIResourceList", "groupVersion": "things.example.com/v1", "resources": []}));
-    mock.serve(&format!("{API}/things"), |_| json!({"kind": "ThingList"}));
+    mock.serve(&format!("{API}/things/one"), |_| json!({"kind": "Thing"}));
 
     let service =
         json!({"metadata": {"name": "things"}, "spec": {"type": "ExternalName", "externalName": "127.0.0.1"}});
@@ -45,7 +45,7 @@ fn extension<'a>(setup: &mut Setup<'a>, case: &Case) -> Result<Installed<'a>> {
         },
     });
     setup.create("/apis/apiregistration.k8s.io/v1/apiservices", &api_service)?;
-    Ok(Installed::new(mock, setup.workload(case, Request::get(&format!("{API}/things")))?))
+    Ok(Installed::new(mock, setup.workload(case, Request::get(&format!("{API}/things/one")))?))
 }
 
 fn kubelet<'a>(setup: &mut Setup<'a>, case: &Case) -> Result<Installed<'a>> {

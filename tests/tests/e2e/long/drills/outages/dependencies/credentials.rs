@@ -96,7 +96,7 @@ fn encryption_key<'a>(setup: &mut Setup<'a>, case: &Case) -> Result<Installed<'a
     setup.apply_flags()?;
 
     setup.create(SECRETS, &json!({"metadata": {"name": "password"}}))?;
-    Ok(Installed::new(flags, setup.workload(case, Request::get(SECRETS))?))
+    Ok(Installed::new(flags, setup.workload(case, Request::get(&format!("{SECRETS}/password")))?))
 }
 
 fn client_ca<'a>(setup: &mut Setup<'a>, case: &Case) -> Result<Installed<'a>> {

@@ -122,12 +122,19 @@ fn peers<'a>(setup: &mut Setup<'a>, case: &Case) -> Result<Installed<'a>> {
     let cluster = setup.cluster;
     let workload = setup.workload(case, Request::create_config_map())?;
     let mut relays = BTreeMap::new();
+    let mut members = Vec::new();
     for (name, direct) in cluster.store_names().into_iter().zip(cluster.peer_urls()) {
         let relay = setup.runtime.block_on(FaultyRelay::start(loopback(0), address_of(&direct)?))?;
         let url = format!("https://127.0.0.1:{}", relay.port());
         cluster.ctl(&["member", "update", &name, "--peer-urls", &url])?;
         setup.set_flag_of(&name, "--initial-advertise-peer-urls", &url);
+        members.push(format!("{name}={url}"));
         relays.insert(name, relay);
+    }
+
+    // A member that cannot reach a peer would otherwise fall back to its first, direct address.
+    for name in relays.keys() {
+        setup.set_flag_of(name, "--initial-cluster", &members.join(","));
     }
     Ok(Installed::new(Peers { cluster, relays, behavior: network_behavior(case.fault)? }, workload))
 }
