@@ -9,6 +9,7 @@ mod background;
 pub mod bootstrap;
 mod ca_file;
 mod caches;
+mod changes;
 mod cluster_role_aggregation;
 mod context;
 mod coordinated_election;

@@ -25,6 +25,7 @@ use kuorum_schema::object;
 use kuorum_schema::quantity::{Format, Quantity};
 use parking_lot::Mutex;
 
+use crate::changes::Changes;
 use crate::context::{Built, Context};
 use crate::extension_objects::ExtensionObjects;
 use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
@@ -49,6 +50,7 @@ struct ResourceQuotaController {
     app: Arc<App>,
     client: Client,
     quotas: Resource,
+    pods: Changes,
     /// By the quota's key.
     tallies: Mutex<BTreeMap<String, Tally>>,
     extensions: ExtensionObjects,
@@ -58,6 +60,7 @@ struct ResourceQuotaController {
 pub fn build(context: &Context) -> Built {
     let app = context.app.clone();
     let quotas = context.resource("", "resourcequotas")?;
+    let pods = Changes::follow(context.resource("", "pods")?);
 
     let queue = Queue::new("resource_quota_primary");
     queue.watch(&quotas, |change| if is_only_usage_changed(change) { None } else { change.key() });
@@ -70,6 +73,7 @@ pub fn build(context: &Context) -> Built {
         tallies: Mutex::default(),
         app,
         quotas,
+        pods,
         recounts,
     };
     Ok(vec![Runner::new(queue, controller)])
@@ -242,12 +246,12 @@ impl ResourceQuotaController {
                 resource_list::filter_by_name(&usage, |name| tracked.iter().any(|tracked| *tracked == name))
             };
 
-            let mut cursor = resource.view()?.snapshot().cursor(namespace, "");
-            while let Some(object) = cursor.next_object() {
-                match evaluator {
-                    Evaluator::Pods => resource_list::add(&mut used, &tally.usage(object, || calculate(object))),
-                    _ => resource_list::add(&mut used, &calculate(object)),
-                }
+            if evaluator == Evaluator::Pods {
+                resource_list::add(&mut used, &tally.usage(&self.pods, namespace, context.now, calculate).await?);
+                continue;
+            }
+            for object in caches::objects_in(&resource, namespace)? {
+                resource_list::add(&mut used, &calculate(&object));
                 checkpoint().await;
             }
         }

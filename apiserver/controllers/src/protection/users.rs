@@ -1,5 +1,6 @@
 //! Finds an object that uses a protected one.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,11 +11,13 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_platform::ttl_cache::TtlCache;
 
 use super::uses::{Use, UsesFn};
+use crate::ControllerError;
+use crate::changes::{Changes, Feed};
 use crate::context::Context;
-use crate::{ControllerError, caches};
 
-const DECODED_MAX: usize = 100_000;
-const DECODED_TTL: Duration = Duration::from_secs(60);
+/// A namespace has an index only while its protected objects come and go.
+const INDEXES_MAX: usize = 4096;
+const INDEX_TTL: Duration = Duration::from_secs(300);
 
 /// The resources whose objects may use a protected one.
 pub struct Users {
@@ -24,14 +27,19 @@ pub struct Users {
 
 struct Source {
     plural: &'static str,
-    resource: Resource,
-    /// By the user's key. A namespace's PVCs are often deleted together, and each would decode all of its pods.
-    decoded: TtlCache<String, Arc<Decoded>>,
+    changes: Changes,
+    /// By namespace. Many attempts wait for the one that builds it.
+    indexes: TtlCache<String, Arc<tokio::sync::Mutex<Index>>>,
 }
 
-struct Decoded {
-    revision: u64,
-    uses: Vec<Use>,
+/// The users of one namespace.
+#[derive(Default)]
+struct Index {
+    feed: Feed,
+    /// By the user's key. Those that use nothing are left out.
+    uses: HashMap<Arc<str>, Vec<Use>>,
+    /// The keys of the users, by the key of what they use.
+    users: HashMap<String, BTreeSet<Arc<str>>>,
 }
 
 impl Users {
@@ -40,15 +48,15 @@ impl Users {
         for plural in plurals {
             sources.push(Source {
                 plural,
-                resource: context.resource("", plural)?,
-                decoded: TtlCache::new(DECODED_MAX),
+                changes: Changes::follow(context.resource("", plural)?),
+                indexes: TtlCache::new(INDEXES_MAX),
             });
         }
         Ok(Users { sources, uses })
     }
 
     pub fn resources(&self) -> impl Iterator<Item = &Resource> {
-        self.sources.iter().map(|source| &source.resource)
+        self.sources.iter().map(|source| source.changes.resource())
     }
 
     /// Names a user of `object`, such as `pods/shop/web-0`.
@@ -61,29 +69,60 @@ impl Users {
             return Ok(is_bound.then(|| "the PVC that it is bound to".to_owned()));
         }
 
+        let namespace = object.namespace();
         for source in &self.sources {
             // An object that cannot be decrypted might be a user.
-            source.resource.check_all_readable(object.namespace())?;
+            source.changes.resource().check_all_readable(namespace)?;
 
-            for user in caches::objects_in(&source.resource, object.namespace())? {
-                if source.decode(&user, self.uses).uses.iter().any(is_match) {
-                    return Ok(Some(format!("{}/{}", source.plural, user.key())));
-                }
-                checkpoint().await;
+            let index = source.indexes.get(namespace).unwrap_or_default();
+            source.indexes.put(namespace.to_owned(), index.clone(), INDEX_TTL);
+            let mut index = index.lock().await;
+            self.update(&mut index, source, namespace).await?;
+
+            let mut candidates = index.users.get(object.key()).into_iter().flatten();
+            if let Some(user) = candidates.find(|user| index.uses.get(*user).into_iter().flatten().any(is_match)) {
+                return Ok(Some(format!("{}/{user}", source.plural)));
             }
         }
         Ok(None)
     }
+
+    async fn update(&self, index: &mut Index, source: &Source, namespace: &str) -> Result<(), ControllerError> {
+        // If this future is dropped, the feed goes with it, and the next attempt starts again.
+        let mut feed = std::mem::take(&mut index.feed);
+        let update = source.changes.read(namespace, &mut feed)?;
+        if update.is_complete {
+            *index = Index::default();
+        }
+
+        for (key, user) in update.objects() {
+            index.set(&key, user.map(|user| (self.uses)(&user.value())).unwrap_or_default());
+            checkpoint().await;
+        }
+        index.feed = feed;
+        Ok(())
+    }
 }
 
-impl Source {
-    fn decode(&self, user: &Object, uses: UsesFn) -> Arc<Decoded> {
-        if let Some(known) = self.decoded.get(user.key()).filter(|known| known.revision == user.revision()) {
-            return known;
+impl Index {
+    fn set(&mut self, user: &str, uses: Vec<Use>) {
+        for used in self.uses.remove(user).unwrap_or_default() {
+            if self
+                .users
+                .get_mut(&used.key)
+                .is_some_and(|users| users.remove(user) && users.is_empty())
+            {
+                self.users.remove(&used.key);
+            }
         }
-        let decoded = Arc::new(Decoded { revision: user.revision(), uses: uses(&user.value()) });
-        self.decoded.put(user.key().to_owned(), decoded.clone(), DECODED_TTL);
-        decoded
+
+        if !uses.is_empty() {
+            let user = Arc::<str>::from(user);
+            for used in &uses {
+                self.users.entry(used.key.clone()).or_default().insert(user.clone());
+            }
+            self.uses.insert(user, uses);
+        }
     }
 }
 

@@ -227,17 +227,24 @@ fn specifies(resources: &Value, resource: &str) -> bool {
     !resources[list][name].is_null()
 }
 
+/// Returns the Unix time at which a terminating pod is past its deletion grace period.
+pub fn usage_end(pod: &Pod) -> Option<i64> {
+    let deleted_at = kuorum_schema::time::Timestamp::parse(pod.metadata().deletion_timestamp()?).ok()?;
+    Some(
+        deleted_at
+            .seconds
+            .saturating_add(pod.metadata().deletion_grace_period_seconds()?),
+    )
+}
+
 /// Adds a pod's usage. A terminal pod, or one past its deletion grace period, counts only toward `count/pods`.
 fn add_pod_usage(pod: &Pod, now: i64, used: &mut ResourceList) {
     if matches!(pod.status().phase(), "Failed" | "Succeeded") {
         return;
     }
 
-    let deleted = kuorum_schema::time::Timestamp::parse(pod.metadata().deletion_timestamp().unwrap_or_default());
     // `now` is rounded down, so it has passed a time that it equals.
-    if let (Ok(deleted_at), Some(grace)) = (deleted, pod.metadata().deletion_grace_period_seconds())
-        && now >= deleted_at.seconds.saturating_add(grace)
-    {
+    if usage_end(pod).is_some_and(|end| now >= end) {
         return;
     }
 
