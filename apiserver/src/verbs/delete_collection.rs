@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::Response;
@@ -20,9 +20,11 @@ use super::delete::options::{DeleteOptions, IGNORE_READ_ERRORS};
 use super::list::{Page, Query, response};
 use super::{delete, list};
 
-/// Objects are deleted one at a time, as in kube-apiserver. But the front-end is closed until enough of a large
-/// resource is gone, which can be a million objects.
-const CLOSED_CONCURRENCY: usize = 64;
+/// One more object is deleted at a time after each so many. A small collection thus goes in the order of its names, and
+/// stops at the first error, as under kube-apiserver's default.
+const OBJECTS_PER_WORKER: usize = 8;
+/// A deletion holds several decoded copies of its object, and many requests may delete at once.
+const DECODED_FACTOR: usize = 64;
 
 /// Deletes the matching objects, and responds with the list from before the deletion.
 pub async fn delete_collection(
@@ -47,12 +49,7 @@ pub async fn delete_collection(
         list_options.resource_version_match = "Exact".to_owned();
     }
 
-    let deletion = Deletion {
-        objects: &objects,
-        admission,
-        options: &options,
-        concurrency: if request.app.store.is_closed() { CLOSED_CONCURRENCY } else { 1 },
-    };
+    let mut deletion = Deletion { objects: &objects, admission, options: &options, deleted: 0 };
     let first = query.first_page(request).await?;
     deletion.delete_page(&first).await?;
     if !query.is_cut(&first) {
@@ -74,24 +71,42 @@ struct Deletion<'a> {
     objects: &'a ObjectStorage<'a>,
     admission: &'a Chain,
     options: &'a DeleteOptions,
-    concurrency: usize,
+    deleted: usize,
 }
 
 impl Deletion<'_> {
-    async fn delete_page(&self, page: &Page) -> Result<(), ApiError> {
-        let mut items = page.items();
+    async fn delete_page(&mut self, page: &Page) -> Result<(), ApiError> {
+        let mut items = page.items().peekable();
         let mut running = FuturesUnordered::new();
+        let (mut running_bytes, mut deleted, mut outcome) = (0, self.deleted, Ok(()));
         loop {
-            let next = items.by_ref().take(self.concurrency - running.len());
-            for object in next {
-                running.push(self.delete(object));
+            while outcome.is_ok()
+                && let Some(object) =
+                    items.next_if(|next| self.has_room(deleted, running.len(), running_bytes + next.json_len()))
+            {
+                let bytes = object.json_len();
+                running_bytes += bytes;
+                running.push(self.delete(object).map(move |outcome| (outcome, bytes)));
             }
 
-            match running.next().await {
-                Some(outcome) => outcome?,
-                None => return Ok(()),
-            }
+            // After an error, the others are awaited, so that none is deleted after the response.
+            let Some((of_object, bytes)) = running.next().await else { break };
+            outcome = outcome.and(of_object);
+            running_bytes -= bytes;
+            deleted += 1;
         }
+
+        drop(running);
+        self.deleted = deleted;
+        outcome
+    }
+
+    /// Whether another deletion may begin beside the `running` ones. With it, their objects would have these `bytes`.
+    fn has_room(&self, deleted: usize, running: usize, bytes: usize) -> bool {
+        let app = self.objects.request.app;
+        let workers = (1 + deleted / OBJECTS_PER_WORKER).min(app.config.delete_collection_workers.max(1) as usize);
+        let pool_quarter = || app.store.memory_shares().pool_quarter(app.store.memory_usage().heap);
+        running == 0 || (running < workers && bytes * DECODED_FACTOR <= pool_quarter())
     }
 
     async fn delete(&self, object: Arc<Object>) -> Result<(), ApiError> {

@@ -1,9 +1,11 @@
 //! Deletion: finalizers, preconditions, graceful pod termination and deletecollection.
 
 use futures_util::FutureExt;
+use kuorum_apiserver_options::Config;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 use kuorum_test_support::wait::Deadline;
+use tokio::time::{Duration, Instant};
 
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map};
 
@@ -213,4 +215,22 @@ async fn pvc_is_protected_while_a_pod_uses_it() {
     server.delete(&format!("{PODS}/p?gracePeriodSeconds=0")).await.is(200);
     server.wait_until_gone(&format!("{CLAIMS}/a-used")).await;
     controllers.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_collection_is_deleted_in_as_many_rounds_as_its_workers_need() {
+    const COMMIT: Duration = Duration::from_millis(10);
+    for (delete_collection_workers, expected_rounds) in [(1, 600..610), (32, 30..60)] {
+        let server = Server::with_config(Config { delete_collection_workers, ..Config::default() }).await;
+        for number in 0..600 {
+            server.post(CONFIG_MAPS, &config_map(&format!("c{number}"))).await.is(201);
+        }
+
+        server.store.memory_backend().unwrap().delay_transactions(COMMIT);
+        let started = Instant::now();
+        server.delete(CONFIG_MAPS).await.is(200);
+        let rounds = started.elapsed().as_millis() / COMMIT.as_millis();
+        assert!(expected_rounds.contains(&rounds), "{rounds} rounds with {delete_collection_workers} workers");
+        assert_eq!(server.get(CONFIG_MAPS).await.json()["items"], json!([]));
+    }
 }

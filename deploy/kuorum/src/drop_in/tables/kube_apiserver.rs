@@ -46,11 +46,6 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         reason: "resources are cached if they fit; see --watch-cache-sizes and --memory-limit",
     },
     FlagGroup {
-        names: &["delete-collection-workers"],
-        accepts: Anything,
-        reason: "the number of workers is fixed",
-    },
-    FlagGroup {
         names: &["apiserver-count"],
         accepts: Anything,
         reason: "front-ends discover each other through leases",
