@@ -103,6 +103,11 @@ impl MemoryShares {
         self.heap_at(32).saturating_sub(heap)
     }
 
+    /// The index of one resource's events.
+    fn event_index(self) -> usize {
+        self.data / 32
+    }
+
     /// The old object versions in the rings of all resources.
     pub fn recent_events(self) -> usize {
         (self.data / 32).min(48 * MIB)
@@ -158,6 +163,7 @@ pub(crate) struct MemoryBudget {
     /// The objects that loads have read, and their resources do not have yet.
     pub loading: Total,
     pub recent_events: Total,
+    pub index_limit: SharedLimit,
 }
 
 impl Default for MemoryBudget {
@@ -170,6 +176,7 @@ impl Default for MemoryBudget {
             objects: Total::default(),
             loading: Total::default(),
             recent_events: Total::default(),
+            index_limit: SharedLimit::default(),
         }
     }
 }
@@ -181,6 +188,7 @@ impl MemoryBudget {
 
     pub fn set_shares(&self, shares: MemoryShares) {
         *self.shares.write() = shares;
+        self.index_limit.set(shares.event_index());
     }
 
     /// Measures the heap. That is too slow for each request, so requests use [`MemoryBudget::heap`].
@@ -241,6 +249,20 @@ impl MemoryBudget {
             objects: self.objects.bytes() + self.loading.bytes(),
             recent_events: self.recent_events.bytes(),
         }
+    }
+}
+
+/// A limit that follows the shares. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct SharedLimit(Arc<AtomicUsize>);
+
+impl SharedLimit {
+    pub fn bytes(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub fn set(&self, bytes: usize) {
+        self.0.store(bytes, Ordering::Relaxed);
     }
 }
 

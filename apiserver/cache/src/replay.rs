@@ -78,7 +78,8 @@ impl Resource {
 
     async fn index(&self, mut range: Revisions) -> Result<(), WatchError> {
         let store = self.shared.store.upgrade().ok_or(WatchError::Closed)?;
-        let mut older = RecentEvents::new(node_field(&self.spec().fields), range.after);
+        let mut older =
+            RecentEvents::new(node_field(&self.spec().fields), store.memory.index_limit.clone(), range.after);
         let mut failures = 0;
 
         while range.after < range.up_to {

@@ -82,7 +82,7 @@ pub(crate) struct ResourceInner {
 impl Resource {
     pub(crate) fn new(spec: ResourceSpec, policy: CachePolicy, store: &Arc<Context>) -> Self {
         let shared = ResourceInner {
-            hub: Hub::new(&spec.fields, store.memory.recent_events.subtotal()),
+            hub: Hub::new(&spec.fields, store.memory.index_limit.clone(), store.memory.recent_events.subtotal()),
             metrics: ResourceMetrics::new(&spec.prefix),
             spec,
             policy,

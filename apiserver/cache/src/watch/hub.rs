@@ -14,7 +14,7 @@ use super::event::Event;
 use super::index::indexed_text;
 use super::recent::RecentEvents;
 use crate::invariants::check_event_order;
-use crate::memory::Subtotal;
+use crate::memory::{SharedLimit, Subtotal};
 use crate::node_index::node_field;
 use crate::object::Field;
 use crate::observer::Change;
@@ -26,6 +26,7 @@ const WAKEUPS_PER_STEP: usize = 32;
 /// Distributes one resource's events to its watchers. Lock order: hub, then bucket.
 pub(crate) struct Hub {
     node_field: Option<usize>,
+    index_limit: SharedLimit,
     state: Mutex<HubState>,
     /// The memory of the ring.
     subtotal: Subtotal,
@@ -57,13 +58,13 @@ pub(crate) struct Subscription {
 }
 
 impl Hub {
-    pub fn new(fields: &[Field], subtotal: Subtotal) -> Self {
+    pub fn new(fields: &[Field], index_limit: SharedLimit, subtotal: Subtotal) -> Self {
         let node_field = node_field(fields);
         let state = HubState {
-            recent: RecentEvents::new(node_field, 0),
+            recent: RecentEvents::new(node_field, index_limit.clone(), 0),
             buckets: Buckets::default(),
         };
-        Hub { node_field, state: Mutex::new(state), subtotal }
+        Hub { node_field, index_limit, state: Mutex::new(state), subtotal }
     }
 
     /// Publishes changes. `publish` swaps the resource's state under the lock that new watchers also take, so that a
@@ -144,7 +145,7 @@ impl Hub {
         {
             let mut state = self.state.lock();
             publish();
-            state.recent = RecentEvents::new(self.node_field, revision);
+            state.recent = RecentEvents::new(self.node_field, self.index_limit.clone(), revision);
             self.subtotal.set(0);
             std::mem::take(&mut state.buckets).for_each(|bucket| {
                 bucket.close(reason.clone());

@@ -8,10 +8,13 @@ use std::hash::{DefaultHasher, Hasher as _};
 
 use super::bucket::BucketKey;
 use super::event::{Event, Revisions};
+use crate::memory::SharedLimit;
 use crate::object::Object;
 
 /// 3 MiB, which at 300 changes a second lasts longer than the store's default retention.
-const ENTRIES_MAX: usize = 128 << 10;
+const CAPACITY_MIN: usize = 128 << 10;
+/// 96 MiB, which does so at 10,000.
+const CAPACITY_MAX: usize = 4 << 20;
 /// A lookup examines about this many entries, which takes a few microseconds.
 const EXAMINED_MAX: usize = 2048;
 /// Another read is cheaper than passing over more events of this resource than this.
@@ -36,14 +39,16 @@ pub(super) enum Column {
 }
 
 pub(super) struct EventIndex {
+    /// The index takes memory only for the events that the store has not compacted.
+    limit: SharedLimit,
     node_field: Option<usize>,
     entries: VecDeque<Entry>,
     horizon: u64,
 }
 
 impl EventIndex {
-    pub fn new(node_field: Option<usize>, horizon: u64) -> Self {
-        EventIndex { node_field, entries: VecDeque::new(), horizon }
+    pub fn new(node_field: Option<usize>, limit: SharedLimit, horizon: u64) -> Self {
+        EventIndex { limit, node_field, entries: VecDeque::new(), horizon }
     }
 
     /// Every event with a greater revision is indexed.
@@ -52,7 +57,12 @@ impl EventIndex {
     }
 
     pub fn is_full(&self) -> bool {
-        self.entries.len() == ENTRIES_MAX
+        // The entries grow by doubling, so a power of two keeps them within the limit.
+        let capacity = 1
+            << (self.limit.bytes() / size_of::<Entry>())
+                .clamp(CAPACITY_MIN, CAPACITY_MAX)
+                .ilog2();
+        self.entries.len() >= capacity
     }
 
     /// Adds the entry of the newest event, or two if the object has moved to another node.
@@ -192,7 +202,7 @@ mod tests {
 
     #[test]
     fn finds_the_revisions_of_an_object_and_of_a_node() {
-        let mut index = EventIndex::new(Some(0), 0);
+        let mut index = EventIndex::new(Some(0), SharedLimit::default(), 0);
         for event in
             [event(1, "a", ["", "x"]), event(2, "b", ["", "y"]), event(3, "a", ["x", "y"]), event(4, "b", ["y", ""])]
         {
@@ -211,7 +221,7 @@ mod tests {
 
     #[test]
     fn compacted_entries_are_freed() {
-        let mut index = EventIndex::new(None, 0);
+        let mut index = EventIndex::new(None, SharedLimit::default(), 0);
         (1..=1000).for_each(|revision| index.push_unreadable(revision));
         index.release(990);
         assert_eq!(index.horizon(), 990);
@@ -219,8 +229,18 @@ mod tests {
     }
 
     #[test]
+    fn more_memory_keeps_more_events() {
+        let limit = SharedLimit::default();
+        let mut index = EventIndex::new(None, limit.clone(), 0);
+        limit.set(7 << 20);
+        (1..=300_000).for_each(|revision| index.push_unreadable(revision));
+        assert_eq!(index.horizon(), 300_000 - (256 << 10));
+        assert!(index.entries.capacity() * size_of::<Entry>() <= 7 << 20);
+    }
+
+    #[test]
     fn a_lookup_examines_a_bounded_number_of_entries() {
-        let mut index = EventIndex::new(Some(0), 0);
+        let mut index = EventIndex::new(Some(0), SharedLimit::default(), 0);
         (1..=10_000).for_each(|revision| index.push_entry(Entry { revision, hashes: Some([0; 3]) }));
         let examined = EXAMINED_MAX as u64 + 1;
         assert_eq!(run(&index, &node("x"), 0, 10_000), (examined, examined));
@@ -229,14 +249,14 @@ mod tests {
     #[test]
     fn knows_only_the_revisions_that_it_has_in_full() {
         let older = || {
-            let mut older = EventIndex::new(Some(0), 10);
+            let mut older = EventIndex::new(Some(0), SharedLimit::default(), 10);
             (11..=15).for_each(|revision| older.push(&event(revision, "a", ["x", "y"])));
             older
         };
 
-        let mut index = EventIndex::new(Some(0), 20);
+        let mut index = EventIndex::new(Some(0), SharedLimit::default(), 20);
         (21..)
-            .take(ENTRIES_MAX - 7)
+            .take(CAPACITY_MIN - 7)
             .for_each(|revision| index.push_unreadable(revision));
         index.prepend(older(), 19);
         assert_eq!((index.horizon(), index.is_full()), (20, false));

@@ -7,6 +7,7 @@ use super::bucket::BucketKey;
 use super::event::{Batch, ChunkLimits, Event, Revisions, whole_revisions};
 use super::index::EventIndex;
 use crate::invariants::{Violation, check_account, check_event_order, debit};
+use crate::memory::SharedLimit;
 
 /// Maximum events in a resource's ring: enough for a client to reconnect, and for a slow watcher to catch up after a
 /// burst. Older events are read from the store.
@@ -35,8 +36,8 @@ pub(crate) enum Missed {
 
 impl RecentEvents {
     /// Begins after `revision`.
-    pub fn new(node_field: Option<usize>, revision: u64) -> Self {
-        let index = EventIndex::new(node_field, revision);
+    pub fn new(node_field: Option<usize>, index_limit: SharedLimit, revision: u64) -> Self {
+        let index = EventIndex::new(node_field, index_limit, revision);
         RecentEvents {
             ring: VecDeque::new(),
             ring_bytes: 0,
