@@ -13,18 +13,22 @@ use crate::resource::Resource;
 
 /// A pass is due once one part in this many of a resource has been freed. That bounds the copies for each write.
 const FREED_PART: usize = 8;
+/// The same while the front-end is about to close. Requests pause then, so little is written.
+const URGENT_FREED_PART: usize = 64;
 const STEP_OBJECTS: usize = 256;
 /// The pages that a step frees count against the memory limit until the allocator has returned them.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 const HOLDERS_PAUSE: Duration = Duration::from_millis(100);
 
 impl Resource {
-    pub(crate) fn is_compaction_due(&self) -> bool {
-        self.shared.freed_bytes.load(Ordering::Relaxed) > self.cached_bytes() / FREED_PART
+    /// A pass stays due until it has ended.
+    pub(crate) fn is_compaction_due(&self, is_urgent: bool) -> bool {
+        let part = if is_urgent { URGENT_FREED_PART } else { FREED_PART };
+        self.shared.freed_bytes.load(Ordering::Relaxed) > self.cached_bytes() / part
     }
 
     pub(crate) async fn compact(&self) {
-        let freed_bytes = self.shared.freed_bytes.swap(0, Ordering::Relaxed);
+        let freed_bytes = self.shared.freed_bytes.load(Ordering::Relaxed);
         tracing::debug!(prefix = self.spec().prefix, freed_bytes, "compacting a resource");
         // The ring's events would keep a few old objects alive in each page.
         self.shared.hub.clear_ring();
@@ -45,6 +49,13 @@ impl Resource {
             self.reallocate(step.iter().filter_map(Weak::upgrade).collect()).await;
             tokio::time::sleep(STEP_PAUSE).await;
         }
+
+        // A reload may have reset the count meanwhile.
+        let without_this_pass = |bytes: usize| Some(bytes.saturating_sub(freed_bytes));
+        let _ = self
+            .shared
+            .freed_bytes
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, without_this_pass);
     }
 
     /// Whether a list or a reload may hold the old objects, which would then take memory beside their copies.

@@ -21,6 +21,8 @@ use crate::unloads::UnloadCount;
 
 /// How long the heap may be too large for another reason than new data. Aborted responses take two seconds to end.
 const EXCESS_TIME_MAX: Duration = Duration::from_secs(3);
+/// The same while a compaction can still free some of it, which takes long on a busy machine.
+const COMPACTION_TIME_MAX: Duration = Duration::from_secs(15);
 /// A ring keeps this much of its events at any age, which spares the watchers of a quiet resource a new list.
 const AGELESS_RING_BYTES: usize = 256 << 10;
 
@@ -95,9 +97,16 @@ impl StoreInner {
     }
 
     pub async fn compact_what_is_due(&self) {
-        for resource in self.significant().into_iter().filter(Resource::is_compaction_due) {
+        for resource in self.due_for_compaction() {
             resource.compact().await;
         }
+    }
+
+    fn due_for_compaction(&self) -> Vec<Resource> {
+        let is_urgent = self.is_about_to_close.load(Ordering::Relaxed);
+        let mut resources = self.significant();
+        resources.retain(|resource| resource.is_compaction_due(is_urgent));
+        resources
     }
 
     /// Closes the front-end if the heap is too large even without the `request_bytes` that requests have reserved, and
@@ -128,7 +137,12 @@ impl StoreInner {
         // This front-end has long refused growth. A deletion adds little, so more than is left must have come through
         // another one, and will not stop. During a peak nothing is left, and a little proves nothing.
         let has_grown = data_bytes - least_data_bytes > shares.unused(heap).max(shares.reserve() / 2);
-        let has_lasted = excess.since.get_or_insert_with(Instant::now).elapsed() > EXCESS_TIME_MAX;
+        let time_max = if self.due_for_compaction().is_empty() {
+            EXCESS_TIME_MAX
+        } else {
+            COMPACTION_TIME_MAX
+        };
+        let has_lasted = excess.since.get_or_insert_with(Instant::now).elapsed() > time_max;
         if (has_grown || has_lasted) && self.unload_largest() {
             *excess = Excess::default();
         }

@@ -302,6 +302,19 @@ async fn requests_and_brief_peaks_close_nothing_and_pins_go_first() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_front_end_compacts_its_objects_before_it_closes() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    fixture.put_many(100..2500).await;
+    fixture.put_many(100..200).await;
+    assert!(!fixture.closes_at(95, 0));
+    tokio::time::advance(Duration::from_secs(4)).await;
+    assert!(!fixture.closes_at(95, 0));
+
+    fixture.store.compact_what_is_due().await;
+    assert!(fixture.closes_at(95, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn new_data_closes_a_front_end_at_once_even_if_as_much_has_just_been_deleted() {
     let fixture = Fixture::new(CachePolicy::Always).await;
     fixture.put("old", MEMORY_BYTES / 2).await.unwrap();
