@@ -1,6 +1,7 @@
 //! The addresses at which others reach a front-end.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::OnceLock;
 
 use kuorum_go_syntax::{Host, ServerUrl};
 
@@ -22,7 +23,7 @@ impl Config {
     /// Returns the address at which the cluster reaches this front-end, or loopback on a host without a default route.
     /// Upstream: `DefaultAdvertiseAddress`.
     pub fn advertised_address(&self) -> IpAddr {
-        self.choose_advertised_address(source_address)
+        self.choose_advertised_address(first_source_address)
     }
 
     fn choose_advertised_address(&self, source_address: impl Fn(IpAddr) -> Option<IpAddr>) -> IpAddr {
@@ -84,6 +85,14 @@ impl Config {
         };
         SocketAddr::new(if ip.is_unspecified() { self.advertised_address() } else { ip }, port).to_string()
     }
+}
+
+/// The address is a front-end's identity. It must not change when a later look fails, as it does without a descriptor.
+fn first_source_address(remote: IpAddr) -> Option<IpAddr> {
+    static BY_FAMILY: [OnceLock<IpAddr>; 2] = [OnceLock::new(), OnceLock::new()];
+    let first = &BY_FAMILY[usize::from(remote.is_ipv6())];
+    let look = || source_address(remote).map(|source| first.get_or_init(|| source));
+    first.get().or_else(look).copied()
 }
 
 /// Returns the address from which this host would reach `remote`. No packet is sent: UDP's connect only picks a route.

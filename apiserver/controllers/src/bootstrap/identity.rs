@@ -34,6 +34,7 @@ const NAME_DIGITS: usize = 26;
 /// How often a front-end checks whether the annotations of its Lease are outdated.
 const STATE_POLL: Duration = Duration::from_secs(1);
 
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 
 /// Distinguishes this process from earlier and later ones with the same Lease name.
@@ -55,7 +56,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
 
     let mut labels = json!({IDENTITY_LABEL: "kube-apiserver"});
     if let Some(host) = hostname() {
-        labels["kubernetes.io/hostname"] = host.into();
+        labels[HOSTNAME_LABEL] = host.into();
     }
 
     let mut annotations = state(app);
@@ -72,6 +73,10 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
         let path = format!("{LEASES}/{name}");
         let mut current = client.get(&path).await?;
         Lease::of_mut(&mut current).spec_mut().set(spec);
+        // Another host may have got this address.
+        if let Some(host) = hostname() {
+            object_meta_mut(&mut current).labels_mut().insert(HOSTNAME_LABEL, host.as_str());
+        }
         annotate(&mut current, &annotations);
         client.put(&path, &current).await?;
     }
