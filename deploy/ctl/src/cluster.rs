@@ -4,6 +4,7 @@ use crate::cli::table::Table;
 use crate::cli::terminal;
 use anyhow::{Result, bail, ensure};
 use futures_util::future::join_all;
+use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{
     AlarmRequest, CompactRequest, HashKvRequest, Member, MemberIdRequest, SetVerbosityRequest, StatusRequest,
     StatusResponse,
@@ -86,7 +87,8 @@ pub async fn hashkv(client: &Client, targets: Targets, revision: u64, out: Outpu
         revision
     };
     let hash = async |endpoint: &str| {
-        let response = client.connect(endpoint).await?.hash_kv(HashKvRequest { revision }).await;
+        let mut member = ClusterClient::new(client.stream_channel(endpoint).await?);
+        let response = member.hash_kv(HashKvRequest { revision }).await;
         Ok(response.map_err(|status| rpc_error(endpoint, status))?.into_inner())
     };
     let (responses, failures) = ask_all(client, targets, hash).await?;
