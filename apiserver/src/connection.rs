@@ -33,6 +33,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use kuorum_apiserver_access::auth::ClientConnection;
 use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_apiserver_state::app::App;
+use kuorum_diagnostics::Accounts;
 use kuorum_platform::silence::{NO_PING_TIMEOUT, SilenceTimeout};
 use kuorum_schema::features::Gate;
 use parking_lot::Mutex;
@@ -107,7 +108,7 @@ pub async fn serve(
     let _ = socket.set_nodelay(true);
     let _ = SockRef::from(&socket).set_tcp_keepalive(&TCP_KEEPALIVE);
 
-    let mut opening = Opening::new(address);
+    let mut opening = Opening::new(&app.diagnostics.accounts, address);
     let Some(stream) = opening.establish(socket, &proxy, &tls).await else {
         return;
     };
@@ -142,16 +143,18 @@ pub async fn serve(
 }
 
 /// A connection until the end of its TLS handshake.
-struct Opening {
+struct Opening<'a> {
+    accounts: &'a Accounts,
     /// The owner of `slot`: the source address, until a PROXY header names the client.
     address: SocketAddr,
     slot: Slot<'static>,
     deadline: Instant,
 }
 
-impl Opening {
-    fn new(address: SocketAddr) -> Self {
+impl<'a> Opening<'a> {
+    fn new(accounts: &'a Accounts, address: SocketAddr) -> Self {
         Opening {
+            accounts,
             address,
             slot: UNAUTHENTICATED.admit(address.ip()),
             deadline: Instant::now() + HANDSHAKE_TIMEOUT,
@@ -184,7 +187,7 @@ impl Opening {
         };
         match outcome {
             Ok(Ok(value)) => return Some(value),
-            Ok(Err(error)) => handshake_log::failed(self.address, &error),
+            Ok(Err(error)) => handshake_log::failed(self.accounts, self.address, &error),
             Err(_) => tracing::debug!(address = %self.address, "TLS handshake timed out"),
         }
         None

@@ -22,6 +22,8 @@ pub use memory::{deletion_path, too_large};
 
 /// How long a front-end that stops tries to say so.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
+/// A user with fewer is not why a front-end has no descriptor left.
+const MANY_CONNECTIONS: u64 = 100;
 
 /// Checks, logs and reports in every tick.
 pub async fn run(app: Arc<App>) {
@@ -91,6 +93,7 @@ impl Checks {
 fn with_connections(app: &App, mut problem: Problem) -> Problem {
     if problem.subject == CANNOT_ACCEPT
         && let Some((user, count)) = app.diagnostics.accounts.most_connected()
+        && count >= MANY_CONNECTIONS
     {
         problem.details.insert(0, format!("user {user:?} holds most of them, {count}"));
         problem.names_clients = true;

@@ -317,7 +317,11 @@ impl Authenticator {
         // Naming the certificate parses it, which a request with a valid token must not pay for.
         if let Some((certificate, reason)) = rejected_certificate {
             rejections.insert(0, certificate.describe(&reason));
-            cause = certificate.user.expired_user().map_or(cause, Cause::ExpiredCertificate);
+            cause = match certificate.user.expired_user() {
+                Some(user) => Cause::ExpiredCertificate(user),
+                None if cause == Cause::Credentials && certificate.user.is_unverified() => Cause::ClientCa,
+                None => cause,
+            };
         }
         if rejections.is_empty() {
             return Ok(self.anonymous.user(path));

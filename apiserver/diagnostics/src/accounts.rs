@@ -11,9 +11,9 @@ use kuorum_proto::v1::{Cost, Tally};
 use parking_lot::{Mutex, RwLock};
 
 use crate::failures::{Failure, Failures};
-use crate::overview::{Costs, Window};
 use crate::table::{Key, KeyParts, Table, cut};
 use crate::tally::{self, fingerprint};
+use crate::window::{Costs, Window};
 
 /// When this many accounts have been opened, they are condensed before the tick ends.
 const NEW_ACCOUNTS_MAX: usize = 1024;

@@ -39,6 +39,7 @@ pub struct Failure<'a> {
     pub code: Option<u16>,
     /// It must quote no object and no credential.
     pub message: &'a str,
+    pub path: &'a str,
     pub namespace: &'a str,
     pub duration: Duration,
 }
@@ -177,10 +178,13 @@ fn problem(cause: &Cause, mut streaks: Vec<&Streak>) -> Option<Problem> {
     let latest = streaks.iter().max_by_key(|streak| streak.last)?;
     let age = format_duration(first.since.elapsed());
     problem.details = vec![
-        format!("it began {age} ago, and has hit {} of {} requests", worst.failed, worst.requests),
+        format!("it began {age} ago, and {} of {} requests have failed", worst.failed, worst.requests),
         format!("affected: {}", affected(&streaks)),
         format!("last error: {}", latest.last_error()),
     ];
+    problem
+        .details
+        .extend(latest.last_path().map(|path| format!("last path: {path}")));
     problem.details.extend(advice.map(str::to_owned));
     Some(problem.naming_clients())
 }

@@ -15,6 +15,7 @@ pub mod steps;
 mod table;
 mod tally;
 mod units;
+mod window;
 
 use std::time::Duration;
 
@@ -23,10 +24,11 @@ pub use clients::{StoreSpace, client_problems, heaviest_user};
 pub use cost::Dimension;
 pub use failures::{Failure, problem_of, record_background_failure};
 pub use overview::members::{alarms_and_errors, backup_problem, backups, certificate_problem, reload_problem};
-pub use overview::{Costs, Overview, ProblemCounts, Window};
+pub use overview::{Overview, ProblemCounts};
 pub use slow_calls::SlowCalls;
 pub use table::{Client, Key, KeyParts, Table};
 pub use units::format_bytes;
+pub use window::{Costs, Window};
 
 /// How often a front-end condenses its accounts, and reports.
 pub const TICK: Duration = Duration::from_secs(5);

@@ -11,13 +11,14 @@ use kuorum_platform::problems::{Kind, Problem, Severity};
 use kuorum_proto::v1::{AccountWindow, Diagnosis, Election, FrontEndReport};
 use kuorum_proto::{Prefix, REPORT_LIFETIME};
 use kuorum_schema::{Value, json};
-use prost::{DecodeError, Message};
+use prost::Message;
 
+use crate::TICK;
 use crate::clients::{StoreSpace, client_problems};
 use crate::cost::{self, Dimension};
 use crate::report::Assessment;
-use crate::table::{Client, Table};
-use crate::{TICK, TICKS_PER_MINUTE};
+use crate::table::Client;
+use crate::window::{Costs, Window};
 use front_ends::FrontEnd;
 
 /// A front-end whose last report is older has missed two.
@@ -28,46 +29,6 @@ const UNSTABLE_PERIOD: Duration = Duration::from_secs(120);
 
 /// The number of problems of each kind, after its name.
 pub type ProblemCounts = [(&'static str, usize); Kind::ALL.len()];
-
-/// The period that costs are shown for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Window {
-    Minute,
-    FiveMinutes,
-}
-
-impl Window {
-    pub(crate) fn ticks(self) -> usize {
-        match self {
-            Window::Minute => TICKS_PER_MINUTE,
-            Window::FiveMinutes => 5 * TICKS_PER_MINUTE,
-        }
-    }
-}
-
-/// The costs of one or all front-ends in a [`Window`].
-#[derive(Default)]
-pub struct Costs {
-    pub duration: Duration,
-    pub table: Table,
-}
-
-impl Costs {
-    pub(crate) fn to_wire(&self) -> AccountWindow {
-        AccountWindow {
-            duration_ms: self.duration.as_millis() as u64,
-            accounts: self.table.to_wire(),
-            assessment: None,
-        }
-    }
-
-    fn add(&mut self, encoded: &[u8]) -> Result<AccountWindow, DecodeError> {
-        let window = AccountWindow::decode(encoded)?;
-        self.duration = self.duration.max(Duration::from_millis(window.duration_ms));
-        self.table.merge_wire(&window.accounts);
-        Ok(window)
-    }
-}
 
 /// The state of one cluster. Its text comes from clients and other servers, and must be escaped for a terminal.
 #[derive(Default)]
@@ -101,6 +62,7 @@ impl Overview {
 
         let of_clients = client_problems(&overview.minute.table, &overview.five_minutes.table, store_space(members));
         overview.findings.extend(of_clients);
+        overview.findings.sort_by_key(|finding| finding.kind);
         overview
     }
 
@@ -137,6 +99,11 @@ impl Overview {
         if !self.reporters.contains(id) && silence < REPORT_LIFETIME {
             self.findings.push(silence_problem(address, host, silence));
         }
+    }
+
+    /// Whether any front-end has left a report, however old.
+    pub fn has_reports(&self) -> bool {
+        !self.reporters.is_empty()
     }
 
     pub fn add(&mut self, problem: Problem) {
@@ -233,8 +200,8 @@ impl Overview {
 }
 
 fn silence_problem(address: &str, host: &str, silence: Duration) -> Problem {
-    Problem::new(Kind::Component, format!("it has not reported for {} s", silence.as_secs()))
-        .detail("it is down, or cannot reach the store")
+    Problem::new(Kind::Component, "it is down or cannot reach the store")
+        .detail(format!("it has not reported for {} s", silence.as_secs()))
         .of(&format!("front-end {}", front_ends::name(address, host)))
 }
 

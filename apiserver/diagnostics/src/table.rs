@@ -37,7 +37,12 @@ impl Key {
     pub(crate) fn describe(&self) -> String {
         // Kubernetes' own agents go on with their platform and commit.
         let program = self.user_agent.split(' ').next().unwrap_or_default();
-        format!("user {:?} with agent {program:?} ({})", self.user, self.action().escape_debug())
+        let agent = if program.is_empty() {
+            String::new()
+        } else {
+            format!(" with agent {program:?}")
+        };
+        format!("user {:?}{agent} ({})", self.user, self.action().escape_debug())
     }
 }
 

@@ -213,8 +213,8 @@ impl ApiError {
     pub fn denied_by(mut self, guard: String, summary: String, code: StatusCode, reason: &str) -> Self {
         self.0.code = code.as_u16();
         self.0.reason = reason.to_owned().into();
-        self.0.origin = Origin::DynamicAdmission { denial: Some(summary.clone()) };
-        self.caused_by(Cause::Denied(guard.into())).explained(summary)
+        self.0.origin = Origin::DynamicAdmission { denial: Some(summary) };
+        self.caused_by(Cause::Denied(guard.into()))
     }
 
     pub fn origin(&self) -> &Origin {

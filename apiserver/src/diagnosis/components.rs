@@ -65,8 +65,9 @@ pub fn stuck_controllers(app: &App) -> Vec<Problem> {
             0 => ("waits", Severity::Note),
             _ => ("keeps failing", Severity::Symptom),
         };
-        Problem::new(Kind::Component, format!("the built-in controller {controller} {state}"))
-            .detail(format!("{:?} has been stuck for {}: {:?}", key.key, format_duration(key.duration), key.cause))
+        let cause = key.cause.replace(char::is_control, " ");
+        Problem::new(Kind::Component, format!("the built-in controller {controller:?} {state}"))
+            .detail(format!("{:?} has been stuck for {}: {cause}", key.key, format_duration(key.duration)))
             .severity(severity)
             .naming_clients()
     });

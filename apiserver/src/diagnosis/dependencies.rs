@@ -36,7 +36,7 @@ pub fn services(app: &App) -> Vec<Problem> {
     if !failing.is_empty() && !failing.contains(&health::SHUTDOWN) {
         let detail = format!("/readyz fails {}", failing.join(", "));
         problems.push(
-            Problem::new(Kind::Configuration, "it is not ready")
+            Problem::new(Kind::Unforeseen, "it is not ready")
                 .detail(detail)
                 .severity(Severity::Symptom),
         );

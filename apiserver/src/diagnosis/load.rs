@@ -33,7 +33,8 @@ impl Load {
             Some(problem.detail("stop the heaviest client, or add cores or front-ends"))
         })?;
 
-        let Some((user, share)) = heaviest_user(minute) else {
+        // Without a queue, other processes are what takes the CPU.
+        let Some((user, share)) = heaviest_user(minute).filter(|_| !queues.is_empty()) else {
             return Some(problem);
         };
         let mut problem = problem.naming_clients();

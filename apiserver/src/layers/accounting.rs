@@ -11,8 +11,9 @@ use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_auth::authn::CREDENTIAL_ID;
 use kuorum_diagnostics::{Account, Failure, GIVEN_UP, KeyParts, RequestCost, Target};
+use kuorum_outbound::egress;
 use kuorum_schema::Verb;
-use kuorum_schema::request::Cause;
+use kuorum_schema::request::{Cause, Dependency};
 
 use super::traces::without_rest;
 
@@ -51,9 +52,16 @@ pub fn charge(request: &ReceivedRequest, code: Option<StatusCode>, started: Inst
 
     if code.is_none_or(|code| code >= StatusCode::BAD_REQUEST) {
         let duration = started.elapsed();
-        if let Some((cause, message)) = &cause(request, code, duration) {
+        if let Some((cause, message)) = &cause(request, code, duration).map(|cause| through_tunnel(cause, started)) {
             let code = code.map(|code| code.as_u16());
-            let failure = Failure { cause, code, message, namespace: info.namespace, duration };
+            let failure = Failure {
+                cause,
+                code,
+                message,
+                path: without_rest(info),
+                namespace: info.namespace,
+                duration,
+            };
             diagnostics.accounts.add_failure(&account, &failure);
         }
     }
@@ -76,6 +84,11 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
         }
         (_, Some((Cause::Denied(_), message))) if is_anonymous => Some((Cause::ANONYMOUS, message.clone())),
         (_, Some(failure)) => Some(failure.clone()),
+        (Some(StatusCode::NOT_FOUND), None)
+            if matches!(request.info().verb, Verb::List | Verb::Watch) && !is_anonymous =>
+        {
+            Some((Cause::UnknownApi, "Not Found".to_owned()))
+        }
         // The checks of a probe have problems of their own.
         (Some(code), None)
             if matches!(code.as_u16(), 401 | 403 | 429 | 500..) && !health::is_probe(request.info().path) =>
@@ -83,6 +96,15 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
             Some((Cause::Unforeseen, code.canonical_reason().unwrap_or_default().to_owned()))
         }
         (Some(_), None) => None,
+    }
+}
+
+/// A dependency is not to blame if the tunnel to it has not opened.
+fn through_tunnel((cause, message): (Cause, String), started: Instant) -> (Cause, String) {
+    let is_tunneled = matches!(&cause, Cause::Dependency(dependency) if dependency.may_be_tunneled());
+    match egress::failure_since(started).filter(|_| is_tunneled) {
+        Some(failure) => (Dependency::EgressProxy.into(), failure),
+        None => (cause, message),
     }
 }
 

@@ -9,6 +9,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::priority::Priority;
 use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::Request;
+use kuorum_diagnostics::steps::Step;
 use kuorum_schema::Verb;
 use kuorum_schema::request::Limit;
 use tokio::time::{Instant, sleep};
@@ -43,6 +44,7 @@ fn is_urgent(request: &Request) -> bool {
 }
 
 async fn pause(request: &Request) {
+    let _step = Step::Queue(Limit::Memory).begin();
     let end = request.deadline.min(Instant::now() + PAUSE_MAX);
     while request.app.store.is_about_to_close() && Instant::now() < end {
         sleep(POLL_INTERVAL).await;

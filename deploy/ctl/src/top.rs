@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use kuorum_diagnostics::{Costs, Dimension, Overview, Window, format_bytes};
+use kuorum_diagnostics::{Costs, Dimension, Overview, TICK, Window, format_bytes};
 use kuorum_platform::problems::{Kind, Problem};
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::{Cost, StatusRequest};
@@ -14,10 +14,12 @@ use super::client::Client;
 use crate::cli::table::Table;
 use crate::cli::terminal::{printable, printable_json};
 
+/// One a second, for a little longer than the interval between reports.
+const REPORT_RETRIES: u64 = TICK.as_secs() + 1;
 /// The columns of a terminal that the output fits.
 const WIDTH: usize = 120;
 /// What the figures leave of that for a client's name. The JSON has all of it.
-const NAME_WIDTH: usize = 56;
+const NAME_WIDTH: usize = 54;
 /// The verbs and resources that are shown for a client. The JSON has all.
 const ROWS_PER_CLIENT: usize = 3;
 /// Older elections are only in the JSON.
@@ -79,10 +81,21 @@ impl TopArgs {
 
 /// Runs `ctl top`. It succeeds whatever it finds; `ctl health` is for scripts that need a verdict.
 pub(super) async fn run(args: &TopArgs, client: &Client, out: Output) -> Result<()> {
-    let members = client
-        .member_states(StatusRequest { reports_of: args.etcd_prefix.to_string() })
-        .await?;
-    let mut overview = Overview::new(&members, &args.etcd_prefix, None);
+    let fetch = async || -> Result<Overview> {
+        let members = client
+            .member_states(StatusRequest { reports_of: args.etcd_prefix.to_string() })
+            .await?;
+        Ok(Overview::new(&members, &args.etcd_prefix, None))
+    };
+    let mut overview = fetch().await?;
+    // A member that has just stopped may have held all reports. The next ones go to another.
+    for _ in 0..REPORT_RETRIES {
+        if overview.has_reports() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        overview = fetch().await?;
+    }
     if overview.front_ends.is_empty() {
         let subject = format!("no front-end with the --etcd-prefix {} reports", args.etcd_prefix);
         overview.add(Problem::new(Kind::Component, subject));
@@ -102,23 +115,18 @@ pub(super) async fn run(args: &TopArgs, client: &Client, out: Output) -> Result<
     Ok(())
 }
 
-/// Each problem has one line, and its details below that. A note has only its line, and the rest in the JSON.
 fn verdict(overview: &Overview) -> String {
-    let mut text = String::from(if overview.problems().next().is_some() {
-        "Problems:\n"
-    } else {
-        "No problems.\n"
-    });
-    for problem in overview.problems() {
-        text += &wrap("- ", "  ", &problem.subject);
-        text.extend(problem.details.iter().map(|detail| wrap("    ", "      ", detail)));
-    }
+    let problems = String::from_iter(overview.problems().map(entry));
+    let notes = String::from_iter(overview.notes().map(entry));
+    let heading = if problems.is_empty() { "No problems." } else { "Problems:" };
+    let notes_heading = if notes.is_empty() { "" } else { "\nNotes:\n" };
+    format!("{heading}\n{problems}{notes_heading}{notes}")
+}
 
-    if overview.notes().next().is_some() {
-        text += "\nNotes:\n";
-        text.extend(overview.notes().map(|note| wrap("- ", "  ", &note.subject)));
-    }
-    text
+/// Returns one line, and the details below that.
+fn entry(finding: &Problem) -> String {
+    let details = finding.details.iter().map(|detail| wrap("    ", "      ", detail));
+    wrap("- ", "  ", &finding.subject) + &String::from_iter(details)
 }
 
 fn wrap(first_indent: &str, later_indent: &str, text: &str) -> String {
@@ -189,10 +197,10 @@ fn row(name: &str, cost: &Cost, duration: Duration) -> [String; 7] {
     ]
 }
 
-/// Returns the number of failures with their commonest status code, such as `12 (403)`. `+` stands for further codes.
+/// Returns the number of failures with their commonest status code, such as `12 (403)`. `…` stands for further codes.
 fn failures(cost: &Cost) -> String {
     match cost.codes.iter().max_by_key(|(_, count)| **count) {
-        Some((code, _)) => format!("{} ({code}{})", cost.failures, if cost.codes.len() > 1 { "+" } else { "" }),
+        Some((code, _)) => format!("{} ({code}{})", cost.failures, if cost.codes.len() > 1 { ", …" } else { "" }),
         None => cost.failures.to_string(),
     }
 }
@@ -219,7 +227,7 @@ mod tests {
                 .detail("its figures")
                 .severity(Severity::Note),
         );
-        assert_eq!(verdict(&overview), "No problems.\n\nNotes:\n- a loop\n");
+        assert_eq!(verdict(&overview), "No problems.\n\nNotes:\n- a loop\n    its figures\n");
 
         overview
             .add(Problem::new(Kind::Dependency, "a webhook fails").detail("\x1b[2J".to_owned() + &" word".repeat(60)));

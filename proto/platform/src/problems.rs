@@ -4,36 +4,36 @@ mod log;
 mod recurring;
 
 pub use log::ProblemLog;
-pub use recurring::{Recurring, of_background, record};
+pub use recurring::{Recurring, has_ceased, of_background, record};
 
-/// The label under which a problem is counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The label under which a problem is counted. Problems are listed in this order, which has the likeliest causes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
+    Store,
     /// Something that a front-end calls, other than the store.
     Dependency,
-    Store,
     Limit,
+    Configuration,
     /// Credentials are rejected.
     Access,
-    Client,
+    Unforeseen,
     /// A front-end, a controller or the scheduler has stopped working.
     Component,
-    Configuration,
+    Client,
     Slowness,
-    Unforeseen,
 }
 
 impl Kind {
     pub const ALL: [Kind; 9] = [
-        Kind::Dependency,
         Kind::Store,
+        Kind::Dependency,
         Kind::Limit,
-        Kind::Access,
-        Kind::Client,
-        Kind::Component,
         Kind::Configuration,
-        Kind::Slowness,
+        Kind::Access,
         Kind::Unforeseen,
+        Kind::Component,
+        Kind::Client,
+        Kind::Slowness,
     ];
 
     pub fn name(self) -> &'static str {

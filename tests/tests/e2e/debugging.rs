@@ -78,6 +78,13 @@ fn only_administrators_see_clients_whose_text_stays_text() -> Result<()> {
         ensure!(text.contains("evil") && !text.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{text:?}");
     }
 
+    ensure!(
+        cluster
+            .admin(1)
+            .get("/metrics")?
+            .body
+            .contains(r#"kuorum_problems{kind="client"} 1"#)
+    );
     ensure!(kubectl.run(&["get", "--raw", "/debug/clients"])?.contains("evil"));
     ensure!(
         kubectl

@@ -78,6 +78,11 @@ impl<T: Clone> CachedVerification<T> {
         cached.result.clone()
     }
 
+    /// Whether the last [`Self::verify`] has failed.
+    pub fn is_unverified(&self) -> bool {
+        self.0.lock().as_ref().is_some_and(|cached| cached.result.is_err())
+    }
+
     /// Returns the user, if [`Self::verify`] has found a certificate from its CA that has expired.
     pub fn expired_user(&self) -> Option<String> {
         self.0.lock().as_ref()?.expired_user.clone()

@@ -121,7 +121,8 @@ impl Oidc {
         }
 
         let payload = provider.verify(jwt).await.map_err(|error| {
-            let is_of_issuer = !matches!(error, ProviderError::Signature);
+            // Fetches have a rate limit, so most tokens with a new key do not see the failure of one.
+            let is_of_issuer = !matches!(error, ProviderError::Signature) || provider.fetches.has_last_failed();
             let cause = if is_of_issuer {
                 provider.dependency().into()
             } else {

@@ -7,8 +7,6 @@ use kuorum_platform::problems::{self, Kind, Problem, Severity};
 use kuorum_schema::messages::abbreviate_value;
 use kuorum_schema::request::{Cause, Dependency, Limit};
 
-use super::streak::one_line;
-
 /// How much evidence a cause needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
@@ -23,7 +21,12 @@ impl Class {
     pub fn of(cause: &Cause) -> Self {
         match cause {
             Cause::ExpiredCertificate(_) => Class::Certain,
-            Cause::Credentials | Cause::Denied(_) | Cause::Ordinary(_) => Class::Denial,
+            Cause::ClientCa
+            | Cause::Credentials
+            | Cause::ServingCertificate
+            | Cause::UnknownApi
+            | Cause::Denied(_)
+            | Cause::Ordinary(_) => Class::Denial,
             _ => Class::Failure,
         }
     }
@@ -73,7 +76,7 @@ pub(super) fn explain(cause: &Cause, user: &str, message: &str) -> (Problem, Opt
         Cause::Limit(limit) => explain_limit(*limit),
         Cause::Store => (
             Problem::new(Kind::Store, "it cannot use the store"),
-            Some("check the members with `kuorum ctl status --cluster`, and this front-end's way to them"),
+            Some("check the members with `kuorum ctl status --cluster`, and the way to them"),
         ),
         Cause::Unreadable(resource) => (
             Problem::new(Kind::Configuration, format!("it cannot read stored {resource}")),
@@ -97,13 +100,25 @@ pub(super) fn explain(cause: &Cause, user: &str, message: &str) -> (Problem, Opt
             Problem::new(Kind::Client, format!("the client certificate of {user:?} has expired")),
             Some("renew it, and restart the client"),
         ),
+        Cause::ClientCa => (
+            Problem::new(Kind::Access, "the client CA does not verify clients' certificates"),
+            Some("add their CA to --client-ca-file on every front-end, or give them new ones"),
+        ),
+        Cause::UnknownApi => (
+            Problem::new(Kind::Client, format!("user {user:?} needs an API that is not served")),
+            Some("upgrade the client, or install or enable the API"),
+        ),
         Cause::Credentials => (
             Problem::new(Kind::Access, "clients' credentials are rejected"),
             Some("renew them, or repair what has made them invalid"),
         ),
+        Cause::ServingCertificate => (
+            Problem::new(Kind::Configuration, "clients reject its serving certificate"),
+            Some("check that they trust its CA, that it has the name they use, and that it is valid by their clocks"),
+        ),
         Cause::Denied(guard) => (
             Problem::new(Kind::Client, format!("{guard} denies user {user:?}")),
-            Some("permit the request, or stop the client"),
+            Some("permit the request if it is right, and otherwise repair the client"),
         ),
         Cause::Ordinary(refusal) => (Problem::new(Kind::Client, *refusal).severity(Severity::Note), None),
         Cause::Unforeseen => (Problem::new(Kind::Unforeseen, format!("requests fail with \"{message}\"")), None),
@@ -118,6 +133,7 @@ fn dependency_advice(dependency: &Dependency) -> &'static str {
         Dependency::Kubelet(_) => {
             "check the node, the way to it, and that the kubelet and the front-ends trust each other"
         }
+        Dependency::EgressProxy => "check the proxy, its agents, and the target in the last error",
         Dependency::AuditLog => "check the space and the permissions of its directory",
         Dependency::AuthorizationWebhook(_)
         | Dependency::TokenWebhook
@@ -143,7 +159,7 @@ fn explain_limit(limit: Limit) -> (Problem, Option<&'static str>) {
         Limit::LargeResponses => ("it rejects requests for too many large responses", Symptom, SHED_LOAD),
         Limit::Memory => ("it rejects requests for lack of memory", Own, "raise its memory limit"),
         Limit::Growth => ("it has no room for more objects", Symptom, "`kuorum ctl usage` shows what fills the store"),
-        Limit::StoreLoad => ("the store rejects its requests as too many", Own, "stop the heaviest writer"),
+        Limit::StoreLoad => ("its requests are too many for the store", Own, "stop the heaviest writer"),
         Limit::Contention => ("too many writes compete for one object", Own, "slow the writers down"),
         Limit::Calls => ("it has no room for more calls of a backend", Symptom, "repair the backend that is slow"),
         Limit::ObjectSize => ("an object exceeds the size limit", Own, "make the object smaller, or split it"),
@@ -151,4 +167,9 @@ fn explain_limit(limit: Limit) -> (Problem, Option<&'static str>) {
         Limit::NodePorts => ("no node port is left", Own, "delete Services, or widen --service-node-port-range"),
     };
     (Problem::new(Kind::Limit, subject).severity(severity), Some(advice))
+}
+
+/// A message can hold a client's or a webhook's text, which must not pass for a log line of its own.
+pub(super) fn one_line(text: &str) -> String {
+    text.replace(char::is_control, " ")
 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_platform::problems::has_ceased;
 use kuorum_proto::v1::Tally;
 use kuorum_schema::request::Cause;
 use tokio::time::Instant;
 
-use super::explain::Class;
+use super::explain::{Class, one_line};
 use super::{Failure, Scope};
 use crate::table::Key;
 use crate::{TICK, tally};
@@ -38,6 +39,9 @@ pub(super) struct Streak {
     spans_ticks: bool,
     last_code: Option<u16>,
     last_message: String,
+    last_path: String,
+    /// The longest time from one failure to the next, which tells how far the clients back off.
+    gap_max: Duration,
     gists: Vec<Tally>,
     origins: Vec<u64>,
 }
@@ -58,6 +62,8 @@ impl Streak {
             spans_ticks: false,
             last_code: None,
             last_message: String::new(),
+            last_path: String::new(),
+            gap_max: Duration::ZERO,
             gists: Vec::new(),
             origins: Vec::new(),
         };
@@ -67,12 +73,15 @@ impl Streak {
 
     pub fn add(&mut self, key: &Arc<Key>, failure: &Failure<'_>) {
         self.key = key.clone();
+        self.gap_max = self.gap_max.max(self.last.elapsed()).max(failure.duration);
         self.last = Instant::now();
         self.failed_in_tick += 1;
         self.spans_ticks |= failure.duration >= 2 * TICK;
         self.last_code = failure.code;
         self.last_message.clear();
         self.last_message.extend(failure.message.chars().take(MESSAGE_CHARS_MAX));
+        self.last_path.clear();
+        self.last_path.extend(failure.path.chars().take(MESSAGE_CHARS_MAX));
 
         if self.cause == Cause::Unforeseen {
             let gist = gist(&self.last_message);
@@ -109,8 +118,11 @@ impl Streak {
     }
 
     pub fn has_lasted(&self) -> bool {
-        let (ticks_min, duration_min) = Class::of(&self.cause).lasting();
-        self.history.count_ones() >= ticks_min && self.last - self.since >= duration_min
+        let class = Class::of(&self.cause);
+        let (ticks_min, duration_min) = class.lasting();
+        // A client that is repaired may leave its scope, as one does that is no longer unauthenticated.
+        let goes_on = class == Class::Certain || !has_ceased(self.last.elapsed(), self.gap_max);
+        goes_on && self.history.count_ones() >= ticks_min && self.last - self.since >= duration_min
     }
 
     /// Whether a whole client is affected, or a resource for many. Many programs try something that they can do without.
@@ -130,6 +142,10 @@ impl Streak {
         }
     }
 
+    pub fn last_path(&self) -> Option<String> {
+        (!self.last_path.is_empty()).then(|| one_line(&self.last_path))
+    }
+
     pub fn commonest_message(&self) -> String {
         one_line(&tally::heaviest(&self.gists).map_or_else(|| gist(&self.last_message), |tally| tally.text.clone()))
     }
@@ -140,9 +156,4 @@ fn gist(message: &str) -> String {
     let message = message.strip_prefix("Internal error occurred: ").unwrap_or(message);
     let unquoted = Vec::from_iter(message.split('"').step_by(2)).join("\"…\"");
     unquoted.chars().take(GIST_CHARS_MAX).collect()
-}
-
-/// A message can hold a client's or a webhook's text, which must not pass for a log line of its own.
-pub(super) fn one_line(text: &str) -> String {
-    text.replace(char::is_control, " ")
 }

@@ -25,6 +25,7 @@ impl FrontEnd {
             cause,
             code: Some(500),
             message,
+            path: "/p",
             namespace: "",
             duration: Duration::ZERO,
         };
@@ -105,8 +106,8 @@ async fn a_problem_tells_who_is_affected_since_when_and_the_last_error_on_one_li
     front_end.run(30, traffic).await;
     assert_eq!(
         front_end.found[0].to_string(),
-        "the admission webhook \"policy\" fails: it began 30 s ago, and has hit 30 of 60 requests; affected: user \
-         \"alice\" with agent \"deployer/v1\" (create pods); last error: 500 refused WARN forged; repair it, or take it \
+        "the admission webhook \"policy\" fails: it began 30 s ago, and 30 of 60 requests have failed; affected: user \
+         \"alice\" with agent \"deployer/v1\" (create pods); last error: 500 refused WARN forged; last path: /p; repair it, or take it \
          out of its webhook configuration"
     );
 }
@@ -167,6 +168,7 @@ async fn a_flood_of_names_is_bounded_and_hides_no_other_cause() {
                 cause,
                 code: Some(401),
                 message: "",
+                path: "/p",
                 namespace: "",
                 duration: Duration::ZERO,
             };

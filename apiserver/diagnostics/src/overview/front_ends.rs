@@ -85,7 +85,7 @@ fn merge(reports: &[(&FrontEnd, &Problem)], front_end_count: usize, differences:
     }
 
     Some(match reports {
-        _ if problem.kind == Kind::Component || (is_on_all && !is_about_its_server(problem.kind)) => problem,
+        _ if is_of_the_cluster(&problem) || (is_on_all && !is_about_its_server(problem.kind)) => problem,
         [_] => problem.of(&format!("front-end {}", front_end.name())),
         _ if is_on_all => problem.of("every front-end"),
         _ => {
@@ -94,6 +94,16 @@ fn merge(reports: &[(&FrontEnd, &Problem)], front_end_count: usize, differences:
             problem.of(&format!("{} of {front_end_count} front-ends", reports.len()))
         }
     })
+}
+
+/// Whether it is chance which front-end has seen the problem.
+fn is_of_the_cluster(problem: &Problem) -> bool {
+    match problem.kind {
+        Kind::Client | Kind::Component => true,
+        // A front-end says "it" of its own limits.
+        Kind::Limit => !problem.subject.starts_with("it"),
+        _ => false,
+    }
 }
 
 /// Whether the subject says "it", and thus needs a server.

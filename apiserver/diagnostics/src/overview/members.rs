@@ -14,16 +14,25 @@ const DAY_SECONDS: i64 = 24 * 60 * 60;
 const BACKUP_LAG_MAX_MS: u64 = 60_000;
 
 pub fn problems(members: &[MemberState], prefix: &Prefix) -> Vec<Problem> {
+    let statuses = || members.iter().flat_map(|member| &member.status);
     let mut problems = Vec::new();
-    for MemberState { name, status, .. } in members {
-        let own = match status {
-            Ok(status) => own_problems(status),
-            Err(error) => vec![error.clone()],
-        };
-        problems.extend(own.into_iter().map(|text| Problem::from_text(Kind::Store, &text).of(name)));
+    if statuses().next().is_some() && statuses().all(|status| status.leader_id == 0) {
+        let detail = format!("{} of its {} members respond", statuses().count(), members.len());
+        problems.push(
+            Problem::new(Kind::Store, "the store has no leader, so all writes fail")
+                .detail(detail)
+                .detail("it needs a quorum of them, so start the missing ones"),
+        );
     }
 
-    let statuses = || members.iter().flat_map(|member| &member.status);
+    for MemberState { name, status, .. } in members {
+        let own = match status {
+            Ok(status) => own_problems(status, members),
+            Err(error) => vec![Problem::from_text(Kind::Store, error)],
+        };
+        problems.extend(own.into_iter().map(|problem| problem.of(name)));
+    }
+
     let of_servers = statuses()
         .flat_map(StatusResponse::clock_warnings)
         .chain(earlier_front_ends(statuses(), prefix));
@@ -33,22 +42,34 @@ pub fn problems(members: &[MemberState], prefix: &Prefix) -> Vec<Problem> {
     problems
 }
 
-fn own_problems(status: &StatusResponse) -> Vec<String> {
-    let mut problems = alarms_and_errors(status);
-    match &status.diagnosis {
-        Some(diagnosis) => problems.extend_from_slice(&diagnosis.warnings),
-        None => problems.push(format!(
-            "it runs release {}, which reports neither its slowness nor the front-ends that use it",
-            status.version
-        )),
+fn own_problems(status: &StatusResponse, members: &[MemberState]) -> Vec<Problem> {
+    // A follower that does not respond has a problem of its own.
+    let is_down = |name: &str| members.iter().any(|member| member.name == name && member.status.is_err());
+    let stalled = status
+        .followers
+        .iter()
+        .filter(|follower| !follower.error.is_empty() && !is_down(&follower.name));
+    let mut errors = alarms_and_errors(status);
+    errors.extend(stalled.map(|follower| format!("replication to {} is stalled: {}", follower.name, follower.error)));
+
+    let mut settings = Vec::from_iter(status.certificates.iter().filter_map(certificate_problem));
+    settings.extend(status.failed_reloads.iter().map(|file| reload_problem(file)));
+    if status.diagnosis.is_none() {
+        let release = &status.version;
+        settings.push(format!(
+            "it runs release {release}, which reports neither its slowness nor the front-ends that use it"
+        ));
     }
 
-    for follower in status.followers.iter().filter(|follower| !follower.error.is_empty()) {
-        problems.push(format!("replication to {} is stalled: {}", follower.name, follower.error));
-    }
-    problems.extend(status.certificates.iter().filter_map(certificate_problem));
-    problems.extend(status.failed_reloads.iter().map(|file| reload_problem(file)));
-    problems
+    let slowness = status
+        .diagnosis
+        .iter()
+        .flat_map(|diagnosis| diagnosis.warnings.clone())
+        .collect();
+    [(Kind::Store, errors), (Kind::Configuration, settings), (Kind::Slowness, slowness)]
+        .into_iter()
+        .flat_map(|(kind, texts)| texts.into_iter().map(move |text| Problem::from_text(kind, &text)))
+        .collect()
 }
 
 /// Returns what makes a member unhealthy.

@@ -5,7 +5,11 @@ use crate::accounts::tests::{SUCCESS, pods};
 use crate::{Accounts, RequestCost, Target};
 
 fn member(name: &str, diagnosis: Diagnosis) -> MemberState {
-    let status = StatusResponse { diagnosis: Some(diagnosis), ..StatusResponse::default() };
+    let status = StatusResponse {
+        diagnosis: Some(diagnosis),
+        leader_id: 1,
+        ..StatusResponse::default()
+    };
     MemberState { name: name.to_owned(), is_voter: true, status: Ok(status) }
 }
 
@@ -57,7 +61,7 @@ fn a_problem_names_its_front_ends_unless_all_have_it() {
     let webhook = &Problem::new(Kind::Dependency, "the webhook fails");
     let memory = &Problem::new(Kind::Limit, "it is short of memory");
     let all = overview_of(&[(&[webhook, memory], ""), (&[webhook, memory], "")]);
-    assert_eq!(subjects(all.problems()), ["every front-end: it is short of memory", "the webhook fails"]);
+    assert_eq!(subjects(all.problems()), ["the webhook fails", "every front-end: it is short of memory"]);
 
     let suspected = &webhook.clone().severity(Severity::Suspicion);
     assert_eq!(subjects(overview_of(&[(&[webhook], ""), (&[suspected], "")]).problems()), ["the webhook fails"]);
@@ -66,7 +70,7 @@ fn a_problem_names_its_front_ends_unless_all_have_it() {
     let some = overview_of(&[(&[webhook], ""), (&[memory], ""), (&[memory], "")]);
     assert_eq!(
         subjects(some.problems()),
-        ["2 of 3 front-ends: it is short of memory", "front-end cp-0 (0): the webhook fails"]
+        ["front-end cp-0 (0): the webhook fails", "2 of 3 front-ends: it is short of memory"]
     );
 }
 
@@ -153,10 +157,10 @@ fn what_cannot_be_asked_is_a_problem_unless_it_has_stopped() {
             .map(Problem::to_string)
             .collect::<Vec<_>>(),
         [
-            "m2: it runs release 0.5.0, which reports neither its slowness nor the front-ends that use it",
             "m3: no response",
+            "m2: it runs release 0.5.0, which reports neither its slowness nor the front-ends that use it",
             "a front-end runs release 0.5.0, which reports neither its problems nor its clients",
-            "front-end silent: it has not reported for 40 s: it is down, or cannot reach the store",
+            "front-end silent: it is down or cannot reach the store: it has not reported for 40 s",
         ]
     );
 }

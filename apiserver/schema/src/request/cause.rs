@@ -24,9 +24,15 @@ pub enum Cause {
     ServiceAccountKey,
     /// The client CA has issued a certificate to this user, and it has expired.
     ExpiredCertificate(String),
+    /// The client CA does not verify a certificate.
+    ClientCa,
     Credentials,
+    /// A client has ended its TLS handshake, because it does not trust this front-end.
+    ServingCertificate,
     /// An authorizer, an admission plugin, a webhook or a policy has decided against the request.
     Denied(Cow<'static, str>),
+    /// A list or watch has got 404. An informer then never starts.
+    UnknownApi,
 
     /// The refusal is part of a healthy cluster's life, however long it lasts. The text says which one it is.
     Ordinary(&'static str),
@@ -58,7 +64,16 @@ pub enum Dependency {
     ApiService(String),
     /// It has the name of its node.
     Kubelet(String),
+    /// It stands between a front-end and the others, so it cannot be told from them once a tunnel is open.
+    EgressProxy,
     TraceCollector,
+}
+
+impl Dependency {
+    /// Whether the egress selector applies to it.
+    pub fn may_be_tunneled(&self) -> bool {
+        !matches!(self, Dependency::AuditLog | Dependency::KmsPlugin | Dependency::TokenSigner)
+    }
 }
 
 impl fmt::Display for Dependency {
@@ -76,6 +91,7 @@ impl fmt::Display for Dependency {
             Dependency::KmsPlugin => f.write_str("KMS plugin"),
             Dependency::ApiService(name) => write!(f, "APIService {name:?}"),
             Dependency::Kubelet(node) => write!(f, "kubelet of {node:?}"),
+            Dependency::EgressProxy => f.write_str("tunnel through the egress proxy"),
             Dependency::TraceCollector => f.write_str("trace collector"),
         }
     }

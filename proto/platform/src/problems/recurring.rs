@@ -26,6 +26,12 @@ pub fn of_background() -> Vec<Problem> {
     OF_PROCESS.lock().findings()
 }
 
+/// Whether failures that were at most `gap_max` apart have ended after this `silence`. A back-off doubles its pause, and
+/// its jitter can double that again.
+pub fn has_ceased(silence: Duration, gap_max: Duration) -> bool {
+    silence > (4 * gap_max).max(Duration::from_secs(10))
+}
+
 /// Runs of failures, by subject.
 pub struct Recurring {
     gap_max: Duration,
@@ -36,6 +42,7 @@ struct Run {
     problem: Problem,
     first: Instant,
     last: Instant,
+    longest_gap: Duration,
 }
 
 impl Recurring {
@@ -48,8 +55,10 @@ impl Recurring {
         let last = Instant::now();
         let earlier = self.runs.remove(&problem.subject).filter(|run| last - run.last < self.gap_max);
         if self.runs.len() < SUBJECTS_MAX {
-            let first = earlier.map_or(last, |run| run.first);
-            self.runs.insert(problem.subject.clone(), Run { problem, first, last });
+            let (first, longest_gap) =
+                earlier.map_or((last, Duration::ZERO), |run| (run.first, run.longest_gap.max(last - run.last)));
+            self.runs
+                .insert(problem.subject.clone(), Run { problem, first, last, longest_gap });
         }
     }
 
@@ -67,7 +76,11 @@ impl Recurring {
                 problem
             }
         };
-        self.runs.values().map(finding).collect()
+        self.runs
+            .values()
+            .filter(|run| !has_ceased(run.last.elapsed(), run.longest_gap))
+            .map(finding)
+            .collect()
     }
 }
 

@@ -30,6 +30,11 @@ impl Fetches {
         }
     }
 
+    pub fn has_last_failed(&self) -> bool {
+        let latest = self.0.lock();
+        latest.failure > latest.success
+    }
+
     pub fn record_metrics(&self, issuer: &str) {
         let latest = self.0.lock();
         let issuer = ("jwt_issuer_hash", hash(issuer));
