@@ -503,6 +503,10 @@ impl Client {
         self.transport.reset_pools();
     }
 
+    pub fn tunnel_failures(&self) -> crate::egress::TunnelFailures {
+        self.transport.tunnel_failures.clone()
+    }
+
     /// The `host` of the client's metrics. It is the configured host rather than the dialed one, because pod and node
     /// addresses are unbounded.
     pub fn host_label(&self) -> &str {

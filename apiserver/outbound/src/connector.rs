@@ -10,7 +10,7 @@ use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use rustls::ClientConfig;
 use tower::Service;
 
-use crate::egress;
+use crate::egress::{self, TunnelFailures};
 use crate::error::BoxError;
 use crate::proxy::Proxies;
 use crate::route::Route;
@@ -27,10 +27,11 @@ pub struct Connector {
     proxies: Proxies,
     /// An egress tunnel, which takes precedence over the proxies.
     tunnel: Option<egress::Tunnel>,
+    tunnel_failures: TunnelFailures,
 }
 
 impl Connector {
-    pub fn new(tls: ClientConfig, proxies: Proxies, route: Route) -> Self {
+    pub fn new(tls: ClientConfig, proxies: Proxies, route: Route, tunnel_failures: TunnelFailures) -> Self {
         let tcp = tcp_connector(route);
         let tunnel = route.network.and_then(egress::tunnel);
         let proxy = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
@@ -40,6 +41,7 @@ impl Connector {
             timeout: route.connect_timeout,
             proxies,
             tunnel,
+            tunnel_failures,
         }
     }
 }
@@ -56,8 +58,11 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, to: Uri) -> Self::Future {
         if let Some(tunnel) = self.tunnel.clone() {
-            let timeout = self.timeout;
-            return Box::pin(async move { tokio::time::timeout(timeout, tunnel.dial(with_port(to)?)).await? });
+            let (timeout, failures) = (self.timeout, self.tunnel_failures.clone());
+            return Box::pin(async move {
+                let to = with_port(to)?;
+                tokio::time::timeout(timeout, failures.follow(&to, tunnel.dial(to.clone()))).await?
+            });
         }
         let Some(proxy) = self.proxies.proxy_for(&to) else {
             let connecting = self.tcp.call(to);

@@ -27,8 +27,7 @@ use crate::shape::Ignored;
 use crate::stream::Stream;
 use crate::tcp::tcp_connector;
 use crate::trust::TrustSource;
-use failures::Dial;
-pub use failures::failure_since;
+pub use failures::TunnelFailures;
 
 /// A tunnel to a network.
 #[derive(Clone)]
@@ -229,13 +228,6 @@ impl Tunnel {
 
     /// Opens a connection through the tunnel. `to` must include a port.
     pub async fn dial(self, to: Uri) -> Result<Stream, BoxError> {
-        let mut dial = Dial::begin(to.clone());
-        let stream = self.open(to).await.inspect_err(|error| dial.fail(error))?;
-        dial.succeed();
-        Ok(stream)
-    }
-
-    async fn open(self, to: Uri) -> Result<Stream, BoxError> {
         Ok(match self {
             Tunnel::Closed => return Err("a read-only copy of a cluster connects to no other server".into()),
             Tunnel::Connect(proxy) => proxy.dial(to).await?,

@@ -15,6 +15,7 @@ use rustls_pki_types::ServerName;
 use tower::Service;
 
 use crate::connector::Connector;
+use crate::egress::TunnelFailures;
 use crate::error::BoxError;
 use crate::proxy::Proxies;
 use crate::route::{Protocols, Route};
@@ -50,6 +51,7 @@ pub struct Transport {
     certificates: TrustSource,
     server_name: Option<ServerName<'static>>,
     pub proxies: Proxies,
+    pub tunnel_failures: TunnelFailures,
     route: Route,
     current: ArcSwapOption<Connections>,
 }
@@ -75,6 +77,7 @@ impl Transport {
             certificates,
             server_name,
             proxies,
+            tunnel_failures: TunnelFailures::default(),
             route,
             current: ArcSwapOption::empty(),
         }
@@ -108,7 +111,12 @@ impl Transport {
 
     fn build_pool(&self, trust: &Trust, protocols: Protocols, idle_max: usize) -> Result<Pool, TrustError> {
         let proxy_trust = Trust { roots: trust.roots.clone(), identity: None };
-        let connector = Connector::new(proxy_trust.client_config()?, self.proxies.clone(), self.route);
+        let connector = Connector::new(
+            proxy_trust.client_config()?,
+            self.proxies.clone(),
+            self.route,
+            self.tunnel_failures.clone(),
+        );
         let mut builder = HttpsConnectorBuilder::new()
             .with_tls_config(trust.client_config()?)
             .https_or_http();

@@ -11,7 +11,6 @@ use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_auth::authn::CREDENTIAL_ID;
 use kuorum_diagnostics::{Account, Failure, GIVEN_UP, KeyParts, RequestCost, Target};
-use kuorum_outbound::egress;
 use kuorum_schema::Verb;
 use kuorum_schema::request::{Cause, Dependency};
 
@@ -52,7 +51,9 @@ pub fn charge(request: &ReceivedRequest, code: Option<StatusCode>, started: Inst
 
     if code.is_none_or(|code| code >= StatusCode::BAD_REQUEST) {
         let duration = started.elapsed();
-        if let Some((cause, message)) = &cause(request, code, duration).map(|cause| through_tunnel(cause, started)) {
+        if let Some((cause, message)) =
+            &cause(request, code, duration).map(|cause| through_tunnel(request, cause, started))
+        {
             let code = code.map(|code| code.as_u16());
             let failure = Failure {
                 cause,
@@ -100,11 +101,11 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
 }
 
 /// A dependency is not to blame if the tunnel to it has not opened.
-fn through_tunnel((cause, message): (Cause, String), started: Instant) -> (Cause, String) {
-    let is_tunneled = matches!(&cause, Cause::Dependency(dependency) if dependency.may_be_tunneled());
-    match egress::failure_since(started).filter(|_| is_tunneled) {
-        Some(failure) => (Dependency::EgressProxy.into(), failure),
-        None => (cause, message),
+fn through_tunnel(request: &ReceivedRequest, (cause, message): (Cause, String), started: Instant) -> (Cause, String) {
+    let failures = request.record.tunnel_failures.lock();
+    match (cause, failures.as_ref().and_then(|failures| failures.since(started))) {
+        (Cause::Dependency(_), Some(failure)) => (Dependency::EgressProxy.into(), failure),
+        (cause, _) => (cause, message),
     }
 }
 

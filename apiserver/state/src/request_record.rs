@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock};
 use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_overload::fairness::Classification;
 use kuorum_diagnostics::steps::Steps;
+use kuorum_outbound::egress::TunnelFailures;
 use kuorum_schema::request::Cause;
+use parking_lot::Mutex;
 
 #[derive(Default)]
 pub struct RequestRecord {
@@ -20,6 +22,8 @@ pub struct RequestRecord {
     pub written_bytes: Sum,
     /// The size of the objects that it has tried to create, also in a store that is full.
     pub created_bytes: Sum,
+    /// Those of the backend that it has last called.
+    pub tunnel_failures: Mutex<Option<TunnelFailures>>,
     failure: OnceLock<(Cause, String)>,
 }
 

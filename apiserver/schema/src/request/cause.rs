@@ -64,16 +64,9 @@ pub enum Dependency {
     ApiService(String),
     /// It has the name of its node.
     Kubelet(String),
-    /// It stands between a front-end and the others, so it cannot be told from them once a tunnel is open.
+    /// It is blamed only while it opens a tunnel. Afterwards it cannot be told from the server behind it.
     EgressProxy,
     TraceCollector,
-}
-
-impl Dependency {
-    /// Whether the egress selector applies to it.
-    pub fn may_be_tunneled(&self) -> bool {
-        !matches!(self, Dependency::AuditLog | Dependency::KmsPlugin | Dependency::TokenSigner)
-    }
 }
 
 impl fmt::Display for Dependency {
