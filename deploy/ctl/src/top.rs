@@ -5,17 +5,19 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use kuorum_diagnostics::{Costs, Dimension, Overview, TICK, Window, format_bytes};
-use kuorum_platform::problems::{Kind, Problem};
+use kuorum_platform::problems::{Kind, Problem, Severity};
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::{Cost, StatusRequest};
+use tokio::time::{Instant, sleep};
 
 use super::Output;
 use super::client::Client;
 use crate::cli::table::Table;
 use crate::cli::terminal::{printable, printable_json};
 
-/// One a second, for a little longer than the interval between reports.
-const REPORT_RETRIES: u64 = TICK.as_secs() + 1;
+/// A little longer than the interval between reports.
+const REPORT_WAIT: Duration = TICK.saturating_add(POLL_INTERVAL);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The columns of a terminal that the output fits.
 const WIDTH: usize = 120;
 /// What the figures leave of that for a client's name. The JSON has all of it.
@@ -81,26 +83,7 @@ impl TopArgs {
 
 /// Runs `ctl top`. It succeeds whatever it finds; `ctl health` is for scripts that need a verdict.
 pub(super) async fn run(args: &TopArgs, client: &Client, out: Output) -> Result<()> {
-    let fetch = async || -> Result<Overview> {
-        let members = client
-            .member_states(StatusRequest { reports_of: args.etcd_prefix.to_string() })
-            .await?;
-        Ok(Overview::new(&members, &args.etcd_prefix, None))
-    };
-    let mut overview = fetch().await?;
-    // A member that has just stopped may have held all reports. The next ones go to another.
-    for _ in 0..REPORT_RETRIES {
-        if overview.has_reports() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        overview = fetch().await?;
-    }
-    if overview.front_ends.is_empty() {
-        let subject = format!("no front-end with the --etcd-prefix {} reports", args.etcd_prefix);
-        overview.add(Problem::new(Kind::Component, subject));
-    }
-
+    let overview = fetch(args, client).await?;
     match out {
         Output::Table => {
             print!("{}", verdict(&overview));
@@ -113,6 +96,28 @@ pub(super) async fn run(args: &TopArgs, client: &Client, out: Output) -> Result<
         }
     }
     Ok(())
+}
+
+/// The members keep the front-ends' reports in memory, so those of a member that stops are lost until the next ones come.
+async fn fetch(args: &TopArgs, client: &Client) -> Result<Overview> {
+    let prefix = &args.etcd_prefix;
+    let deadline = Instant::now() + REPORT_WAIT;
+    loop {
+        let members = client.member_states(StatusRequest { reports_of: prefix.to_string() }).await?;
+        let mut overview = Overview::new(&members, prefix, None);
+        let is_member_down = members.iter().any(|member| member.status.is_err());
+        if !overview.has_reports() && !is_member_down && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+            continue;
+        }
+
+        if overview.front_ends.is_empty() {
+            let missing =
+                Problem::new(Kind::Component, format!("no front-end with the --etcd-prefix {prefix} reports"));
+            overview.add(missing.severity(Severity::Symptom));
+        }
+        return Ok(overview);
+    }
 }
 
 fn verdict(overview: &Overview) -> String {
@@ -215,8 +220,6 @@ fn shorten(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_platform::problems::Severity;
-
     use super::*;
 
     #[test]
