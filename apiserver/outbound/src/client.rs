@@ -503,8 +503,9 @@ impl Client {
         self.transport.reset_pools();
     }
 
-    pub fn tunnel_failures(&self) -> crate::egress::TunnelFailures {
-        self.transport.tunnel_failures.clone()
+    /// Returns `None` if the client uses no egress tunnel.
+    pub fn tunnel_failures(&self) -> Option<crate::egress::TunnelFailures> {
+        self.transport.tunnel_failures()
     }
 
     /// The `host` of the client's metrics. It is the configured host rather than the dialed one, because pod and node

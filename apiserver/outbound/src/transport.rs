@@ -15,7 +15,7 @@ use rustls_pki_types::ServerName;
 use tower::Service;
 
 use crate::connector::Connector;
-use crate::egress::TunnelFailures;
+use crate::egress::{self, TunnelFailures};
 use crate::error::BoxError;
 use crate::proxy::Proxies;
 use crate::route::{Protocols, Route};
@@ -51,7 +51,7 @@ pub struct Transport {
     certificates: TrustSource,
     server_name: Option<ServerName<'static>>,
     pub proxies: Proxies,
-    pub tunnel_failures: TunnelFailures,
+    tunnel_failures: TunnelFailures,
     route: Route,
     current: ArcSwapOption<Connections>,
 }
@@ -103,6 +103,13 @@ impl Transport {
         });
         self.current.store(Some(connections.clone()));
         Ok(connections)
+    }
+
+    pub fn tunnel_failures(&self) -> Option<TunnelFailures> {
+        self.route
+            .network
+            .and_then(egress::tunnel)
+            .map(|_| self.tunnel_failures.clone())
     }
 
     pub fn reset_pools(&self) {

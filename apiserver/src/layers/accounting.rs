@@ -100,12 +100,17 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
     }
 }
 
-/// A dependency is not to blame if the tunnel to it has not opened.
-fn through_tunnel(request: &ReceivedRequest, (cause, message): (Cause, String), started: Instant) -> (Cause, String) {
-    let failures = request.record.tunnel_failures.lock();
-    match (cause, failures.as_ref().and_then(|failures| failures.since(started))) {
-        (Cause::Dependency(_), Some(failure)) => (Dependency::EgressProxy.into(), failure),
-        (cause, _) => (cause, message),
+/// A dependency is not to blame if the tunnel to it has not opened, and not alone if the tunnel is silent.
+fn through_tunnel(request: &ReceivedRequest, failure: (Cause, String), started: Instant) -> (Cause, String) {
+    let ((Cause::Dependency(server), message), Some(tunnel)) = (&failure, &*request.record.tunnel_failures.lock())
+    else {
+        return failure;
+    };
+    let has_timed_out = matches!(request.record.failure(), None | Some((Cause::Timeout, _)));
+    match tunnel.since(started) {
+        Some(error) => (Dependency::EgressProxy.into(), error),
+        None if has_timed_out => (Dependency::Tunneled(server.clone().into()).into(), message.clone()),
+        None => failure,
     }
 }
 

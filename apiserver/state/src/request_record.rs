@@ -22,7 +22,7 @@ pub struct RequestRecord {
     pub written_bytes: Sum,
     /// The size of the objects that it has tried to create, also in a store that is full.
     pub created_bytes: Sum,
-    /// Those of the backend that it has last called.
+    /// Those of the backend that it has last called, if the way to that is a tunnel.
     pub tunnel_failures: Mutex<Option<TunnelFailures>>,
     failure: OnceLock<(Cause, String)>,
 }

@@ -134,6 +134,7 @@ fn dependency_advice(dependency: &Dependency) -> &'static str {
             "check the node, the way to it, and that the kubelet and the front-ends trust each other"
         }
         Dependency::EgressProxy => "check the proxy, its agents, and the target in the last error",
+        Dependency::Tunneled(_) => "check that server, and the egress proxy with its agents",
         Dependency::AuditLog => "check the space and the permissions of its directory",
         Dependency::AuthorizationWebhook(_)
         | Dependency::TokenWebhook

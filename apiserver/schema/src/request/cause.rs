@@ -64,8 +64,10 @@ pub enum Dependency {
     ApiService(String),
     /// It has the name of its node.
     Kubelet(String),
-    /// It is blamed only while it opens a tunnel. Afterwards it cannot be told from the server behind it.
+    /// It has not opened a tunnel.
     EgressProxy,
+    /// An open tunnel that is silent cannot be told from the server behind it.
+    Tunneled(Box<Dependency>),
     TraceCollector,
 }
 
@@ -85,6 +87,7 @@ impl fmt::Display for Dependency {
             Dependency::ApiService(name) => write!(f, "APIService {name:?}"),
             Dependency::Kubelet(node) => write!(f, "kubelet of {node:?}"),
             Dependency::EgressProxy => f.write_str("tunnel through the egress proxy"),
+            Dependency::Tunneled(server) => write!(f, "{server} or its egress tunnel"),
             Dependency::TraceCollector => f.write_str("trace collector"),
         }
     }

@@ -150,7 +150,7 @@ pub async fn send(
         outgoing.extensions_mut().insert(LongRunning);
     }
 
-    *request.record.tunnel_failures.lock() = Some(client.tunnel_failures());
+    *request.record.tunnel_failures.lock() = client.tunnel_failures();
     let sent = client.stream(outgoing);
     if !request.info().is_long_running() {
         return sent.await;

@@ -123,7 +123,7 @@ impl Webhook {
             })
         };
 
-        *request.record.tunnel_failures.lock() = Some(self.client.tunnel_failures());
+        *request.record.tunnel_failures.lock() = self.client.tunnel_failures();
         let exchange = self.client.post_for(&request.user.name, endpoint, review.into());
         let describe = |error| match error {
             CallError::Status { code, text, .. } => WebhookCallError { message: text, code: code.as_u16() },
