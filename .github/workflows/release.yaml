@@ -28,6 +28,7 @@ jobs:
       - name: Name the image, in the lower case that registries require
         id: name
         run: echo "image=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
+      - run: .github/free-disk
       - run: .github/debian/run make release release-test BASE_URL="$BASE_URL" IMAGE="$IMAGE"
         env:
           IMAGE: ${{ steps.name.outputs.image }}
