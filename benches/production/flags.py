@@ -21,18 +21,22 @@ AUDIT_RULES = [
 ]
 
 
-def production_flags(directory: Path) -> list[str]:
-    policy = {"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"]}
-    (directory / "audit-policy.json").write_text(json.dumps(policy | {"rules": AUDIT_RULES}))
+def encryption_flag(directory: Path) -> str:
     key = {"name": "first", "secret": base64.b64encode(os.urandom(32)).decode()}
     secrets = {"resources": ["secrets"], "providers": [{"aescbc": {"keys": [key]}}, {"identity": {}}]}
     encryption = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": [secrets]}
     (directory / "encryption.json").write_text(json.dumps(encryption))
+    return f"--encryption-provider-config={directory}/encryption.json"
+
+
+def production_flags(directory: Path) -> list[str]:
+    policy = {"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"]}
+    (directory / "audit-policy.json").write_text(json.dumps(policy | {"rules": AUDIT_RULES}))
     return [
         SERVICE_RANGE,
         f"--audit-policy-file={directory}/audit-policy.json",
         f"--audit-log-path={directory}/audit.log",
         "--audit-log-maxsize=100",
         "--audit-log-maxbackup=1",
-        f"--encryption-provider-config={directory}/encryption.json",
+        encryption_flag(directory),
     ]

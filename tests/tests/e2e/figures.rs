@@ -27,3 +27,8 @@ fn a_lone_request_is_charged_only_with_its_own_cost() -> Result<()> {
 fn the_load_test_cleans_up() -> Result<()> {
     script::run("load-test", &mut script::python("figures/test_load_test.py")).map(drop)
 }
+
+#[test]
+fn a_step_of_the_large_cluster_is_judged_by_what_its_client_saw() -> Result<()> {
+    script::run("size", &mut script::python("figures/test_size.py")).map(drop)
+}

@@ -1,0 +1,1 @@
+"""The parts of benches/size: the data of a large cluster, and the steps of its life."""
