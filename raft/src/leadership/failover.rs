@@ -8,6 +8,7 @@
 use std::{collections::BTreeMap, error::Error, io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use kuorum_platform::backoff::Backoff;
 use kuorum_proto::v1::{self, raft_client::RaftClient};
 use openraft::raft::TransferLeaderRequest;
 use tonic::{Status, transport::Channel};
@@ -60,7 +61,7 @@ impl Failover {
             return;
         }
 
-        let mut pause = RETRY_MIN;
+        let mut backoff = Backoff::doubling(RETRY_MIN, self.election_timeout);
         while let Some((last, membership)) = self.state_under(leader).await {
             let Some(member) = membership.members.get(&leader.node_id) else {
                 return;
@@ -83,8 +84,8 @@ impl Failover {
                 return;
             }
 
-            tokio::time::sleep(pause).await;
-            pause *= 2;
+            tokio::time::sleep(backoff.delay()).await;
+            backoff.grow();
         }
     }
 

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use kuorum_platform::backoff::Backoff;
 use kuorum_proto::v1::StatusResponse;
 use tokio::time::Instant;
 
@@ -93,10 +94,10 @@ struct Sampled {
 }
 
 /// The time for which a member is not chosen, after a session has failed there.
-#[derive(Clone, Copy)]
 struct Avoidance {
     until: Instant,
-    duration: Duration,
+    /// Its delay is that of the next avoidance.
+    backoff: Backoff,
 }
 
 impl Report {
@@ -122,7 +123,7 @@ impl Report {
 
     fn is_usable(&self) -> bool {
         let has_leader = self.answer.as_ref().is_some_and(|answer| answer.status.leader_id != 0);
-        has_leader && !self.lags && self.avoided.is_none_or(|avoided| avoided.until <= Instant::now())
+        has_leader && !self.lags && self.avoided.as_ref().is_none_or(|avoided| avoided.until <= Instant::now())
     }
 }
 
@@ -165,12 +166,15 @@ impl Reports {
     pub fn avoid(&mut self, url: &str) {
         let report = self.0.entry(url.to_owned()).or_default();
         let now = Instant::now();
-        let duration = match report.avoided {
+        let mut backoff = match &report.avoided {
             Some(last) if now < last.until => return,
-            Some(last) if now < last.until + AVOIDED_MAX => (2 * last.duration).min(AVOIDED_MAX),
-            _ => AVOIDED_MIN,
+            Some(last) if now < last.until + AVOIDED_MAX => last.backoff.clone(),
+            _ => Backoff::doubling(AVOIDED_MIN, AVOIDED_MAX),
         };
-        report.avoided = Some(Avoidance { until: now + duration, duration });
+
+        let until = now + backoff.delay();
+        backoff.grow();
+        report.avoided = Some(Avoidance { until, backoff });
     }
 
     pub fn retain(&mut self, is_known: impl Fn(&String) -> bool) {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use kuorum_platform::backoff::Backoff;
 use tokio::time::Instant;
 
 use crate::remote::members::{LeaderHint, Members};
@@ -20,7 +21,7 @@ const DETOUR_MAX: Duration = Duration::from_secs(640);
 pub(super) struct Route {
     rotation: Rotation,
     failure: Option<Failure>,
-    pub detour: Duration,
+    pub detour: Backoff,
     /// Whether the stream is returning from a detour, which gets one attempt.
     is_returning: bool,
 }
@@ -38,7 +39,7 @@ impl Route {
         Self {
             rotation: Rotation::new(BACKOFF_MIN, BACKOFF_MAX),
             failure: None,
-            detour: DETOUR_MIN,
+            detour: Backoff::doubling(DETOUR_MIN, DETOUR_MAX),
             is_returning: false,
         }
     }
@@ -82,7 +83,7 @@ impl Route {
         }
 
         if has_worked {
-            self.detour = DETOUR_MIN;
+            self.detour.reset();
         }
 
         self.failure.take_if(|failure| failure.url != url);
@@ -102,7 +103,7 @@ impl Route {
     pub fn record_return(&mut self) {
         self.failure = None;
         self.is_returning = true;
-        self.detour = (2 * self.detour).min(DETOUR_MAX);
+        self.detour.grow();
     }
 }
 

@@ -59,7 +59,7 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
             biased;
             end = attempt.run() => end,
             () = session_leaves(&writer, &members, &url) => StreamEnd::Moved,
-            () = detour_ends(&writer, &members, &url, route.detour) => StreamEnd::Returned,
+            () = detour_ends(&writer, &members, &url, route.detour.delay()) => StreamEnd::Returned,
         };
         if attempt.has_worked {
             broken = None;
