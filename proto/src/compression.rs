@@ -7,7 +7,6 @@
 use prost::Message;
 use prost::bytes::{Buf, Bytes};
 use tonic::Status;
-use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::MESSAGE_BYTES_MAX;
 
@@ -15,12 +14,6 @@ use crate::MESSAGE_BYTES_MAX;
 const COMPRESSED_BYTES_MIN: usize = 1024;
 /// The encoded key of the field `compressed`.
 const FIELD_KEY: [u8; 2] = [0xfa, 0x7f];
-const ACCEPTS: &str = "kuorum-accepts-lz4";
-
-/// Tells a leader of release 0.5 that it may compress its appends. Later leaders do so without being told.
-pub fn accept(metadata: &mut MetadataMap) {
-    metadata.insert(ACCEPTS, MetadataValue::from_static("1"));
-}
 
 /// Returns the value of the field `compressed` for `message`, unless that would save little, as with encrypted values.
 pub fn compress(message: &impl Message) -> Option<Bytes> {

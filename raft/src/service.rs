@@ -7,7 +7,6 @@ mod validate;
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{Stream, StreamExt, TryStreamExt};
-use kuorum_proto::compression;
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::{self, append_response::Result as AppendResult, raft_server::RaftServer};
 use openraft::{
@@ -89,7 +88,6 @@ impl RaftService {
         let responses = responses.inspect_ok(move |response| counters.record_sent(response.encoded_len()));
         let mut response = Response::<AppendResponses>::new(Box::pin(responses));
         self.release.announce(response.metadata_mut());
-        compression::accept(response.metadata_mut());
         response
     }
 

@@ -173,10 +173,7 @@ async fn member_statuses(client: &Client) -> Result<Vec<StatusResponse>> {
 /// Returns the certificate names of the connected front-ends that have this prefix.
 fn front_ends<'a>(statuses: &'a [StatusResponse], prefix: &Prefix) -> Vec<&'a str> {
     let connected = statuses.iter().flat_map(|status| &status.front_ends);
-    // Members of earlier releases report no prefix.
-    let own = connected.filter(|front_end| {
-        front_end.prefix == prefix.as_str() || (front_end.prefix.is_empty() && prefix.is_default())
-    });
+    let own = connected.filter(|front_end| front_end.prefix == prefix.as_str());
     own.map(|front_end| front_end.name.as_str()).collect()
 }
 

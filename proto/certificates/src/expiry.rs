@@ -11,12 +11,9 @@ const DAY_SECONDS: i64 = 24 * 60 * 60;
 const WARNING_SECONDS_MAX: i64 = 30 * DAY_SECONDS;
 const WARNING_LIFETIME_DIVISOR: i64 = 10;
 
-/// Whether it is time to warn of a certificate. A lifetime of 0 is unknown.
+/// Whether it is time to warn of a certificate.
 pub fn is_due(seconds_left: i64, lifetime_seconds: i64) -> bool {
-    let period = match lifetime_seconds {
-        0 => WARNING_SECONDS_MAX,
-        lifetime => WARNING_SECONDS_MAX.min(lifetime / WARNING_LIFETIME_DIVISOR),
-    };
+    let period = WARNING_SECONDS_MAX.min(lifetime_seconds / WARNING_LIFETIME_DIVISOR);
     seconds_left < period.max(0)
 }
 
@@ -87,7 +84,6 @@ mod tests {
         assert!(is_due(2 * HOUR, DAY_SECONDS));
         assert!(!is_due(31 * DAY_SECONDS, 365 * DAY_SECONDS));
         assert!(is_due(29 * DAY_SECONDS, 365 * DAY_SECONDS));
-        assert!(is_due(29 * DAY_SECONDS, 0), "the member is of an earlier release");
         assert!(is_due(-1, -DAY_SECONDS));
     }
 }

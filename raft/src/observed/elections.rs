@@ -29,7 +29,7 @@ pub struct Election {
 /// Why an election is about to be held before the election timeout.
 #[derive(Debug, Clone)]
 enum Cause {
-    /// The leader hands over, for this reason. A leader of release 0.5 gives none.
+    /// The leader hands over, for this reason.
     Transfer(String),
     /// The leader refuses connections.
     Crash,

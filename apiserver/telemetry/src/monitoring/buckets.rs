@@ -14,7 +14,7 @@ const AUTH_DURATIONS: &[f64] =
     &[0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192, 16.384];
 /// Buckets for admission plugins, in seconds.
 const ADMISSION_DURATIONS: &[f64] = &[0.005, 0.025, 0.1, 0.5, 1.0, 2.5];
-/// Buckets for admission webhooks, in seconds: upstream's, and [`DURATIONS`], which releases up to 0.4 have.
+/// Buckets for admission webhooks, in seconds: upstream's, and [`DURATIONS`], so that they compare with requests.
 const WEBHOOK_DURATIONS: &[f64] = &[
     0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.5, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0,
     20.0, 25.0, 30.0, 45.0, 60.0,

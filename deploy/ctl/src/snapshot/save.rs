@@ -57,8 +57,7 @@ enum Origin {
 struct Saved {
     source: Origin,
     size: u64,
-    /// Members of earlier versions do not report it.
-    revision: Option<u64>,
+    revision: u64,
     /// Without a quorum: how far the member's log reached.
     local_log: Option<LocalLog>,
     /// What a damaged data directory did not give back.
@@ -114,9 +113,7 @@ fn print_result(file: &Path, saved: &Saved, out: Output) {
         Origin::Endpoint(url) => ("endpoint", url),
         Origin::DataDir(path) => ("data_dir", path),
     };
-    let revision = saved
-        .revision
-        .map_or_else(String::new, |revision| format!(" at revision {revision}"));
+    let revision = format!(" at revision {}", saved.revision);
 
     let last_entry = saved.local_log.and_then(|log| log.last);
     if let Some(LogId { term, index, .. }) = last_entry {
@@ -170,7 +167,7 @@ async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<S
     Ok(Saved {
         source: Origin::Endpoint(member.endpoint),
         size,
-        revision: Some(revision),
+        revision,
         local_log: None,
         loss: None,
     })
@@ -216,7 +213,7 @@ fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Re
     Ok(Saved {
         source: Origin::DataDir(data_dir.display().to_string()),
         size,
-        revision: Some(snapshot.revision()),
+        revision: snapshot.revision(),
         local_log: Some(LocalLog {
             last: Some(snapshot.last_entry.into()),
             replayed_entries: snapshot.replayed_entries,
@@ -240,18 +237,14 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
 
     // Members without a leader are asked too, because they wait for an election that is in progress.
     members.sort_by_key(|(endpoint, status)| (client.has_failed(endpoint), status.leader_id == 0));
-    let mut without_quorum: Vec<(&String, u64)> = Vec::new();
+    let mut without_quorum: Vec<&String> = Vec::new();
 
-    for (endpoint, status) in &members {
-        let member = (endpoint, status.revision);
-        match Download::start(client, endpoint, SnapshotRequest { local: false })
-            .await
-            .and_then(|download| download.reaching(status.revision))
-        {
+    for (endpoint, _) in &members {
+        match Download::start(client, endpoint, SnapshotRequest { local: false }).await {
             Ok(download) => return Ok(download),
-            Err(status) if status.code() == Code::Unavailable && !require_quorum => without_quorum.push(member),
+            Err(status) if status.code() == Code::Unavailable && !require_quorum => without_quorum.push(endpoint),
             Err(status) => {
-                without_quorum.extend((status.code() == Code::Unavailable).then_some(member));
+                without_quorum.extend((status.code() == Code::Unavailable).then_some(endpoint));
                 failures.push(rpc_error(endpoint, status).to_string());
             }
         }
@@ -262,11 +255,8 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
     }
 
     let mut downloads = Vec::new();
-    for (endpoint, revision) in without_quorum {
-        match Download::start(client, endpoint, SnapshotRequest { local: true })
-            .await
-            .and_then(|download| download.reaching(revision))
-        {
+    for endpoint in without_quorum {
+        match Download::start(client, endpoint, SnapshotRequest { local: true }).await {
             Ok(download) => downloads.push(download),
             Err(status) => failures.push(rpc_error(endpoint, status).to_string()),
         }
@@ -303,17 +293,6 @@ impl Download {
         Ok(Self { endpoint: endpoint.to_owned(), first, rest, timeout })
     }
 
-    /// Rejects a snapshot below the revision that its member has `reported` before. Members of release 0.3 and earlier
-    /// send one if their database's manifest is damaged.
-    fn reaching(self, reported: u64) -> Result<Self, Status> {
-        match self.first.revision {
-            revision if (1..reported).contains(&revision) => Err(Status::data_loss(format!(
-                "the member's data is corrupt: it is at revision {reported}, but its snapshot ends at {revision}"
-            ))),
-            _ => Ok(self),
-        }
-    }
-
     /// Orders logs as an election does. A snapshot without a log position was confirmed by a quorum, and ranks highest.
     fn rank(&self) -> (u64, u64, u64) {
         let last = self.first.local_log.and_then(|log| log.last);
@@ -323,7 +302,7 @@ impl Download {
     /// Writes the chunks and verifies their checksums.
     async fn write_to(self, file: &mut AtomicFile) -> Result<Saved> {
         let Self { endpoint, first: mut chunk, mut rest, timeout } = self;
-        let revision = Some(chunk.revision).filter(|revision| *revision != 0);
+        let revision = chunk.revision;
         let local_log = chunk.local_log;
         let mut digest = digest::Context::new(&SHA256);
         let mut size = 0_u64;

@@ -27,21 +27,12 @@ done
 [ "$(cat arguments 2>/dev/null)" = "$*" ] || rm -f apiserver.crt apiserver.key
 echo "$*" >arguments
 kuorum pki init --dir . --days "$DAYS" "$@"
-
-# The group may read the front-ends' metrics. It is not a role of the store, so members allow nothing else either.
-# `kuorum pki scraper` issues the same pair, but the image of a rollback to 0.5.0 lacks that command.
-for directory in . store; do
-    [ ! -e $directory/metrics.crt ] || continue
-    issued=$(kuorum kubeconfig --pki-dir $directory --user metrics --group system:monitoring --days "$DAYS")
-    echo "$issued" | sed -n 's/.*client-certificate-data: //p' | base64 -d >$directory/metrics.crt
-    echo "$issued" | sed -n 's/.*client-key-data: //p' | base64 -d >$directory/metrics.key
-done
+kuorum pki scraper --dir . --days "$DAYS"
 
 kuorum pki rotate --dir . --days "$DAYS" --expiring-within "$RENEW_BEFORE_DAYS"
 for signer in $REPLACE_SIGNERS; do kuorum pki replace "$signer" --phase "$REPLACE_PHASE" --dir . --days "$DAYS"; done
 
-# Images up to release 0.4 create no revocation list for the store.
-[ ! -e store/ca.crl ] || cp store/ca.crl ../previous.crl
+cp store/ca.crl ../previous.crl
 store_certificates=$(cat store/*.crt)
 for serial in $REVOKE; do
     # The value is hexadecimal even if it has no letter. With more than 40 digits, it is a fingerprint.
@@ -80,11 +71,8 @@ tls_secret() {
     echo "type: kubernetes.io/tls"
 }
 
-# secrets LIST: all Secrets, with this revocation list for the store if it exists
+# secrets LIST: all Secrets, with this revocation list for the store
 secrets() {
-    store_list=
-    [ ! -e "$1" ] || store_list=ca.crl=$1
-
     # The CAs come first, so that an interrupted run leaves no certificate without them.
     secret "$NAME-pki" archive.tar=../archive.tar
     secret "$NAME-admin" kubeconfig=../kubeconfig
@@ -93,7 +81,7 @@ secrets() {
     tls_secret "$NAME-front-proxy" front-proxy-client front-proxy-ca
     tls_secret "$NAME-apiserver-metrics" metrics ca
     for client in front-end backup operator metrics; do tls_secret "$NAME-store-$client" "store/$client" store/ca; done
-    for member in $MEMBERS; do tls_secret "$member" "store/$member" store/ca "$store_list"; done
+    for member in $MEMBERS; do tls_secret "$member" "store/$member" store/ca "ca.crl=$1"; done
 }
 
 secrets ../previous.crl >../certificates.yaml

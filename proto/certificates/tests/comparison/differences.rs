@@ -8,7 +8,7 @@ struct Difference {
     cases: &'static [(&'static str, &'static str)],
 }
 
-/// What only we accept. Earlier releases served these certificates, and they give nobody more than the CA has signed.
+/// What only we accept. Certificates in use may have these flaws, which give nobody more than the CA has signed.
 const ACCEPTED: &[Difference] = &[
     Difference {
         reason: "a serial number only identifies, and older CAs have issued such ones",
