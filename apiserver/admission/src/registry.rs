@@ -185,9 +185,9 @@ mod tests {
         assert_eq!(PLUGINS.len(), 41);
         assert_eq!(names(&[], &[]).unwrap(), every(|e| matches!(e, On(_))));
 
-        // ImagePolicyWebhook cannot be constructed without configuration.
+        // These two cannot be constructed without configuration.
         let constructible = |mut names: Vec<&'static str>| {
-            names.retain(|name| *name != "ImagePolicyWebhook");
+            names.retain(|name| !["ImagePolicyWebhook", "EventRateLimit"].contains(name));
             names
         };
         let off = constructible(every(|e| matches!(e, Off(_))));

@@ -11,9 +11,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) const FLAG: &str = "admission-control-config-file";
-const VERSIONS: [&str; 3] = ["apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1", UNREGISTERED_VERSION];
-/// kube-apiserver has no admission configuration of this version, but release 0.3 has accepted it.
-const UNREGISTERED_VERSION: &str = "apiserver.config.k8s.io/v1alpha1";
+const VERSIONS: [&str; 2] = ["apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1"];
 /// Plugins that support the legacy format, in which the whole file is their configuration, and that format's top-level
 /// key.
 const LEGACY_FORMATS: [(&str, &str); 2] =
@@ -66,7 +64,6 @@ impl PluginSettings {
             bail!("{cause}, not an AdmissionConfiguration of {}", VERSIONS[0]);
         }
 
-        check_registered(&parsed.api_version, &parsed.kind);
         let mut settings = BTreeMap::new();
         for plugin in parsed.plugins {
             let configuration = match plugin.configuration {
@@ -84,9 +81,7 @@ impl PluginSettings {
                     let resolved = path.parent().unwrap_or(Path::new("")).join(&plugin.path);
                     let file = read(&resolved).with_context(|| plugin.name.clone())?;
                     let (configuration, duplicates) = file.decode::<Value>()?;
-                    if !duplicates.is_empty() {
-                        warn_duplicates(&plugin.name, &duplicates);
-                    }
+                    check_duplicates(&plugin.name, &duplicates)?;
                     configuration
                 }
             };
@@ -143,26 +138,20 @@ pub fn decode_unversioned<T: DeserializeOwned>(settings: Value) -> anyhow::Resul
     Ok(decoded)
 }
 
-/// Logs an error in a plugin's settings that release 0.3 has accepted.
-pub fn warn_refused(plugin: &str, error: &str) {
-    tracing::warn!("kube-apiserver would refuse this admission configuration: {plugin}: {error}");
-}
+/// Fails for duplicate keys in a plugin's own file, unless kube-apiserver decodes that leniently.
+fn check_duplicates(plugin: &str, duplicates: &[StrictError]) -> anyhow::Result<()> {
+    if duplicates.is_empty() {
+        return Ok(());
+    }
 
-fn warn_duplicates(plugin: &str, duplicates: &[StrictError]) {
+    let duplicates = StrictError::join(duplicates);
     let is_lenient = ["EventRateLimit", "PodTolerationRestriction"].contains(&plugin)
         || LEGACY_FORMATS.iter().any(|(legacy, _)| *legacy == plugin);
-    let error = format!("all but the last value are ignored: {}", StrictError::join(duplicates));
-    if is_lenient {
-        tracing::warn!(plugin, "{error}")
-    } else {
-        warn_refused(plugin, &error)
+    if !is_lenient {
+        bail!("{plugin}: strict decoding error: {duplicates}");
     }
-}
-
-fn check_registered(version: &str, kind: &str) {
-    if version == UNREGISTERED_VERSION {
-        warn_refused(kind, &format!("{version} is not registered; use {}", VERSIONS[0]));
-    }
+    tracing::warn!(plugin, "all but the last value are ignored: {duplicates}");
+    Ok(())
 }
 
 /// Checks `apiVersion` and `kind`, and returns the configuration without them.
@@ -183,7 +172,6 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> anyhow::Resul
         bail!("is a {:?}, not one of: {}", format!("{version} {kind}"), supported.join(", "));
     }
 
-    check_registered(&version, &kind);
     Ok(configuration::File::from(settings))
 }
 
@@ -228,6 +216,7 @@ mod tests {
     fn invalid_files_are_rejected() {
         let cases = [
             ("kind: Pod\napiVersion: v1\n".to_owned(), "DIR/main.yaml: is a v1 Pod, not an AdmissionConfiguration"),
+            (HEADER.replace("/v1", "/v1alpha1"), "not an AdmissionConfiguration of apiserver.config.k8s.io/v1"),
             (format!("{HEADER}plugin: []\n"), "unknown field \"plugin\""),
             (format!("{HEADER}plugins: [{{name: A, path: none.yaml}}]\n"), "A: cannot read DIR/none.yaml"),
             (
@@ -239,6 +228,20 @@ mod tests {
             let error = load(&[("main.yaml", &text)]).unwrap_err();
             assert!(error.starts_with("--admission-control-config-file: ") && error.contains(part), "{error}");
         }
+    }
+
+    #[test]
+    fn only_a_lenient_plugin_may_have_duplicate_keys() {
+        let with_duplicates = |plugin: &str| {
+            let main = format!("{HEADER}plugins: [{{name: {plugin}, path: own.yaml}}]");
+            load(&[("main.yaml", &main), ("own.yaml", "a: 1\na: 2")])
+        };
+        assert!(
+            with_duplicates("PodSecurity")
+                .unwrap_err()
+                .contains("PodSecurity: strict decoding error")
+        );
+        assert_eq!(with_duplicates("EventRateLimit").unwrap().get("EventRateLimit"), Some(&json!({"a": 2})));
     }
 
     #[test]
@@ -291,34 +294,49 @@ mod tests {
         });
     }
 
+    /// Builds a chain of one plugin.
+    fn start(plugin: &str, settings: &Value) -> Result<(), String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let plugins = json!([{"name": plugin, "configuration": settings}]);
+        let document = json!({"apiVersion": VERSIONS[0], "kind": "AdmissionConfiguration", "plugins": plugins});
+        std::fs::write(file.path(), document.to_string()).unwrap();
+
+        let config = Config {
+            admission_control: Some(vec![plugin.to_owned()]),
+            admission_control_config_file: Some(file.path().to_owned()),
+            ..Config::default()
+        };
+        crate::Chain::from_config(&config).map(drop).map_err(|error| error.to_string())
+    }
+
     #[test]
-    fn tolerated_errors_and_ignored_settings_get_a_warning() {
+    fn settings_that_kube_apiserver_refuses_are_refused() {
         let quota = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "ResourceQuotaConfiguration", "limitedResources": [{}]});
         let tolerations = json!({"apiVersion": "podtolerationrestriction.admission.k8s.io/v1alpha1", "kind": "Configuration", "whitelist": [{"operator": "Near"}]});
         let security = json!({"apiVersion": "pod-security.admission.config.k8s.io/v1", "kind": "PodSecurityConfiguration", "exemptions": {"namespaces": ["kube-*"]}});
-        let webhook = json!({"apiVersion": UNREGISTERED_VERSION, "kind": "WebhookAdmission"});
+        let webhook =
+            json!({"apiVersion": VERSIONS[0], "kind": "WebhookAdmissionConfiguration", "kubeConfigFile": "a"});
 
-        for (plugin, settings, warning) in [
-            ("ResourceQuota", Some(quota), "would refuse"),
-            ("PodTolerationRestriction", Some(tolerations), "would refuse"),
-            ("PodSecurity", Some(security), "would refuse"),
-            ("ValidatingAdmissionWebhook", Some(webhook), "would refuse"),
-            ("EventRateLimit", None, "would refuse"),
-            ("PodNodeSelector", Some(json!({"podNodeSelectorConfig": {}})), "podNodeSelectorConfig"),
-            ("NodeRestriction", Some(json!({})), "takes no configuration"),
+        for (plugin, settings, reason) in [
+            ("ResourceQuota", quota, "limitedResources[0].resource: Required value"),
+            ("PodTolerationRestriction", tolerations, "whitelist[0].operator"),
+            ("PodSecurity", security, "\"kube-*\" is not a valid name"),
+            ("ValidatingAdmissionWebhook", webhook, "must be an absolute path"),
+            ("EventRateLimit", Value::Null, "limits: Invalid value: must not be empty"),
         ] {
-            let file = tempfile::NamedTempFile::new().unwrap();
-            let plugins = json!([{"name": plugin, "configuration": settings.unwrap_or_default()}]);
-            let document = json!({"apiVersion": VERSIONS[0], "kind": "AdmissionConfiguration", "plugins": plugins});
-            std::fs::write(file.path(), document.to_string()).unwrap();
+            let error = start(plugin, &settings).unwrap_err();
+            assert!(error.contains(reason), "{plugin}: {error}");
+        }
+    }
 
-            let config = Config {
-                admission_control: Some(vec![plugin.to_owned()]),
-                admission_control_config_file: Some(file.path().to_owned()),
-                ..Config::default()
-            };
-            let (chain, log) = logged(|| crate::Chain::from_config(&config));
-            assert!(chain.is_ok() && log.contains(warning), "{plugin}: {log}");
+    #[test]
+    fn ignored_settings_get_a_warning() {
+        for (plugin, settings, warning) in [
+            ("PodNodeSelector", json!({"podNodeSelectorConfig": {}}), "podNodeSelectorConfig"),
+            ("NodeRestriction", json!({}), "takes no configuration"),
+        ] {
+            let (started, log) = logged(|| start(plugin, &settings));
+            assert!(started.is_ok() && log.contains(warning), "{plugin}: {log}");
         }
     }
 }

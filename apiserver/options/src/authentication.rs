@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use kuorum_schema::features::{Features, Gate};
+use kuorum_schema::url::Url;
 
 use crate::{ConfigError, parse_duration};
 
@@ -127,11 +128,20 @@ impl AuthenticationOptions {
         if !self.service_account_jwks_uri.is_empty() && !self.service_account_jwks_uri.starts_with("https://") {
             return invalid("service-account-jwks-uri", "requires https scheme");
         }
+        if let Err(error) = Url::parse_relative(&self.service_account_jwks_uri) {
+            return invalid("service-account-jwks-uri", &format!("is not a URL: {error}"));
+        }
+        if let Some(socket) = &self.service_account_signing_endpoint
+            && socket.strip_prefix('@').is_some_and(|name| !is_abstract_socket_name(name))
+        {
+            return invalid("service-account-signing-endpoint", "is not a valid abstract socket name");
+        }
+
         if self.oidc_issuer_url.is_empty() != self.oidc_client_id.is_empty() {
             return invalid("oidc-issuer-url", "and --oidc-client-id must be specified together");
         }
-        if !self.oidc_issuer_url.is_empty() && self.authentication_config.is_some() {
-            return invalid("authentication-config", "cannot be used with --oidc-* flags");
+        if self.oidc_username_claim.is_empty() {
+            return invalid("oidc-username-claim", "must not be empty");
         }
 
         if self
@@ -159,6 +169,10 @@ impl AuthenticationOptions {
             );
         }
 
+        let uid_headers = &self.requestheader_uid_headers;
+        if !uid_headers.is_empty() && !uid_headers.iter().any(|name| name.eq_ignore_ascii_case("X-Remote-Uid")) {
+            return invalid("requestheader-uid-headers", "lacks X-Remote-Uid, which extension API servers need");
+        }
         if self.requestheader_client_ca_file.is_some() && self.requestheader_username_headers.is_empty() {
             return invalid("requestheader-username-headers", "is required with --requestheader-client-ca-file");
         }
@@ -183,4 +197,9 @@ impl AuthenticationOptions {
             &[]
         }
     }
+}
+
+fn is_abstract_socket_name(name: &str) -> bool {
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
+    name.split('.').all(|part| !part.is_empty() && part.chars().all(is_valid))
 }

@@ -1,7 +1,7 @@
 //! Parses `--feature-gates`. Upstream: `featuregate` in component-base.
 //!
 //! What kube-apiserver would reject, apart from bad syntax, is a warning here: installers pass one list of gates to
-//! every component and release.
+//! every component and release, and a raise of the cluster's release must not keep its front-ends from starting.
 
 use std::collections::BTreeMap;
 
@@ -73,31 +73,6 @@ impl FeatureGates {
             .filter(|gate| gate.support() == Support::Always(false))
             .filter(can_be_on);
         unbuilt.filter(|gate| self.0.get(gate.name()) == Some(&true)).collect()
-    }
-
-    /// Returns the reasons for which kube-apiserver would refuse these settings.
-    pub(crate) fn tolerated_errors(&self, release: Release) -> Vec<String> {
-        let is_on = |gate: Gate| {
-            self.requested(gate, release)
-                .unwrap_or_else(|| Features::defaults(release).enabled(gate))
-        };
-
-        let is_refused = |name: &str, enabled: bool| {
-            let Ok(gate) = name.parse::<Gate>() else {
-                return STAGES.iter().all(|(all, _)| *all != name);
-            };
-
-            let breaks_dependency = match enabled {
-                true => !gate.requires().iter().all(|required| is_on(*required)),
-                false => Gate::all().any(|other| other.requires().contains(&gate) && is_on(other)),
-            };
-            breaks_dependency || gate.spec(release).is_none_or(|spec| spec.locked && spec.default != enabled)
-        };
-
-        let refused = self.0.iter().filter(|(name, enabled)| is_refused(name, **enabled));
-        refused
-            .map(|(name, enabled)| format!("--feature-gates cannot set {name}={enabled} in Kubernetes {release}"))
-            .collect()
     }
 
     /// A gate's own setting takes precedence over that of its stage.

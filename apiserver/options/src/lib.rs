@@ -7,6 +7,7 @@ pub mod audit;
 pub mod authentication;
 pub mod authorization;
 pub mod backends;
+mod conflicts;
 pub mod features;
 pub mod memory;
 pub mod metrics;
@@ -18,7 +19,6 @@ pub mod reported_version;
 pub mod runtime_config;
 pub mod serving;
 pub mod sni;
-mod tolerated;
 pub mod trusted_source;
 mod warnings;
 
@@ -219,7 +219,7 @@ pub struct Config {
     pub emulated_version: Option<Release>,
     /// Kubernetes release, such as 1.35, whose CEL functions new expressions may use. A value that is not the served
     /// release or one of the three before it gets a warning.
-    #[arg(long, value_name = "VERSION", value_delimiter = ',', num_args = 0..=1, help_heading = "APIs and features")]
+    #[arg(long, value_name = "VERSION", value_delimiter = ',', help_heading = "APIs and features")]
     pub min_compatibility_version: Vec<String>,
     /// Comma-separated `Name=true` or `Name=false` pairs. AllAlpha and AllBeta stand for all gates of that stage. A
     /// gate that is unknown, locked or not built gets a warning.
@@ -231,12 +231,12 @@ pub struct Config {
     pub runtime_config: Vec<String>,
     /// For each served beta resource, also serve the more stable versions that later Kubernetes releases add.
     #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
-    #[arg(value_parser = runtime_config::parse_switch, help_heading = "APIs and features")]
+    #[arg(help_heading = "APIs and features")]
     pub emulation_forward_compatible: bool,
     /// Serve the versions of later Kubernetes releases that --runtime-config names, if the served release has the
     /// resource in another version.
     #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
-    #[arg(value_parser = runtime_config::parse_switch, help_heading = "APIs and features")]
+    #[arg(help_heading = "APIs and features")]
     pub runtime_config_emulation_forward_compatible: bool,
 
     /// Built-in controllers to run, in kube-controller-manager's syntax: `*` enables all, `name` enables one, `-name`
@@ -377,7 +377,7 @@ impl Config {
         self.metrics.validate()?;
         self.gates()?;
         self.apis()?;
-        Ok(())
+        self.check_conflicts()
     }
 }
 

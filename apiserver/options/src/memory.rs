@@ -15,7 +15,8 @@ pub struct MemoryOptions {
     pub memory_limit: Option<u64>,
     /// Resources that are served from the store instead of the cache, as `resource[.group]#0`. This applies to custom
     /// resources, ConfigMaps, Secrets, Events, ReplicaSets and ControllerRevisions. Other sizes have no effect.
-    #[arg(long, value_name = "RESOURCE#SIZE", value_delimiter = ',', help_heading = "Storage")]
+    #[arg(long, value_name = "RESOURCE#SIZE", value_delimiter = ',', value_parser = parse_cache_size)]
+    #[arg(help_heading = "Storage")]
     pub watch_cache_sizes: Vec<String>,
 }
 
@@ -26,6 +27,13 @@ impl MemoryOptions {
         sizes
             .rfind(|(name, _)| *name == resource)
             .is_some_and(|(_, size)| size.parse() == Ok(0_u32))
+    }
+}
+
+fn parse_cache_size(text: &str) -> Result<String, &'static str> {
+    match text.split_once('#') {
+        Some((_, size)) if size.parse::<u32>().is_ok() => Ok(text.to_owned()),
+        _ => Err("must be of the form resource[.group]#size"),
     }
 }
 

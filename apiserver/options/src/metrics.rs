@@ -34,17 +34,21 @@ pub struct AllowLists(pub BTreeMap<String, AllowedLabels>);
 impl MetricsOptions {
     /// Validates what needs no file.
     pub fn validate(&self) -> Result<(), ConfigError> {
+        if self.allow_metric_labels_manifest.is_some() && !self.allow_metric_labels.is_empty() {
+            let reason = "cannot be used with --allow-metric-labels".to_owned();
+            return Err(ConfigError::Invalid { flag: "allow-metric-labels-manifest", reason });
+        }
         self.allow_lists_of_flag()?;
         Ok(())
     }
 
-    /// Returns the allow lists of the flag or, without it, of the manifest.
+    /// Returns the allow lists of the manifest or the flag.
     pub fn load_allow_lists(&self) -> Result<AllowLists, ConfigError> {
         match &self.allow_metric_labels_manifest {
-            Some(path) if self.allow_metric_labels.is_empty() => AllowLists::read_manifest(path)
+            Some(path) => AllowLists::read_manifest(path)
                 .with_context(|| path.display().to_string())
                 .map_err(ConfigError::load("allow-metric-labels-manifest")),
-            _ => self.allow_lists_of_flag(),
+            None => self.allow_lists_of_flag(),
         }
     }
 
@@ -164,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manifest_is_read_only_without_the_flag() {
+    fn the_manifest_must_exist_and_excludes_the_flag() {
         let mut options = MetricsOptions {
             allow_metric_labels_manifest: Some("/missing.yaml".into()),
             ..MetricsOptions::default()
@@ -173,6 +177,7 @@ mod tests {
         assert!(error.starts_with("--allow-metric-labels-manifest: /missing.yaml: No such file"), "{error}");
 
         options.allow_metric_labels = vec!["a,b=c".to_owned()];
-        assert_eq!(options.load_allow_lists().unwrap(), flag(&["a,b=c"]).unwrap());
+        let error = options.validate().unwrap_err().to_string();
+        assert!(error.contains("cannot be used with --allow-metric-labels"), "{error}");
     }
 }

@@ -12,7 +12,7 @@ impl Config {
     /// Returns the release that `--min-compatibility-version` names, if the flag is set.
     ///
     /// # Errors
-    /// A warning, if kube-apiserver would refuse the value. The default applies then.
+    /// A warning, if the value is out of range, as it can be after a raise of the release. The default applies then.
     pub fn min_compatibility(&self, served: Release) -> Result<Option<Release>, String> {
         let items = self.min_compatibility_version.iter().map(|item| item.trim());
         let mut releases = items.filter(|item| !item.is_empty()).map(parse_item);
@@ -60,7 +60,7 @@ mod tests {
             let config = config(value);
             let features = config.features(SERVED);
             assert_eq!(features.min_compatibility(), None, "{value}");
-            assert!(config.tolerated_errors(features).concat().contains("from 1.33 to 1.36"), "{value}");
+            assert!(config.warnings(features).concat().contains("from 1.33 to 1.36"), "{value}");
         }
     }
 }

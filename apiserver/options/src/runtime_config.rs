@@ -1,7 +1,6 @@
 //! Parses `--runtime-config`, which turns API versions and resources on and off. Upstream: `MergeAPIResourceConfigs`.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 use kuorum_go_syntax::parse_bool;
 use kuorum_kinds::builtin::GROUP_VERSIONS;
@@ -13,6 +12,7 @@ const ALL: &str = "api/all";
 const GA: &str = "api/ga";
 const BETA: &str = "api/beta";
 const ALPHA: &str = "api/alpha";
+const WILDCARDS: [&str; 4] = [ALL, GA, BETA, ALPHA];
 
 const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io/v1";
 
@@ -53,6 +53,10 @@ impl RuntimeConfig {
         let mut config = RuntimeConfig { settings, ..RuntimeConfig::default() };
         // Upstream ignores this key.
         config.settings.remove("api/legacy");
+
+        if let Some(key) = config.settings.keys().find(|key| !has_known_version(key)) {
+            return Err(format!("the group or version of {key} is unknown"));
+        }
 
         // Clients start their discovery at the core group, and the server's own objects need namespaces.
         if !descriptors().any(|descriptor| descriptor.is_namespace && config.enables(descriptor)) {
@@ -110,26 +114,13 @@ impl RuntimeConfig {
         self.settings.iter().filter_map(warning).collect()
     }
 
-    /// Returns the reasons for which kube-apiserver would refuse these settings.
-    pub(crate) fn tolerated_errors(&self, has_priority_and_fairness: bool) -> Vec<String> {
-        let unknown = self.settings.keys().filter(|key| !has_known_version(key));
-        let mut errors: Vec<_> = unknown
-            .map(|key| format!("--runtime-config has no effect for {key}: the group or version is unknown"))
-            .collect();
-
+    /// Returns the key that turns off the API version of API Priority and Fairness, if one does.
+    pub(crate) fn key_that_disables_flow_control(&self) -> Option<&str> {
         let deciding = [FLOW_CONTROL, GA, ALL]
             .into_iter()
-            .find_map(|key| self.settings.get_key_value(key));
-        if has_priority_and_fairness && let Some((key, false)) = deciding {
-            errors.push(format!("--runtime-config={key}=false conflicts with --enable-priority-and-fairness=true"));
-        }
-        errors
+            .find(|key| self.settings.contains_key(*key))?;
+        (!self.settings[deciding]).then_some(deciding)
     }
-}
-
-/// Parses a flag for forward compatibility. Release 0.4 accepted any value, so an invalid one means false.
-pub(crate) fn parse_switch(text: &str) -> Result<bool, Infallible> {
-    Ok(parse_bool(text).unwrap_or(false))
 }
 
 /// Whether the key covers a resource of any release.
@@ -141,19 +132,23 @@ fn has_known_version(key: &str) -> bool {
     let mut parts = key.split('/');
     let group = parts.next().unwrap_or_default();
     let version = parts.next().unwrap_or_default();
-    [ALL, GA, BETA, ALPHA].contains(&key)
+    WILDCARDS.contains(&key)
         || is_served(&format!("{group}/{version}"))
         || OTHER_VERSIONS
             .iter()
             .any(|(other, versions)| *other == group && versions.contains(&version))
 }
 
-/// A key without a value is on, and the core group may lack its prefix `api/`.
+/// A key without a value is on, unless it is a wildcard. The core group may lack its prefix `api/`.
 fn parse_setting(setting: &str) -> Result<(String, bool), String> {
     let (key, value) = setting.split_once('=').unwrap_or((setting, ""));
     let key = key.trim().trim_start_matches('/');
     let value = value.trim();
-    let enabled = if value.is_empty() { Some(true) } else { parse_bool(value) };
+    let enabled = match value {
+        _ if WILDCARDS.contains(&key) => value.parse().ok(),
+        "" => Some(true),
+        _ => parse_bool(value),
+    };
     let enabled = enabled.ok_or_else(|| format!("the value of {key} is neither true nor false"))?;
     let key = if key == "v1" || key.starts_with("v1/") {
         format!("api/{key}")
@@ -216,7 +211,7 @@ mod tests {
         for (settings, resource, expected) in [
             ("", "batch/v1/jobs", true),
             ("", CLAIMS, false),
-            ("api/all", CLAIMS, true),
+            ("resource.k8s.io/v1beta1", CLAIMS, true),
             ("api/beta=true", CLAIMS, true),
             ("api/alpha=true", CLAIMS, false),
             ("api/beta=false,api/all=true", CLAIMS, false),
@@ -235,13 +230,16 @@ mod tests {
     }
 
     #[test]
-    fn bad_syntax_and_disabled_namespaces_are_rejected() {
+    fn bad_syntax_unknown_versions_and_disabled_namespaces_are_rejected() {
         for (settings, reason) in [
             ("api/all=false", "namespaces"),
             ("v1/namespaces=false", "namespaces"),
             ("apps/v1/Deployments=false", "lower case"),
             ("apps=false", "group/version"),
             ("apps/v1=no", "neither true nor false"),
+            ("api/all", "neither true nor false"),
+            ("batsh/v1=false", "the group or version of batsh/v1 is unknown"),
+            ("batch/v9/jobs=false", "is unknown"),
         ] {
             assert!(parse(settings).unwrap_err().contains(reason), "{settings}");
         }
@@ -250,7 +248,7 @@ mod tests {
     #[test]
     fn keys_that_enable_more_than_is_served_are_named() {
         let warnings = |settings| parse(settings).unwrap().warnings(Features::defaults(Release::new(36))).concat();
-        assert_eq!(warnings("api/all,api/alpha,api/ga,apps/v1,resource.k8s.io/v1beta1,batch/v1beta1=false"), "");
+        assert_eq!(warnings("api/all=true,api/alpha=true,apps/v1,resource.k8s.io/v1beta1,batch/v1beta1=false"), "");
 
         for (settings, warning) in [
             ("batch/v1beta1", "enables batch/v1beta1, but kuorum does not serve it in Kubernetes 1.36"),

@@ -1,8 +1,9 @@
-//! Finds the flags that are valid, but probably do not do what the operator wants. kube-apiserver starts with them too.
+//! Finds the flags that are valid, but probably do not do what the operator wants.
 
 use std::time::Duration;
 
 use kuorum_go_syntax::HostPattern;
+use kuorum_schema::features::Features;
 
 use crate::Config;
 use crate::sni::SniCertKey;
@@ -11,9 +12,21 @@ use crate::sni::SniCertKey;
 const EXTENDED_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl Config {
-    /// Returns the warnings to log at the start.
-    pub fn warnings(&self) -> Vec<String> {
+    /// Returns the warnings to log once the served release is known.
+    pub fn warnings(&self, features: Features) -> Vec<String> {
         let mut warnings = self.missing_standard_headers();
+        warnings.extend(self.gates().unwrap_or_default().warnings(features.release()));
+        warnings.extend(self.apis().unwrap_or_default().warnings(features));
+        warnings.extend(self.min_compatibility(features.release()).err());
+
+        // The deployments always set this flag, and the gate must still be able to turn it off.
+        if self.is_given("requestheader-uid-headers") && self.authentication.uid_headers(features).is_empty() {
+            warnings
+                .push("--requestheader-uid-headers has no effect: the gate RemoteRequestHeaderUID is off".to_owned());
+        }
+        if self.lacks_token_signer() {
+            warnings.push("--service-account-signing-key-file is not set, so no tokens are issued".to_owned());
+        }
         if self.anonymous_auth && !self.serves_anonymous() {
             warnings.push("--anonymous-auth is turned off, because the authorizer AlwaysAllow is in use".to_owned());
         }
@@ -22,6 +35,11 @@ impl Config {
         warnings.extend(self.external_host().err().map(|error| error.to_string()));
         warnings.extend(self.unmatchable_sni_names());
         warnings
+    }
+
+    fn lacks_token_signer(&self) -> bool {
+        let has_external_signer = self.authentication.service_account_signing_endpoint.is_some();
+        self.service_account_signing_key_file.is_none() && !has_external_signer && !self.is_read_only()
     }
 
     fn missing_standard_headers(&self) -> Vec<String> {
@@ -76,6 +94,7 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use kuorum_schema::features::Release;
 
     use super::*;
 
@@ -83,6 +102,17 @@ mod tests {
     struct Cli {
         #[command(flatten)]
         config: Config,
+    }
+
+    fn warnings(flags: &[&str]) -> String {
+        let config = Cli::try_parse_from([&["kuorum"], flags].concat()).unwrap().config;
+        config.warnings(config.features(Release::LATEST)).concat()
+    }
+
+    #[test]
+    fn a_front_end_without_a_signer_says_that_it_issues_no_tokens() {
+        assert!(warnings(&[]).contains("no tokens are issued"));
+        assert_eq!(warnings(&["--service-account-signing-endpoint=@signer"]), "");
     }
 
     #[test]
@@ -98,9 +128,9 @@ mod tests {
             ("--tls-sni-cert-key", "c,k:10.0.0.1", "c,k:a.", "clients ask for \"a\""),
             ("--watch-cache-sizes", "secrets#0", "secrets#100", "does not limit secrets"),
         ] {
-            let warnings = |value| Cli::try_parse_from(["kuorum", flag, value]).unwrap().config.warnings().concat();
-            assert_eq!(warnings(harmless), "");
-            assert!(warnings(doubtful).contains(expected), "{flag}");
+            let with_value = |value| warnings(&["--service-account-signing-key-file=sa.key", flag, value]);
+            assert_eq!(with_value(harmless), "");
+            assert!(with_value(doubtful).contains(expected), "{flag}");
         }
     }
 }

@@ -91,7 +91,7 @@ impl ExecConfig {
             tracing::warn!(fields = StrictError::join(&unknown), "fields of a kubeconfig's exec section are ignored");
         }
         if file.env.iter().any(|variable| variable.name.is_empty()) {
-            tracing::warn!("kube-apiserver would refuse this kubeconfig: a variable in exec.env has no name");
+            bail!("exec plugin: a variable in env has no name");
         }
 
         // A bare name is looked up in `PATH`. Anything else is a path relative to the kubeconfig.

@@ -1,6 +1,7 @@
 //! Parses the parts of a kubeconfig that a server needs: the cluster and user of the current context.
 
-mod warnings;
+mod shape;
+mod validation;
 
 use std::path::{Path, PathBuf};
 
@@ -96,7 +97,10 @@ impl Kubeconfig {
         };
 
         let kubeconfig = Self::from_entries(server, cluster, user, directory)?;
-        warnings::log(&document, cluster, [user], directory);
+        validation::check_document(&document)?;
+        if let Some(conflict) = validation::conflict(cluster, user, directory) {
+            bail!(conflict);
+        }
         Ok(kubeconfig)
     }
 
@@ -271,10 +275,14 @@ impl HostCredentials {
                 .identities
                 .extend(user.client_certificate.as_ref().and_then(|pair| pair.load().ok()));
             users.by_host.insert(name.to_owned(), user);
+
+            // Upstream does not validate these users at its start.
+            if let Some(conflict) = validation::conflict(&Value::Null, &entry["user"], directory) {
+                tracing::warn!(user = name, "in a kubeconfig, {conflict}");
+            }
         }
 
-        let entries = document["users"].as_array().into_iter().flatten();
-        warnings::log(&document, &Value::Null, entries.map(|entry| &entry["user"]), directory);
+        validation::check_document(&document)?;
         Ok(users)
     }
 

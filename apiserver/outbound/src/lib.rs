@@ -11,7 +11,6 @@ mod redirect;
 // Certificates and credentials.
 mod exec;
 mod kubeconfig;
-mod shape;
 mod token_file;
 mod trust;
 

@@ -169,7 +169,7 @@ impl<'a> Flag<'a> {
         if self.has_type::<bool>() {
             Some(parse_bool(value).map_or_else(|| value.to_owned(), |value| value.to_string()))
         } else if self.is_integer() {
-            // Release 0.1 read `010` as decimal, where Go reads octal.
+            // Go reads `010` as octal. It is decimal here, because nobody means a padded port or limit as octal.
             let number = value.parse().ok().or_else(|| parse_integer(value));
             Some(number.map_or_else(|| value.to_owned(), |value| value.to_string()))
         } else if let Some(delimiter) = self.arg.get_value_delimiter() {

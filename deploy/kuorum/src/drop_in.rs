@@ -4,10 +4,10 @@ mod adjust;
 pub mod assets;
 mod compaction;
 pub mod etcd;
+mod lists;
 pub mod tables;
 #[cfg(test)]
 mod tests;
-mod tolerated;
 pub mod unsupported;
 
 use std::ffi::{OsStr, OsString};
@@ -15,8 +15,8 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use clap::Command;
-use kuorum_apiserver_state::documents::git_version;
 use kuorum_cache::kubernetes_version;
+use kuorum_discovery::git_version;
 use kuorum_schema::features::Release;
 
 use crate::command_line::{self, CommandLine, Flag};
@@ -79,7 +79,7 @@ impl Program {
 ///
 /// # Errors
 ///
-/// Fails if a configuration file or a variable cannot be read.
+/// Fails if a list is malformed, or if a configuration file or a variable cannot be read.
 pub fn server_arguments(
     command: &Command,
     server: &Command,
@@ -90,6 +90,7 @@ pub fn server_arguments(
 ) -> Result<Vec<OsString>> {
     let mut line = CommandLine::parse(server, flags);
     drop_overridden_values(&mut line, program);
+    lists::check(&line)?;
 
     let mut variables = Vec::new();
     let is_etcd = program == Some(Program::Etcd);
@@ -120,18 +121,11 @@ pub fn server_arguments(
             value: of_etcd.value.clone().into(),
         })
     };
-    warnings.extend(tolerated::warnings(&line));
 
     let arguments = [prefix, &line.into_arguments()].concat();
     let merged = settings::merge_sources(command.clone(), arguments, variable, warnings)?;
     // The added settings may use Go's spellings too.
     let mut line = CommandLine::parse(server, &merged[prefix.len()..]);
-    let added: Vec<_> = tolerated::warnings(&line)
-        .into_iter()
-        .filter(|text| !warnings.contains(text))
-        .collect();
-    warnings.extend(added);
-
     compaction::pass_to_member(server, &mut line);
     if program.is_some() {
         adjust::apply(server, &mut line, warnings);

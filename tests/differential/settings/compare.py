@@ -33,8 +33,8 @@ def _acceptance(event: str, want: Outcome, got: Outcome) -> list[str]:
     if want.accepted and not got.accepted:
         return [f"only kuorum refuses {event}: {got.message}"]
     if got.accepted and not want.accepted:
-        return [f"only kube-apiserver refuses {event}: {want.message}", f"kuorum warns: {got.message or 'nothing'}"]
-    return [f"both accept {event}, but kuorum warns: {got.message}"] if got.accepted and got.message else []
+        return [f"only kube-apiserver refuses {event}: {want.message}"]
+    return []
 
 
 def _access(want: Outcome, got: Outcome) -> list[str]:

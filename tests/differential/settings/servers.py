@@ -24,7 +24,6 @@ COMMON_FLAGS = [
 # The lines in which the two servers log the result of a reload.
 RELOADED = r"reloaded (authentication|authz) config|Loaded a new CA Bundle|(configuration|client CA) reloaded"
 NOT_RELOADED = r'failed to \w+ authentication config|"reloading authorization config"|failed to reload'
-WARNING = r"kube-apiserver would refuse.*"
 # kuorum reports a reload before it has fetched the keys of the new issuers.
 SETTLE_SECONDS = 3
 
@@ -34,7 +33,7 @@ class Outcome:
     """Of a start or a reload."""
 
     accepted: bool
-    message: str = ""  # The error, or the warning that kube-apiserver would refuse the settings.
+    message: str = ""  # The reason for a refusal.
     access: dict[str, str] = field(default_factory=dict)
 
 
@@ -56,11 +55,11 @@ class Program:
         if not _starts(process, url):
             yield Outcome(False, self._last(r"(?m)(?:err=|^Error: |^error: |^kuorum: |^panic: ).*", process.output()))
             return
-        yield Outcome(True, self._last(WARNING, process.output()), self._access(url, expected[:1]))
+        yield Outcome(True, access=self._access(url, expected[:1]))
         for step, (flag, content) in enumerate(case.reloads[: len(expected) - 1 if expected else None], start=1):
             logged = self._reload(flag, content, process)
             error = self._last(f"(?:{NOT_RELOADED}).*", logged)
-            yield Outcome(not error, error or self._last(WARNING, logged), self._access(url, expected[step:][:1]))
+            yield Outcome(not error, error, self._access(url, expected[step:][:1]))
 
     def prepare(self, case: Case) -> list[str]:
         """Writes the files, and returns the flags."""

@@ -4,9 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kuorum_apiserver_options::Config;
-use kuorum_auth::authn::oidc::{
-    AnonymousSpec, AuthenticationConfiguration, ClaimRule, ConfigError, JwtSpec, Mapping, Oidc,
-};
+use kuorum_auth::authn::oidc::{AnonymousSpec, AuthenticationConfiguration, ConfigError, JwtSpec, Oidc};
 use kuorum_platform::reloading::WatchedFiles;
 
 /// The file of `--authentication-config`.
@@ -42,75 +40,23 @@ impl AuthenticationFile {
     }
 }
 
-/// kube-apiserver refuses the flag beside the field. That is an error here only if the field overrides a `false`.
 fn check_anonymous(config: &Config, anonymous: Option<&AnonymousSpec>) -> Result<(), ConfigError> {
     const REASON: &str =
         "--anonymous-auth flag cannot be set when anonymous field is configured in authentication configuration file";
 
-    let Some(anonymous) = anonymous else { return Ok(()) };
-    if anonymous.enabled && !config.anonymous_auth {
+    let has_flag = config.is_given("anonymous-auth") || !config.anonymous_auth;
+    if has_flag && anonymous.is_some() {
         return Err(ConfigError::Invalid(format!("anonymous: Forbidden: {REASON}")));
-    }
-
-    if config.is_given("anonymous-auth") {
-        tracing::warn!("kube-apiserver would refuse this authentication configuration: {REASON}; the file decides");
     }
     Ok(())
 }
 
 fn check_issuer(config: &Config, issuer: &JwtSpec) -> Result<(), ConfigError> {
-    let url = &issuer.issuer_url;
-    if let Some(flag) = dropped_restriction(config, issuer) {
-        let reason =
-            format!("--{flag} would not be enforced for {url}: move it into the file, which replaces the flag");
+    if issuer.network.is_some() && config.backends.egress_selector_config_file.is_none() {
+        let reason = format!("the egressSelectorType of {} needs --egress-selector-config-file", issuer.issuer_url);
         return Err(ConfigError::Invalid(reason));
     }
-
-    if issuer.network.is_some() && config.backends.egress_selector_config_file.is_none() {
-        tracing::warn!(
-            "kube-apiserver would refuse this authentication configuration: the egressSelectorType of {url} is ignored \
-             without --egress-selector-config-file"
-        );
-    }
     Ok(())
-}
-
-/// Returns an `--oidc-*` flag that restricts tokens or their users, if the issuer lacks that restriction.
-fn dropped_restriction(config: &Config, issuer: &JwtSpec) -> Option<&'static str> {
-    let flags = &config.authentication;
-    let has_rule = |required: (&str, &str)| {
-        let is_same = |rule: &ClaimRule| match rule {
-            ClaimRule::Required { claim, value } => (claim.as_str(), value.as_str()) == required,
-            _ => false,
-        };
-        issuer.claim_rules.iter().any(is_same)
-    };
-
-    let has_prefix = |mapping: Option<&Mapping>, required: &str| {
-        required.is_empty() || matches!(mapping, Some(Mapping::Claim { prefix, .. }) if prefix == required)
-    };
-    let username_prefix = if flags.oidc_username_prefix == "-" {
-        ""
-    } else {
-        &flags.oidc_username_prefix
-    };
-
-    let has_algorithms = issuer
-        .signing_algorithms
-        .iter()
-        .all(|name| flags.oidc_signing_algs.contains(name));
-
-    let restrictions = [
-        ("oidc-required-claim", flags.required_claims().all(has_rule)),
-        ("oidc-username-prefix", has_prefix(Some(&issuer.mappings.username), username_prefix)),
-        ("oidc-groups-prefix", has_prefix(issuer.mappings.groups.as_ref(), &flags.oidc_groups_prefix)),
-        ("oidc-signing-algs", has_algorithms || !config.is_given("oidc-signing-algs")),
-        ("oidc-ca-file", flags.oidc_ca_file.is_none() || issuer.certificate_authority.is_some()),
-    ];
-    restrictions
-        .into_iter()
-        .find(|(_, is_enforced)| !is_enforced)
-        .map(|(flag, _)| flag)
 }
 
 #[cfg(test)]
@@ -152,42 +98,23 @@ mod tests {
     }
 
     #[test]
-    fn the_file_cannot_enable_the_anonymous_access_that_the_flag_disables() {
-        let config = Config { anonymous_auth: false, ..Config::default() };
-        for body in ["anonymous: {enabled: true}", "anonymous: {enabled: true, conditions: [{path: /livez}]}"] {
-            let error = error_message(load(&config, body));
-            assert!(error.contains("--anonymous-auth flag cannot be set"), "{error}");
+    fn the_file_cannot_configure_anonymous_access_beside_the_flag() {
+        for anonymous_auth in [true, false] {
+            let mut config = Config { anonymous_auth, ..Config::default() };
+            config.observability.process.given_flags.insert("anonymous-auth".to_owned());
+            for body in ["anonymous: {enabled: true}", "anonymous: {enabled: false}"] {
+                let error = error_message(load(&config, body));
+                assert!(error.contains("--anonymous-auth flag cannot be set"), "{error}");
+            }
+            assert!(load(&config, "jwt: []").is_ok());
         }
-        assert!(load(&config, "anonymous: {enabled: false}").is_ok());
     }
 
     #[test]
-    fn the_file_cannot_drop_the_restriction_of_a_flag() {
-        let issuer = "issuer: {url: 'https://issuer.example', audiences: [a]}";
-        let lax = format!("jwt: [{{{issuer}, claimMappings: {{username: {{claim: sub, prefix: ''}}}}}}]");
-        let strict = format!(
-            "jwt: [{{{issuer}, claimValidationRules: [{{claim: team, requiredValue: a}}],
-              claimMappings: {{username: {{claim: sub, prefix: 'o:'}}, groups: {{claim: groups, prefix: 'o:'}}}}}}]"
-        );
-        type Change = fn(&mut Config);
-
-        let table: [(&str, Change, bool); 5] = [
-            ("oidc-required-claim", |c| c.authentication.oidc_required_claim = vec!["team=a".to_owned()], true),
-            ("oidc-username-prefix", |c| c.authentication.oidc_username_prefix = "o:".to_owned(), true),
-            ("oidc-groups-prefix", |c| c.authentication.oidc_groups_prefix = "o:".to_owned(), true),
-            ("oidc-ca-file", |c| c.authentication.oidc_ca_file = Some("ca.crt".into()), false),
-            ("oidc-signing-algs", |c| c.authentication.oidc_signing_algs = vec!["ES256".to_owned()], false),
-        ];
-
-        for (flag, change, is_in_strict) in table {
-            let mut config = Config::default();
-            change(&mut config);
-            config.observability.process.given_flags.insert(flag.to_owned());
-            assert!(load(&config, &lax).err().is_some_and(|error| error.to_string().contains(flag)), "{flag}");
-            assert_eq!(load(&config, &strict).is_ok(), is_in_strict, "{flag}");
-            let without_issuers = load(&config, "jwt: []").unwrap();
-            let error = error_message(without_issuers.reload(&config, text(&lax).as_bytes()));
-            assert!(error.contains(&format!("--{flag} would not be enforced")), "{error}");
-        }
+    fn an_issuer_cannot_select_a_network_without_an_egress_selector() {
+        let body = "jwt: [{issuer: {url: 'https://issuer.example', audiences: [a], egressSelectorType: cluster},
+                    claimMappings: {username: {claim: sub, prefix: ''}}}]";
+        let error = error_message(load(&Config::default(), body));
+        assert!(error.contains("needs --egress-selector-config-file"), "{error}");
     }
 }

@@ -35,6 +35,7 @@ use super::versioned::{VersionedRequest, VersionedRequests};
 use crate::latency::Phase;
 use crate::{Review, settings};
 
+/// The kube-apiserver of older releases accepts the second one.
 const SETTINGS_VERSIONS: [(&str, &str); 2] = [
     ("apiserver.config.k8s.io/v1", "WebhookAdmissionConfiguration"),
     ("apiserver.config.k8s.io/v1alpha1", "WebhookAdmission"),
@@ -60,7 +61,7 @@ impl Webhooks {
         let Settings { kube_config_file: file, static_manifests_dir } =
             settings::decode_strict(settings, &SETTINGS_VERSIONS)?;
         if !file.is_empty() && std::path::Path::new(&file).is_relative() {
-            settings::warn_refused(source.plugin, "kubeConfigFile must be an absolute path");
+            anyhow::bail!("kubeConfigFile: Invalid value: {file:?}: must be an absolute path");
         }
 
         let credentials = if file.is_empty() {

@@ -59,12 +59,8 @@ pub struct EventRateLimit(Vec<Enforcer>);
 impl EventRateLimit {
     pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         let Configuration { limits } = settings::decode_lenient(settings, &VERSIONS)?;
-        if settings.is_some() && limits.is_empty() {
+        if limits.is_empty() {
             bail!("limits: Invalid value: must not be empty");
-        }
-
-        if settings.is_none() {
-            settings::warn_refused("EventRateLimit", "it has no configuration, and limits nothing");
         }
         if let Some(index) = limits.iter().position(|limit| limit.qps == 0 || limit.burst == 0) {
             bail!("limits[{index}]: qps and burst must be positive");
@@ -235,7 +231,8 @@ mod tests {
 
     #[test]
     fn invalid_configuration_is_rejected() {
-        assert!(EventRateLimit::new(None).unwrap().0.is_empty());
+        let error = EventRateLimit::new(None).map(drop).unwrap_err().to_string();
+        assert!(error.contains("must not be empty"), "{error}");
         for (bad, expected) in [
             (json!([]), "must not be empty"),
             (json!([{"type": "Odd", "qps": 1, "burst": 1}]), "unknown variant `Odd`"),

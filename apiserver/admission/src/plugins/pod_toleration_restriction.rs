@@ -38,9 +38,9 @@ impl PodTolerationRestriction {
             validate_tolerations(Items::of(&list), Comparisons::Forbidden, &Path::new(field), &mut errors);
         }
 
-        errors
-            .iter()
-            .for_each(|error| settings::warn_refused(plugin.name(), &error.full_message()));
+        if let Some(error) = errors.iter().next() {
+            anyhow::bail!(error.full_message());
+        }
         Ok(plugin)
     }
 

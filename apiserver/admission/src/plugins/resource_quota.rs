@@ -47,10 +47,7 @@ impl ResourceQuota {
     pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         let Configuration { limited_resources } = settings::decode_strict(settings, &VERSIONS)?;
         if let Some(index) = limited_resources.iter().position(|limited| limited.resource.is_empty()) {
-            settings::warn_refused(
-                "ResourceQuota",
-                &format!("limitedResources[{index}] has no resource, and is ignored"),
-            );
+            anyhow::bail!("limitedResources[{index}].resource: Required value");
         }
         Ok(ResourceQuota { limited: limited_resources.into() })
     }

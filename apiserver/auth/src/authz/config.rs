@@ -245,14 +245,19 @@ pub fn parse(text: &[u8], policy_file: Option<&Path>) -> Result<Vec<Mode>, Vec<S
         }
 
         match parse_mode(entry, &field_path, policy_file) {
-            Ok(mode) => {
-                let expected = mode.name().to_lowercase();
-                if !matches!(mode, Mode::Webhook(_)) && entry.name != expected {
-                    warn_refused(&format!("{field_path}.name is ignored, and must be {expected:?}"));
-                }
-                modes.push(mode);
-            }
+            Ok(mode) => modes.push(mode),
             Err(mut message) => errors.append(&mut message),
+        }
+    }
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+
+    // As upstream, the names of the built-in authorizers are compared only in a file that is otherwise valid.
+    for (i, (entry, mode)) in file.authorizers.iter().zip(&modes).enumerate() {
+        let expected = mode.name().to_lowercase();
+        if !matches!(mode, Mode::Webhook(_)) && entry.name != expected {
+            errors.push(format!("authorizers[{i}].name: Invalid value: {:?}: must be {expected:?}", entry.name));
         }
     }
     if errors.is_empty() { Ok(modes) } else { Err(errors) }
@@ -306,10 +311,6 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
 
     let timeout = time("timeout", &hook.timeout);
     let or = |text: &Option<String>, default: &str| match text.as_deref() {
-        Some("") => {
-            warn_refused(&format!("{field_path}: an empty TTL is no duration, and stands for {default}"));
-            default.to_owned()
-        }
         Some(text) if parse_duration(text) != Ok(Duration::ZERO) => text.to_owned(),
         _ => default.to_owned(),
     };
@@ -324,10 +325,8 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
         one_of(field_path, "subjectAccessReviewVersion", &hook.subject_access_review_version, &["v1", "v1beta1"]);
     let version = version.map_err(|message| errors.push(message)).unwrap_or("v1");
     let given = &hook.match_condition_subject_access_review_version;
-    match one_of(field_path, "matchConditionSubjectAccessReviewVersion", given, &["v1"]) {
-        Err(message) if !hook.match_conditions.is_empty() => errors.push(message),
-        Err(message) if !given.is_empty() => warn_refused(&message),
-        _ => {}
+    if !given.is_empty() || !hook.match_conditions.is_empty() {
+        errors.extend(one_of(field_path, "matchConditionSubjectAccessReviewVersion", given, &["v1"]).err());
     }
 
     let policy = one_of(field_path, "failurePolicy", &hook.failure_policy, &["NoOpinion", "Deny"]);
@@ -379,10 +378,6 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
     })
 }
 
-fn warn_refused(problem: &str) {
-    tracing::warn!("kube-apiserver would refuse this authorization configuration: {problem}");
-}
-
 /// Validates that `given` is one of the `known` values and returns it.
 fn one_of(
     field_path: &str,
@@ -401,7 +396,6 @@ fn one_of(
 
 #[cfg(test)]
 mod tests {
-    use kuorum_apiserver_testing::log::logged;
     use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
@@ -537,16 +531,16 @@ authorizers:
     }
 
     #[test]
-    fn errors_that_let_nobody_in_get_a_warning() {
+    fn values_that_would_have_no_effect_are_refused() {
         let (without_conditions, _) = FILE.split_once("    matchConditions:").unwrap();
         let version = "matchConditionSubjectAccessReviewVersion";
         for (text, field) in [
             (FILE.replace("name: node", "name: nodes"), "authorizers[1].name"),
-            (FILE.replace("authorizedTTL: 1m", "authorizedTTL: ''"), "an empty TTL"),
+            (FILE.replace("authorizedTTL: 1m", "authorizedTTL: ''"), "authorizedTTL: Required value"),
             (without_conditions.replace(&format!("{version}: v1"), &format!("{version}: v9")), version),
         ] {
-            let (parsed, log) = logged(|| parse(text.as_bytes(), None));
-            assert!(parsed.is_ok() && log.contains("kube-apiserver would refuse") && log.contains(field), "{log}");
+            let errors = parse(text.as_bytes(), None).unwrap_err().concat();
+            assert!(errors.contains(field), "{errors}");
         }
     }
 }

@@ -1,14 +1,13 @@
 //! Tests of EgressSelectorConfiguration parsing.
 
 use futures_util::stream::{BoxStream, StreamExt};
-use kuorum_schema::json;
+use kuorum_schema::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use kuorum_apiserver_testing::log::logged;
-use kuorum_apiserver_testing::settings::assert_fields_have_effects;
+use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
 use super::*;
 use crate::konnectivity::wire::packet::Kind;
@@ -133,24 +132,24 @@ egressSelections:
         Tunnel::Konnectivity(socket) => format!("{network:?} gRPC {socket}"),
         Tunnel::Closed => unreachable!("no file configures this"),
     };
-    assert_fields_have_effects(&shape(), &[&example], |document| {
+    assert_fields_have_effects(&shape::<file::Configuration>(), &[&example], |document| {
         Some(parse(document.to_string().as_bytes()).ok()?.into_iter().map(describe).collect())
     });
 }
 
 #[test]
-fn errors_that_only_kube_apiserver_refuses_get_a_warning() {
-    for (protocol, transport, warning) in [
-        ("Direct", json!({}), "transport is ignored"),
+fn invalid_connections_are_refused() {
+    for (protocol, transport, reason) in [
+        ("Direct", json!({}), "Direct without a transport"),
         ("GRPC", json!({"uds": {"udsName": ""}}), "udsName is empty"),
         ("GRPC", json!({"uds": {"udsName": "/a", "udsname": "/b"}}), "uds.udsname"),
-        ("HTTPConnect", json!({"uds": {"udsName": "/a"}, "tcp": {}}), "cannot both be set"),
-        ("HTTPConnect", json!({"tcp": {"url": "http://a", "tlsConfig": {}}}), "tlsConfig is ignored"),
+        ("HTTPConnect", json!({"uds": {"udsName": "/a"}, "tcp": {}}), "with uds or tcp"),
+        ("HTTPConnect", json!({"tcp": {"url": "http://a", "tlsConfig": {}}}), "tlsConfig cannot be used"),
         ("HTTPConnect", json!({"tcp": {"url": "https://a"}}), "needs clientCert"),
         ("HTTPConnect", json!({"tcp": {"url": "a:1"}}), "must start with"),
     ] {
-        let (parsed, log) = logged(|| tunnels("cluster", json!({"proxyProtocol": protocol, "transport": transport})));
-        assert!(parsed.is_ok() && log.contains("kube-apiserver would refuse") && log.contains(warning), "{log}");
+        let connection = json!({"proxyProtocol": protocol, "transport": transport});
+        let error = tunnels("cluster", connection).map(drop).unwrap_err();
+        assert!(format!("{error:#}").contains(reason), "{error:#}");
     }
-    assert_eq!(logged(|| tunnels("cluster", json!({"proxyProtocol": "Direct"}))).1, "");
 }

@@ -6,7 +6,6 @@ use anyhow::{Context, bail};
 use http::Uri;
 use http::uri::Authority;
 use kuorum_schema::configuration;
-use kuorum_schema::url::Url;
 use serde::Deserialize;
 
 const VERSIONS: [&str; 3] =
@@ -66,15 +65,6 @@ impl TracingConfig {
 
         let collector = Collector::parse(file.endpoint.as_deref().unwrap_or(default_endpoint))
             .context("endpoint must be host:port, dns:///host:port, unix:///path or unix-abstract:name")?;
-
-        // Upstream takes an endpoint without `//` for a host and port.
-        if let Some(endpoint) = file.endpoint.filter(|endpoint| !endpoint.contains("//"))
-            && Url::parse_relative(&format!("dns://{endpoint}")).is_err()
-        {
-            tracing::warn!(
-                "kube-apiserver would refuse this tracing configuration: endpoint needs // after its scheme"
-            );
-        }
 
         Ok(TracingConfig {
             collector,

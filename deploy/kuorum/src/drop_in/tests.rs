@@ -107,7 +107,8 @@ fn the_kube_apiserver_flags_of_installers_are_accepted() {
             "kubespray",
             "--anonymous-auth=True --profiling=False --enable-aggregator-routing=False --service-account-lookup=True
              --apiserver-count=3 --event-ttl=1h0m0s --request-timeout=120s --audit-log-maxage=30 --kubelet-https=True
-             --tls-cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305 --tls-min-version=VersionTLS12",
+             --tls-cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256
+             --tls-min-version=VersionTLS12",
             "--apiserver-count has no effect",
         ),
         (
@@ -135,51 +136,44 @@ fn the_kube_apiserver_flags_of_installers_are_accepted() {
     }
 }
 
-/// Returns the warnings about what kube-apiserver would refuse in a command line that kuorum must accept.
-fn tolerated(flags: &str) -> String {
-    let (config, warnings) = front_end(&format!("kube-apiserver --service-account-signing-key-file=sa.key {flags}"));
-    config.validate().unwrap();
-    let features = config.features(kuorum_schema::features::Release::new(36));
-    let is_refused = warnings.contains("kube-apiserver would refuse");
-    config
-        .tolerated_errors(features)
-        .into_iter()
-        .chain(is_refused.then_some(warnings))
-        .collect()
+/// Returns why a front-end does not start with these flags, if it does not.
+fn refusal(flags: &str) -> Option<String> {
+    match parse(&format!("kube-apiserver {flags}")) {
+        Ok((Command::Apiserver(args), _)) => args.config.validate().err().map(|error| error.to_string()),
+        Ok(_) => panic!("not a front-end: {flags}"),
+        Err(error) => Some(error),
+    }
 }
 
 #[test]
-fn flags_that_only_kube_apiserver_refuses_get_a_warning() {
-    for (flags, warning) in [
-        ("--oidc-username-claim=sub", "--oidc-username-claim has no effect without"),
-        ("--oidc-groups-claim=g --authentication-config=f", "--oidc-groups-claim has no effect beside"),
-        ("--oidc-issuer-url=https://a --oidc-client-id=a --oidc-username-claim=", "--oidc-username-claim is empty"),
+fn flags_that_kube_apiserver_refuses_are_refused_with_the_reason() {
+    for (flags, reason) in [
+        ("--oidc-username-claim=sub", "are required with --oidc-username-claim"),
+        ("--oidc-groups-claim=g --authentication-config=f", "cannot be used with --oidc-groups-claim"),
+        ("--oidc-issuer-url=https://a --oidc-client-id=a --authentication-config=f", "cannot be used with --oidc-"),
+        ("--oidc-issuer-url=https://a --oidc-client-id=a --oidc-username-claim=", "claim: must not be empty"),
         ("--oidc-issuer-url=https://a --oidc-client-id=a --service-account-issuer=https://a", "is also a"),
-        ("--authorization-webhook-version=v1beta1 --authorization-config=f", "version has no effect beside"),
-        ("--authorization-mode=Node,,RBAC", "of --authorization-mode"),
-        ("--service-account-issuer=", "of --service-account-issuer"),
+        ("--authorization-webhook-version=v1beta1 --authorization-config=f", "with --authorization-webhook-version"),
+        ("--authorization-mode=Node,,RBAC", "has an empty item"),
+        ("--service-account-issuer=", "issuer: must not be empty"),
+        ("--service-account-key-file=", "file: must not be empty"),
         ("--service-account-issuer=a --service-account-issuer=a", "already specified"),
         ("--service-account-issuer=://a", "is not a URL"),
         ("--service-account-jwks-uri=https://%zz", "is not a URL"),
-        ("--service-account-signing-key-file=", "no tokens are issued"),
-        ("--service-account-signing-key-file= --service-account-signing-endpoint=@a/b", "abstract socket"),
+        ("--service-account-signing-endpoint=@a/b", "abstract socket"),
         ("--requestheader-uid-headers=X-Uid", "lacks X-Remote-Uid"),
-        ("--requestheader-uid-headers=X-Remote-Uid --feature-gates=RemoteRequestHeaderUID=false", "is off"),
-        ("--requestheader-allowed-names=a,,b", "of --requestheader-allowed-names"),
-        ("--cors-allowed-origins=^a$,", "of --cors-allowed-origins"),
-        ("--runtime-config=batsh/v1=false", "group or version is unknown"),
-        ("--runtime-config=batch/v9/jobs=false", "group or version is unknown"),
-        ("--runtime-config=api/all", "of --runtime-config"),
+        ("--requestheader-allowed-names=a,,b", "has an empty item"),
+        ("--cors-allowed-origins=^a$,", "has an empty item"),
+        ("--runtime-config=batsh/v1=false", "is unknown"),
         ("--runtime-config=api/ga=false,api/v1=true", "api/ga=false conflicts"),
         ("--runtime-config=flowcontrol.apiserver.k8s.io/v1=false", "conflicts"),
+        ("--emulation-forward-compatible=yes", "invalid value 'yes'"),
         ("--advertise-address=192.0.2.1 --service-cluster-ip-range=fd00::/112", "IP family"),
         ("--tls-cipher-suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "HTTP/2"),
-        ("--feature-gates=Teleport=true", "cannot set Teleport=true"),
-        ("--feature-gates=CRDValidationRatcheting=false", "cannot set"),
-        ("--feature-gates=ClusterTrustBundleProjection=true", "cannot set"),
-        ("--apiserver-count=0", "of --apiserver-count"),
+        ("--watch-cache-sizes=pods", "resource[.group]#size"),
     ] {
-        assert!(tolerated(flags).contains(warning), "{flags}: {}", tolerated(flags));
+        let refusal = refusal(flags).unwrap_or_default();
+        assert!(refusal.contains(reason), "{flags}: {refusal}");
     }
 
     for flags in [
@@ -187,9 +181,9 @@ fn flags_that_only_kube_apiserver_refuses_get_a_warning() {
         "--runtime-config=api/all=true,batch/v1beta1=false,batch/v1/jobs=false --requestheader-allowed-names=",
         "--runtime-config=flowcontrol.apiserver.k8s.io/v1=false --enable-priority-and-fairness=false",
         "--advertise-address=::1 --endpoint-reconciler-type=none --apiserver-count=3",
-        "--feature-gates=AllAlpha=false,CRDValidationRatcheting=true --service-account-issuer=kubernetes",
+        "--feature-gates=AllAlpha=false,Teleport=true --service-account-issuer=kubernetes",
     ] {
-        assert_eq!(tolerated(flags), "", "{flags}");
+        assert_eq!(refusal(flags), None, "{flags}");
     }
 }
 
@@ -280,6 +274,7 @@ fn an_overridden_value_has_no_effect() {
     let (config, _) = front_end(
         "kube-apiserver --enable-garbage-collector=false --enable-garbage-collector=true
          --endpoint-reconciler-type=unknown --endpoint-reconciler-type=none
+         --oidc-issuer-url=https://issuer.example --oidc-client-id=a
          --oidc-required-claim=team=a --oidc-required-claim=site=b --oidc-required-claim=team=c",
     );
     let claims: Vec<_> = config.authentication.required_claims().collect();
@@ -403,8 +398,12 @@ fn a_configuration_file_does_not_drop_a_restriction() {
 }
 
 #[test]
-fn the_spellings_of_release_0_1_keep_their_meaning() {
+fn a_leading_zero_does_not_make_a_number_octal() {
     assert_eq!(member("etcd --snapshot-count=0100").0.snapshot_count, 100);
+}
+
+#[test]
+fn a_variable_of_etcd_can_name_the_settings_file() {
     let (config, warnings) = with_file("name: a", |path| member(&format!("ETCD_CONFIG={path} etcd")));
     assert_eq!((config.name.as_str(), warnings.as_str()), ("a", ""));
 }

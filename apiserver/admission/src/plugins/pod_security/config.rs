@@ -63,12 +63,10 @@ pub fn parse(settings: Option<&Value>) -> anyhow::Result<(Policy, Exemptions)> {
         }
     }
 
-    let namespaces = exemptions.namespaces.iter().filter(|name| !is_dns1123_label(name));
-    for name in namespaces.chain(exemptions.runtime_classes.iter().filter(|name| !is_dns1123_subdomain(name))) {
-        settings::warn_refused(
-            "PodSecurity",
-            &format!("the exemption {name:?} is not a valid name, and matches nothing"),
-        );
+    let namespace = exemptions.namespaces.iter().find(|name| !is_dns1123_label(name));
+    let runtime_class = exemptions.runtime_classes.iter().find(|name| !is_dns1123_subdomain(name));
+    if let Some(name) = namespace.or(runtime_class) {
+        bail!("exemptions: {name:?} is not a valid name");
     }
     Ok((policy, exemptions))
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use kuorum_outbound::TrustError;
 use kuorum_outbound::egress::Network;
-use kuorum_schema::configuration::{self, ConfigDecodeError, StrictError};
+use kuorum_schema::configuration::{self, ConfigDecodeError};
 use kuorum_schema::url::Url;
 use kuorum_schema::yaml::YamlError;
 
@@ -139,23 +139,8 @@ impl AuthenticationConfiguration {
         if kind != "AuthenticationConfiguration" || !known {
             return Err(ConfigError::Invalid(format!("no kind {kind:?} is registered for version {version:?}")));
         }
-        let (file, strict_errors) = file.decode::<file::Configuration>()?;
-
-        // Release 0.3 accepted this field, and ignoring it lets nobody in.
-        let is_tolerated = |error: &StrictError| error.path().ends_with(".claimMappings.uid.prefix");
-        if !strict_errors.iter().all(is_tolerated) {
-            return Err(ConfigError::Invalid(format!("strict decoding error: {}", StrictError::join(&strict_errors))));
-        }
-
-        strict_errors
-            .iter()
-            .for_each(|error| warn_refused(&format!("{error}, which is ignored")));
-        file.validate(disallowed)
+        file.decode_strictly::<file::Configuration>()?.validate(disallowed)
     }
-}
-
-fn warn_refused(problem: &str) {
-    tracing::warn!("kube-apiserver would refuse this authentication configuration: {problem}");
 }
 
 /// Validation errors, each prefixed with its field path.
@@ -197,11 +182,8 @@ fn validate_url(text: &str, disallowed: &[String], field: &str, errors: &mut Err
         );
     }
 
-    if text.parse::<http::Uri>().is_err() {
+    if text.parse::<http::Uri>().is_err() || Url::parse_relative(text).is_err() {
         return errors.invalid(field, text, "not a URL");
-    }
-    if let Err(error) = Url::parse_relative(text) {
-        warn_refused(&format!("{field}: {error}"));
     }
 
     let rest = text.strip_prefix("https://");

@@ -6,8 +6,8 @@ use kuorum_outbound::egress::Network;
 use kuorum_schema::names::validate_domain_prefixed_path;
 use serde::Deserialize;
 
+use super::validate_url;
 use super::{AnonymousSpec, AuthenticationConfiguration, ConfigError, Errors, JwtSpec, SIGNING_ALGORITHMS};
-use super::{validate_url, warn_refused};
 use crate::authn::oidc::mapping::{ClaimRule, Mapping, Mappings, UserRule};
 
 const ISSUERS_MAX: usize = 64;
@@ -400,24 +400,18 @@ fn validate_email(mappings: &Mappings, rules: &[ClaimRule], field: &str, errors:
 
 /// Validates an extra key: a lowercase `domain/path` outside the Kubernetes domains.
 fn validate_extra_key(key: &str, field: &str, errors: &mut Errors) {
-    let Some((domain, path)) = key.split_once('/').filter(|(d, p)| !d.is_empty() && !p.is_empty()) else {
-        return match key {
-            "" => errors.required(field, ""),
-            _ => errors.invalid(field, key, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
-        };
-    };
+    if key.is_empty() {
+        return errors.required(field, "");
+    }
 
     if key.bytes().any(|b| b.is_ascii_uppercase()) {
         errors.invalid(field, key, "must be lowercase");
     }
-
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-._~%!$&'()*+,;=:@/".contains(c);
-    if !domain.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '.') || !path.chars().all(is_valid) {
-        errors.invalid(field, key, "must be a domain-prefixed path (such as \"acme.io/foo\")");
-    } else if let Some((part, detail)) = validate_domain_prefixed_path(key).first() {
-        warn_refused(&format!("{field}: Invalid value: {part:?}: {detail}"));
+    for (part, detail) in validate_domain_prefixed_path(key) {
+        errors.invalid(field, part, detail);
     }
 
+    let domain = key.split('/').next().unwrap_or_default();
     for reserved in ["kubernetes.io", "k8s.io"] {
         if domain == reserved || domain.strip_suffix(reserved).is_some_and(|rest| rest.ends_with('.')) {
             let detail = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use";
@@ -433,7 +427,6 @@ fn compiled(program: Result<Program, CelError>, source: &str, field: &str, error
 
 #[cfg(test)]
 mod tests {
-    use kuorum_apiserver_testing::log::logged;
     use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
@@ -476,16 +469,18 @@ jwt:
     }
 
     #[test]
-    fn errors_that_let_nobody_in_get_a_warning() {
-        for (url, mappings, warning) in [
+    fn a_stray_prefix_and_malformed_names_are_refused() {
+        for (url, mappings, field) in [
             ("https://a", "uid: {claim: a, prefix: p}", "uid.prefix"),
             ("https://a", "extra: [{key: '-a..b/c', valueExpression: claims.a}]", "extra[0].key"),
             ("https://a/%zz", "", "issuer.url"),
         ] {
             let mappings = format!("claimMappings: {{username: {{expression: claims.a}}, {mappings}}}");
             let text = format!("{HEAD}\njwt: [{{issuer: {{url: '{url}', audiences: [a]}}, {mappings}}}]");
-            let (parsed, log) = logged(|| AuthenticationConfiguration::parse(text.as_bytes(), &[]));
-            assert!(parsed.is_ok() && log.contains("kube-apiserver would refuse") && log.contains(warning), "{log}");
+            let error = AuthenticationConfiguration::parse(text.as_bytes(), &[])
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(field), "{error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the fields that a parser passes over, in the files that it reads without a struct.
+//! Finds the fields that the parser passes over, because it reads a kubeconfig without a struct.
 
 use kuorum_schema::Value;
 

@@ -1,11 +1,12 @@
-//! Reports the fields of a kubeconfig that are ignored, and the errors that only kube-apiserver refuses. Upstream:
-//! `ConfirmUsable` and the transport's checks in client-go.
+//! Refuses the kubeconfigs that client-go refuses, and logs the fields that are ignored. Upstream: `ConfirmUsable` and
+//! the transport's checks.
 
 use std::path::Path;
 
+use anyhow::{bail, ensure};
 use kuorum_schema::{Value, json};
 
-use crate::shape::Ignored;
+use super::shape::Ignored;
 
 /// The fields that are read.
 fn shape() -> Value {
@@ -28,25 +29,29 @@ fn shape() -> Value {
     })
 }
 
-/// `cluster` and `users` are the entries of `document` that are in use.
-pub fn log<'a>(document: &Value, cluster: &Value, users: impl IntoIterator<Item = &'a Value>, directory: &Path) {
+/// Checks the whole file, including the entries that are not in use.
+pub fn check_document(document: &Value) -> anyhow::Result<()> {
     let Ignored { unknown, mistyped } = Ignored::find(document, &shape());
     // kubectl writes `preferences: {}` into every file.
     for (path, _) in unknown.iter().filter(|(_, value)| !is_empty(value)) {
         tracing::warn!("the field {path} of a kubeconfig is ignored");
     }
-
-    let mut errors: Vec<_> = mistyped
-        .iter()
-        .map(|path| format!("{path} has the wrong type, and is ignored"))
-        .collect();
-    errors.extend(document_errors(document));
-
-    let of_users = users.into_iter().flat_map(|user| user_errors(user, directory));
-    errors.extend(cluster_errors(cluster).into_iter().chain(of_users).flatten().map(str::to_owned));
-    for error in errors {
-        tracing::warn!("kube-apiserver would refuse this kubeconfig: {error}");
+    if let Some(path) = mistyped.first() {
+        bail!("{path} has the wrong type");
     }
+
+    for (field, expected) in [("apiVersion", "v1"), ("kind", "Config")] {
+        ensure!(is_empty(&document[field]) || document[field] == expected, "{field} must be {expected}");
+    }
+
+    for list in ["clusters", "contexts", "users"] {
+        let mut names = Vec::new();
+        for name in document[list].as_array().into_iter().flatten().map(|entry| &entry["name"]) {
+            ensure!(!names.contains(&name), "{list} has the name {name} twice");
+            names.push(name);
+        }
+    }
+    Ok(())
 }
 
 fn is_empty(value: &Value) -> bool {
@@ -56,49 +61,34 @@ fn is_empty(value: &Value) -> bool {
         || value.as_array().is_some_and(Vec::is_empty)
 }
 
-fn document_errors(document: &Value) -> Vec<String> {
-    let mut errors = Vec::new();
-    for (field, expected) in [("apiVersion", "v1"), ("kind", "Config")] {
-        if !is_empty(&document[field]) && document[field] != expected {
-            errors.push(format!("{field} is ignored, and must be {expected}"));
-        }
-    }
-
-    for list in ["clusters", "contexts", "users"] {
-        let names: Vec<_> = document[list]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(|entry| &entry["name"])
-            .collect();
-        let repeated = names.iter().enumerate().filter(|(index, name)| names[..*index].contains(name));
-        errors.extend(repeated.map(|(_, name)| format!("{list} has the name {name} twice")));
-    }
-    errors
-}
-
-fn cluster_errors(cluster: &Value) -> [Option<&'static str>; 2] {
-    let [file, data] = ["certificate-authority", "certificate-authority-data"].map(|field| !is_empty(&cluster[field]));
-    [
-        (file && data).then_some("certificate-authority is ignored beside certificate-authority-data"),
-        ((file || data) && cluster["insecure-skip-tls-verify"] == true)
-            .then_some("the certificate authority is ignored, because insecure-skip-tls-verify is set"),
-    ]
-}
-
-fn user_errors(user: &Value, directory: &Path) -> [Option<&'static str>; 5] {
+/// Returns the first contradiction within a cluster or a user.
+pub fn conflict(cluster: &Value, user: &Value, directory: &Path) -> Option<&'static str> {
+    let has_ca_file = !is_empty(&cluster["certificate-authority"]);
+    let has_ca_data = !is_empty(&cluster["certificate-authority-data"]);
+    let skips_verification = cluster["insecure-skip-tls-verify"] == true;
     let has = |field: &str| !is_empty(&user[field]);
-    let lacks_token_file = user["tokenFile"].as_str().is_some_and(|file| !directory.join(file).exists());
-    [
-        (has("client-certificate") && has("client-certificate-data"))
-            .then_some("client-certificate is ignored beside client-certificate-data"),
-        (has("client-key") && has("client-key-data")).then_some("client-key is ignored beside client-key-data"),
-        ((has("token") || has("tokenFile")) && (has("username") || has("password")))
-            .then_some("username and password are ignored beside a token"),
-        (lacks_token_file && !has("token")).then_some("tokenFile does not exist"),
-        (!has("as") && (has("as-uid") || has("as-groups") || has("as-user-extra")))
-            .then_some("as-uid, as-groups and as-user-extra need as"),
-    ]
+    let lacks_token_file =
+        has("tokenFile") && user["tokenFile"].as_str().is_some_and(|file| !directory.join(file).exists());
+
+    let rules = [
+        (has_ca_file && has_ca_data, "certificate-authority conflicts with certificate-authority-data"),
+        ((has_ca_file || has_ca_data) && skips_verification, "a CA conflicts with insecure-skip-tls-verify"),
+        (
+            has("client-certificate") && has("client-certificate-data"),
+            "client-certificate conflicts with client-certificate-data",
+        ),
+        (has("client-key") && has("client-key-data"), "client-key conflicts with client-key-data"),
+        (
+            (has("token") || has("tokenFile")) && (has("username") || has("password")),
+            "username and password conflict with a token",
+        ),
+        (lacks_token_file && !has("token"), "tokenFile does not exist"),
+        (
+            !has("as") && (has("as-uid") || has("as-groups") || has("as-user-extra")),
+            "as-uid, as-groups and as-user-extra need as",
+        ),
+    ];
+    rules.into_iter().find_map(|(is_broken, reason)| is_broken.then_some(reason))
 }
 
 #[cfg(test)]
@@ -147,21 +137,32 @@ users: [{{name: c, user: {{{user}}}}}]"
     }
 
     #[test]
-    fn ignored_fields_and_tolerated_errors_are_logged() {
+    fn ignored_fields_are_logged_without_their_values() {
         let log =
             |cluster, user| logged(|| Kubeconfig::parse(text(cluster, user).as_bytes(), Path::new("")).unwrap()).1;
         for (cluster, user, warning) in [
             ("certificate-authorty: a", "", "clusters[0].cluster.certificate-authorty of a kubeconfig is ignored"),
-            ("insecure-skip-tls-verify: 'true'", "", "has the wrong type"),
-            ("certificate-authority: a, insecure-skip-tls-verify: true", "", "the certificate authority is ignored"),
-            ("", "token: secret, username: a", "ignored beside a token"),
-            ("", "tokenFile: /nonexistent", "does not exist"),
-            ("", "as-groups: [a]", "need as"),
             ("", "Token: secret", "users[0].user.Token"),
         ] {
             let log = log(cluster, user);
             assert!(log.contains(warning) && !log.contains("secret"), "{warning}: {log}");
         }
         assert_eq!(log("certificate-authority: a", "token: a, extensions: []"), "");
+    }
+
+    #[test]
+    fn what_client_go_refuses_is_refused() {
+        for (text, reason) in [
+            (text("insecure-skip-tls-verify: 'true'", ""), "has the wrong type"),
+            (text("certificate-authority: a, insecure-skip-tls-verify: true", ""), "a CA conflicts"),
+            (text("", "token: secret, username: a"), "conflict with a token"),
+            (text("", "tokenFile: /nonexistent"), "does not exist"),
+            (text("", "as-groups: [a]"), "need as"),
+            (text("", "").replace("kind: Config", "kind: Pod"), "kind must be Config"),
+            (text("", "").replace("users: [", "users: [{name: c}, "), "has the name \"c\" twice"),
+        ] {
+            let error = Kubeconfig::parse(text.as_bytes(), Path::new("")).unwrap_err().to_string();
+            assert!(error.contains(reason) && !error.contains("secret"), "{reason}: {error}");
+        }
     }
 }
