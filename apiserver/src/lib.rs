@@ -11,6 +11,7 @@ pub mod write;
 pub mod subresources;
 pub mod verbs;
 pub mod virtual_resources;
+mod websocket;
 
 // HTTP
 pub mod connection;

@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use kuorum_apiserver_state::response::compression::Encoder;
+use kuorum_apiserver_http::response::gzip::Encoder;
 use kuorum_benches::load::args::ObjectKind;
 use kuorum_benches::load::objects::manifest;
 

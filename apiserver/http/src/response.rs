@@ -1,5 +1,6 @@
-//! Response encoding: formats, errors, warnings and ETags.
+//! Response encoding: formats, gzip, errors, warnings and ETags.
 
+pub mod gzip;
 pub mod protobuf;
 pub mod reencode;
 pub mod respond;

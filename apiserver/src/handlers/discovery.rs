@@ -8,8 +8,8 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_state::custom;
-use kuorum_apiserver_state::documents::{aggregated, encode, git_version, groups};
 use kuorum_apiserver_state::objects::wait_loaded;
+use kuorum_discovery::{aggregated, encode, git_version, groups};
 use kuorum_schema::features::Gate;
 use kuorum_schema::json;
 

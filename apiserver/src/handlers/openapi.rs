@@ -4,13 +4,13 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_ENCODING, EXPIRES, LOCATION, VARY};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use kuorum_apiserver_http::request::negotiate;
+use kuorum_apiserver_http::response::gzip::accepts_gzip;
 use kuorum_apiserver_http::response::respond::{self, empty, with_etag};
 use kuorum_apiserver_http::response::{HandlerResponse, Response};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::backends::extension::forward;
 use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_state::custom;
-use kuorum_apiserver_state::response::compression;
 use kuorum_schema::openapi::Encoding;
 
 /// Serves a path under `/openapi`. Like kube-apiserver, accepts any method.
@@ -43,7 +43,7 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
     }
 
     let requested = path.to_owned();
-    let compressed = compression::accepts_gzip(headers);
+    let compressed = accepts_gzip(headers);
     // Building a document takes milliseconds of CPU, so it runs off the worker threads.
     let built = tokio::task::spawn_blocking(move || {
         let document = match requested.as_str() {

@@ -17,12 +17,12 @@ use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::context::{Request, ResourceRequest};
 use kuorum_apiserver_state::custom::{self, Freshness};
 use kuorum_apiserver_state::objects::wait_loaded;
-use kuorum_apiserver_state::response::websocket;
 use kuorum_kinds::descriptor::{Backend, Subresource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
 use kuorum_schema::features::Gate;
 
+use crate::websocket;
 use crate::{subresources, verbs, virtual_resources};
 use route::Route;
 

@@ -11,7 +11,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::clock::{unix_now, unix_seconds};
 use kuorum_apiserver_state::context::Request;
-use kuorum_apiserver_state::documents::{encode, git_version};
+use kuorum_discovery::{encode, git_version};
 use kuorum_schema::features::Gate;
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};

@@ -1,14 +1,30 @@
-//! Compression stage: compresses large responses with gzip.
+//! Compression stage: gzip for large responses, as in kube-apiserver: above 128 KiB, if the client accepts it.
+//!
+//! A lazily generated body is compressed lazily, so a slow client holds only one chunk.
 
 use std::sync::Arc;
 
-use kuorum_apiserver_http::body::Payload;
+use bytes::Bytes;
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, VARY};
+use http::{HeaderMap, HeaderValue};
+use kuorum_apiserver_http::body::delivery::SendLimits;
+use kuorum_apiserver_http::body::{Body, Payload};
 use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_http::response::gzip::{Encoder, accepts_gzip};
+use kuorum_apiserver_overload::cpu_isolation;
 use kuorum_apiserver_state::context::ReceivedRequest;
-use kuorum_apiserver_state::response::compression::compress;
 use kuorum_schema::features::Gate;
 
 use super::Stage;
+
+/// Smaller bodies are not worth the CPU.
+const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
+/// Size of the input chunks.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Compressed data is sent in parts of this size, each of which may cost two thread switches.
+const PART_BYTES: usize = 128 * 1024;
+/// Approximate memory use of an encoder.
+const ENCODER_BYTES: usize = 512 << 10;
 
 pub struct Compression<N>(pub N);
 
@@ -19,5 +35,145 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
             compress(&request.parts().headers, &mut response);
         }
         response
+    }
+}
+
+/// Compresses the response if it is large enough and the client accepts gzip. A watch compresses its own events.
+fn compress(request_headers: &HeaderMap, response: &mut Response) {
+    let headers = response.headers();
+    let body = response.body();
+    let small = http_body::Body::size_hint(body)
+        .upper()
+        .is_some_and(|n| n <= COMPRESS_BYTES_MIN);
+    if small || body.is_open_ended() || headers.contains_key(CONTENT_ENCODING) || !accepts_gzip(request_headers) {
+        return;
+    }
+
+    let mut body = std::mem::replace(response.body_mut(), Body::empty());
+    // The length of a lazy body is unknown, so it is read up to the threshold first.
+    let mut head = Vec::new();
+    let mut size = 0u64;
+    while size <= COMPRESS_BYTES_MIN {
+        let Some(part) = body.next_ready() else { break };
+        size += part.len() as u64;
+        head.push(part);
+    }
+
+    if size <= COMPRESS_BYTES_MIN {
+        *response.body_mut() = Body::chunks(head);
+        return;
+    }
+
+    if let Some(limits) = response.extensions_mut().get_mut::<SendLimits>() {
+        // For a fully buffered body, `head` is the entire body.
+        limits.held_bytes += size as usize + ENCODER_BYTES;
+    }
+
+    *response.body_mut() = Body::pull(Gzip {
+        current: Bytes::new(),
+        input: head.into_iter(),
+        rest: Some(body),
+        encoder: Some(Encoder::default()),
+    });
+
+    let headers = response.headers_mut();
+    headers.remove(CONTENT_LENGTH);
+    headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
+}
+
+/// Compresses a body lazily. Yields an empty part if the time slice ends before there is any output.
+struct Gzip {
+    /// The remainder of the input part that is being compressed.
+    current: Bytes,
+    input: std::vec::IntoIter<Bytes>,
+    rest: Option<Body>,
+    encoder: Option<Encoder>,
+}
+
+impl Gzip {
+    fn next_input(&mut self) -> Option<Bytes> {
+        if self.current.is_empty() {
+            self.current = self.input.next().or_else(|| self.rest.as_mut()?.next_ready())?;
+        }
+        Some(self.current.split_to(self.current.len().min(CHUNK_BYTES)))
+    }
+}
+
+impl Iterator for Gzip {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        loop {
+            let Some(part) = self.next_input() else {
+                return Some(self.encoder.take()?.finish().into());
+            };
+
+            let encoder = self.encoder.as_mut()?;
+            encoder.write(&part);
+            if encoder.output.len() >= PART_BYTES {
+                let next = Vec::with_capacity(PART_BYTES + CHUNK_BYTES);
+                return Some(std::mem::replace(&mut encoder.output, next).into());
+            }
+            if cpu_isolation::should_yield() {
+                return Some(Bytes::new());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::header::ACCEPT_ENCODING;
+    use std::io::Read;
+
+    fn accept_encoding(encoding: &'static str) -> HeaderMap {
+        let mut h = HeaderMap::new();
+        h.insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding));
+        h
+    }
+
+    #[test]
+    fn base64_shrinks_to_about_three_quarters() {
+        use base64::Engine;
+        let noise: Vec<u8> = std::iter::repeat_with(rand::random).take(300_000).collect();
+        let mut response = http::Response::new(Body::full(base64::engine::general_purpose::STANDARD.encode(noise)));
+        compress(&accept_encoding("gzip"), &mut response);
+        let sent: usize = std::iter::from_fn(|| response.body_mut().next_ready())
+            .map(|part| part.len())
+            .sum();
+        assert!(sent < 320_000, "{sent}");
+    }
+
+    #[test]
+    fn compresses_only_large_bodies_when_gzip_is_accepted() {
+        let text = "0123456789".repeat(20_000);
+        for (encoding, size, want) in [
+            ("gzip", text.len(), true),
+            ("gzip", 1000, false),
+            ("br", text.len(), false),
+            ("gzip;q=0", text.len(), false),
+        ] {
+            let body = Bytes::copy_from_slice(&text.as_bytes()[..size]);
+            let mut response = http::Response::new(Body::pull(std::iter::once(body)));
+            response.extensions_mut().insert(SendLimits::default());
+            compress(&accept_encoding(encoding), &mut response);
+            assert_eq!(response.extensions().get::<SendLimits>().unwrap().held_bytes > size, want);
+            assert_eq!(response.headers().contains_key(CONTENT_ENCODING), want, "{encoding} {size}");
+
+            let mut sent = Vec::new();
+            while let Some(part) = response.body_mut().next_ready() {
+                sent.extend_from_slice(&part);
+            }
+
+            let mut plain = Vec::new();
+            if want {
+                flate2::read::GzDecoder::new(&sent[..]).read_to_end(&mut plain).unwrap();
+            } else {
+                plain = sent;
+            }
+            assert_eq!(plain, &text.as_bytes()[..size]);
+        }
     }
 }

@@ -1,9 +1,7 @@
-//! Responses with objects: their versions, their views (Table, metadata), compression and WebSockets.
+//! Responses with objects: their versions, and their views (Table, metadata).
 
 pub mod api_response;
-pub mod compression;
 pub mod partial;
 pub mod render;
 pub mod served_json;
 pub mod table;
-pub mod websocket;

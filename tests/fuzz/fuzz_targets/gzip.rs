@@ -7,7 +7,7 @@
 use std::io::Read;
 
 use flate2::bufread::GzDecoder;
-use kuorum_apiserver_state::response::compression::Encoder;
+use kuorum_apiserver_http::response::gzip::Encoder;
 use kuorum_fuzz::{Step, add_recorded_seeds};
 use libfuzzer_sys::fuzz_target;
 

@@ -11,7 +11,6 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::backends::proxy;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::fence;
-use kuorum_apiserver_state::response::websocket;
 use kuorum_kinds::field::{Errors, FieldError};
 use kuorum_outbound::redirect_target;
 use kuorum_schema::api::core_v1::Pod;
@@ -21,6 +20,7 @@ use kuorum_schema::time::Timestamp;
 
 use super::get_cached;
 use super::kubelet::{Kubelet, kubelet_of, resolve_container};
+use crate::websocket;
 
 const ALL_STREAMS: &str = "All";
 const STREAMS: [&str; 3] = [ALL_STREAMS, "Stderr", "Stdout"];

@@ -7,13 +7,13 @@ use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::backends::proxy;
 use kuorum_apiserver_state::context::ResourceRequest;
-use kuorum_apiserver_state::response::websocket;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions};
 use kuorum_schema::features::Gate;
 
 use super::kubelet::{Kubelet, kubelet_of, resolve_container};
 use super::{get_cached, translate, tunnel};
+use crate::websocket;
 
 /// Maximum size of a WebSocket message from a client; Go's limit.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;

@@ -14,7 +14,6 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::backends::pipe::{self, Backlog, Throttle};
 use kuorum_apiserver_state::backends::proxy;
 use kuorum_apiserver_state::context::Request;
-use kuorum_apiserver_state::response::websocket::{self, Socket};
 use kuorum_outbound::redirect_target;
 use kuorum_schema::api::core_v1::PodExecOptions;
 use kuorum_schema::api::meta_v1::{Status, StatusDetails};
@@ -28,6 +27,7 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
 use super::spdy::{self, Frame};
 use super::streams::MESSAGE_BYTES_MAX;
+use crate::websocket::{self, Socket};
 
 pub const PROTOCOL: &str = "v5.channel.k8s.io";
 const OFFERED: [&str; 5] = [PROTOCOL, "v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io"];

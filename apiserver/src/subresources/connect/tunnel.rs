@@ -10,12 +10,12 @@ use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::backends::pipe::{self, Throttle};
 use kuorum_apiserver_state::backends::proxy::{self, OutgoingRequest};
 use kuorum_apiserver_state::context::Request;
-use kuorum_apiserver_state::response::websocket::{self, Socket};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_tungstenite::tungstenite::Message;
 
 use super::spdy;
 use super::streams::MESSAGE_BYTES_MAX;
+use crate::websocket::{self, Socket};
 
 const PREFIX: &str = "SPDY/3.1+";
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use http::StatusCode;
 use kuorum_apiserver_http::audit;
 use kuorum_apiserver_http::request::negotiate::Format;
+use kuorum_apiserver_http::response::gzip::accepts_gzip;
 use kuorum_apiserver_http::response::{Response, respond};
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::cpu_isolation;
 use kuorum_apiserver_state::context::{OwnedRequest, ResourceRequest};
 use kuorum_apiserver_state::conversion;
-use kuorum_apiserver_state::response::compression;
 use kuorum_apiserver_state::response::render::Renderer;
 use kuorum_cache::Object;
 
@@ -91,7 +91,7 @@ fn encode(request: &ResourceRequest<'_>, renderer: Renderer, page: Page) -> Resp
         Format::Json if !accept.pretty => (0, list.into_body()),
         Format::Protobuf => {
             let list = list.into_protobuf();
-            (list.unshared_bytes(), list.into_body(compression::accepts_gzip(request.headers)))
+            (list.unshared_bytes(), list.into_body(accepts_gzip(request.headers)))
         }
         // An audit event needs the list as compact JSON, from which the response is then converted.
         _ if list.is_empty() || audit::wants_response_object() => {

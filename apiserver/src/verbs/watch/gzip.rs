@@ -15,9 +15,8 @@ use http::header::{CONTENT_ENCODING, VARY};
 use kuorum_apiserver_http::body::Body;
 use kuorum_apiserver_http::request::upgrade::is_websocket;
 use kuorum_apiserver_http::response::Response;
+use kuorum_apiserver_http::response::gzip::{GZIP_HEAD, accepts_gzip, deflate_blocks, gzip_tail};
 use kuorum_apiserver_state::context::ResourceRequest;
-use kuorum_apiserver_state::documents::compressed::{GZIP_HEAD, deflate_blocks, gzip_tail};
-use kuorum_apiserver_state::response::compression::accepts_gzip;
 use kuorum_schema::features::Gate;
 
 use super::EventStream;

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_cache::{Object, Observer};
+use kuorum_discovery::merged::{ExtensionDocuments, MergedDocuments};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiregistration_v1::APIService;
 use kuorum_schema::request::Dependency;
@@ -14,7 +15,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use super::ServedKinds;
-use crate::documents::merged::{ExtensionDocuments, MergedDocuments};
 
 /// Maximum number of requests waiting for response headers from one server. Further requests get 503.
 const WAITING_MAX: usize = 1024;

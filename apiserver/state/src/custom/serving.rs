@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_cache::{Object, ResourceSpec};
+use kuorum_discovery::Documents;
 use kuorum_kinds::custom::{self, Crd, conditions};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
@@ -19,7 +20,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::app::crds::ChangedCrds;
 use crate::app::{App, ServedKinds, caching, resource_spec};
-use crate::documents::Documents;
 
 /// How long the objects of new kinds may take to load.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);

@@ -15,8 +15,8 @@ use kuorum_schema::api::meta_v1::{APIGroup, APIGroupList, GroupVersionForDiscove
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::{Value, json, object};
 
-use super::compressed::Document;
-use super::{Documents, aggregated, encode, openapi};
+use crate::compressed::Document;
+use crate::{Documents, aggregated, encode, openapi};
 
 /// The documents fetched for one APIService.
 #[derive(Clone, Default, PartialEq)]

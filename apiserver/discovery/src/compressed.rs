@@ -3,22 +3,17 @@
 //! A large document is joined from separately compressed [`CompressedPart`]s. When one of a thousand CRDs changes, the
 //! others are neither encoded nor compressed again.
 
-use std::io::{Read, Write};
+use std::io::Read;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, Digest, SHA512, digest};
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use flate2::write::DeflateEncoder;
 use flate2::{Compression, Crc};
+use kuorum_apiserver_http::response::gzip::{GZIP_HEAD, deflate_blocks, gzip_tail};
 use kuorum_schema::bug::OrReportBug;
 
-use crate::documents::{hash, hex};
-
-/// The gzip header: deflate, no file name, no timestamp, unknown OS.
-pub const GZIP_HEAD: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
-/// An empty final deflate block.
-const LAST_BLOCK: [u8; 2] = [3, 0];
+use crate::{hash, hex};
 
 /// A gzip-compressed document.
 #[derive(Clone)]
@@ -67,22 +62,6 @@ impl CompressedPart {
             digest: digest(&SHA512, text),
         }
     }
-}
-
-/// Compresses `text` into complete deflate blocks, none of which is final or refers to earlier data.
-pub fn deflate_blocks(text: &[u8], level: Compression) -> Vec<u8> {
-    let mut encoder = DeflateEncoder::new(Vec::new(), level);
-    // Writing to memory does not fail.
-    let blocks = encoder
-        .write_all(text)
-        .and_then(|()| encoder.flush())
-        .map(|()| std::mem::take(encoder.get_mut()));
-    blocks.unwrap_or_default()
-}
-
-/// Returns the end of a gzip stream whose content has the checksum `crc`.
-pub fn gzip_tail(crc: &Crc) -> Vec<u8> {
-    [&LAST_BLOCK[..], &crc.sum().to_le_bytes(), &crc.amount().to_le_bytes()].concat()
 }
 
 fn join(parts: &[&CompressedPart]) -> Bytes {

@@ -5,7 +5,7 @@ use flate2::Crc;
 use super::base64_block;
 use super::block::Block;
 use super::matcher::Matcher;
-use crate::documents::compressed::{GZIP_HEAD, gzip_tail};
+use super::{GZIP_HEAD, gzip_tail};
 
 /// In a smaller block, the codes would take a notable share of both the size and the time.
 const BLOCK_BYTES: usize = 80 << 10;

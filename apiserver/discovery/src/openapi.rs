@@ -17,8 +17,8 @@ use kuorum_schema::openapi::{self, Builder, CustomSchema, Encoding, v2_frame};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::compressed::{CompressedPart, Document, hash_parts};
-use crate::documents::{git_version, hex};
+use crate::compressed::{CompressedPart, Document, hash_parts};
+use crate::{git_version, hex};
 
 /// The documents of one registry. Cheap to clone.
 #[derive(Clone)]
@@ -422,7 +422,7 @@ mod tests {
     use kuorum_schema::Value;
 
     use super::*;
-    use crate::documents::hash;
+    use crate::hash;
 
     fn registry() -> Registry {
         Registry::builtin().unwrap()

@@ -22,6 +22,7 @@ use kuorum_apiserver_http::body::part::BodyPart;
 use kuorum_apiserver_http::request::negotiate::Format;
 use kuorum_apiserver_http::request::upgrade::is_websocket;
 use kuorum_apiserver_http::response::{RejectedUpgrade, Response, respond};
+use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_schema::cbor;
 use kuorum_schema::url::Url;
 use tokio::time::timeout;
@@ -29,8 +30,6 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
-
-use crate::context::ReceivedRequest;
 
 /// Clients are not expected to send data. A larger message closes the connection.
 const RECEIVED_BYTES_MAX: usize = 4096;
