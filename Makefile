@@ -85,10 +85,9 @@ test-all: setup-build setup-test ## Also run the long tests: torture, containers
 .PHONY: check
 check: setup-build setup-check ## Check formatting, dependency rules, lints and rustdoc; changes nothing
 	cargo fmt --all --check
-	cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
 	deploy/scripts/deny
 	deploy/scripts/lint-scripts
-	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e -- -D warnings
+	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e,kuorum-fuzz/targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps --document-private-items
 
 .PHONY: advisories
@@ -103,8 +102,7 @@ check-macos: setup-build ## Type-check the product for macOS
 .PHONY: fix
 fix: setup-build ## Format the code and apply clippy's automatic fixes
 	cargo fmt --all
-	cargo fmt --manifest-path tests/fuzz/Cargo.toml
-	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e --fix --allow-dirty --allow-staged
+	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e,kuorum-fuzz/targets --fix --allow-dirty --allow-staged
 
 .PHONY: docs
 docs: setup-build ## Regenerate docs/reference (flags, ctl, metrics) and the catalog's descriptions
@@ -208,7 +206,7 @@ simulate: setup-build ## Run SEEDS (100) deterministic simulations from seed FIR
 .PHONY: fuzz
 fuzz: setup-build setup-fuzz ## Fuzz the parsers of client input, SECONDS (60) per target; TARGET=yaml for one
 	for target in $(or $(TARGET),$$(cargo fuzz list --fuzz-dir tests/fuzz)); do \
-	  cargo fuzz run --fuzz-dir tests/fuzz --sanitizer none $$target -- -max_total_time=$(or $(SECONDS),60) -timeout=10; \
+	  cargo fuzz run --fuzz-dir tests/fuzz --features fuzzer --sanitizer none $$target -- -max_total_time=$(or $(SECONDS),60) -timeout=10; \
 	done
 
 .PHONY: setup-build
