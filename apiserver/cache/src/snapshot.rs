@@ -29,22 +29,27 @@ pub(crate) struct ResourceState {
     pub changed: u64,
     /// The size of the bodies that the objects lack. Invariant: it is the sum of their [`Object::evicted_bytes`].
     pub evicted_bytes: usize,
+    /// Invariant: it is the sum of the objects' [`Object::json_len`].
+    pub json_bytes: usize,
 }
 
 impl ResourceState {
     /// `objects` must be in key order.
     pub fn new(objects: Vec<Arc<Object>>, changed: u64) -> Self {
         let evicted_bytes = objects.iter().map(|object| object.evicted_bytes()).sum();
+        let json_bytes = objects.iter().map(|object| object.json_len()).sum();
         ResourceState {
             objects: ObjectTree::from_sorted(objects),
             changed,
             evicted_bytes,
+            json_bytes,
         }
     }
 
     /// Returns the previous version.
     pub fn insert(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
         self.evicted_bytes += object.evicted_bytes();
+        self.json_bytes += object.json_len();
         self.objects.insert(object).inspect(|before| self.release(before))
     }
 
@@ -54,6 +59,7 @@ impl ResourceState {
 
     fn release(&mut self, removed: &Object) {
         self.evicted_bytes = debit("evicted bodies", self.evicted_bytes, removed.evicted_bytes());
+        self.json_bytes = debit("the objects' JSON", self.json_bytes, removed.json_len());
     }
 
     pub fn check_invariants(&self) -> Result<(), Violation> {
@@ -67,7 +73,8 @@ impl ResourceState {
         }
 
         let counted = self.objects.iter().map(|object| object.evicted_bytes()).sum();
-        check_account("evicted bodies", self.evicted_bytes, counted)
+        check_account("evicted bodies", self.evicted_bytes, counted)?;
+        check_account("the objects' JSON", self.json_bytes, self.objects.iter().map(|object| object.json_len()).sum())
     }
 }
 
@@ -104,6 +111,11 @@ impl Snapshot {
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Returns the size of all objects as JSON, whether or not their bodies are in memory.
+    pub fn json_bytes(&self) -> usize {
+        self.state.json_bytes
     }
 
     /// The object with this key (`<namespace>/<name>` or `<name>`).

@@ -8,6 +8,7 @@ use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::request::options::WriteOptions;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::disruption_budgets::covers;
 use kuorum_apiserver_state::clock::{now, unix_now};
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::charge::StatusCharge;
@@ -24,7 +25,6 @@ use kuorum_schema::api::policy_v1::{Eviction, PodDisruptionBudget};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::request::Cause;
-use kuorum_schema::selector::Selector;
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, object};
 
@@ -153,9 +153,10 @@ fn budget_charge(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<S
         .iter()
         .any(|c| c.r#type() == "Ready" && c.status() == "True");
 
+    let evicted = pod.object.clone();
     let pod = pod.object.clone();
     let features = request.app.features();
-    StatusCharge::new(request, ("policy", "poddisruptionbudgets"), move |budgets| {
+    let charge = StatusCharge::new(request, ("policy", "poddisruptionbudgets"), move |budgets| {
         let budgets = budgets.iter().map(PodDisruptionBudget::of).enumerate();
         let mut covering = budgets.filter(|(_, budget)| covers(budget, pod.labels()));
         let Some((index, budget)) = covering.next() else {
@@ -170,21 +171,8 @@ fn budget_charge(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<S
             return Ok(Vec::new());
         }
         Ok(vec![(index, check_and_decrement(budget, pod.name(), features)?)])
-    })
-}
-
-fn covers(budget: &PodDisruptionBudget, labels: kuorum_cache::Labels<'_>) -> bool {
-    let selector = budget.spec().selector();
-    if selector.is_null() {
-        return false;
-    }
-
-    let labels: Value = labels
-        .iter()
-        .map(|(k, v)| (k.to_owned(), Value::from(v)))
-        .collect::<kuorum_schema::Map>()
-        .into();
-    Selector::from_label_selector(selector).is_ok_and(|s| s.matches(&labels))
+    })?;
+    charge.limited_to(move |app| app.disruption_budgets.covering(evicted.namespace(), evicted.labels()))
 }
 
 /// An unready pod may be evicted if the policy allows it, or if enough other pods are healthy.

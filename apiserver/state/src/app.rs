@@ -5,6 +5,7 @@ pub mod caching;
 pub mod charges;
 pub mod crds;
 pub mod diagnostics;
+pub mod disruption_budgets;
 pub(crate) mod eager_encoder;
 pub mod epoch_key;
 pub mod extensions;
@@ -36,6 +37,7 @@ use kuorum_apiserver_telemetry::monitoring::MetricsFilter;
 use kuorum_apiserver_telemetry::traces::Tracer;
 use kuorum_audit::Auditor;
 use kuorum_cache::{Field, MemoryShares, Resource, ResourceSpec, Store};
+use kuorum_discovery::Documents;
 use kuorum_encryption::Encryption;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
@@ -48,9 +50,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLocks;
-use crate::documents::Documents;
+use crate::backends::service::SERVICE_NAME;
+use crate::index::{Index, controller_uid};
 use crds::CrdTracker;
 use diagnostics::Diagnostics;
+use disruption_budgets::DisruptionBudgets;
 use extensions::Extensions;
 use identity_leases::IdentityLeases;
 use node_clients::NodeClients;
@@ -78,6 +82,11 @@ pub struct App {
     pub crds: Arc<CrdTracker>,
     pub extensions: Arc<Extensions>,
     pub identity_leases: Arc<IdentityLeases>,
+    pub disruption_budgets: DisruptionBudgets,
+    /// By the name of their Service.
+    pub endpoint_slices: Index,
+    /// By the UID of their controller.
+    pub resource_claims: Arc<Index>,
     pub node_clients: NodeClients,
     /// Stays loaded, because the clients of extension API servers are built on worker threads, which must not block.
     _proxy_identity: Option<Reloading<kuorum_certificates::Identity>>,
@@ -132,6 +141,9 @@ pub enum AppError {
     /// A descriptor names a kind that is missing from the catalog, which is a bug.
     #[error(transparent)]
     UnknownKind(#[from] UnknownKind),
+    /// This is a bug too.
+    #[error("the built-in resource {0} has no descriptor")]
+    MissingResource(&'static str),
 }
 
 /// The served kinds and the documents derived from them.
@@ -195,6 +207,18 @@ impl App {
             store.register(resource_spec(kind)).observe(identity_leases.clone());
         }
 
+        let built_in = |group, plural| {
+            let kind = registry
+                .known_resource(group, "v1", plural)
+                .ok_or(AppError::MissingResource(plural))?;
+            Ok::<_, AppError>(store.register(resource_spec(kind)))
+        };
+        let disruption_budgets = DisruptionBudgets::new(built_in("policy", "poddisruptionbudgets")?);
+        let endpoint_slices = Index::new(built_in("discovery.k8s.io", "endpointslices")?, |slice| {
+            slice.labels().get(SERVICE_NAME).map(str::to_owned)
+        });
+        let resource_claims = Index::new(built_in("resource.k8s.io", "resourceclaims")?, controller_uid);
+
         let cores = kuorum_platform::cores::count();
         Ok(Arc::new(App {
             service_ranges: ServiceRanges::from_config(&config)?,
@@ -209,6 +233,9 @@ impl App {
             features: SetOnce::new(),
             extensions,
             identity_leases,
+            disruption_budgets,
+            endpoint_slices,
+            resource_claims: Arc::new(resource_claims),
             node_clients: NodeClients::new(&config.backends)?,
             _proxy_identity: load_proxy_identity(&config.backends)?,
             deliveries: Deliveries::default(),
@@ -251,13 +278,8 @@ impl App {
         }
 
         let features = self.features();
-        let warnings =
-            [self.config.warnings(), self.config.gates()?.warnings(release), self.config.apis()?.warnings(features)];
-        for warning in warnings.concat() {
+        for warning in self.config.warnings(features) {
             tracing::warn!("{warning}");
-        }
-        for error in self.config.tolerated_errors(features) {
-            tracing::warn!("kube-apiserver would refuse these flags: {error}");
         }
 
         if let Some(reported) = self.config.reported_version.filter(|reported| reported.is_too_new()) {

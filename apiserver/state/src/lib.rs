@@ -4,12 +4,12 @@
 
 // Time and tasks
 pub mod clock;
+pub mod index;
 pub mod last_change;
 pub mod tasks;
 
 // Components of the server state
 pub mod audit_setup;
-pub mod documents;
 pub mod encryption;
 pub mod request_record;
 

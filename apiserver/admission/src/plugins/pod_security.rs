@@ -5,30 +5,23 @@
 //! existing pods that violate it. Upstream: `k8s.io/pod-security-admission/admission`.
 
 mod config;
+mod existing_pods;
 pub mod policy;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::collections::HashMap;
 
 use kuorum_apiserver_http::status::ApiError;
-use kuorum_cache::Object;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::pod_template::container_list;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, PodSpec};
-use kuorum_schema::features::Release;
 use kuorum_schema::value::Name;
 use kuorum_schema::value::name::{JOB_TEMPLATE, SPEC, TEMPLATE};
 
 use self::config::Exemptions;
 use self::policy::{EnforceChange, LabelError, LevelVersion, PREFIX, Pod, Policy, evaluate};
 use crate::{AdmissionFuture, Operation, Plugin, Review, reject};
-
-/// Limits on the number of pods evaluated, and on the time spent, when a namespace's labels change.
-const NAMESPACE_PODS_MAX: usize = 3000;
-const NAMESPACE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 const EXEMPTIONS_METRIC: &str = "pod_security_exemptions_total";
 
@@ -89,9 +82,11 @@ impl Plugin for PodSecurity {
             return None;
         }
 
-        let result = if review.is_kind("", "Namespace") {
-            self.validate_namespace(review, object?, old)
-        } else if review.is_kind("", "Pod") {
+        if review.is_kind("", "Namespace") {
+            return Some(Box::pin(self.validate_namespace(review, object?, old)));
+        }
+
+        let result = if review.is_kind("", "Pod") {
             self.validate_pod(review, object?, old)
         } else if review.subresource.is_empty() {
             let descriptor = &review.kind.descriptor;
@@ -107,7 +102,7 @@ impl Plugin for PodSecurity {
 }
 
 impl PodSecurity {
-    fn validate_namespace(&self, review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), ApiError> {
+    async fn validate_namespace(&self, review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), ApiError> {
         if !review.subresource.is_empty() {
             return Ok(());
         }
@@ -135,7 +130,12 @@ impl PodSecurity {
             return Ok(());
         }
 
-        for warning in self.evaluate_existing_pods(review, name, policy.enforce)? {
+        let (_, pods) = review.request.app.resource_named("", "v1", "pods")?;
+        let pods = pods.view()?.snapshot().cursor(name, "");
+        let release = review.request.app.features().release();
+        for warning in
+            existing_pods::warnings(pods, name, policy.enforce, release, &self.exemptions.runtime_classes).await
+        {
             review.request.warnings.add(warning);
         }
         Ok(())
@@ -172,30 +172,6 @@ impl PodSecurity {
             configured.join(", ")
         ));
         true
-    }
-
-    /// Returns warnings about the existing pods that violate `enforce`. Upstream: `EvaluatePodsInNamespace`.
-    fn evaluate_existing_pods(
-        &self,
-        review: &Review<'_>,
-        name: &str,
-        enforce: LevelVersion,
-    ) -> Result<Vec<String>, ApiError> {
-        let (_, pods) = review.request.app.resource_named("", "v1", "pods")?;
-        let mut cursor = pods.view()?.snapshot().cursor(name, "");
-        let mut all = Vec::with_capacity(cursor.remaining());
-        while let Some(pod) = cursor.next_object() {
-            all.push(pod.clone());
-        }
-
-        Ok(evaluate_pods(
-            &all,
-            name,
-            enforce,
-            review.request.app.features().release(),
-            &self.exemptions.runtime_classes,
-            Instant::now() + NAMESPACE_CHECK_TIMEOUT,
-        ))
     }
 
     fn validate_pod(&self, review: &Review<'_>, pod: &Value, old: Option<&Value>) -> Result<(), ApiError> {
@@ -397,89 +373,6 @@ fn is_significant_update(new: &Value, old: &Value) -> bool {
         .any(|container| before.get(container.name()) != Some(&container.image()))
 }
 
-/// Evaluates pods against a policy and returns warnings, grouping pods with the same violations. One pod per controller
-/// is evaluated first, so that the replicas of one workload cannot use up the limits.
-fn evaluate_pods(
-    pods: &[Arc<Object>],
-    namespace: &str,
-    enforce: LevelVersion,
-    release: Release,
-    exempt_classes: &[String],
-    deadline: Instant,
-) -> Vec<String> {
-    let parsed = pods.iter().map(|pod| pod.value());
-    let non_exempt = parsed.filter(|pod| {
-        !exempt_classes
-            .iter()
-            .any(|c| c == Pod::of(pod).spec.runtime_class_name().unwrap_or_default())
-    });
-
-    let mut controllers: BTreeSet<String> = BTreeSet::new();
-    let mut queue = Vec::new();
-    let mut replicas = Vec::new();
-    for pod in non_exempt {
-        let is_replica = controller_uid(&pod).is_some_and(|uid| !controllers.insert(uid.to_owned()));
-        if is_replica { replicas.push(pod) } else { queue.push(pod) }
-    }
-
-    queue.append(&mut replicas);
-    let total = queue.len();
-    queue.truncate(NAMESPACE_PODS_MAX);
-
-    let mut checked = queue.len();
-    let mut violations: BTreeMap<String, (String, usize)> = BTreeMap::new();
-    for (index, pod) in queue.iter().enumerate() {
-        let result = evaluate(enforce, release, &Pod::of(pod));
-        if !result.is_allowed() {
-            let name = object_meta(pod).name();
-            let (first, count) = violations.entry(result.reasons()).or_insert_with(|| (name.to_owned(), 0));
-            if name < first.as_str() {
-                *first = name.to_owned();
-            }
-            *count += 1;
-        }
-
-        if Instant::now() >= deadline {
-            checked = index + 1;
-            break;
-        }
-    }
-
-    let mut warnings = Vec::new();
-    if checked < total {
-        warnings.push(format!(
-            "new PodSecurity enforce level only checked against the first {checked} of {total} existing pods"
-        ));
-    }
-
-    if !violations.is_empty() {
-        warnings.push(format!(
-            "existing pods in namespace {namespace:?} violate the new PodSecurity enforce level {:?}",
-            enforce.to_string()
-        ));
-    }
-
-    let mut lines: Vec<String> = violations
-        .into_iter()
-        .map(|(reasons, (first, count))| match count {
-            1 => format!("{first}: {reasons}"),
-            2 => format!("{first} (and 1 other pod): {reasons}"),
-            _ => format!("{first} (and {} other pods): {reasons}", count - 1),
-        })
-        .collect();
-    lines.sort_unstable();
-    warnings.append(&mut lines);
-    warnings
-}
-
-fn controller_uid(pod: &Value) -> Option<&str> {
-    let owner = object_meta(pod)
-        .owner_references()
-        .iter()
-        .find(|owner| owner.controller() == Some(true))?;
-    Some(owner.uid())
-}
-
 #[cfg(test)]
 mod tests {
     use kuorum_schema::json;
@@ -500,12 +393,5 @@ mod tests {
         for (new, expected) in cases {
             assert_eq!(is_significant_update(&new, &old), expected, "{new}");
         }
-    }
-
-    #[test]
-    fn controller_uid_comes_from_the_controller_reference() {
-        let pod = json!({"metadata": {"ownerReferences": [{"uid": "a"}, {"uid": "b", "controller": true}]}});
-        assert_eq!(controller_uid(&pod), Some("b"));
-        assert_eq!(controller_uid(&json!({})), None);
     }
 }

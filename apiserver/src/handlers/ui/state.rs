@@ -10,11 +10,11 @@ use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::app::identity_leases::{SILENCE_MAX, is_identity};
 use kuorum_apiserver_state::clock::unix_now;
 use kuorum_apiserver_state::context::Request;
-use kuorum_apiserver_state::documents::git_version;
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_cache::MemberState;
 use kuorum_certificates::expiry::is_due;
 use kuorum_diagnostics::{Dimension, Window, alarms_and_errors, backup_problem};
+use kuorum_discovery::git_version;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_proto::v1::{BackupStatus, CertificateExpiry};
 use kuorum_schema::api::coordination_v1::Lease;
@@ -183,10 +183,11 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Vec<FrontEnd>, ApiEr
     let can_renew = app.store.available() && !alarms.any(|alarm| alarm.ends_with(":NOSPACE"));
     // The page must also show that the Leases are unloaded, and then lists no front-end.
     let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases")?;
-    let Ok(snapshot) = leases.view().map(|view| view.snapshot()) else {
+    let Ok(mut cursor) = leases.view().map(|view| view.snapshot().cursor("kube-system", "")) else {
         return Ok(Vec::new());
     };
-    let entries = snapshot.iter().filter(|lease| is_identity(lease)).map(|lease| {
+    let in_kube_system = std::iter::from_fn(|| cursor.next_object().cloned());
+    let entries = in_kube_system.filter(|lease| is_identity(lease)).map(|lease| {
         let object = lease.value();
         let annotation = |key: &str| object_meta(&object).annotations().get(key);
         let silent_seconds = app.identity_leases.silence(lease.name()).as_secs();
@@ -218,8 +219,7 @@ fn largest_kinds(app: &App) -> Value {
     let served = app.kinds.load();
     let sizes = served.registry.stored().filter_map(|kind| {
         let snapshot = app.resource(kind).ok()?.view().ok()?.snapshot();
-        let bytes: usize = snapshot.iter().map(|object| object.json_len()).sum();
-        Some((Reverse(bytes), kind.qualified_resource(), snapshot.len()))
+        Some((Reverse(snapshot.json_bytes()), kind.qualified_resource(), snapshot.len()))
     });
     let mut sizes: Vec<_> = sizes.collect();
     sizes.sort_unstable();

@@ -52,8 +52,8 @@ struct Known {
 
 /// What a write counts against the quotas or budgets of its namespace. It can be applied to any version of them.
 pub trait NamespaceCharge: Send + Sync {
-    /// The common prefix of the shared objects' keys.
-    fn prefix(&self) -> String;
+    /// Identifies the shared objects. Any charge with the same name can read them for this one.
+    fn queue_name(&self) -> String;
 
     /// Reads the shared objects from the cache.
     fn read(&self) -> Result<SharedObjects, ApiError>;
@@ -77,7 +77,7 @@ struct Write {
     done: oneshot::Sender<Result<CommitOutcome, StoreError>>,
 }
 
-/// The queues that have work, by [`NamespaceCharge::prefix`].
+/// The queues that have work, by [`NamespaceCharge::queue_name`].
 #[derive(Default)]
 pub struct ChargeQueues {
     queues: Mutex<HashMap<String, mpsc::UnboundedSender<Write>>>,
@@ -124,9 +124,9 @@ impl ChargeQueues {
 
     /// The channels need no bound of their own, because each write belongs to a request that holds a seat.
     fn enqueue(self: &Arc<Self>, store: &Store, write: Write) {
-        let prefix = write.charge.prefix();
+        let name = write.charge.queue_name();
         let mut queues = self.queues.lock();
-        let first = match queues.get(&prefix) {
+        let first = match queues.get(&name) {
             Some(queue) => match queue.send(write) {
                 Ok(()) => return,
                 // The queue's task has ended without removing its entry, so a new one replaces it.
@@ -136,9 +136,9 @@ impl ChargeQueues {
         };
 
         let (sender, arrivals) = mpsc::unbounded_channel();
-        queues.insert(prefix.clone(), sender);
+        queues.insert(name.clone(), sender);
         // The queue has a task of its own, so that a request that is cancelled does not cancel its batch.
-        tokio::spawn(Queue::new(self.clone(), store.clone(), prefix, first, arrivals).run());
+        tokio::spawn(Queue::new(self.clone(), store.clone(), name, first, arrivals).run());
     }
 }
 

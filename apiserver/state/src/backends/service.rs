@@ -67,19 +67,8 @@ impl ServiceRef {
     }
 
     pub fn slices(&self, app: &App) -> Vec<Value> {
-        let Some(slices) = app
-            .store
-            .resource(SLICES)
-            .and_then(|slices| Some(slices.view().ok()?.snapshot()))
-        else {
-            return Vec::new();
-        };
-
-        let mut cursor = slices.cursor(&self.namespace, "");
-        let all = std::iter::from_fn(|| cursor.next_object().cloned());
-        all.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(&self.name))
-            .map(|slice| slice.value())
-            .collect()
+        let slices = app.endpoint_slices.get(&self.namespace, &self.name).unwrap_or_default();
+        slices.iter().map(|slice| slice.value()).collect()
     }
 
     /// Picks a `host:port` to dial.

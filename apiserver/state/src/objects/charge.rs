@@ -1,19 +1,22 @@
 //! A request's charge to the quotas or disruption budgets of its namespace. It is committed through the namespace's
 //! [queue](crate::app::charges), where a conflict on a shared object repeats no other step of the request.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kuorum_apiserver_http::status::ApiError;
-use kuorum_cache::{CommitOutcome, Resource, StoreError, Txn};
+use kuorum_cache::{CommitOutcome, NotLoaded, Object, Resource, StoreError, Txn};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 
 use super::{encode_for_store, fence, managed_fields, store_error};
+use crate::app::App;
 use crate::app::charges::{Changes, NamespaceCharge, QueueOutcome, SharedObjects, Version, is_outdated};
 use crate::context::{Request, ResourceRequest};
 
 type Apply = dyn Fn(&[Value]) -> Result<Changes, ApiError> + Send + Sync;
+type FindNames = dyn Fn(&App) -> Result<BTreeSet<String>, NotLoaded> + Send + Sync;
 
 /// A change to the status of objects in the request's namespace.
 pub struct StatusCharge {
@@ -21,6 +24,16 @@ pub struct StatusCharge {
     kind: Arc<Kind>,
     resource: Resource,
     apply: Box<Apply>,
+    /// `None` if any object of the namespace may be charged.
+    subset: Option<Subset>,
+}
+
+/// The objects that concern a charge.
+struct Subset {
+    /// Those at first, which choose the queue. They are always read, because one charge reads for its whole batch.
+    names: BTreeSet<String>,
+    /// Finds the current ones, which a fence may have changed.
+    find: Box<FindNames>,
 }
 
 impl StatusCharge {
@@ -36,7 +49,17 @@ impl StatusCharge {
             kind,
             resource,
             apply: Box::new(apply),
+            subset: None,
         })
+    }
+
+    /// Spares `apply` most of the objects that `find` does not name.
+    pub fn limited_to(
+        self,
+        find: impl Fn(&App) -> Result<BTreeSet<String>, NotLoaded> + Send + Sync + 'static,
+    ) -> Result<Self, ApiError> {
+        let subset = Subset { names: find(&self.request.app)?, find: Box::new(find) };
+        Ok(StatusCharge { subset: Some(subset), ..self })
     }
 
     /// Returns whether the charge changes a cached object, or fails if one has no room for it. A rejection may be due
@@ -84,22 +107,36 @@ impl StatusCharge {
         }
     }
 
+    fn objects(&self) -> Result<Vec<Arc<Object>>, NotLoaded> {
+        let view = self.resource.view()?;
+        let Some(Subset { names, find }) = &self.subset else {
+            let mut cursor = view.snapshot().cursor(self.namespace(), "");
+            return Ok(std::iter::from_fn(|| cursor.next_object().cloned()).collect());
+        };
+
+        let current = find(&self.request.app)?;
+        Ok(names
+            .union(&current)
+            .filter_map(|name| view.get(self.namespace(), name))
+            .collect())
+    }
+
     fn namespace(&self) -> &str {
         self.request.info().namespace
     }
 }
 
 impl NamespaceCharge for StatusCharge {
-    fn prefix(&self) -> String {
-        self.resource.key(self.namespace(), "")
+    fn queue_name(&self) -> String {
+        let names = Vec::from_iter(self.subset.iter().flat_map(|subset| &subset.names).map(String::as_str));
+        self.resource.key(self.namespace(), &names.join("/"))
     }
 
     fn read(&self) -> Result<SharedObjects, ApiError> {
         // An object that cannot be decrypted might apply to the write.
         self.resource.check_all_readable(self.namespace()).map_err(store_error)?;
         let mut shared = SharedObjects::default();
-        let mut cursor = self.resource.view()?.snapshot().cursor(self.namespace(), "");
-        while let Some(object) = cursor.next_object() {
+        for object in &self.objects()? {
             let value = object.value();
             if value.is_null() {
                 return Err(super::unreadable(object, &"invalid JSON"));

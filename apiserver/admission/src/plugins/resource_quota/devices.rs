@@ -3,9 +3,11 @@
 //! class.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::index::Index;
 use kuorum_apiserver_state::objects::store_error;
 use kuorum_cache::Snapshot;
 use kuorum_kinds::metadata::object_meta;
@@ -31,7 +33,7 @@ pub struct Devices {
     disabled: bool,
     /// The `extendedResourceName` of each DeviceClass, or an empty string if it has none.
     classes: BTreeMap<String, String>,
-    pods_and_claims: Option<(Snapshot, Snapshot)>,
+    pods_and_claims: Option<(Snapshot, Arc<Index>)>,
 }
 
 impl Devices {
@@ -56,9 +58,12 @@ impl Devices {
             )
         });
         let pods = resource("", "pods")?.view()?.snapshot();
-        let claims = resource("resource.k8s.io", "resourceclaims")?.view()?.snapshot();
-        let pods_and_claims = Some((pods, claims));
+        let pods_and_claims = Some((pods, app.resource_claims.clone()));
         Ok(Devices { disabled: false, classes: names.collect(), pods_and_claims })
+    }
+
+    pub fn classes(&self) -> &BTreeMap<String, String> {
+        &self.classes
     }
 
     /// Whether a quota resource is `requests.` and an extended resource name of an existing DeviceClass.
@@ -122,21 +127,16 @@ pub fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
 /// Whether the pod with this UID has a claim older than `claim`. Upstream orders claims by creation time and then by
 /// name, which also exempts a claim created in the same second with a lower name. This uses the create revision
 /// instead.
-fn has_older_sibling(claims: &Snapshot, claim: &Value, pod_uid: &str) -> bool {
-    let namespace = object_meta(claim).namespace();
-    let created = claims
-        .get(&format!("{namespace}/{}", object_meta(claim).name()))
-        .map_or(u64::MAX, |stored| stored.create_revision());
+fn has_older_sibling(claims: &Index, claim: &Value, pod_uid: &str) -> bool {
+    let meta = object_meta(claim);
+    // In doubt, the claim is charged.
+    let Ok(siblings) = claims.get(meta.namespace(), pod_uid) else {
+        return true;
+    };
 
-    let mentions_pod = memchr::memmem::Finder::new(pod_uid);
-    let mut cursor = claims.cursor(namespace, "");
-    while let Some(other) = cursor.next_object() {
-        if other.create_revision() < created
-            && mentions_pod.find(&other.json()).is_some()
-            && owning_pod(&other.value()).is_some_and(|owner| owner.uid() == pod_uid)
-        {
-            return true;
-        }
-    }
-    false
+    let stored = siblings.iter().find(|sibling| sibling.name() == meta.name());
+    let created = stored.map_or(u64::MAX, |stored| stored.create_revision());
+    siblings
+        .iter()
+        .any(|other| other.create_revision() < created && owning_pod(&other.value()).is_some())
 }

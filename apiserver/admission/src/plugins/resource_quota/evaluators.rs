@@ -145,6 +145,16 @@ impl Evaluator {
         used
     }
 
+    /// Returns the Unix time from which an object's usage may differ although the object has not changed.
+    pub fn usage_expiry(self, object: &Value, context: &UsageContext) -> Option<i64> {
+        match self {
+            Evaluator::Pods => usage_end(Pod::of(object)).filter(|end| *end > context.now),
+            // Such a claim depends on its pod and on the pod's other claims, which can change at any time.
+            Evaluator::ResourceClaims => super::devices::owning_pod(object).map(|_| i64::MIN),
+            Evaluator::Services | Evaluator::Claims | Evaluator::Objects => None,
+        }
+    }
+
     /// Checks that every container specifies the compute resources among `resources`. Upstream: `Constraints`.
     pub fn check_constraints(self, resources: &BTreeSet<&str>, object: &Value) -> Result<(), String> {
         if self != Evaluator::Pods || has_pod_level_resources(Pod::of(object)) {
@@ -228,7 +238,7 @@ fn specifies(resources: &Value, resource: &str) -> bool {
 }
 
 /// Returns the Unix time at which a terminating pod is past its deletion grace period.
-pub fn usage_end(pod: &Pod) -> Option<i64> {
+fn usage_end(pod: &Pod) -> Option<i64> {
     let deleted_at = kuorum_schema::time::Timestamp::parse(pod.metadata().deletion_timestamp()?).ok()?;
     Some(
         deleted_at

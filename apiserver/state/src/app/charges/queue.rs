@@ -29,7 +29,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 pub struct Queue {
     queues: Arc<ChargeQueues>,
     store: Store,
-    prefix: String,
+    name: String,
     arrivals: UnboundedReceiver<Write>,
     waiting: VecDeque<Write>,
     next_batch: NextBatch,
@@ -61,14 +61,14 @@ impl Queue {
     pub fn new(
         queues: Arc<ChargeQueues>,
         store: Store,
-        prefix: String,
+        name: String,
         first: Write,
         arrivals: UnboundedReceiver<Write>,
     ) -> Self {
         Queue {
             queues,
             store,
-            prefix,
+            name,
             arrivals,
             waiting: VecDeque::from([first]),
             next_batch: NextBatch::Unpredicted,
@@ -96,7 +96,7 @@ impl Queue {
             // Writes are sent under this lock, so none can arrive between the check and the removal.
             let mut queues = self.queues.queues.lock();
             if self.waiting.is_empty() && self.arrivals.is_empty() {
-                queues.remove(&self.prefix);
+                queues.remove(&self.name);
                 return;
             }
         }
