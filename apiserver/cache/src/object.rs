@@ -13,6 +13,7 @@ mod variant;
 
 use std::borrow::Cow;
 use std::fmt;
+use std::num::NonZero;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -51,8 +52,8 @@ pub struct Object {
     namespace_len: u16,
     /// Whether `metadata.deletionTimestamp` is set.
     deleting: bool,
-    /// Whether there are `metadata.ownerReferences`.
-    owned: bool,
+    /// A hash of `metadata.ownerReferences`, if there are any.
+    owners: Option<NonZero<u64>>,
     /// The encryption key of the stored value, or 0 for plaintext.
     key_tag: KeyTag,
     /// Where `"resourceVersion":"…",` begins in the JSON.
@@ -80,7 +81,7 @@ impl Object {
         let json = str::from_utf8(json).map_err(|_| ValueError::Encoding)?;
         let (head, tail) = json.split_at_checked(offset as usize).ok_or(ValueError::Encoding)?;
         let (document, json_len) = json_line(head, revision, tail);
-        let SelectableAttributes { deleting, owned, labels, fields: values } =
+        let SelectableAttributes { deleting, owners, labels, fields: values } =
             SelectableAttributes::read(&document, fields);
 
         let values_len: usize = values.iter().map(String::len).sum();
@@ -102,7 +103,7 @@ impl Object {
             field_starts: field_starts.into(),
             namespace_len: key.find('/').unwrap_or(0) as u16,
             deleting,
-            owned,
+            owners,
             key_tag: 0,
             revision_offset: offset,
             revision,
@@ -303,7 +304,12 @@ impl Object {
 
     /// Whether other objects own this one: `metadata.ownerReferences`.
     pub fn owned(&self) -> bool {
-        self.owned
+        self.owners.is_some()
+    }
+
+    /// Whether both versions have the same owner references. Neither is parsed for that.
+    pub fn is_owned_like(&self, other: &Object) -> bool {
+        self.owners == other.owners
     }
 
     /// Returns the size of the text that is in memory, without what a replica shares with its template.
@@ -397,6 +403,17 @@ mod tests {
         assert_eq!(object.field(0), "n1", "arrays do not affect fields");
         assert_eq!(object.field(1), "");
         assert!(!object.deleting() && !object.owned());
+    }
+
+    #[test]
+    fn any_difference_in_the_owner_references_is_noticed() {
+        let owned_by = |name: &str, owners: &str| {
+            object("a", &format!(r#"{{"metadata":{{"name":"{name}","ownerReferences":[{owners}]}}}}"#), &[])
+        };
+        let owners = ["", r#"{"uid":"1"}"#, r#"{"uid":"2"}"#, r#"{"uid":"1","controller":true}"#, r#"{"uid":"1"},{}"#];
+        for (before, after) in owners.into_iter().flat_map(|before| owners.map(|after| (before, after))) {
+            assert_eq!(owned_by("x", before).is_owned_like(&owned_by("y", after)), before == after, "{before} {after}");
+        }
     }
 
     #[test]

@@ -36,7 +36,7 @@ pub async fn run(app: Arc<App>) {
 
     let queue = Queue::new("ipaddresses");
     queue.watch(&services, |change| Some(change.created()?.key().to_owned()));
-    queue.watch(&addresses, |change| service_key(change.deleted()?));
+    queue.watch_related(&addresses, |change| service_key(change.deleted()?));
 
     let cleanup_queue = Queue::new("stale-ipaddresses");
     cleanup_queue.watch(&addresses, |change| change.key());

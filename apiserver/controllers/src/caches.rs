@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::custom;
 use kuorum_cache::{NotLoaded, Object, Resource};
@@ -12,7 +13,7 @@ use tokio::time::{Duration, Instant};
 use crate::error::ControllerError;
 
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The objects that a controller deletes at a time.
+/// The objects that a controller reads or deletes at a time.
 pub const PAGE_OBJECTS: usize = 500;
 
 /// Returns the deadline for one call to the store.
@@ -41,6 +42,41 @@ pub fn objects_to_queue(resource: &Resource, namespace: &str) -> impl Iterator<I
     objects_in(resource, namespace).into_iter().flatten()
 }
 
+/// Like [`Resource::find`] for one object, but lets the other controllers run meanwhile. The objects that `is_wanted`
+/// sees are therefore not of one revision.
+pub async fn find_first(
+    resource: &Resource,
+    namespace: &str,
+    start: &str,
+    mut is_wanted: impl FnMut(&Object) -> bool,
+) -> Result<Option<Arc<Object>>, ControllerError> {
+    // The first object is often the wanted one, and the resource may have to be read from the store.
+    let mut page = resource.find(namespace, start, 1, |_| true).await?;
+    while let Some(last) = page.last() {
+        let rest = format!("{}\0", last.key());
+        if let Some(found) = page.into_iter().find(|object| is_wanted(object)) {
+            return Ok(Some(found));
+        }
+
+        checkpoint().await;
+        page = resource.find(namespace, &rest, PAGE_OBJECTS, |_| true).await?;
+    }
+    Ok(None)
+}
+
+/// Passes each object of `namespace` to `visit`, in the way of [`find_first`].
+pub async fn for_each(
+    resource: &Resource,
+    namespace: &str,
+    mut visit: impl FnMut(&Object),
+) -> Result<(), ControllerError> {
+    let never_wanted = |object: &Object| {
+        visit(object);
+        false
+    };
+    find_first(resource, namespace, "", never_wanted).await.map(drop)
+}
+
 /// Returns an object of a resource that is always cached. One that cannot be decrypted is an error, since it exists.
 pub fn get(resource: &Resource, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, ControllerError> {
     resource.check_readable(namespace, name)?;
@@ -56,4 +92,38 @@ pub fn is_active(namespaces: &Resource, name: &str) -> Result<bool, NotLoaded> {
 pub fn is_half_deleted(object: &Value) -> bool {
     let meta = object_meta(object);
     meta.deletion_grace_period_seconds() == Some(0) && meta.finalizers().is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_cache::{ResourceSpec, Store, Txn, value};
+    use kuorum_cache_testing::InMemory;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_walk_in_pages_sees_each_object_of_its_namespace_once() {
+        let store = Store::memory();
+        let things = store.register(ResourceSpec {
+            prefix: "/registry/g/things/".into(),
+            namespaced: true,
+            fields: vec![],
+        });
+        store.start();
+        for (namespace, count) in [("a", 2), ("b", 2 * PAGE_OBJECTS + 2), ("c", 2)] {
+            for name in (0..count).map(|number| number.to_string()) {
+                let txn = Txn::new().put(things.key(namespace, &name), value::named(&name));
+                store.commit(txn, deadline()).await.unwrap();
+            }
+        }
+
+        let mut seen = Vec::new();
+        for_each(&things, "b", |object| seen.push(object.key().to_owned()))
+            .await
+            .unwrap();
+        assert_eq!(seen, Vec::from_iter(objects_in(&things, "b").unwrap().map(|object| object.key().to_owned())));
+
+        let found = find_first(&things, "", "b/2", |object| object.name() == "1").await.unwrap();
+        assert_eq!(found.unwrap().key(), "c/1");
+    }
 }

@@ -103,6 +103,8 @@ impl Feeds {
         // This is as rare as the map's own growth, and keeps namespaces that are gone from adding up.
         if feeds.len() == feeds.capacity() {
             feeds.retain(|_, feeds| feeds.iter().any(|feed| feed.strong_count() > 0));
+            let remaining = feeds.len();
+            feeds.reserve(remaining);
         }
         let feeds = feeds.entry(namespace.to_owned()).or_default();
         feeds.retain(|feed| feed.strong_count() > 0);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_state::loopback::Client;
-use kuorum_apiserver_state::objects::omit_empty;
+use kuorum_apiserver_state::objects::{LabelView, omit_empty};
 use kuorum_auth::authz::rbac::GROUP;
-use kuorum_cache::Resource;
+use kuorum_cache::{Object, Resource};
 use kuorum_kinds::equality;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::meta_v1::ObjectMeta;
@@ -48,11 +48,10 @@ pub fn build(context: &Context) -> Built {
 
 /// Returns the role that has changed, and those that select or have selected it.
 fn affected_roles(known: &Selectors, change: Change<'_>) -> Vec<String> {
-    let versions: Vec<Value> = change.versions().map(|role| role.value()).collect();
-    let selects_it = |selector: &Selector| versions.iter().any(|role| selects(selector, role));
-
     let known = known.lock();
-    let selecting = known.iter().filter(|(_, selectors)| selectors.iter().any(selects_it));
+    let selecting = known
+        .iter()
+        .filter(|(_, selectors)| change.versions().any(|role| is_selected(selectors, role)));
     selecting.map(|(name, _)| name.clone()).chain(change.key()).collect()
 }
 
@@ -72,7 +71,7 @@ impl Controller for Aggregator {
         let snapshot = self.roles.view()?.snapshot();
         let others: Vec<Value> = snapshot
             .iter()
-            .filter(|other| other.name() != name)
+            .filter(|other| other.name() != name && is_selected(&selectors, other))
             .map(|other| other.value())
             .collect();
         let rules = aggregated_rules(&selectors, &others);
@@ -123,6 +122,11 @@ fn selectors_of(role: &Value) -> Result<Arc<[Selector]>, ControllerError> {
     let selectors = ClusterRole::of(role).aggregation_rule().cluster_role_selectors().iter();
     let parsed: Result<_, _> = selectors.map(|selector| Selector::from_label_selector(selector)).collect();
     parsed.map_err(|error| ControllerError::Incomplete(format!("invalid selector: {error}")))
+}
+
+/// Decodes nothing, because few of a cluster's roles are selected.
+fn is_selected(selectors: &[Selector], role: &Object) -> bool {
+    selectors.iter().any(|selector| selector.matches(&LabelView(role.labels())))
 }
 
 fn selects(selector: &Selector, role: &Value) -> bool {

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::index::Index;
 use kuorum_apiserver_state::loopback::{Client, LoopbackError, Term};
 use kuorum_apiserver_state::tasks::supervise;
 use kuorum_cache::{Object, Resource};
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 
 use crate::requests::{self, collection_path};
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
-use crate::{ControllerError, caches, leader};
+use crate::{ControllerError, leader};
 use decision::{Candidate, Step, format_time, parse_time};
 use observed::{Now, ObservedElection};
 
@@ -47,7 +48,8 @@ pub async fn run(app: &Arc<App>, identity: &str) {
 struct Elections {
     client: Client,
     candidate_kind: Arc<Kind>,
-    candidates: Resource,
+    /// By the name of their Lease.
+    candidates: Index,
     leases: Resource,
     /// By the key of the Lease.
     observed: Mutex<HashMap<String, ObservedElection>>,
@@ -57,6 +59,7 @@ fn build(app: &Arc<App>, term: Term) -> Option<Runner> {
     let candidate_kind = app.served_kind(GROUP, "leasecandidates")?;
     let candidates = app.resource(&candidate_kind).ok()?;
     let (_, leases) = app.resource_named(GROUP, "v1", "leases").ok()?;
+    let by_lease = Index::new(candidates.clone(), |candidate| Some(Candidate::new(&candidate.value()).lease));
 
     let queue = Queue::new(OWN_LEASE);
     queue.watch(&candidates, |change| {
@@ -70,7 +73,7 @@ fn build(app: &Arc<App>, term: Term) -> Option<Runner> {
         Elections {
             client,
             candidate_kind,
-            candidates,
+            candidates: by_lease,
             leases,
             observed: Mutex::default(),
         },
@@ -128,7 +131,7 @@ impl Elections {
         namespace: &str,
         lease: &str,
     ) -> Result<(Vec<Candidate>, Vec<Arc<Object>>), ControllerError> {
-        let objects = caches::objects_in(&self.candidates, namespace)?;
+        let objects = self.candidates.get(namespace, lease)?.into_iter();
         let parsed = objects.map(|object| (Candidate::new(&object.value()), object));
         Ok(parsed.filter(|(candidate, _)| candidate.lease == lease).unzip())
     }

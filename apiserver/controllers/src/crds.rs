@@ -182,7 +182,8 @@ impl CrdController {
         let mut result = Ok(());
         let mut start = String::new();
 
-        while let Some(first) = objects.find("", &start, 1, |object| !waits_for_finalizers(object)).await?.pop() {
+        while let Some(first) = caches::find_first(&objects, "", &start, |object| !waits_for_finalizers(object)).await?
+        {
             let path = requests::collection_path(kind, first.namespace());
             // A failure in one namespace does not keep the objects of the others.
             result = result.and(requests::delete_collection(&client, &path, "").await);

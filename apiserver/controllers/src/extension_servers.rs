@@ -48,7 +48,7 @@ pub async fn run(app: Arc<App>) {
         };
 
         let extensions = app.extensions.clone();
-        queue.watch(&resource, move |change| {
+        queue.watch_related(&resource, move |change| {
             let is_affected = |extension: &&Arc<Extension>| change.versions().any(|object| leads_to(object, extension));
             extensions
                 .all()

@@ -17,6 +17,7 @@ mod owners;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::loopback::Client;
 use kuorum_kinds::metadata::object_meta;
@@ -25,6 +26,7 @@ use crate::context::{Built, Context};
 use crate::extension_objects::ExtensionObjects;
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 use crate::{ControllerError, caches};
+use cross_namespace::OwnerNamespaces;
 use graph::{Dependent, OwnerGraph};
 use item::{GcItem, OwnerReference};
 use owners::{OwnerState, departed_owners};
@@ -44,6 +46,7 @@ struct GarbageCollector {
     queue: Queue,
     graph: Arc<OwnerGraph>,
     extensions: ExtensionObjects,
+    owner_namespaces: OwnerNamespaces,
 }
 
 pub fn build(context: &Context) -> Built {
@@ -52,11 +55,12 @@ pub fn build(context: &Context) -> Built {
     let graph = Arc::new(OwnerGraph::new(queue.clone()));
     observer::observe_all(&app, graph.clone());
     let all = graph.clone();
-    queue.on_resync(Box::new(move |_| all.resync()));
+    queue.on_resync(Arc::new(move |_, start| all.resync(start)));
 
     let client = context.client(SERVICE_ACCOUNT);
     let extensions = ExtensionObjects::new(app.clone(), SERVICE_ACCOUNT, graph.clone());
-    Ok(vec![Runner::new(queue.clone(), GarbageCollector { app, client, queue, graph, extensions })])
+    let owner_namespaces = OwnerNamespaces::default();
+    Ok(vec![Runner::new(queue.clone(), GarbageCollector { app, client, queue, graph, extensions, owner_namespaces })])
 }
 
 impl Controller for GarbageCollector {
@@ -85,10 +89,14 @@ impl Controller for GarbageCollector {
     async fn start(&self, _: &Queue) {
         self.enqueue_mirrored();
 
-        for kind in self.app.kinds.load().registry.stored() {
-            let Ok(resource) = self.app.resource(kind) else { continue };
-            for object in caches::objects_to_queue(&resource, "").filter(|object| finalizing::is_finalizing(object)) {
-                self.graph.finalizing.add(&kind.storage_prefix, &object);
+        let kinds = Vec::from_iter(self.app.kinds.load().registry.stored().cloned());
+        for kind in kinds {
+            let Ok(resource) = self.app.resource(&kind) else { continue };
+            for object in caches::objects_to_queue(&resource, "") {
+                if finalizing::is_finalizing(&object) {
+                    self.graph.finalizing.add(&kind.storage_prefix, &object);
+                }
+                checkpoint().await;
             }
         }
     }

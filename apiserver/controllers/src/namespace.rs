@@ -7,7 +7,6 @@ mod extensions;
 mod remaining;
 
 use std::collections::HashSet;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use kuorum_apiserver_http::request::query::escape_segment;
@@ -185,11 +184,9 @@ impl NamespaceController {
 
         self.confirm(namespace).await?;
         for (kind, resource) in occupied {
-            let record = |object: &Arc<Object>| {
-                remaining.add(kind.descriptor.plural, kind.descriptor.group, &object.partial());
-                ControlFlow::Continue(())
-            };
-            resource.for_each(name, "", record).await?;
+            let record =
+                |object: &Object| remaining.add(kind.descriptor.plural, kind.descriptor.group, &object.partial());
+            caches::for_each(&resource, name, record).await?;
         }
         Ok(remaining)
     }
@@ -222,11 +219,8 @@ async fn delete_all(
         return Ok(false);
     }
 
-    if !resource
-        .find(namespace, "", 1, |object| needs_delete(&object.partial()))
-        .await?
-        .is_empty()
-    {
+    let undeleted = caches::find_first(resource, namespace, "", |object| needs_delete(&object.partial())).await?;
+    if undeleted.is_some() {
         // Some kinds default to orphaning their dependents, which would have to wait for the garbage collector.
         let path = requests::collection_path(kind, namespace);
         requests::delete_collection(client, &path, "propagationPolicy=Background").await?;

@@ -35,6 +35,7 @@ const CANDIDATES_MAX: usize = 1024;
 const FINISHED_PODS_MAX: usize = 12_500;
 const COUNT_INTERVAL: Duration = Duration::from_secs(20);
 
+const FINISHED_PHASES: [&str; 2] = ["Succeeded", "Failed"];
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// Why a Pod is removed.
@@ -78,7 +79,7 @@ pub fn build(context: &Context) -> Built {
         Some(pod.key().to_owned())
     });
     let all_pods = pods.clone();
-    queue.watch(&nodes, move |change| affected_pods(&all_pods, change).unwrap_or_default());
+    queue.watch_related(&nodes, move |change| affected_pods(&all_pods, change).unwrap_or_default());
 
     let collector = PodCollector {
         app: context.app.clone(),
@@ -224,9 +225,13 @@ impl PodCollector {
     /// Returns the finished Pods beyond [`FINISHED_PODS_MAX`]. Upstream: `gcTerminated`.
     async fn oldest_finished(&self) -> Vec<FinishedPod> {
         let mut finished = Vec::new();
-        if self.pods.view().is_ok_and(|pods| pods.snapshot().len() > FINISHED_PODS_MAX) {
+        if let Some(phase) = self.pods.field_index("status.phase")
+            && self.pods.view().is_ok_and(|pods| pods.snapshot().len() > FINISHED_PODS_MAX)
+        {
             for pod in caches::objects_to_queue(&self.pods, "") {
-                finished.extend(FinishedPod::new(pod.key(), Pod::of(&pod.value())));
+                if FINISHED_PHASES.contains(&pod.field(phase)) {
+                    finished.extend(FinishedPod::new(pod.key(), Pod::of(&pod.value())));
+                }
                 checkpoint().await;
             }
         }
@@ -261,7 +266,7 @@ fn surplus(mut finished: Vec<FinishedPod>, kept: usize) -> Vec<FinishedPod> {
 }
 
 fn is_finished(pod: &Pod) -> bool {
-    matches!(pod.status().phase(), "Succeeded" | "Failed")
+    FINISHED_PHASES.contains(&pod.status().phase())
 }
 
 fn is_out_of_service(node: &Object) -> bool {

@@ -95,7 +95,7 @@ pub fn build(context: &Context, protection: &'static Protection) -> Built {
     for resource in users.resources() {
         let waiting = queue.clone();
         // Usually no object waits for its users, whose changes then need not be decoded.
-        queue.watch(resource, move |change| match change.before {
+        queue.watch_related(resource, move |change| match change.before {
             Some(_) if !waiting.is_idle() => uses::changed_keys(change, protection.uses),
             _ => Vec::new(),
         });

@@ -7,7 +7,7 @@
 mod extensions;
 mod tally;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,14 +31,16 @@ use crate::extension_objects::ExtensionObjects;
 use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
 use crate::{ControllerError, caches};
 use extensions::Recounts;
-use tally::Tally;
+use tally::{Tally, Usage};
 
 const SERVICE_ACCOUNT: &str = "resourcequota-controller";
 /// The interval between full resyncs. Pods stop counting when their grace period ends, which causes no event.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
+/// Most namespaces have fewer Services or claims. A recount reads these again, because tallies for all would add up.
+const TALLIED_OBJECTS_MIN: usize = 8;
 
 const PODS: &str = "/registry/core/pods/";
-/// Storage prefixes of the kinds whose usage can decrease on update.
+/// Storage prefixes of the kinds that are not only counted. Their usage can decrease on update.
 const SHRINKING: [&str; 4] = [
     PODS,
     "/registry/core/services/",
@@ -46,13 +48,17 @@ const SHRINKING: [&str; 4] = [
     "/registry/resource.k8s.io/resourceclaims/",
 ];
 
+/// The tallies of one quota, by storage prefix.
+type Tallies = HashMap<&'static str, Box<Tally>>;
+
 struct ResourceQuotaController {
     app: Arc<App>,
     client: Client,
     quotas: Resource,
-    pods: Changes,
+    /// Those of the [`SHRINKING`] kinds, by storage prefix.
+    changes: HashMap<&'static str, Changes>,
     /// By the quota's key.
-    tallies: Mutex<BTreeMap<String, Tally>>,
+    tallies: Mutex<BTreeMap<String, Tallies>>,
     extensions: ExtensionObjects,
     recounts: Arc<Recounts>,
 }
@@ -60,7 +66,8 @@ struct ResourceQuotaController {
 pub fn build(context: &Context) -> Built {
     let app = context.app.clone();
     let quotas = context.resource("", "resourcequotas")?;
-    let pods = Changes::follow(context.resource("", "pods")?);
+    let follow = |prefix| Some((prefix, Changes::follow(app.store.resource(prefix)?)));
+    let changes = SHRINKING.into_iter().filter_map(follow).collect();
 
     let queue = Queue::new("resource_quota_primary");
     queue.watch(&quotas, |change| if is_only_usage_changed(change) { None } else { change.key() });
@@ -73,7 +80,7 @@ pub fn build(context: &Context) -> Built {
         tallies: Mutex::default(),
         app,
         quotas,
-        pods,
+        changes,
         recounts,
     };
     Ok(vec![Runner::new(queue, controller)])
@@ -113,26 +120,37 @@ fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>) -> Optio
 
 impl Controller for ResourceQuotaController {
     async fn reconcile(&self, key: &str) -> Outcome {
-        let mut tally = self.tallies.lock().remove(key).unwrap_or_default();
+        let mut tallies = self.tallies.lock().remove(key).unwrap_or_default();
         let recount = self.recounts.take(key);
         let Some(quota) = self.quotas.view()?.get_key(key) else {
             return Ok(Action::Done);
         };
 
-        let result = self.sync(&quota, recount, &mut tally).await;
+        let result = self.sync(&quota, recount, &mut tallies).await;
 
-        self.tallies.lock().insert(key.to_owned(), tally);
+        if !tallies.is_empty() {
+            self.tallies.lock().insert(key.to_owned(), tallies);
+        }
         if recount && result.is_err() {
             self.recounts.mark(key);
         }
         result.map(|()| Action::Done)
     }
 
-    async fn follow(&self, _: &Queue) {
+    async fn start(&self, _: &Queue) {
+        self.tallies.lock().clear();
+    }
+
+    async fn follow(&self, queue: &Queue) {
         let resync = async {
             loop {
-                self.tallies.lock().clear();
-                self.recounts.request("");
+                // A quota whose deletion was missed gives up its tallies in this way.
+                self.tallies.lock().keys().for_each(|key| queue.add(key));
+
+                for quota in caches::objects_to_queue(&self.quotas, "") {
+                    self.recounts.request_one(quota.key());
+                    checkpoint().await;
+                }
                 tokio::time::sleep(RESYNC_INTERVAL).await;
             }
         };
@@ -142,7 +160,7 @@ impl Controller for ResourceQuotaController {
 
 impl ResourceQuotaController {
     /// Upstream: `syncResourceQuota`.
-    async fn sync(&self, object: &Object, recount: bool, tally: &mut Tally) -> Result<(), ControllerError> {
+    async fn sync(&self, object: &Object, recount: bool, tallies: &mut Tallies) -> Result<(), ControllerError> {
         // Other caches may lag behind the quota cache.
         if !self.app.store.wait_for_revision(object.revision(), caches::deadline()).await {
             return Err(ControllerError::StaleCache);
@@ -159,8 +177,8 @@ impl ResourceQuotaController {
             caches::catch_up(&self.app).await?;
         }
 
-        tally.begin(ResourceQuota::of(&value).spec());
-        let mut used = self.calculate_usage(object.namespace(), &hard, &scopes, tally).await?;
+        let spec = ResourceQuota::of(&value).spec().to_string();
+        let mut used = self.calculate_usage(object.namespace(), &spec, &hard, &scopes, tallies).await?;
         for name in hard.keys() {
             let recorded = recorded_usage.get(name);
             if let Some(usage) = self.extension_usage(object.namespace(), name, recorded, recount)
@@ -192,10 +210,13 @@ impl ResourceQuotaController {
     async fn calculate_usage(
         &self,
         namespace: &str,
+        spec: &str,
         hard: &ResourceList,
         scopes: &[quota::ScopeRequirement],
-        tally: &mut Tally,
+        tallies: &mut Tallies,
     ) -> Result<ResourceList, ControllerError> {
+        // The tally of a kind that the quota no longer tracks is dropped with these.
+        let mut earlier = std::mem::take(tallies);
         let mut used = ResourceList::new();
         let served = self.app.kinds.load_full();
         for kind in served
@@ -232,27 +253,30 @@ impl ResourceQuotaController {
             }
 
             // No scope matches an object that is only counted.
-            if evaluator == Evaluator::Objects {
+            let Some((&prefix, changes)) = self.changes.get_key_value(kind.storage_prefix.as_str()) else {
                 continue;
-            }
+            };
 
             let calculate = |object: &Object| {
                 SlowPath::QuotaUsage.count();
                 let object = object.value();
                 if !scopes.iter().all(|scope| evaluator.matches_scope(scope, &object)) {
-                    return ResourceList::new();
+                    return Usage::default();
                 }
                 let usage = evaluator.usage(descriptor, &object, &context);
-                resource_list::filter_by_name(&usage, |name| tracked.iter().any(|tracked| *tracked == name))
+                Usage {
+                    amounts: resource_list::filter_by_name(&usage, |name| {
+                        tracked.iter().any(|tracked| *tracked == name)
+                    }),
+                    expires: evaluator.usage_expiry(&object, &context),
+                }
             };
 
-            if evaluator == Evaluator::Pods {
-                resource_list::add(&mut used, &tally.usage(&self.pods, namespace, context.now, calculate).await?);
-                continue;
-            }
-            for object in caches::objects_in(&resource, namespace)? {
-                resource_list::add(&mut used, &calculate(&object));
-                checkpoint().await;
+            let rules = format!("{spec} {:?}", context.devices.classes());
+            let mut tally = earlier.remove(prefix).unwrap_or_default().under_rules(rules);
+            resource_list::add(&mut used, &tally.usage(changes, namespace, context.now, calculate).await?);
+            if evaluator == Evaluator::Pods || tally.object_count() >= TALLIED_OBJECTS_MIN {
+                tallies.insert(prefix, Box::new(tally));
             }
         }
         Ok(used)

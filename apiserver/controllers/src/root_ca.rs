@@ -36,7 +36,7 @@ pub fn build(context: &Context) -> Built {
 
     let queue = Queue::new("root_ca_cert_publisher");
     queue.watch(&namespaces, |change| change.key());
-    queue.watch(&config_maps, |change| {
+    queue.watch_related(&config_maps, |change| {
         let published = change.object().filter(|config_map| config_map.name() == CONFIG_MAP)?;
         Some(published.namespace().to_owned())
     });

@@ -5,6 +5,7 @@
 
 mod metrics;
 mod queue;
+mod resync;
 mod retries;
 mod schedule;
 #[cfg(test)]

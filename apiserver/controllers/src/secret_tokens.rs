@@ -1,7 +1,6 @@
 //! The token controller populates Secrets of type `kubernetes.io/service-account-token` with a token for the annotated
 //! service account, keeps their copy of the CA current, and deletes them when that account is gone.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -10,6 +9,7 @@ use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::app::caching::{ACCOUNT_NAME, ACCOUNT_UID};
+use kuorum_apiserver_state::index::Index;
 use kuorum_apiserver_state::loopback::Client;
 use kuorum_auth::authn::service_account::Reference;
 use kuorum_cache::{Object, Resource};
@@ -29,7 +29,6 @@ const SECRET_TYPE: &str = "kubernetes.io/service-account-token";
 struct TokenController {
     app: Arc<App>,
     client: Client,
-    queue: Queue,
     secrets: Resource,
     accounts: Resource,
     ca: Option<CaFile>,
@@ -50,10 +49,15 @@ pub fn build(context: &Context) -> Built {
     let secrets = context.resource("", "secrets")?;
     let accounts = context.resource("", "serviceaccounts")?;
 
+    let indexed = secrets.clone();
+    let by_account = Index::new(secrets.clone(), move |secret| {
+        (field(&indexed, secret, "type") == SECRET_TYPE).then(|| field(&indexed, secret, ACCOUNT_NAME).to_owned())
+    });
+
     let queue = Queue::new("serviceaccount_tokens_secret");
     let watched = secrets.clone();
     queue.watch(&secrets, move |change| secret_key(&watched, change));
-    queue.watch(&accounts, |change| Some(change.deleted()?.namespace().to_owned()));
+    queue.watch_related(&accounts, move |change| abandoned_secrets(&by_account, change).unwrap_or_default());
 
     // Upstream's token controller has no service account: it uses kube-controller-manager's own credentials.
     let client = context.client_as(User {
@@ -61,7 +65,13 @@ pub fn build(context: &Context) -> Built {
         ..User::loopback()
     });
     let ca = CaFile::load(&app)?;
-    Ok(vec![Runner::new(queue.clone(), TokenController { app, client, queue, secrets, accounts, ca })])
+    Ok(vec![Runner::new(queue, TokenController { app, client, secrets, accounts, ca })])
+}
+
+fn abandoned_secrets(by_account: &Index, change: Change<'_>) -> Option<Vec<String>> {
+    let account = change.deleted()?;
+    let secrets = by_account.get(account.namespace(), account.name()).ok()?;
+    Some(secrets.iter().map(|secret| secret.key().to_owned()).collect())
 }
 
 /// The key of a deleted Secret includes its account, because the Secret can no longer be read.
@@ -78,7 +88,7 @@ fn field<'a>(secrets: &Resource, secret: &'a Object, name: &str) -> &'a str {
 }
 
 impl Controller for TokenController {
-    /// The key is a namespace, `<namespace>/<secret>`, or `<namespace>/<deleted secret>/<account>/<account's UID>`.
+    /// The key is `<namespace>/<secret>`, or `<namespace>/<deleted secret>/<account>/<account's UID>`.
     async fn reconcile(&self, key: &str) -> Outcome {
         let parts: Vec<&str> = key.splitn(4, '/').collect();
         match parts[..] {
@@ -87,7 +97,7 @@ impl Controller for TokenController {
                 let account = Reference { name: account.to_owned(), uid: uid.to_owned() };
                 self.remove_reference(namespace, secret, &account).await?;
             }
-            _ => self.add_secrets_of(key).await?,
+            _ => return Err(ControllerError::Internal(format!("malformed key {key:?}"))),
         }
         Ok(Action::Done)
     }
@@ -100,16 +110,6 @@ impl Controller for TokenController {
 }
 
 impl TokenController {
-    async fn add_secrets_of(&self, namespace: &str) -> Result<(), ControllerError> {
-        let add = |secret: &Arc<Object>| {
-            if field(&self.secrets, secret, "type") == SECRET_TYPE {
-                self.queue.add(secret.key());
-            }
-            ControlFlow::Continue(())
-        };
-        Ok(self.secrets.for_each(namespace, "", add).await?)
-    }
-
     /// Upstream: `syncSecret`.
     async fn sync_secret(&self, namespace: &str, name: &str) -> Result<(), ControllerError> {
         let secret = self.secrets.read(namespace, name, caches::deadline()).await?;

@@ -21,7 +21,7 @@ pub fn build(context: &Context) -> Built {
 
     let queue = Queue::new("serviceaccount");
     queue.watch(&namespaces, |change| change.key());
-    queue.watch(&accounts, |change| Some(change.deleted()?.namespace().to_owned()));
+    queue.watch_related(&accounts, |change| Some(change.deleted()?.namespace().to_owned()));
 
     Ok(vec![Runner::new(queue, DefaultAccounts { client, namespaces, accounts })])
 }

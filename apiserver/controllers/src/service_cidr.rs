@@ -4,6 +4,7 @@
 //! An address allocation is conditional on its ServiceCIDR being unchanged. No address can therefore be allocated after
 //! the deletion timestamp is set, and a scan made after that point is complete.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -12,17 +13,18 @@ use kuorum_apiserver_options::ranges::IpRange;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::clock::now;
 use kuorum_apiserver_state::loopback::{Client, LoopbackError};
-use kuorum_cache::{NotLoaded, Resource};
+use kuorum_cache::{Object, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations::MANAGED_BY;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::meta_v1::{Condition, ObjectMeta};
 use kuorum_schema::api::networking_v1::{ServiceCIDR, ServiceCIDRStatus};
 use kuorum_schema::{Value, object};
+use parking_lot::Mutex;
 
 use crate::context::{Built, Context};
 use crate::events::Warning;
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
-use crate::{caches, requests};
+use crate::{ControllerError, caches, requests};
 
 const PATH: &str = "/apis/networking.k8s.io/v1/servicecidrs";
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
@@ -58,6 +60,9 @@ struct ServiceCidrController {
     client: Client,
     cidrs: Resource,
     addresses: Resource,
+    /// An IPAddress that has kept each terminating ServiceCIDR. Each deletion of a Service causes another search, which
+    /// starts there.
+    blockers: Mutex<HashMap<String, String>>,
 }
 
 pub fn build(context: &Context) -> Built {
@@ -70,10 +75,19 @@ pub fn build(context: &Context) -> Built {
     let all = cidrs.clone();
     queue.watch(&cidrs, move |change| change.created().map(|_| terminating(&all)).unwrap_or_default());
     let all = cidrs.clone();
-    queue.watch(&addresses, move |change| change.deleted().map(|_| terminating(&all)).unwrap_or_default());
+    queue.watch_related(&addresses, move |change| change.deleted().map(|_| terminating(&all)).unwrap_or_default());
 
     let client = context.client("service-cidrs-controller");
-    Ok(vec![Runner::new(queue, ServiceCidrController { app: context.app.clone(), client, cidrs, addresses })])
+    Ok(vec![Runner::new(
+        queue,
+        ServiceCidrController {
+            app: context.app.clone(),
+            client,
+            cidrs,
+            addresses,
+            blockers: Mutex::default(),
+        },
+    )])
 }
 
 fn terminating(cidrs: &Resource) -> Vec<String> {
@@ -86,6 +100,7 @@ fn terminating(cidrs: &Resource) -> Vec<String> {
 impl Controller for ServiceCidrController {
     async fn reconcile(&self, name: &str) -> Outcome {
         let Some(object) = self.cidrs.view()?.get("", name) else {
+            self.blockers.lock().remove(name);
             return Ok(Action::Done);
         };
 
@@ -115,7 +130,7 @@ impl ServiceCidrController {
         // An address that cannot be decrypted might be in the range.
         self.addresses.check_all_readable("")?;
 
-        if self.is_in_use(object_meta(cidr).name(), cidr)? {
+        if self.is_in_use(object_meta(cidr).name(), cidr).await? {
             self.set_readiness(cidr, IN_USE).await?;
             return Ok(Action::Wait(IN_USE.message.to_owned()));
         }
@@ -127,7 +142,7 @@ impl ServiceCidrController {
     }
 
     /// Whether a Service has an address that no other ServiceCIDR covers.
-    fn is_in_use(&self, name: &str, cidr: &Value) -> Result<bool, NotLoaded> {
+    async fn is_in_use(&self, name: &str, cidr: &Value) -> Result<bool, ControllerError> {
         let others: Vec<Value> = caches::objects_in(&self.cidrs, "")?
             .filter(|other| other.name() != name && !other.deleting())
             .map(|other| other.value())
@@ -137,14 +152,25 @@ impl ServiceCidrController {
             .into_iter()
             .filter(|range| !others.iter().any(|other| other.contains(range)))
             .collect();
+        let previous = self.blockers.lock().remove(name).unwrap_or_default();
+        if exclusive.is_empty() {
+            return Ok(false);
+        }
 
         let covers = |ranges: &[IpRange], address: IpAddr| ranges.iter().any(|range| range.is_allocatable(address));
         let (label, allocator) = MANAGED_BY;
-        Ok(!exclusive.is_empty()
-            && caches::objects_in(&self.addresses, "")?
-                .filter(|address| address.labels().get(label) == Some(allocator))
-                .filter_map(|address| address.name().parse().ok())
-                .any(|address| covers(&exclusive, address) && !covers(&others, address)))
+        let blocks = |object: &Object| {
+            let is_exclusive = |address| covers(&exclusive, address) && !covers(&others, address);
+            object.labels().get(label) == Some(allocator) && object.name().parse().is_ok_and(is_exclusive)
+        };
+
+        let mut blocker = caches::find_first(&self.addresses, "", &previous, blocks).await?;
+        if blocker.is_none() && !previous.is_empty() {
+            blocker = caches::find_first(&self.addresses, "", "", blocks).await?;
+        }
+        let Some(blocker) = blocker else { return Ok(false) };
+        self.blockers.lock().insert(name.to_owned(), blocker.name().to_owned());
+        Ok(true)
     }
 
     /// Upstream: `updateConditionIfNeeded`.

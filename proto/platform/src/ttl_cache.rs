@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// The longest time for which an expired entry stays in memory.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Maps keys to values for a limited time. If the cache is full and no entry has expired, it is cleared.
+/// Maps keys to values for a limited time. If the cache is full and few entries have expired, it is cleared.
 pub struct TtlCache<K, V, S = RandomState> {
     capacity: usize,
     state: Arc<RwLock<State<K, V, S>>>,
@@ -57,7 +57,8 @@ where
         }
 
         let mut state = self.state.write();
-        if state.entries.len() >= self.capacity && state.take_expired().is_empty() {
+        // If a few free places were enough, nearly every call would search the whole cache for them.
+        if state.entries.len() >= self.capacity && state.take_expired().len() <= self.capacity / 8 {
             state.entries.clear();
         }
         state.entries.insert(key, Entry { value, expires_at: Instant::now() + ttl });

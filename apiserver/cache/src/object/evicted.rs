@@ -69,7 +69,7 @@ impl Object {
             field_starts: Box::default(),
             namespace_len: key.find('/').unwrap_or(0) as u16,
             deleting: false,
-            owned: false,
+            owners: None,
             key_tag: 0,
             revision_offset: 0,
             revision: 0,

@@ -1,11 +1,13 @@
 //! Extracts the labels and fields that selectors use from an object's JSON.
 
 use std::borrow::Cow;
+use std::num::NonZero;
 use std::sync::Arc;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::codec::stored;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// A field that selectors may name, besides `metadata.name` and `metadata.namespace`.
 #[derive(Clone)]
@@ -42,7 +44,8 @@ fn push_label(text: &mut String, key: &str, value: &str) {
 #[derive(Default)]
 pub struct SelectableAttributes {
     pub deleting: bool,
-    pub owned: bool,
+    /// A hash of the owner references, if there are any.
+    pub owners: Option<NonZero<u64>>,
     /// The text of [`Labels`](super::Labels).
     pub labels: String,
     pub fields: Vec<String>,
@@ -61,9 +64,10 @@ impl SelectableAttributes {
             push_label(&mut labels, key, value);
         }
 
+        let owners = metadata.owner_references();
         SelectableAttributes {
             deleting: metadata.deletion_timestamp().is_some(),
-            owned: !metadata.owner_references().is_empty(),
+            owners: (!owners.is_empty()).then(|| NonZero::<u64>::MIN | xxh3_64(owners.raw().to_string().as_bytes())),
             labels,
             fields: fields.iter().map(|field| field.value(&object)).collect(),
         }

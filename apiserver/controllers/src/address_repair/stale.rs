@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use kuorum_apiserver_http::request::query::escape_segment;
-use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::loopback::Client;
 use kuorum_cache::{Object, Resource};
@@ -49,7 +48,10 @@ impl Controller for Cleanup {
         let client = Client::new(self.app.clone());
         requests::delete(&client, &format!("{PATH}/{}", escape_segment(name)), &address).await?;
         tracing::warn!("{message}");
-        self.repair_user_of(name).await?;
+
+        // The deleted IPAddress may have stood in the place of another Service's. One resync serves many deletions.
+        caches::catch_up(&self.app).await?;
+        self.repairs.request_resync();
 
         let warning = Warning { component: COMPONENT, reason, message: &message };
         warning.record(&client, &address).await;
@@ -82,18 +84,6 @@ impl Cleanup {
             Some(_) => stale("IPAddressWrongReference", format!("{subject} has a wrong reference; cleaning up")),
             None => stale("IPAddressNotAllocated", format!("{subject} appears to have leaked: cleaning up")),
         })
-    }
-
-    /// The deleted IPAddress may have stood in the place of another Service's.
-    async fn repair_user_of(&self, name: &str) -> Result<(), ControllerError> {
-        caches::catch_up(&self.app).await?;
-        for service in caches::objects_in(&self.services, "")? {
-            if has_address(&service, name) {
-                self.repairs.add(service.key());
-            }
-            checkpoint().await;
-        }
-        Ok(())
     }
 }
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 use kuorum_apiserver_state::app::identity_leases::SILENCE_MAX;
 use kuorum_apiserver_state::app::{App, health};
 use kuorum_apiserver_state::clock::unix_now;
-use kuorum_apiserver_state::documents;
 use kuorum_apiserver_state::loopback::{Client, LoopbackError};
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::api::Items;
@@ -85,7 +84,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
 
 pub fn lease_name(app: &App, port: u16) -> String {
     let address = format!("{}:{port}", app.config.advertised_address());
-    let digest = documents::hash(address.as_bytes()).to_lowercase();
+    let digest = kuorum_discovery::hash(address.as_bytes()).to_lowercase();
     format!("apiserver-{}", digest.get(..NAME_DIGITS).unwrap_or(&digest))
 }
 

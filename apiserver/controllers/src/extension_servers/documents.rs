@@ -8,7 +8,7 @@ use std::time::Duration;
 use http::Method;
 use kuorum_apiserver_http::request::query::encode_path;
 use kuorum_apiserver_state::backends::extension::{CallError, ExtensionEndpoint, JSON};
-use kuorum_apiserver_state::documents::merged::ExtensionDocuments;
+use kuorum_discovery::merged::ExtensionDocuments;
 use kuorum_platform::log_throttle::Throttle;
 use kuorum_schema::Value;
 use kuorum_schema::api::apidiscovery_v2::APIGroupDiscovery;

@@ -1,11 +1,26 @@
 //! Reports owner references that point into another namespace. Such a reference is invalid, so the dependent is deleted
 //! or, if it is cluster-scoped, never collected. An `OwnerRefInvalidNamespace` event explains this.
 
+use std::time::Duration;
+
 use kuorum_kinds::descriptor::Scope;
+use kuorum_platform::ttl_cache::TtlCache;
 
 use super::GarbageCollector;
 use super::item::{GcItem, GcMetadata, OwnerReference};
 use crate::events::Warning;
+
+const REMEMBERED_OWNERS_MAX: usize = 1024;
+const REMEMBERED_FOR: Duration = Duration::from_secs(60);
+
+/// The namespace, if any, in which each of the last owners was found. An owner's dependents share one search.
+pub struct OwnerNamespaces(TtlCache<OwnerReference, Option<String>>);
+
+impl Default for OwnerNamespaces {
+    fn default() -> Self {
+        OwnerNamespaces(TtlCache::new(REMEMBERED_OWNERS_MAX))
+    }
+}
 
 impl GarbageCollector {
     /// Records an event if the object references an owner in another namespace.
@@ -34,21 +49,29 @@ impl GarbageCollector {
             return false;
         }
 
-        let kind = self.kind_of(owner).filter(|kind| kind.descriptor.scope == Scope::Namespaced);
-        let Some(Ok(resource)) = kind.map(|kind| self.app.resource(&kind)) else {
-            return false;
-        };
-        let Ok((_, namespaces)) = self.app.resource_named("", "v1", "namespaces") else {
-            return false;
-        };
+        let OwnerNamespaces(remembered) = &self.owner_namespaces;
+        let found = remembered.get(owner).unwrap_or_else(|| {
+            let found = self.search_namespaces(owner, namespace);
+            remembered.put(owner.clone(), found.clone(), REMEMBERED_FOR);
+            found
+        });
+        found.is_some_and(|found| found != namespace)
+    }
 
-        // This only decides about a warning.
-        let (Ok(namespaces), Ok(resource)) = (namespaces.view(), resource.view()) else {
-            return false;
+    /// Returns the namespace that has the owner, which is usually the `likely` one.
+    fn search_namespaces(&self, owner: &OwnerReference, likely: &str) -> Option<String> {
+        // This only decides about a warning, so a resource that cannot be read has no owner.
+        let kind = self.kind_of(owner).filter(|kind| kind.descriptor.scope == Scope::Namespaced)?;
+        let resource = self.app.resource(&kind).ok()?;
+        let (_, namespaces) = self.app.resource_named("", "v1", "namespaces").ok()?;
+        let objects = resource.view().ok()?;
+        let namespaces = namespaces.view().ok()?.snapshot();
+
+        let has_owner = |namespace: &&str| {
+            let namesake = objects.peek(namespace, &owner.name);
+            namesake.is_some_and(|object| GcMetadata::from_object(&object).uid == owner.uid)
         };
-        let namespaces = namespaces.snapshot();
-        let others = namespaces.iter().filter(|other| other.name() != namespace);
-        let mut namesakes = others.filter_map(|other| resource.peek(other.name(), &owner.name));
-        namesakes.any(|object| GcMetadata::from_object(&object).uid == owner.uid)
+        let mut candidates = std::iter::once(likely).chain(namespaces.iter().map(|namespace| namespace.name()));
+        candidates.find(has_owner).map(str::to_owned)
     }
 }

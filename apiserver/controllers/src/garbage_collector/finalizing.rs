@@ -15,6 +15,8 @@ use crate::runtime::Queue;
 use crate::{ControllerError, caches};
 
 const BACKLOG_MAX: usize = 512;
+/// A batch looks at no more objects, because the other controllers wait meanwhile.
+const SCANNED_MAX: usize = 32_768;
 /// The key of a pass is this and the resource's prefix.
 const PASS: &str = "pass ";
 
@@ -60,11 +62,11 @@ impl Finalizing {
         let mut next = None;
         if let Some(resource) = app.store.resource(prefix) {
             let mut cursor = resource.view()?.snapshot().cursor("", &start);
-            let mut due = std::iter::from_fn(|| cursor.next_object().cloned()).filter(|object| is_finalizing(object));
-            for object in due.by_ref().take(BACKLOG_MAX) {
+            let mut batch = std::iter::from_fn(|| cursor.next_object().cloned()).take(SCANNED_MAX);
+            for object in batch.by_ref().filter(|object| is_finalizing(object)).take(BACKLOG_MAX) {
                 self.queue.add(&[prefix, object.key()].concat());
             }
-            next = due.next().map(|object| object.key().to_owned());
+            next = cursor.next_object().map(|object| object.key().to_owned());
         }
 
         if self.end_batch(prefix, next) {
@@ -76,6 +78,7 @@ impl Finalizing {
     fn begin_batch(&self, prefix: &str) -> Option<String> {
         let mut passes = self.passes.lock();
         let pass = passes.get_mut(prefix)?;
+        // A pass that begins now will find every object that has been left out so far.
         pass.must_repeat &= !pass.next.is_empty();
         Some(pass.next.clone())
     }

@@ -2,8 +2,9 @@
 //! a fence that brings the caches up to date also brings the graph up to date. Objects of extension API servers are
 //! added as their watches report them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -41,8 +42,8 @@ pub struct DeletedOwner {
 
 #[derive(Default)]
 struct Links {
-    /// The references of each dependent, by its key.
-    references: HashMap<Arc<str>, Vec<Link>>,
+    /// The references of each dependent, by its key. The order lets a resync go in steps.
+    references: BTreeMap<Arc<str>, Vec<Link>>,
     /// The owners that have dependents, by their UID.
     owners: HashMap<Box<str>, Owner>,
     /// Those of them that are gone.
@@ -167,9 +168,14 @@ impl OwnerGraph {
         self.links.lock().references.is_empty()
     }
 
-    /// Returns the keys of the objects that have owners.
-    pub fn owned(&self) -> Vec<Arc<str>> {
-        self.links.lock().references.keys().cloned().collect()
+    /// Returns the keys with this prefix of the objects that have owners.
+    pub fn owned_in(&self, prefix: &str) -> Vec<Arc<str>> {
+        let links = self.links.lock();
+        links
+            .keys_from(prefix)
+            .take_while(|key| key.starts_with(prefix))
+            .cloned()
+            .collect()
     }
 
     pub fn dependents(&self, uid: &str) -> Vec<Dependent> {
@@ -192,11 +198,18 @@ impl OwnerGraph {
         self.with_owner(uid, |owner| owner.waiting = None);
     }
 
-    /// Queues all dependents. The waiting owners register anew, because a restore may have undone their deletion.
-    pub fn resync(&self) {
-        self.links.lock().owners.values_mut().for_each(|owner| owner.waiting = None);
-        self.queue.add_waiting();
-        self.owned().iter().for_each(|key| self.queue.add(key));
+    /// Queues one batch of all dependents, from the key `start` on. Returns the key at which the next batch begins.
+    pub fn resync(&self, start: &str) -> Option<String> {
+        let mut links = self.links.lock();
+        // The waiting owners register anew, because a restore may have undone their deletion.
+        if start.is_empty() {
+            links.owners.values_mut().for_each(|owner| owner.waiting = None);
+            self.queue.add_waiting();
+        }
+
+        let mut keys = links.keys_from(start);
+        keys.by_ref().take(BATCH_DEPENDENTS).for_each(|key| self.queue.add(key));
+        keys.next().map(|key| key.to_string())
     }
 
     /// Returns `None` if no object references the UID.
@@ -206,6 +219,11 @@ impl OwnerGraph {
 }
 
 impl Links {
+    fn keys_from(&self, start: &str) -> impl Iterator<Item = &Arc<str>> + use<'_> {
+        let bounds = (Bound::Included(start), Bound::Unbounded);
+        self.references.range::<str, _>(bounds).map(|(key, _)| key)
+    }
+
     /// Records and returns whether a new dependent's only owner is already blocked by other dependents. As upstream,
     /// the new dependent stays until one of those is gone.
     fn defer_latecomer(&mut self, key: &str, links: &[Link]) -> bool {
@@ -287,6 +305,24 @@ mod tests {
         assert_eq!(set(&graph, "c", &[]), []);
         assert_eq!(set(&graph, "b", &[]), ["key".into()]);
         assert!(graph.is_empty() && graph.links.lock().owners.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_resync_queues_each_dependent_in_bounded_steps() {
+        let queue = Queue::new("test");
+        let _open = queue.open();
+        let graph = OwnerGraph::new(queue.clone());
+        for number in 0..=BATCH_DEPENDENTS {
+            set(&graph, &format!("pods/{number}"), &[("job", true)]);
+        }
+        set(&graph, "jobs/a", &[("cron", true)]);
+        set(&graph, "secrets/a", &[("job", true)]);
+
+        let rest = graph.resync("").unwrap();
+        assert_eq!(queue.backlog(), BATCH_DEPENDENTS);
+        assert_eq!(graph.resync(&rest), None);
+        assert_eq!(queue.backlog(), BATCH_DEPENDENTS + 3);
+        assert_eq!(graph.owned_in("jobs/"), ["jobs/a".into()]);
     }
 
     #[test]

@@ -69,7 +69,7 @@ pub struct GcMetadata {
     pub finalizers: Vec<String>,
 }
 
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct OwnerReference {
     pub api_version: String,
     pub kind: String,

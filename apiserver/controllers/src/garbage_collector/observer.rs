@@ -88,7 +88,11 @@ impl GraphObserver {
         let Some(object) = after.or(before) else { return };
         let key = || Arc::<str>::from([&self.prefix, object.key()].concat());
 
-        if before.is_some_and(Object::owned) || after.is_some_and(Object::owned) {
+        let has_other_owners = match (before, after) {
+            (Some(before), Some(after)) => !before.is_owned_like(after),
+            _ => object.owned(),
+        };
+        if has_other_owners {
             self.graph.link(&key(), references(after));
         }
 
@@ -118,8 +122,8 @@ impl GraphObserver {
             .filter(|object| object.owned())
             .map(|object| object.key())
             .collect();
-        for key in self.graph.owned() {
-            if key.strip_prefix(&self.prefix).is_some_and(|key| !owned.contains(key)) {
+        for key in self.graph.owned_in(&self.prefix) {
+            if !owned.contains(&key[self.prefix.len()..]) {
                 self.graph.link(&key, Vec::new());
             }
         }

@@ -10,6 +10,9 @@ use kuorum_schema::{Value, object};
 use crate::ControllerError;
 use crate::runtime::{Action, Outcome};
 
+/// Each attempt reads all remaining objects, so beyond this many the controller relies on its watch for the last one.
+const POLLED_OBJECTS_MAX: usize = 1000;
+
 #[derive(Default)]
 pub struct RemainingContent {
     /// The number of objects of each `<plural>.<group>`.
@@ -56,10 +59,12 @@ impl RemainingContent {
             .filter(|condition| condition.status() == "True");
         let cause = problems.map(NamespaceCondition::message).collect::<Vec<_>>().join("; ");
 
-        if self.failures.is_empty() {
-            Ok(Action::Poll(cause))
-        } else {
+        if !self.failures.is_empty() {
             Err(ControllerError::Incomplete(cause))
+        } else if self.resources.values().sum::<usize>() > POLLED_OBJECTS_MAX {
+            Ok(Action::Wait(cause))
+        } else {
+            Ok(Action::Poll(cause))
         }
     }
 

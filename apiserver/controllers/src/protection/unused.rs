@@ -35,7 +35,7 @@ pub fn build(context: &Context, service_account: &str) -> Built {
     let queue = Queue::new("persistentvolumeclaims_unused");
     queue.watch(&claims, |change| change.key());
     let all_claims = claims.clone();
-    queue.watch(&context.resource("", "pods")?, move |change| match change.object() {
+    queue.watch_related(&context.resource("", "pods")?, move |change| match change.object() {
         Some(pod) if caches::objects_to_queue(&all_claims, pod.namespace()).next().is_some() => {
             changed_keys(change, needed_claims)
         }

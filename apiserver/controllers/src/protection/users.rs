@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
+use kuorum_apiserver_state::index::controller_uid;
 use kuorum_cache::{Object, Resource};
-use kuorum_kinds::metadata::object_meta;
 use kuorum_platform::ttl_cache::TtlCache;
 
 use super::uses::{Use, UsesFn};
@@ -124,13 +124,4 @@ impl Index {
             self.uses.insert(user, uses);
         }
     }
-}
-
-fn controller_uid(object: &Object) -> Option<String> {
-    let value = object.value();
-    let controller = object_meta(&value)
-        .owner_references()
-        .iter()
-        .find(|owner| owner.controller() == Some(true))?;
-    Some(controller.uid().to_owned())
 }

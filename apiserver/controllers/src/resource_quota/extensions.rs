@@ -30,9 +30,13 @@ impl Recounts {
     /// Has the quotas of `namespace` recounted, or all quotas if it is empty.
     pub fn request(&self, namespace: &str) {
         for quota in caches::objects_to_queue(&self.quotas, namespace) {
-            self.mark(quota.key());
-            self.queue.add(quota.key());
+            self.request_one(quota.key());
         }
+    }
+
+    pub fn request_one(&self, key: &str) {
+        self.mark(key);
+        self.queue.add(key);
     }
 
     pub fn mark(&self, key: &str) {

@@ -1,71 +1,80 @@
-//! Keeps the usage of a quota's Pods up to date, so that a recount reads only the Pods that have changed.
+//! Keeps a quota's usage of one resource up to date, so that a recount reads only the objects that have changed.
 //!
-//! Pods with equal usage are counted together, and the sum is taken anew. A subtraction could leave it too low, because
-//! quantities are rounded.
+//! Objects with equal usage are counted together, and the sum is taken anew. A subtraction could leave it too low,
+//! because quantities are rounded.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use kuorum_apiserver_admission::resource_list::{self, ResourceList};
-use kuorum_apiserver_admission::resource_quota::evaluators::usage_end;
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_cache::{NotLoaded, Object};
-use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::Pod;
 
 use crate::changes::{Changes, Feed};
 
-/// The usage of the Pods of one quota.
+/// The usage of one object.
+#[derive(Default)]
+pub struct Usage {
+    pub amounts: ResourceList,
+    /// The Unix time from which the usage may differ although the object has not changed.
+    pub expires: Option<i64>,
+}
+
+/// The usage of the objects of one resource under one quota.
 #[derive(Default)]
 pub struct Tally {
-    /// The quota's spec, which decides what counts.
-    spec: String,
+    /// What decides the usage besides the objects, such as the quota's spec.
+    rules: String,
     feed: Feed,
-    /// The text of each Pod's usage, by the Pod's key.
-    pods: HashMap<Box<str>, Arc<str>>,
-    /// Each usage with the number of its Pods, by its text.
+    /// The text of each object's usage, by the object's key.
+    objects: HashMap<Box<str>, Arc<str>>,
+    /// Each usage with the number of its objects, by its text.
     groups: BTreeMap<Arc<str>, (ResourceList, u64)>,
-    /// The Unix times at which terminating Pods stop counting, without a change.
-    endings: BTreeSet<(i64, Box<str>)>,
+    /// Each [`Usage::expires`], with the key of its object.
+    expiries: BTreeSet<(i64, Box<str>)>,
 }
 
 impl Tally {
-    /// Forgets everything if the quota's spec has changed.
-    pub fn begin(&mut self, quota_spec: &Value) {
-        let spec = quota_spec.to_string();
-        if self.spec != spec {
-            *self = Tally { spec, ..Tally::default() };
+    /// Forgets everything if the rules have changed.
+    pub fn under_rules(self, rules: String) -> Self {
+        if self.rules == rules {
+            self
+        } else {
+            Tally { rules, ..Tally::default() }
         }
+    }
+
+    pub fn object_count(&self) -> usize {
+        self.objects.len()
     }
 
     /// Returns the usage at the Unix time `now`. The tally is of no further use if this future is dropped.
     pub async fn usage(
         &mut self,
-        pods: &Changes,
+        changes: &Changes,
         namespace: &str,
         now: i64,
-        calculate: impl Fn(&Object) -> ResourceList,
+        calculate: impl Fn(&Object) -> Usage,
     ) -> Result<ResourceList, NotLoaded> {
-        let mut update = pods.read(namespace, &mut self.feed)?;
+        let mut update = changes.read(namespace, &mut self.feed)?;
         if update.is_complete {
-            (self.pods, self.groups, self.endings) = Default::default();
+            (self.objects, self.groups, self.expiries) = Default::default();
         }
-        let later = self.endings.split_off(&(now + 1, Box::default()));
-        update.add_keys(std::mem::replace(&mut self.endings, later).into_iter().map(|(_, key)| key));
+        let later = self.expiries.split_off(&(now + 1, Box::default()));
+        update.add_keys(std::mem::replace(&mut self.expiries, later).into_iter().map(|(_, key)| key));
 
-        for (key, pod) in update.objects() {
-            self.set(&key, pod.as_deref().map(&calculate));
-            let end = pod
-                .filter(|pod| pod.deleting())
-                .and_then(|pod| usage_end(Pod::of(&pod.value())));
-            self.endings.extend(end.filter(|end| *end > now).map(|end| (end, key)));
+        for (key, object) in update.objects() {
+            let usage = object.as_deref().map(&calculate);
+            let expires = usage.as_ref().and_then(|usage| usage.expires);
+            self.set(&key, usage.map(|usage| usage.amounts));
+            self.expiries.extend(expires.map(|time| (time, key)));
             checkpoint().await;
         }
         Ok(self.sum())
     }
 
     fn set(&mut self, key: &str, usage: Option<ResourceList>) {
-        if let Some(text) = self.pods.remove(key)
+        if let Some(text) = self.objects.remove(key)
             && let Some((_, count)) = self.groups.get_mut(&text)
         {
             *count -= 1;
@@ -76,7 +85,7 @@ impl Tally {
 
         if let Some(usage) = usage {
             let group = self.groups.entry(resource_list::format(&usage).into());
-            self.pods.insert(key.into(), group.key().clone());
+            self.objects.insert(key.into(), group.key().clone());
             group.or_insert((usage, 0)).1 += 1;
         }
     }
@@ -99,11 +108,14 @@ impl Tally {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema::quantity::Quantity;
+    use kuorum_cache::{ResourceSpec, Store, Txn, value};
+    use kuorum_cache_testing::InMemory;
+    use kuorum_schema::quantity::{Format, Quantity};
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+    use crate::caches;
 
     #[test]
     fn the_sum_is_that_of_the_current_pods_even_after_a_huge_one() {
@@ -127,6 +139,45 @@ mod tests {
                     .for_each(|usage| resource_list::add(&mut expected, usage));
                 assert_eq!(tally.sum(), expected, "seed {seed}");
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn the_usage_is_that_of_a_walk_while_objects_change_and_expire_and_the_rules_change() {
+        let store = Store::memory();
+        let things = store.register(ResourceSpec {
+            prefix: "/registry/g/things/".into(),
+            namespaced: true,
+            fields: vec![],
+        });
+        store.start();
+        let changes = Changes::follow(things.clone());
+        let mut random = StdRng::seed_from_u64(0);
+        let mut tally = Tally::default();
+
+        for now in 0..200 {
+            let key = things.key("a", &random.random_range(0..30).to_string());
+            let txn = match random.random_bool(0.7) {
+                true => Txn::new().put(key, value::named("thing")),
+                false => Txn::new().delete(key),
+            };
+            store.commit(txn, caches::deadline()).await.unwrap();
+
+            let factor = 1 + now / 70;
+            let calculate = |object: &Object| {
+                let revision = object.revision().cast_signed();
+                let expires = Some(revision + 10).filter(|end| *end > now);
+                let amount = if expires.is_some() { revision % 5 } else { factor };
+                let amounts = ResourceList::from([("x".to_owned(), Quantity::from_i64(amount, Format::DecimalSi))]);
+                Usage { amounts, expires }
+            };
+
+            let mut expected = ResourceList::new();
+            for object in caches::objects_in(&things, "a").unwrap() {
+                resource_list::add(&mut expected, &calculate(&object).amounts);
+            }
+            tally = tally.under_rules(factor.to_string());
+            assert_eq!(tally.usage(&changes, "a", now, calculate).await.unwrap(), expected, "at {now}");
         }
     }
 }

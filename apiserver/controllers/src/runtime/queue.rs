@@ -3,16 +3,15 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
+use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::work_queues::{QueueStatus, StuckKey};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::metrics::Metrics;
+use super::resync::{BACKLOG_MAX, Resync, ResyncStep};
 use super::schedule::{Outcome, Schedule};
-
-/// Adds the keys of all objects of one watch.
-type Resync = Box<dyn Fn(&Queue) + Send + Sync>;
 
 /// A controller's work queue. It takes keys only while the controller runs.
 #[derive(Clone)]
@@ -22,7 +21,7 @@ struct Shared {
     name: Arc<str>,
     /// `None` while the queue is closed.
     schedule: Mutex<Option<Schedule>>,
-    resyncs: Mutex<Vec<Resync>>,
+    resync: Mutex<Resync>,
     needs_resync: AtomicBool,
     changed: Notify,
 }
@@ -46,7 +45,7 @@ impl Queue {
         Queue(Arc::new(Shared {
             name: name.into(),
             schedule: Mutex::default(),
-            resyncs: Mutex::default(),
+            resync: Mutex::default(),
             needs_resync: AtomicBool::new(false),
             changed: Notify::new(),
         }))
@@ -93,12 +92,13 @@ impl Queue {
     /// Starts to take keys. Earlier changes were dropped, so a resync follows.
     pub fn open(&self) -> OpenGuard<'_> {
         *self.0.schedule.lock() = Some(Schedule::new(self.0.name.clone(), Instant::now()));
+        self.0.resync.lock().abandon();
         self.request_resync();
         OpenGuard(self)
     }
 
-    pub fn on_resync(&self, resync: Resync) {
-        self.0.resyncs.lock().push(resync);
+    pub fn on_resync(&self, step: ResyncStep) {
+        self.0.resync.lock().add_source(step);
     }
 
     /// Adds the keys of all watched objects.
@@ -110,11 +110,15 @@ impl Queue {
     /// Waits for a key and a free worker. No key is lost if the future is dropped.
     pub async fn next(&self) -> Arc<str> {
         loop {
-            if self.0.needs_resync.swap(false, Ordering::AcqRel) {
-                self.0.resyncs.lock().iter().for_each(|resync| resync(self));
+            let has_resynced = self.advance_resync();
+            if has_resynced {
+                checkpoint().await;
             }
             if let Some(key) = self.with_schedule(Schedule::start).flatten() {
                 return key;
+            }
+            if has_resynced {
+                continue;
             }
 
             let changed = self.0.changed.notified();
@@ -123,6 +127,20 @@ impl Queue {
                 None => changed.await,
             }
         }
+    }
+
+    /// Takes a step of a resync, if one is due. A request during a resync waits for its end, so that requests cannot
+    /// keep it from reaching the last objects.
+    fn advance_resync(&self) -> bool {
+        let mut resync = self.0.resync.lock();
+        if resync.is_finished() && self.0.needs_resync.swap(false, Ordering::AcqRel) {
+            resync.begin();
+        } else if resync.is_finished() || self.backlog() >= BACKLOG_MAX {
+            return false;
+        }
+
+        resync.step(self);
+        true
     }
 
     /// Records the outcome for a key from [`Queue::next`].

@@ -1,15 +1,18 @@
 //! Tests the runtime on simulated time, with a controller whose keys say how they behave.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kuorum_apiserver_telemetry::monitoring;
-use kuorum_cache::Store;
+use kuorum_cache::{ResourceSpec, Store, Txn, value};
 use kuorum_cache_testing::InMemory;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use super::resync::BACKLOG_MAX;
 use super::schedule::{ATTEMPTS_MAX, SLOW_AFTER, WORKERS};
+use super::watch::STEP_OBJECTS;
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -185,4 +188,34 @@ fn metrics_follow_the_keys() {
     ] {
         assert!(text.contains(&format!("workqueue_{name}{{name=\"test\"}} {value}\n")), "{name} in\n{text}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resync_reaches_every_object_with_a_short_backlog_despite_further_requests() {
+    let store = Store::memory();
+    let things = store.register(ResourceSpec {
+        prefix: "/registry/g/things/".into(),
+        namespaced: false,
+        fields: vec![],
+    });
+    store.start();
+    let names = BTreeSet::from_iter((0..3 * BACKLOG_MAX + 1).map(|number| number.to_string()));
+    for name in &names {
+        let txn = Txn::new().put(things.key("", name), value::named(name));
+        store.commit(txn, crate::caches::deadline()).await.unwrap();
+    }
+
+    let queue = Queue::new("test");
+    queue.watch(&things, |change| change.key());
+    queue.watch_related(&things, |_| Some("related".to_owned()));
+    let _open = queue.open();
+
+    for name in &names {
+        let key = queue.next().await;
+        assert_eq!(*key, **name);
+        assert!(queue.backlog() < BACKLOG_MAX + STEP_OBJECTS);
+        queue.finish(key, Ok(Action::Done));
+        queue.request_resync();
+    }
+    assert_eq!(&*queue.next().await, "0", "the requests have another resync follow");
 }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use kuorum_cache::{Object, Observer, Resource};
 
 use super::queue::Queue;
-use crate::caches;
+
+/// The objects in one step of a resync.
+pub(super) const STEP_OBJECTS: usize = 256;
 
 /// A change of one object. At least one of the versions is set.
 #[derive(Clone, Copy)]
@@ -61,11 +63,22 @@ impl Queue {
 
     fn watch_with(&self, resource: Resource, handler: Handler) {
         resource.add_event_handler(Arc::new(Watch { queue: self.clone(), handler: handler.clone(), resyncs: true }));
-        self.on_resync(Box::new(move |queue| {
-            for object in caches::objects_to_queue(&resource, "") {
-                handler(queue, Change { before: None, after: Some(&object) });
+        self.on_resync(Arc::new(move |queue, start| {
+            // Without the objects the controller pauses, and begins again with a resync.
+            let mut cursor = resource.view().ok()?.snapshot().cursor("", start);
+            for _ in 0..STEP_OBJECTS {
+                handler(queue, Change { before: None, after: Some(cursor.next_object()?) });
             }
+            Some(cursor.next_object()?.key().to_owned())
         }));
+    }
+
+    /// Like [`Queue::watch`], for `keys` that another watch adds in each resync. A resync skips these objects.
+    pub fn watch_related<I>(&self, resource: &Resource, keys: impl Fn(Change<'_>) -> I + Send + Sync + 'static)
+    where
+        I: IntoIterator<Item = String>,
+    {
+        resource.add_event_handler(Arc::new(Watch { queue: self.clone(), handler: adding(keys), resyncs: true }));
     }
 
     /// Returns an event handler that adds the `keys` of each change, and has no part in resyncs.
