@@ -133,7 +133,7 @@ pub async fn report_stop(app: &App) {
 
 /// Adds this front-end's present state to what the `members` have reported. This is too long for a worker thread.
 pub fn overview(app: &App, members: &[MemberState]) -> Overview {
-    Overview::new(members, &app.config.etcd_prefix, Some(&report(app, &app.diagnostics.accounts.windows())))
+    Overview::new(members, Some(&report(app, &app.diagnostics.accounts.windows())))
 }
 
 fn identity(app: &App) -> FrontEndIdentity {

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use kuorum_cache::MemberState;
 use kuorum_platform::problems::{Kind, Problem, Severity};
+use kuorum_proto::REPORT_LIFETIME;
 use kuorum_proto::v1::{AccountWindow, Diagnosis, Election, FrontEndReport};
-use kuorum_proto::{Prefix, REPORT_LIFETIME};
 use kuorum_schema::{Value, json};
 use prost::Message;
 
@@ -46,9 +46,9 @@ pub struct Overview {
 
 impl Overview {
     /// `own` is the report of a front-end that asks, which is newer than the one that a member has.
-    pub fn new(members: &[MemberState], prefix: &Prefix, own: Option<&FrontEndReport>) -> Self {
+    pub fn new(members: &[MemberState], own: Option<&FrontEndReport>) -> Self {
         let mut overview = Overview {
-            findings: members::problems(members, prefix),
+            findings: members::problems(members),
             elections: elections(members),
             ..Overview::default()
         };

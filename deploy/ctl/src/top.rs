@@ -104,7 +104,7 @@ async fn fetch(args: &TopArgs, client: &Client) -> Result<Overview> {
     let deadline = Instant::now() + REPORT_WAIT;
     loop {
         let members = client.member_states(StatusRequest { reports_of: prefix.to_string() }).await?;
-        let mut overview = Overview::new(&members, prefix, None);
+        let mut overview = Overview::new(&members, None);
         let is_member_down = members.iter().any(|member| member.status.is_err());
         if !overview.has_reports() && !is_member_down && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;

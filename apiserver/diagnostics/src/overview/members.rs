@@ -1,11 +1,10 @@
 //! The problems that the statuses of the members show.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kuorum_cache::MemberState;
 use kuorum_certificates::expiry::is_due;
 use kuorum_platform::problems::{Kind, Problem};
-use kuorum_proto::Prefix;
 use kuorum_proto::clock::wall_clock_ms;
 use kuorum_proto::v1::{BackupStatus, CertificateExpiry, StatusResponse};
 
@@ -13,7 +12,7 @@ const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// The lag of a backup that needs attention, as in `deploy/monitoring/rules.yaml`.
 const BACKUP_LAG_MAX_MS: u64 = 60_000;
 
-pub fn problems(members: &[MemberState], prefix: &Prefix) -> Vec<Problem> {
+pub fn problems(members: &[MemberState]) -> Vec<Problem> {
     let statuses = || members.iter().flat_map(|member| &member.status);
     let mut problems = Vec::new();
     if statuses().next().is_some() && statuses().all(|status| status.leader_id == 0) {
@@ -33,9 +32,7 @@ pub fn problems(members: &[MemberState], prefix: &Prefix) -> Vec<Problem> {
         problems.extend(own.into_iter().map(|problem| problem.of(name)));
     }
 
-    let of_servers = statuses()
-        .flat_map(StatusResponse::clock_warnings)
-        .chain(earlier_front_ends(statuses(), prefix));
+    let of_servers = statuses().flat_map(StatusResponse::clock_warnings);
     problems.extend(of_servers.map(|text| Problem::new(Kind::Configuration, text)));
     let of_backups = backups(members).into_iter().filter_map(|backup| backup_problem(&backup));
     problems.extend(of_backups.map(|text| Problem::new(Kind::Store, text)));
@@ -54,12 +51,6 @@ fn own_problems(status: &StatusResponse, members: &[MemberState]) -> Vec<Problem
 
     let mut settings = Vec::from_iter(status.certificates.iter().filter_map(certificate_problem));
     settings.extend(status.failed_reloads.iter().map(|file| reload_problem(file)));
-    if status.diagnosis.is_none() {
-        let release = &status.version;
-        settings.push(format!(
-            "it runs release {release}, which reports neither its slowness nor the front-ends that use it"
-        ));
-    }
 
     let slowness = status
         .diagnosis
@@ -118,16 +109,4 @@ pub fn backup_problem(backup: &BackupStatus) -> Option<String> {
     }
     let connection = if backup.connected { "" } else { ", and not connected" };
     Some(format!("backup {} is {} s behind{connection}", backup.name, backup.lag_ms / 1000))
-}
-
-/// Only a member that keeps reports knows which front-ends send none.
-fn earlier_front_ends<'a>(statuses: impl Iterator<Item = &'a StatusResponse>, prefix: &Prefix) -> BTreeSet<String> {
-    let informed = statuses.filter(|status| status.diagnosis.is_some());
-    let sessions = informed.flat_map(|status| &status.front_ends);
-    sessions
-        .filter(|session| !session.sends_reports && session.prefix == prefix.as_str())
-        .map(|session| {
-            format!("a front-end runs release {}, which reports neither its problems nor its clients", session.version)
-        })
-        .collect()
 }

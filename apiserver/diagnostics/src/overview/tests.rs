@@ -1,4 +1,4 @@
-use kuorum_proto::v1::{FrontEnd, StatusResponse};
+use kuorum_proto::v1::StatusResponse;
 
 use super::*;
 use crate::accounts::tests::{SUCCESS, pods};
@@ -49,7 +49,7 @@ fn overview_of(front_ends: &[(&[&Problem], &str)]) -> Overview {
         assessment.trusts("keys", [key.as_bytes()].into_iter());
         assessed(&number.to_string(), assessment, &Accounts::default())
     });
-    overview(&[keeping("m1", reports.collect())], None)
+    Overview::new(&[keeping("m1", reports.collect())], None)
 }
 
 fn subjects<'a>(problems: impl Iterator<Item = &'a Problem>) -> Vec<&'a str> {
@@ -113,18 +113,14 @@ fn a_front_end_of_the_previous_release_has_its_problems_as_text() {
         problems: vec!["it is short of memory: delete objects".to_owned()],
         ..FrontEndReport::default()
     };
-    assert_eq!(subjects(overview(&[], Some(&earlier)).problems()), ["front-end a: it is short of memory"]);
-}
-
-fn overview(members: &[MemberState], own: Option<&FrontEndReport>) -> Overview {
-    Overview::new(members, &"/registry".parse().unwrap(), own)
+    assert_eq!(subjects(Overview::new(&[], Some(&earlier)).problems()), ["front-end a: it is short of memory"]);
 }
 
 #[test]
 fn each_front_end_counts_once_and_a_loop_is_found_in_their_sum() {
     let members =
         [keeping("m1", vec![report("a", 9, 1000), report("b", 4, 1000)]), keeping("m2", vec![report("a", 2, 60)])];
-    let overview = overview(&members, Some(&report("b", 0, 50)));
+    let overview = Overview::new(&members, Some(&report("b", 0, 50)));
 
     assert_eq!(overview.front_ends, ["a", "b"]);
     assert_eq!(subjects(overview.problems()), [""; 0]);
@@ -135,16 +131,7 @@ fn each_front_end_counts_once_and_a_loop_is_found_in_their_sum() {
 #[test]
 fn what_cannot_be_asked_is_a_problem_unless_it_has_stopped() {
     let stopped = FrontEndReport { stopped: true, ..report("stopped", 100, 500) };
-    let mut current = keeping("m1", vec![report("silent", 40, 500), stopped]);
-    let session = |prefix: &str, version: &str| FrontEnd {
-        prefix: prefix.to_owned(),
-        version: version.to_owned(),
-        ..FrontEnd::default()
-    };
-    current.status.as_mut().unwrap().front_ends = vec![session("/registry/", "0.5.0"), session("/other/", "0.4.0")];
-
-    let status = StatusResponse { version: "0.5.0".to_owned(), ..StatusResponse::default() };
-    let earlier = MemberState { name: "m2".to_owned(), is_voter: true, status: Ok(status) };
+    let current = keeping("m1", vec![report("silent", 40, 500), stopped]);
     let lost = MemberState {
         name: "m3".to_owned(),
         is_voter: true,
@@ -152,22 +139,17 @@ fn what_cannot_be_asked_is_a_problem_unless_it_has_stopped() {
     };
 
     assert_eq!(
-        overview(&[current, earlier, lost], None)
+        Overview::new(&[current, lost], None)
             .problems()
             .map(Problem::to_string)
             .collect::<Vec<_>>(),
-        [
-            "m3: no response",
-            "m2: it runs release 0.5.0, which reports neither its slowness nor the front-ends that use it",
-            "a front-end runs release 0.5.0, which reports neither its problems nor its clients",
-            "front-end silent: it is down or cannot reach the store: it has not reported for 40 s",
-        ]
+        ["m3: no response", "front-end silent: it is down or cannot reach the store: it has not reported for 40 s",]
     );
 }
 
 #[test]
 fn a_silent_lease_stands_in_for_a_report_that_was_lost_with_its_member() {
-    let mut overview = overview(&[keeping("m1", vec![report("known", 40, 0)])], None);
+    let mut overview = Overview::new(&[keeping("m1", vec![report("known", 40, 0)])], None);
     for (name, seconds) in [("known", 40), ("lost", 41), ("forgotten", 1000)] {
         overview.add_silent(name, name, "", Duration::from_secs(seconds));
     }
@@ -195,11 +177,11 @@ fn an_election_has_the_cause_that_its_winner_knows() {
             },
         )
     };
-    let few = overview(&[seen("m1", 2..4), seen("m2", 3..4), seen("m3", 3..4)], None);
+    let few = Overview::new(&[seen("m1", 2..4), seen("m2", 3..4), seen("m3", 3..4)], None);
     let causes: Vec<_> = few.elections.iter().map(|election| election.cause.as_str()).collect();
     assert_eq!(causes, ["as m2 saw it", "as m1 saw it"]);
     assert_eq!(subjects(few.problems()), [""; 0]);
 
-    let many = overview(&[seen("m1", 2..9)], None);
+    let many = Overview::new(&[seen("m1", 2..9)], None);
     assert_eq!(subjects(many.problems()), ["the store has held 7 elections in the last two minutes"]);
 }

@@ -137,11 +137,9 @@ function showVerdict(verdict, findings) {
 const problem = (summary, ...details) => ({ isProblem: true, summary, details });
 
 /** @type {(state: State) => Finding[]} */
-function findingsOf({ findings, problems, address }) {
-  if (findings) return findings;
-  // Behind a load balancer, the state may come from an earlier release.
-  const summaries = problems ?? [`front-end ${address}: it runs an earlier release, which reports no problems`];
-  return summaries.map((summary) => problem(summary));
+function findingsOf({ findings, problems = [] }) {
+  // Behind a load balancer, the state may come from release 0.6.0, which has only summaries.
+  return findings ?? problems.map((summary) => problem(summary));
 }
 
 /** @type {(cost: Cost) => string} */
