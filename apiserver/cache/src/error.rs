@@ -52,7 +52,7 @@ pub enum StoreError {
     #[error("the store is overloaded: {0}")]
     Overloaded(String),
     /// The same for this front-end, whose heap is full for now.
-    #[error("the store is overloaded: {0}")]
+    #[error("{0}")]
     HeapFull(&'static str),
     /// The deadline passed before the request was sent: nothing was written. 504.
     #[error("the deadline passed before the request was sent to the store")]

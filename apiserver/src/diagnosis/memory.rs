@@ -9,7 +9,7 @@ use kuorum_cache::{CachePolicy, DataSize, Evictable, Limit, Refusal, Resource, U
 use kuorum_diagnostics::format_bytes;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
-use kuorum_platform::problems::{self, Problem};
+use kuorum_platform::problems::{self, Problem, Severity};
 use kuorum_proto::v1::UsageReport;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -19,7 +19,7 @@ use crate::memory::{describe_limit, limit_for};
 const NAMES_MAX: usize = 3;
 /// A deletion only marks these objects. Their controller needs them in memory, and later deletes all that they contain.
 const NEED_CONTROLLER: [&str; 2] = ["namespaces", "customresourcedefinitions.apiextensions.k8s.io"];
-/// What stays in memory of an evicted object (`docs/hardware.md`).
+/// What stays in memory of an evicted object, besides the overhead that every cached object has.
 const EVICTED_BYTES: u64 = 700;
 
 type Resources = [(Arc<Kind>, Resource)];
@@ -181,5 +181,12 @@ fn shortage(app: &App, resources: &Resources) -> Option<Problem> {
     } else {
         format!("it has no room for {}, which it serves from the store", evicted.join(", "))
     };
-    Some(limit_problem("it is short of memory", format!("{detail}; delete objects, or raise its memory limit")))
+    let problem =
+        limit_problem("it is short of memory", format!("{detail}; delete objects, or raise its memory limit"));
+    // No client notices a full heap until something is evicted or refused.
+    Some(if evicted.is_empty() {
+        problem.severity(Severity::Note)
+    } else {
+        problem
+    })
 }
