@@ -61,6 +61,7 @@ impl StoreInner {
         let grown = self.context.occupancy.cached_bytes() as f64 - mark.object_bytes as f64;
         let unused = (mark.free as f64 - grown * self.heap_per_estimate()) as usize;
         Room {
+            // The estimate may only add to the measured room, and must not end the shortage.
             free: unused.clamp(measured.free, measured.reserve - 1),
             ..measured
         }
@@ -87,7 +88,10 @@ impl StoreInner {
         if self.context.unloads.is_closed() {
             return if growth.is_essential { Ok(()) } else { Err(no_memory()) };
         }
-        if let Some(missing) = self.next_deferred().filter(|_| !growth.is_essential) {
+        // Until all resources are loaded, the room looks larger than it is, and the largest namespace is unknown.
+        if !growth.is_essential
+            && let Some(missing) = self.next_deferred()
+        {
             return Err(missing.not_loaded().into());
         }
 
@@ -107,6 +111,7 @@ impl StoreInner {
         if !growth.is_essential && !self.is_about_to_shrink(resource) {
             check_share(Limit::Memory, memory_room)?;
         }
+        // Essential writes may use the reserve, but the rest of the heap is for requests and deletions.
         if memory_room.free == 0 {
             return Err(no_memory());
         }

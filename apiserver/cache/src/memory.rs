@@ -193,6 +193,7 @@ impl MemoryBudget {
 
     /// Measures the heap. That is too slow for each request, so requests use [`MemoryBudget::heap`].
     pub fn measure(&self) -> usize {
+        // Growth is reset first, so that an event during the measurement is counted twice rather than lost.
         self.grown.store(0, Ordering::Relaxed);
         let bytes = match self.meter.get() {
             Some(meter) => meter(),

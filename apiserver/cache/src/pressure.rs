@@ -121,6 +121,7 @@ impl StoreInner {
 
         let data_bytes = self.context.occupancy.cached_bytes();
         let mut excess = self.excess.lock();
+        // Growth counts from the least data since the heap became full, or a deletion just before would hide it.
         let least_data_bytes = match excess.least_data_bytes {
             Some(least) if heap > shares.heap_when_full() => least.min(data_bytes),
             _ => data_bytes,
@@ -169,6 +170,7 @@ impl StoreInner {
         }
 
         match self.largest() {
+            // The load is weighted too, because CRDs and RBAC objects take several times their JSON.
             Some(largest) if largest.weighted_bytes(0) > bytes * resource.weight() => largest.unload(),
             _ if resource.may_be_unloaded() => resource.unload(),
             _ => {}

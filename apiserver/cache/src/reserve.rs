@@ -29,6 +29,7 @@ impl Room {
     pub(crate) fn admits(self, bytes: usize, largest: usize) -> bool {
         // If even the largest is smaller than the reserve, it is not what fills the room.
         let scale = largest.max(self.reserve) as u128;
+        // With half of the reserve left, occupants of up to half the scale are admitted.
         !self.is_short() || (bytes as u128 * self.reserve as u128) < scale * self.free as u128
     }
 }

@@ -94,6 +94,7 @@ impl Unloads {
     /// Opens the front-end, unless a resource is absent or the count is no longer `since`.
     pub fn open(&self, since: UnloadCount) {
         let mut losses = self.losses.lock();
+        // The caller has checked the room without this lock. After a further unload, that room is not really free.
         if self.count() != since || !losses.absent.is_empty() {
             return;
         }

@@ -147,6 +147,7 @@ impl Failures {
             .values()
             .filter(|streak| streak.is_hit())
             .map(|streak| &streak.cause);
+        // Front-ends tick at different times. A suspicion keeps the first that reports an outage from being blamed.
         for cause in HashSet::<&Cause>::from_iter(hit)
             .into_iter()
             .filter(|cause| !by_cause.contains_key(cause))
@@ -208,7 +209,9 @@ fn abridge(mut problems: Vec<Problem>) -> Vec<Problem> {
     let shown = problems.iter().filter(|problem| problem.severity > Severity::Suspicion);
     let left_out = shown.count().saturating_sub(PROBLEMS_PER_FAMILY_MAX);
     problems.truncate(PROBLEMS_PER_FAMILY_MAX);
-    if let Some(last) = problems.last_mut().filter(|_| left_out > 0) {
+    if left_out > 0
+        && let Some(last) = problems.last_mut()
+    {
         last.details.push(format!("at least {left_out} more are like this one"));
     }
     problems

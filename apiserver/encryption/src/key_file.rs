@@ -162,6 +162,7 @@ impl KeyFile {
             let is_uncovered = |pattern: &&ResourcePattern| merged.keyring.applicable_rules(pattern).is_empty();
             let resources: Vec<_> = rule.resources.iter().filter(is_uncovered).cloned().collect();
             if !resources.is_empty() {
+                // The adopted keys need a rule. `identity` leads it, so that these resources are still written as plaintext.
                 let added = Rule { resources, entries: vec![Entry::Identity] };
                 merged = merged.edited([merged.rules.clone(), vec![added]].concat())?;
             }

@@ -25,13 +25,12 @@ impl Leases {
     pub fn lapsed(&mut self, app: &App) -> Vec<Problem> {
         let leases = app.resource_named("coordination.k8s.io", "v1", "leases").ok();
         let sees_renewals = app.store.available() && !app.store.is_closed() && !app.config.is_read_only();
-        let Some(view) = leases
-            .as_ref()
-            .and_then(|(_, leases)| leases.view().ok())
-            .filter(|_| sees_renewals)
-        else {
-            *self = Leases::default();
-            return Vec::new();
+        let view = match leases.as_ref().map(|(_, leases)| leases.view()) {
+            Some(Ok(view)) if sees_renewals => view,
+            _ => {
+                *self = Leases::default();
+                return Vec::new();
+            }
         };
 
         let now = Instant::now();

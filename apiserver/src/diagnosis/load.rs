@@ -34,7 +34,10 @@ impl Load {
         })?;
 
         // Without a queue, other processes are what takes the CPU.
-        let Some((user, share)) = heaviest_user(minute).filter(|_| !queues.is_empty()) else {
+        if queues.is_empty() {
+            return Some(problem);
+        }
+        let Some((user, share)) = heaviest_user(minute) else {
             return Some(problem);
         };
         let mut problem = problem.naming_clients();

@@ -74,7 +74,10 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
     let record = &request.record;
     let is_anonymous = record.user.get().is_some_and(|user| user.is_anonymous());
     let timeout = |what: &str| {
-        let (step, cause) = record.steps.blame(duration).filter(|_| duration >= PATIENCE_MIN)?;
+        if duration < PATIENCE_MIN {
+            return None;
+        }
+        let (step, cause) = record.steps.blame(duration)?;
         Some((cause, format!("{what} after {duration:.1?}, with {step}")))
     };
 

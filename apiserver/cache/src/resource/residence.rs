@@ -113,6 +113,7 @@ impl Resource {
         }
 
         let was_cached = self.contents().is_some();
+        // A cached resource goes on serving. Any other stays hidden until it has caught up with the backlog.
         let publish = |contents: &Arc<Contents>| {
             if was_cached {
                 self.enter(Residence::Cached(contents.clone()));

@@ -74,6 +74,7 @@ impl EventIndex {
 
         let before = event.before().map(|object| self.columns_of(object));
         let after = event.after().map(|object| self.columns_of(object));
+        // The old version needs an entry only if it concerns other watchers, such as those of another node.
         if let Some(texts) = before
             && before != after
         {

@@ -29,7 +29,9 @@ impl ObjectStorage<'_> {
 
         let old_bytes = old.map_or(0, |old| old.object.stored_json_len());
         let stored_bytes = encoded.json().len().saturating_sub(old_bytes);
-        if let Some(old) = old.filter(|_| stored_bytes == 0)
+        // JSON that does not grow can still take more memory, as when a Pod shares less with its replicas.
+        if stored_bytes == 0
+            && let Some(old) = old
             && (self.only_removes_finalizers(old, new) || !self.resource.would_take_more(&old.object, &encoded.pack()))
         {
             return Ok(());
@@ -70,9 +72,10 @@ impl ObjectStorage<'_> {
     /// make none of these, or it could take the reserve step by step.
     fn is_essential(&self, old: Option<&CurrentObject>, new: &Value, stored_bytes: usize) -> bool {
         let resource = (self.stored.descriptor.group, self.stored.descriptor.plural);
-        let Some(old) = old.filter(|_| resource != QUOTAS) else {
-            return resource == QUOTAS;
-        };
+        if resource == QUOTAS {
+            return true;
+        }
+        let Some(old) = old else { return false };
 
         // A controller may have to write the status of a terminating object before it removes its finalizer.
         let is_terminating = old.object.deleting();
