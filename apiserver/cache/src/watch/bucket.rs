@@ -31,9 +31,16 @@ pub(crate) enum BucketKey {
 
 /// A collision only gives a watcher an event that its filter rejects.
 pub(super) fn label_hash(namespace: &str, key: &str, value: &str) -> u64 {
-    [namespace, key, value]
-        .into_iter()
-        .fold(0, |seed, text| xxh3_64_with_seed(text.as_bytes(), seed))
+    namespace_hash(namespace) ^ bare_label_hash(key, value)
+}
+
+/// The part of a [`label_hash`] that is the same in all namespaces.
+pub(super) fn bare_label_hash(key: &str, value: &str) -> u64 {
+    xxh3_64_with_seed(value.as_bytes(), xxh3_64_with_seed(key.as_bytes(), 0))
+}
+
+pub(super) fn namespace_hash(namespace: &str) -> u64 {
+    xxh3_64_with_seed(namespace.as_bytes(), 0)
 }
 
 /// Returns the hashes of all label buckets that an object belongs to.

@@ -1,4 +1,4 @@
-//! An index of a resource's events: which revisions changed which objects, namespaces and nodes.
+//! An index of a resource's events: which revisions changed which objects, namespaces, nodes and labels.
 //!
 //! When thousands of kubelets resume their watches at once, each has missed few events or none. With this index, each
 //! reads only those from the store, instead of the events of the whole resource.
@@ -6,14 +6,14 @@
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hasher as _};
 
-use super::bucket::BucketKey;
+use super::bucket::{BucketKey, bare_label_hash, namespace_hash};
 use super::event::{Event, Revisions};
 use crate::memory::SharedLimit;
 use crate::object::Object;
 
-/// 3 MiB, which at 300 changes a second lasts longer than the store's default retention.
+/// 4 MiB, which at 300 changes a second lasts longer than the store's default retention.
 const CAPACITY_MIN: usize = 128 << 10;
-/// 96 MiB, which does so at 10,000.
+/// 128 MiB, which does so at 10,000.
 const CAPACITY_MAX: usize = 4 << 20;
 /// A lookup examines about this many entries, which takes a few microseconds.
 const EXAMINED_MAX: usize = 2048;
@@ -28,7 +28,11 @@ struct Entry {
     /// Hashes of the key, the namespace and the node; a collision only causes a needless read. `None` if the event is
     /// unreadable, and may therefore concern any watcher.
     hashes: Option<[u32; 3]>,
+    /// A Bloom filter: the [`label_bits`] of each label that the object has had before or after the event.
+    labels: u64,
 }
+
+const ANY_LABELS: u64 = u64::MAX;
 
 /// A position in [`Entry::hashes`].
 #[derive(Clone, Copy)]
@@ -72,16 +76,25 @@ impl EventIndex {
             return self.push_unreadable(event.revision());
         }
 
+        let labels = label_filter(event);
         let before = event.before().map(|object| self.columns_of(object));
         let after = event.after().map(|object| self.columns_of(object));
         // The old version needs an entry only if it concerns other watchers, such as those of another node.
         if let Some(texts) = before
             && before != after
         {
-            self.push_entry(Entry { revision: event.revision(), hashes: Some(texts.map(hash)) });
+            self.push_entry(Entry {
+                revision: event.revision(),
+                hashes: Some(texts.map(hash)),
+                labels,
+            });
         }
         if let Some(texts) = after {
-            self.push_entry(Entry { revision: event.revision(), hashes: Some(texts.map(hash)) });
+            self.push_entry(Entry {
+                revision: event.revision(),
+                hashes: Some(texts.map(hash)),
+                labels,
+            });
         }
     }
 
@@ -92,7 +105,7 @@ impl EventIndex {
     }
 
     pub fn push_unreadable(&mut self, revision: u64) {
-        self.push_entry(Entry { revision, hashes: None });
+        self.push_entry(Entry { revision, hashes: None, labels: ANY_LABELS });
     }
 
     fn push_entry(&mut self, entry: Entry) {
@@ -127,6 +140,10 @@ impl EventIndex {
     /// empty if the examined entries had none.
     pub fn next_run(&self, bucket: &BucketKey, range: Revisions) -> Revisions {
         let wanted = indexed_text(bucket, self.node_field).map(|(column, text)| (column, hash(text)));
+        let label = match bucket {
+            BucketKey::Label { namespace, hash } => label_bits(hash ^ namespace_hash(namespace)),
+            _ => 0,
+        };
         let first = self.entries.partition_point(|entry| entry.revision <= range.after);
         let end = self
             .entries
@@ -135,7 +152,8 @@ impl EventIndex {
             .up_to;
 
         let examined = self.entries.range(first..).take_while(|entry| entry.revision <= end);
-        let mut matching = examined.enumerate().filter(|(_, entry)| match (wanted, entry.hashes) {
+        let with_label = examined.enumerate().filter(|(_, entry)| entry.labels & label == label);
+        let mut matching = with_label.filter(|(_, entry)| match (wanted, entry.hashes) {
             (Some((column, hash)), Some(hashes)) => hashes[column as usize] == hash,
             _ => true,
         });
@@ -167,6 +185,22 @@ pub(super) fn indexed_text(bucket: &BucketKey, node_field: Option<usize>) -> Opt
     }
 }
 
+fn label_filter(event: &Event) -> u64 {
+    if event.has_unknown_past() {
+        return ANY_LABELS;
+    }
+
+    let versions = event.before().into_iter().chain(event.after());
+    let labels = versions.flat_map(|object| object.labels().iter());
+    labels.fold(0, |filter, (key, value)| filter | label_bits(bare_label_hash(key, value)))
+}
+
+/// Picks three of the 64 bits. An object with five other labels has all three in 1 % of the cases, and one with ten in
+/// 5 %.
+fn label_bits(hash: u64) -> u64 {
+    (0..3).fold(0, |bits, part| bits | (1 << ((hash >> (6 * part)) % 64)))
+}
+
 fn hash(text: &str) -> u32 {
     let mut hasher = DefaultHasher::new();
     hasher.write(text.as_bytes());
@@ -180,6 +214,7 @@ mod tests {
     use super::*;
     use crate::object::{Field, Object};
     use crate::value;
+    use crate::watch::bucket::label_hash;
 
     /// An event of the object `key`, which moves between two nodes. An empty name means that it does not exist.
     fn event(revision: u64, key: &str, nodes: [&str; 2]) -> Event {
@@ -221,6 +256,30 @@ mod tests {
     }
 
     #[test]
+    fn finds_the_revisions_that_add_keep_or_remove_a_label() {
+        let labeled = |revision, app: &str| {
+            let json = format!(r#"{{"metadata":{{"labels":{{"app":"{app}"}}}}}}"#);
+            Some(Arc::new(Object::decode("n/a", &value::pack(json.as_bytes(), 13), 1, revision, &[]).unwrap()))
+        };
+        let mut index = EventIndex::new(None, SharedLimit::default(), 0);
+        for (revision, apps) in (1..).zip(["db", "db", "web", "web", "db", "db"].windows(2)) {
+            index.push(&Event::new(revision, labeled(revision, apps[0]), labeled(revision, apps[1])));
+        }
+
+        let app = |namespace: &str, value: &str| BucketKey::Label {
+            namespace: namespace.into(),
+            hash: label_hash(namespace, "app", value),
+        };
+        assert_eq!(run(&index, &app("n", "web"), 0, 5), (1, 4));
+        assert_eq!(run(&index, &app("", "web"), 0, 5), (1, 4));
+        assert_eq!(run(&index, &app("other", "web"), 0, 5), (5, 5));
+        assert_eq!(run(&index, &app("n", "cache"), 0, 5), (5, 5));
+
+        index.push_unreadable(6);
+        assert_eq!(run(&index, &app("n", "cache"), 0, 6), (5, 6));
+    }
+
+    #[test]
     fn compacted_entries_are_freed() {
         let mut index = EventIndex::new(None, SharedLimit::default(), 0);
         (1..=1000).for_each(|revision| index.push_unreadable(revision));
@@ -233,16 +292,16 @@ mod tests {
     fn more_memory_keeps_more_events() {
         let limit = SharedLimit::default();
         let mut index = EventIndex::new(None, limit.clone(), 0);
-        limit.set(7 << 20);
+        limit.set(9 << 20);
         (1..=300_000).for_each(|revision| index.push_unreadable(revision));
         assert_eq!(index.horizon(), 300_000 - (256 << 10));
-        assert!(index.entries.capacity() * size_of::<Entry>() <= 7 << 20);
+        assert!(index.entries.capacity() * size_of::<Entry>() <= 9 << 20);
     }
 
     #[test]
     fn a_lookup_examines_a_bounded_number_of_entries() {
         let mut index = EventIndex::new(Some(0), SharedLimit::default(), 0);
-        (1..=10_000).for_each(|revision| index.push_entry(Entry { revision, hashes: Some([0; 3]) }));
+        (1..=10_000).for_each(|revision| index.push_entry(Entry { revision, hashes: Some([0; 3]), labels: 0 }));
         let examined = EXAMINED_MAX as u64 + 1;
         assert_eq!(run(&index, &node("x"), 0, 10_000), (examined, examined));
     }
