@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::app::classes::Defaults;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::{fence, store_error};
 use kuorum_cache::Resource;
@@ -58,18 +59,15 @@ impl Lister {
         Ok(objects)
     }
 
-    /// Returns the cached objects whose JSON contains `marker`. The others are not decoded.
-    pub fn list_containing<T: DeserializeOwned>(
+    /// Returns the cached classes that may be the default. `defaults` must be the index of this resource.
+    pub fn list_defaults<T: DeserializeOwned>(
         self,
         request: &ResourceRequest<'_>,
-        marker: &str,
+        defaults: &Defaults,
     ) -> Result<Vec<T>, ApiError> {
-        let finder = memchr::memmem::Finder::new(marker);
-        let resource = self.resource(request)?;
-        resource.check_all_readable("").map_err(store_error)?;
-        let snapshot = resource.view()?.snapshot();
-        let marked = snapshot.iter().filter(|object| finder.find(&object.json()).is_some());
-        marked.map(|object| parse(&object.json(), object.name())).collect()
+        self.resource(request)?.check_all_readable("").map_err(store_error)?;
+        let candidates = defaults.candidates()?;
+        candidates.iter().map(|object| parse(&object.json(), object.name())).collect()
     }
 }
 

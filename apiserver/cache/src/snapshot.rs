@@ -105,6 +105,11 @@ impl Snapshot {
         self.revision
     }
 
+    /// Returns a revision that stays the same only while the objects do.
+    pub fn last_change(&self) -> u64 {
+        self.state.changed
+    }
+
     pub fn len(&self) -> usize {
         self.state.objects.len()
     }

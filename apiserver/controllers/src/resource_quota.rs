@@ -177,8 +177,7 @@ impl ResourceQuotaController {
             caches::catch_up(&self.app).await?;
         }
 
-        let spec = ResourceQuota::of(&value).spec().to_string();
-        let mut used = self.calculate_usage(object.namespace(), &spec, &hard, &scopes, tallies).await?;
+        let mut used = self.calculate_usage(object.namespace(), &hard, &scopes, tallies).await?;
         for name in hard.keys() {
             let recorded = recorded_usage.get(name);
             if let Some(usage) = self.extension_usage(object.namespace(), name, recorded, recount)
@@ -210,7 +209,6 @@ impl ResourceQuotaController {
     async fn calculate_usage(
         &self,
         namespace: &str,
-        spec: &str,
         hard: &ResourceList,
         scopes: &[quota::ScopeRequirement],
         tallies: &mut Tallies,
@@ -272,7 +270,8 @@ impl ResourceQuotaController {
                 }
             };
 
-            let rules = format!("{spec} {:?}", context.devices.classes());
+            // The limits are not among the rules, so a new limit does not read the objects again.
+            let rules = format!("{tracked:?} {scopes:?} {}", context.devices.classes_revision());
             let mut tally = earlier.remove(prefix).unwrap_or_default().under_rules(rules);
             resource_list::add(&mut used, &tally.usage(changes, namespace, context.now, calculate).await?);
             if evaluator == Evaluator::Pods || tally.object_count() >= TALLIED_OBJECTS_MIN {

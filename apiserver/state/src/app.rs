@@ -3,6 +3,7 @@
 pub mod background;
 pub mod caching;
 pub mod charges;
+pub mod classes;
 pub mod crds;
 pub mod diagnostics;
 pub mod disruption_budgets;
@@ -50,8 +51,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLocks;
-use crate::backends::service::SERVICE_NAME;
 use crate::index::{Index, controller_uid};
+use crate::labels::SERVICE_NAME;
+use classes::{ANNOTATION_MARKER, Classes, Defaults, PRIORITY_MARKER, extended_resource_name};
 use crds::CrdTracker;
 use diagnostics::Diagnostics;
 use disruption_budgets::DisruptionBudgets;
@@ -82,6 +84,7 @@ pub struct App {
     pub crds: Arc<CrdTracker>,
     pub extensions: Arc<Extensions>,
     pub identity_leases: Arc<IdentityLeases>,
+    pub classes: Classes,
     pub disruption_budgets: DisruptionBudgets,
     /// By the name of their Service.
     pub endpoint_slices: Index,
@@ -213,6 +216,12 @@ impl App {
                 .ok_or(AppError::MissingResource(plural))?;
             Ok::<_, AppError>(store.register(resource_spec(kind)))
         };
+        let classes = Classes {
+            priority: Defaults::new(built_in("scheduling.k8s.io", "priorityclasses")?, PRIORITY_MARKER),
+            storage: Defaults::new(built_in("storage.k8s.io", "storageclasses")?, ANNOTATION_MARKER),
+            ingress: Defaults::new(built_in("networking.k8s.io", "ingressclasses")?, ANNOTATION_MARKER),
+            devices: Arc::new(Index::new(built_in("resource.k8s.io", "deviceclasses")?, extended_resource_name)),
+        };
         let disruption_budgets = DisruptionBudgets::new(built_in("policy", "poddisruptionbudgets")?);
         let endpoint_slices = Index::new(built_in("discovery.k8s.io", "endpointslices")?, |slice| {
             slice.labels().get(SERVICE_NAME).map(str::to_owned)
@@ -233,6 +242,7 @@ impl App {
             features: SetOnce::new(),
             extensions,
             identity_leases,
+            classes,
             disruption_budgets,
             endpoint_slices,
             resource_claims: Arc::new(resource_claims),

@@ -1,5 +1,6 @@
 //! The DefaultStorageClass and DefaultIngressClass plugins assign the default class to objects that specify none.
 
+use kuorum_apiserver_state::app::classes::{Classes, Defaults};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::PersistentVolumeClaimSpec;
@@ -16,8 +17,7 @@ pub struct DefaultClass {
     group: &'static str,
     kind: &'static str,
     classes: Lister,
-    /// A substring of the JSON of every default class, used to skip decoding the others.
-    marker: &'static str,
+    defaults: fn(&Classes) -> &Defaults,
     /// Annotations that mark a class as the default when set to `true`.
     default_annotations: &'static [&'static str],
     /// The field of the spec that names the class.
@@ -34,7 +34,7 @@ pub const STORAGE: DefaultClass = DefaultClass {
     group: "",
     kind: "PersistentVolumeClaim",
     classes: STORAGE_CLASSES,
-    marker: "kubernetes.io/is-default-class\":\"true\"",
+    defaults: |classes| &classes.storage,
     default_annotations: &[
         "storageclass.kubernetes.io/is-default-class",
         "storageclass.beta.kubernetes.io/is-default-class",
@@ -48,7 +48,7 @@ pub const INGRESS: DefaultClass = DefaultClass {
     group: "networking.k8s.io",
     kind: "Ingress",
     classes: Lister("networking.k8s.io", "v1", "ingressclasses"),
-    marker: "kubernetes.io/is-default-class\":\"true\"",
+    defaults: |classes| &classes.ingress,
     default_annotations: &["ingressclass.kubernetes.io/is-default-class"],
     field: IngressSpec::INGRESS_CLASS_NAME,
     annotation: "kubernetes.io/ingress.class",
@@ -70,7 +70,8 @@ impl Plugin for DefaultClass {
         }
 
         let object = object.filter(|object| !self.has_class(object))?;
-        match self.classes.list_containing(review.request, self.marker) {
+        let defaults = (self.defaults)(&review.request.app.classes);
+        match self.classes.list_defaults(review.request, defaults) {
             Ok(classes) => {
                 let class = default_class(classes, self.default_annotations)?;
                 object[SPEC][self.field] = class.into();
@@ -90,6 +91,7 @@ impl DefaultClass {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_apiserver_state::app::classes::ANNOTATION_MARKER;
     use kuorum_schema::json;
 
     use super::*;
@@ -115,7 +117,7 @@ mod tests {
     fn every_default_class_contains_the_marker() {
         for class in [STORAGE, INGRESS] {
             for annotation in class.default_annotations {
-                assert!(json!({ annotation: "true" }).to_string().contains(class.marker));
+                assert!(json!({ annotation: "true" }).to_string().contains(ANNOTATION_MARKER));
             }
         }
     }

@@ -18,8 +18,6 @@ use crate::{AdmissionFuture, Operation, Plugin, Review, reject};
 pub struct Priority;
 
 const CLASSES: Lister = Lister("scheduling.k8s.io", "v1", "priorityclasses");
-/// A substring of the JSON of a default class, used to skip decoding the others.
-const DEFAULT_MARKER: &str = "\"globalDefault\":true";
 
 /// The values used when there is no default class.
 const DEFAULT_PRIORITY: i64 = 0;
@@ -147,7 +145,7 @@ fn lookup_class(request: &ResourceRequest<'_>, object: &Value) -> Result<ClassLo
 }
 
 fn default_class(request: &ResourceRequest<'_>) -> Result<Option<PriorityClass>, ApiError> {
-    Ok(lowest_default(CLASSES.list_containing(request, DEFAULT_MARKER)?))
+    Ok(lowest_default(CLASSES.list_defaults(request, &request.app.classes.priority)?))
 }
 
 /// Returns the default class with the lowest value. Concurrent writes can create more than one default.

@@ -23,7 +23,7 @@ pub struct Usage {
 /// The usage of the objects of one resource under one quota.
 #[derive(Default)]
 pub struct Tally {
-    /// What decides the usage besides the objects, such as the quota's spec.
+    /// What decides the usage besides the objects, such as the quota's scopes.
     rules: String,
     feed: Feed,
     /// The text of each object's usage, by the object's key.

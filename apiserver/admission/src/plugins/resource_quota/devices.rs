@@ -2,11 +2,11 @@
 //! `deviceclass.resource.kubernetes.io/<class>`, so a quota on one of these names also counts ResourceClaims of that
 //! class.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::app::classes::extended_resource_name;
 use kuorum_apiserver_state::index::Index;
 use kuorum_apiserver_state::objects::store_error;
 use kuorum_cache::Snapshot;
@@ -14,7 +14,6 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::api::meta_v1::OwnerReference;
-use kuorum_schema::api::resource_v1::DeviceClass;
 use kuorum_schema::features::Gate;
 
 use crate::resource_list::ResourceList;
@@ -31,8 +30,8 @@ const FOR_POD_ANNOTATION: &str = "resource.kubernetes.io/extended-resource-claim
 pub struct Devices {
     /// Whether the gate is off, so that devices have no extended resource names, not even implicit ones.
     disabled: bool,
-    /// The `extendedResourceName` of each DeviceClass, or an empty string if it has none.
-    classes: BTreeMap<String, String>,
+    /// The DeviceClasses, and their index by `extendedResourceName`.
+    classes: Option<(Snapshot, Arc<Index>)>,
     pods_and_claims: Option<(Snapshot, Arc<Index>)>,
 }
 
@@ -46,34 +45,34 @@ impl Devices {
         let classes = resource("resource.k8s.io", "deviceclasses")?;
         classes.check_all_readable("").map_err(store_error)?;
 
-        let snapshot = classes.view()?.snapshot();
-        let names = snapshot.iter().map(|class| {
-            (
-                class.name().to_owned(),
-                DeviceClass::of(&class.value())
-                    .spec()
-                    .extended_resource_name()
-                    .unwrap_or_default()
-                    .to_owned(),
-            )
-        });
+        let classes = Some((classes.view()?.snapshot(), app.classes.devices.clone()));
         let pods = resource("", "pods")?.view()?.snapshot();
         let pods_and_claims = Some((pods, app.resource_claims.clone()));
-        Ok(Devices { disabled: false, classes: names.collect(), pods_and_claims })
+        Ok(Devices { disabled: false, classes, pods_and_claims })
     }
 
-    pub fn classes(&self) -> &BTreeMap<String, String> {
-        &self.classes
+    /// Changes whenever a DeviceClass does.
+    pub fn classes_revision(&self) -> u64 {
+        self.classes.as_ref().map_or(0, |(classes, _)| classes.last_change())
     }
 
     /// Whether a quota resource is `requests.` and an extended resource name of an existing DeviceClass.
     pub fn is_extended_request(&self, resource: &str) -> bool {
+        let Some((classes, by_extended_name)) = &self.classes else {
+            return false;
+        };
         resource
             .strip_prefix("requests.")
             .is_some_and(|name| match name.strip_prefix(IMPLICIT_PREFIX) {
-                Some(class) => self.classes.contains_key(class),
-                None => self.classes.values().any(|explicit| explicit == name),
+                Some(class) => classes.get(class).is_some(),
+                // In doubt, the quota applies.
+                None => !by_extended_name.get("", name).is_ok_and(|found| found.is_empty()),
             })
+    }
+
+    fn explicit_name(&self, class: &str) -> Option<String> {
+        let (classes, _) = self.classes.as_ref()?;
+        classes.get(class).and_then(|class| extended_resource_name(class))
     }
 
     /// Returns the devices in `usage` under their extended resource names.
@@ -87,8 +86,10 @@ impl Devices {
             .iter()
             .filter_map(|(name, count)| Some((name.strip_suffix(DEVICE_CLASS_SUFFIX)?, *count)))
         {
-            let explicit = self.classes.get(class).filter(|name| !name.is_empty());
-            for name in [format!("{IMPLICIT_PREFIX}{class}")].iter().chain(explicit) {
+            for name in [format!("{IMPLICIT_PREFIX}{class}")]
+                .into_iter()
+                .chain(self.explicit_name(class))
+            {
                 requests
                     .entry(format!("requests.{name}"))
                     .and_modify(|sum| *sum = *sum + count)

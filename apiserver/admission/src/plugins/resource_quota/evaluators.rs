@@ -58,6 +58,18 @@ pub fn count_name(descriptor: &ResourceDescriptor) -> String {
     }
 }
 
+/// Builds no [`count_name`], because a recount asks this of every kind for each name in the quota.
+fn is_count_name(resource: &str, descriptor: &ResourceDescriptor) -> bool {
+    match resource
+        .strip_prefix("count/")
+        .and_then(|rest| rest.strip_prefix(descriptor.plural))
+    {
+        Some(rest) if descriptor.group.is_empty() => rest.is_empty(),
+        Some(rest) => rest.strip_prefix('.') == Some(descriptor.group),
+        None => false,
+    }
+}
+
 impl Evaluator {
     /// Returns the evaluator for a resource, or `None` if quota ignores it.
     pub fn for_resource(descriptor: &ResourceDescriptor) -> Option<Self> {
@@ -100,7 +112,7 @@ impl Evaluator {
 
     /// Whether this evaluator tracks the quota resource `resource`.
     pub fn tracks(self, descriptor: &ResourceDescriptor, resource: &str, context: &UsageContext) -> bool {
-        if resource == count_name(descriptor) {
+        if is_count_name(resource, descriptor) {
             return true;
         }
 

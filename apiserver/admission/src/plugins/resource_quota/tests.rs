@@ -437,3 +437,21 @@ fn only_some_updates_change_a_pods_usage() {
         assert_eq!(changes_pod_usage(Pod::of(&old), Pod::of(&new)), expected, "{new}");
     }
 }
+
+#[test]
+fn a_count_is_tracked_only_under_the_exact_name_of_its_resource() {
+    let deployments = builtin("apps", "v1", "deployments");
+    let templates = builtin("", "v1", "podtemplates");
+    for (descriptor, name, expected) in [
+        (deployments, "count/deployments.apps", true),
+        (deployments, "count/deployments", false),
+        (deployments, "count/deploymentsapps", false),
+        (deployments, "count/deployments.apps.example.com", false),
+        (deployments, "deployments.apps", false),
+        (templates, "count/podtemplates", true),
+        (templates, "count/podtemplates.", false),
+        (templates, "count/podtemplates.example.com", false),
+    ] {
+        assert_eq!(Evaluator::Objects.tracks(descriptor, name, &UsageContext::default()), expected, "{name}");
+    }
+}
