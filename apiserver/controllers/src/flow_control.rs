@@ -20,10 +20,11 @@ use kuorum_fairness::bootstrap::{self, BootstrapObject};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
+use kuorum_schema::value::name::SPEC;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
+use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
 use crate::{ControllerError, caches};
 use conditions::WriteLimiter;
 
@@ -63,11 +64,14 @@ pub async fn run(app: Arc<App>) {
 
     let queue = Queue::new("priority_and_fairness_config_queue");
     for (plural, resource) in [(LEVELS, &levels), (SCHEMAS, &schemas)] {
-        queue.watch(resource, |_| Some(CONFIGURATION.to_owned()));
+        queue.watch(resource, |change| changes_spec(change).then(|| CONFIGURATION.to_owned()));
         queue.watch(resource, move |change| Some(format!("{plural}/{}", change.key()?)));
     }
     let all_schemas = schemas.clone();
-    queue.watch(&levels, move |change| schemas_of(&all_schemas, &change.key().unwrap_or_default()));
+    queue.watch(&levels, move |change| match change.key() {
+        Some(level) if changes_spec(change) => schemas_of(&all_schemas, &level),
+        _ => Vec::new(),
+    });
 
     let controller = FlowController {
         app: app.clone(),
@@ -78,6 +82,14 @@ pub async fn run(app: Arc<App>) {
         condition_writes: Mutex::default(),
     };
     Runner::new(queue, controller).run(&app).await;
+}
+
+/// Loading the configuration reads all objects, and a change of a status or of labels does not need it.
+fn changes_spec(change: Change<'_>) -> bool {
+    match change {
+        Change { before: Some(before), after: Some(after) } => before.value()[SPEC] != after.value()[SPEC],
+        _ => true,
+    }
 }
 
 /// Returns the keys of the schemas that reference a priority level.

@@ -137,7 +137,9 @@ impl<D> Fairness<D> {
             }
         }
 
-        schemas.retain(|schema| levels.iter().any(|l| l.name == schema.level));
+        let uids: HashMap<String, Bytes> =
+            levels.iter().map(|l| (l.name.clone(), Bytes::from(l.uid.clone()))).collect();
+        schemas.retain(|schema| uids.contains_key(&schema.level));
         for mandatory in bootstrap::flow_schemas().iter().filter(|schema| schema.mandatory) {
             if !schemas.iter().any(|schema| schema.name == mandatory.name) {
                 schemas.extend(FlowSchema::from_json(&mandatory.object).ok());
@@ -146,8 +148,6 @@ impl<D> Fairness<D> {
 
         classify::sort_by_precedence(&mut schemas);
         let mut levels_by_name = self.levels.lock();
-        let uids: HashMap<String, Bytes> =
-            levels.iter().map(|l| (l.name.clone(), Bytes::from(l.uid.clone()))).collect();
         for level in levels_by_name.values().filter(|level| !uids.contains_key(&level.name)) {
             level.quiescing.store(true, Ordering::Relaxed);
         }
@@ -164,10 +164,11 @@ impl<D> Fairness<D> {
         self.adjust_levels(now, &levels_by_name);
 
         let previous = self.config.load_full();
+        let previous: HashMap<&str, &Flow<D>> = previous.flows.iter().map(|flow| (&*flow.schema, &**flow)).collect();
         let flow = |schema: &FlowSchema| {
             let level = levels_by_name.get(&schema.level)?;
             let uid = uids.get(&level.name).cloned().unwrap_or_default();
-            Some(Arc::new(Flow::new(schema, level.clone(), uid, &previous.flows)))
+            Some(Arc::new(Flow::new(schema, level.clone(), uid, previous.get(&*schema.name).copied())))
         };
         let flows: Vec<_> = schemas.iter().filter_map(flow).collect();
         self.config
@@ -243,12 +244,10 @@ impl<D> Fairness<D> {
 pub const ADJUSTMENT_PERIOD: Nanos = 10 * crate::SECOND;
 
 impl<D> Flow<D> {
-    /// Reuses the metrics of the flow in `previous` that has the same schema and level.
-    fn new(schema: &FlowSchema, level: Arc<Level<D>>, level_uid: Bytes, previous: &[Arc<Flow<D>>]) -> Self {
+    /// Reuses the metrics of the schema's `previous` flow if that has the same level.
+    fn new(schema: &FlowSchema, level: Arc<Level<D>>, level_uid: Bytes, previous: Option<&Flow<D>>) -> Self {
         let name = &schema.name;
-        let existing = previous
-            .iter()
-            .find(|flow| flow.schema == *name && flow.level.name == level.name);
+        let existing = previous.filter(|flow| flow.level.name == level.name);
         Flow {
             schema: name.clone(),
             schema_uid: Bytes::from(schema.uid.clone()),

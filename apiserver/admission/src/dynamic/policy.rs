@@ -1,6 +1,7 @@
 //! Logic shared by validating and mutating policies: selects the bindings and parameters that apply to a request.
 
 use std::cell::LazyCell;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -151,16 +152,17 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
 
 /// Returns the policies that have bindings, with those bindings.
 fn bind<R>(policies: Vec<Arc<Policy<R>>>, bindings: &[Arc<Binding>]) -> Vec<Arc<BoundPolicy<R>>> {
-    let bound = policies.into_iter().map(|policy| {
-        let bindings: Vec<_> = bindings
-            .iter()
-            .filter(|binding| binding.policy == policy.name)
-            .cloned()
-            .collect();
+    let mut by_policy = HashMap::<&str, Vec<Arc<Binding>>>::new();
+    for binding in bindings {
+        by_policy.entry(&binding.policy).or_default().push(binding.clone());
+    }
+
+    let bound = policies.into_iter().filter_map(|policy| {
+        let bindings = by_policy.get(policy.name.as_str())?.clone();
         let series = bindings.iter().map(|binding| binding.series_guard()).collect();
-        BoundPolicy { policy, bindings, _series: series }
+        Some(Arc::new(BoundPolicy { policy, bindings, _series: series }))
     });
-    bound.filter(|bound| !bound.bindings.is_empty()).map(Arc::new).collect()
+    bound.collect()
 }
 
 impl<R: for<'a> From<&'a Value>> Policy<R> {
