@@ -20,7 +20,8 @@ use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 use crate::service_cidr::ranges;
 use crate::{address_repair, caches};
 
-/// The only key: a change of one ServiceCIDR can concern any Service.
+const DEFAULT_CIDR: &str = "kubernetes";
+/// The only key: the deletion of one ServiceCIDR can concern any Service.
 const ALL: &str = "all Services";
 /// Events expire, and another front-end may allocate ports from another range.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30 * 60);
@@ -46,7 +47,11 @@ pub async fn run(app: Arc<App>) {
     };
 
     let queue = Queue::new("service-ranges");
-    queue.watch(&cidrs, |_| Some(ALL.to_owned()));
+    // A check reads all Services, and a further range can leave none of them outside.
+    queue.watch(&cidrs, |change| {
+        let is_default = change.object()?.name() == DEFAULT_CIDR;
+        (is_default || change.deleted().is_some()).then(|| ALL.to_owned())
+    });
 
     Runner::new(queue, RangeCheck { app: app.clone(), services, cidrs })
         .run(&app)
@@ -57,7 +62,7 @@ impl Controller for RangeCheck {
     async fn reconcile(&self, _: &str) -> Outcome {
         caches::catch_up(&self.app).await?;
         let flags = &self.app.service_ranges;
-        let default = self.cidrs.view()?.get("", "kubernetes");
+        let default = self.cidrs.view()?.get("", DEFAULT_CIDR);
         if let Some(object) = default {
             let cidr = object.value();
             if let Some(mismatch) = default_cidr_mismatch(&cidr, &flags.addresses) {

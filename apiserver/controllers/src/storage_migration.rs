@@ -14,9 +14,10 @@ use std::time::Duration;
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::custom;
+use kuorum_apiserver_state::index::Index;
 use kuorum_apiserver_state::loopback::Client;
 use kuorum_apiserver_state::objects::conditions::set_condition;
-use kuorum_cache::Resource;
+use kuorum_cache::NotLoaded;
 use kuorum_kinds::builtin::storagemigration_v1::messages::{Running, Succeeded};
 use kuorum_kinds::builtin::storagemigration_v1::migration::{
     FAILED, RUNNING, SUCCEEDED, condition, is_finished, qualified_resource,
@@ -47,7 +48,8 @@ struct StorageVersionMigrator {
     client: Client,
     /// The path of the migrations, in a version that the cluster serves.
     collection: String,
-    migrations: Resource,
+    /// The migrations that have not finished, by resource.
+    unfinished: Index,
     /// By resource.
     interrupted: Mutex<HashMap<String, Interrupted>>,
 }
@@ -66,6 +68,11 @@ pub fn build(context: &Context) -> Built {
         return Ok(Vec::new());
     };
     let migrations = app.resource(&kind)?;
+    let unfinished = Index::new(migrations.clone(), |object| {
+        let migration = object.value();
+        let migration = Migration::of(&migration);
+        (!is_finished(migration)).then(|| qualified_resource(migration))
+    });
 
     // The spec is immutable, so updates need no sync.
     let queue = Queue::new(NAME);
@@ -78,7 +85,7 @@ pub fn build(context: &Context) -> Built {
         app,
         client: context.client(NAME),
         collection: collection_path(&kind, ""),
-        migrations,
+        unfinished,
         interrupted: Mutex::default(),
     };
     Ok(vec![Runner::new(queue, migrator)])
@@ -87,7 +94,7 @@ pub fn build(context: &Context) -> Built {
 impl Controller for StorageVersionMigrator {
     async fn reconcile(&self, resource: &str) -> Outcome {
         let earlier = self.interrupted.lock().remove(resource);
-        let Some(migration) = self.next_migration(resource) else {
+        let Some(migration) = self.next_migration(resource)? else {
             return Ok(Action::Done);
         };
 
@@ -114,14 +121,12 @@ impl Controller for StorageVersionMigrator {
 
 impl StorageVersionMigrator {
     /// Returns the migration of a resource that has started, or else the oldest that has not.
-    fn next_migration(&self, resource: &str) -> Option<Value> {
-        let is_due = |migration: &Migration| !is_finished(migration) && qualified_resource(migration) == resource;
-        let all = caches::objects_to_queue(&self.migrations, "").map(|object| object.value());
-        all.filter(|migration| is_due(Migration::of(migration)))
-            .min_by_key(|migration| {
-                let is_waiting = condition(Migration::of(migration), RUNNING).is_none();
-                (is_waiting, object_meta(migration).creation_timestamp().to_owned())
-            })
+    fn next_migration(&self, resource: &str) -> Result<Option<Value>, NotLoaded> {
+        let unfinished = self.unfinished.get("", resource)?;
+        Ok(unfinished.iter().map(|object| object.value()).min_by_key(|migration| {
+            let is_waiting = condition(Migration::of(migration), RUNNING).is_none();
+            (is_waiting, object_meta(migration).creation_timestamp().to_owned())
+        }))
     }
 
     /// Runs one migration to its end. An error means that it must be continued later.

@@ -5,12 +5,11 @@ use std::ops::Range;
 
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::ranges::{IpRange, find_free};
-use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::clock::now;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::identity::new_uid;
 use kuorum_apiserver_state::objects::{encode_for_store, fence, managed_fields, store_error};
-use kuorum_cache::{Expect, Resource, Txn};
+use kuorum_cache::{Expect, Object, Resource, Txn};
 use kuorum_kinds::builtin::core_v1::service::allocations::{
     cluster_ips, ip_address_object, parent_ref, parse_cluster_ip,
 };
@@ -35,41 +34,28 @@ struct CidrRange {
     revision: u64,
 }
 
-/// Returns the ranges of one IP family that are available for allocation.
-fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError> {
-    let (_, resource) = app.resource_named(GROUP, "v1", "servicecidrs")?;
-    let snapshot = resource.view()?.snapshot();
-    let mut available = Vec::new();
-
-    for object in snapshot.iter().filter(|object| !object.deleting()) {
-        let cidr = object.value();
-        let ready = ServiceCIDR::of(&cidr)
-            .status()
-            .conditions()
-            .iter()
-            .find(|c| c.r#type() == "Ready");
-        // A ServiceCIDR without a `Ready` condition counts as ready.
-        if ready.is_some_and(|condition| condition.status() != "True") {
-            continue;
-        }
-
-        let ranges = ServiceCIDR::of(&cidr)
-            .spec()
-            .cidrs()
-            .iter()
-            .filter_map(|text| IpRange::parse(text).ok());
-
-        available.extend(
-            ranges
-                .filter(|range| range.family() == family && range.is_usable())
-                .map(|range| CidrRange {
-                    range,
-                    key: resource.key("", object.name()),
-                    revision: object.revision(),
-                }),
-        );
+/// Returns a ServiceCIDR's range of one IP family, if it is available for allocation.
+fn available_range(resource: &Resource, object: &Object, family: &str) -> Option<CidrRange> {
+    if object.deleting() {
+        return None;
     }
-    Ok(available)
+
+    let cidr = object.value();
+    let cidr = ServiceCIDR::of(&cidr);
+    let ready = cidr.status().conditions().iter().find(|c| c.r#type() == "Ready");
+    // A ServiceCIDR without a `Ready` condition counts as ready.
+    if ready.is_some_and(|condition| condition.status() != "True") {
+        return None;
+    }
+
+    // Validation allows one range of each family.
+    let mut ranges = cidr.spec().cidrs().iter().filter_map(|text| IpRange::parse(text).ok());
+    let range = ranges.find(|range| range.family() == family && range.is_usable())?;
+    Some(CidrRange {
+        range,
+        key: resource.key("", object.name()),
+        revision: object.revision(),
+    })
 }
 
 /// Returns the indexes in `ipFamilies` that need an address. An existing address is never changed.
@@ -112,17 +98,21 @@ pub fn allocate(
         view.get("", &name).is_none() && allocated.unreadable("", &name).is_none()
     };
 
+    let (_, cidrs) = request.app.resource_named(GROUP, "v1", "servicecidrs")?;
+    let snapshot = cidrs.view()?.snapshot();
+
     let mut ips: Vec<String> = Service::of(service).spec().cluster_ips().iter().map(str::to_owned).collect();
     ips.resize(ips.len().max(indexes.end), String::new());
     for index in indexes {
         let family = Service::of(service).spec().ip_families().get(index).unwrap_or_default();
-        let ranges = available_ranges(request.app, family)?;
+        // The first range usually has room, so the others are not decoded.
+        let mut ranges = snapshot.iter().filter_map(|cidr| available_range(&cidrs, cidr, family));
         let range = if ips[index].is_empty() {
             let next = |cidr: &CidrRange| match dry_run {
                 true => Some(cidr.range.nth(0)),
                 false => find_free(cidr.range.bands(), |n| Some(cidr.range.nth(n)).filter(is_free)),
             };
-            let candidate = ranges.iter().find_map(|range| Some((range, next(range)?)));
+            let candidate = ranges.find_map(|range| next(&range).map(|address| (range, address)));
             let full = || {
                 let name = quote(Service::of(service).metadata().name());
                 ApiError::internal(format!("failed to allocate a serviceIP for Service {name}: range is full"))
@@ -135,16 +125,16 @@ pub fn allocate(
             let malformed = || ApiError::internal(format!("failed to parse service IP {}", quote(&ips[index])));
             let address = parse_cluster_ip(&ips[index]).ok_or_else(malformed)?;
             let candidate = if dry_run {
-                find_range(address, &ranges)
+                find_range(address, ranges)
             } else {
-                check_requested(address, &ranges, is_free)
+                check_requested(address, ranges, is_free)
             };
             candidate.map_err(|reason| {
                 let detail = format!("failed to allocate IP {}: {reason}", ips[index]);
                 invalid(service, &[FieldError::invalid("spec.clusterIPs", &json!(ips), &detail)])
             })?
         };
-        preconditions = preconditions.expect(range.key.clone(), Expect::ModRevision(range.revision));
+        preconditions = preconditions.expect(range.key, Expect::ModRevision(range.revision));
     }
 
     let spec = Service::of_mut(service).spec_mut().or_insert();
@@ -156,9 +146,9 @@ pub fn allocate(
 /// Returns the range of a requested address, if the address is allocatable and free.
 fn check_requested(
     address: IpAddr,
-    ranges: &[CidrRange],
+    ranges: impl Iterator<Item = CidrRange>,
     is_free: impl Fn(&IpAddr) -> bool,
-) -> Result<&CidrRange, String> {
+) -> Result<CidrRange, String> {
     let cidr = find_range(address, ranges).map_err(|_| "the provided network does not match the current range")?;
     if is_free(&address) {
         Ok(cidr)
@@ -168,16 +158,12 @@ fn check_requested(
 }
 
 /// Like [`check_requested`], without checking that the address is free.
-fn find_range(address: IpAddr, ranges: &[CidrRange]) -> Result<&CidrRange, String> {
-    ranges
-        .iter()
-        .find(|cidr| cidr.range.is_allocatable(address))
-        .ok_or_else(|| match ranges.first() {
-            Some(CidrRange { range, .. }) => {
-                format!("the provided IP ({address}) is not in the valid range. The range of valid IPs is {range}")
-            }
-            None => "allocator not ready".to_owned(),
-        })
+fn find_range(address: IpAddr, ranges: impl Iterator<Item = CidrRange>) -> Result<CidrRange, String> {
+    let mut ranges = ranges.peekable();
+    let first = ranges.peek().ok_or("allocator not ready")?.range;
+    ranges.find(|cidr| cidr.range.is_allocatable(address)).ok_or_else(|| {
+        format!("the provided IP ({address}) is not in the valid range. The range of valid IPs is {first}")
+    })
 }
 
 /// Returns the writes that create the IPAddresses that `service` gains over `old` and delete those it loses.

@@ -60,7 +60,7 @@ pub(super) async fn run(args: ReencryptArgs, connection: &ConnectionArgs, out: O
     let api = ApiClient::new(connection.kubeconfig(args.kubeconfig))?;
     // The client blocks, while this thread drives its connections.
     let work = move || {
-        let resources = discovery::stored_resources(&api)?;
+        let resources = discovery::stored_resources(&api, &args.resources)?;
         let migrator = Migrator::new(&api, &resources, args.start_timeout, args.progress_timeout)?;
         let targets = select(resources, &keys, &args.resources)?;
         let write_keys = keys.write_keys();

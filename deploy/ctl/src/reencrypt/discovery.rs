@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use anyhow::Result;
 use http::Method;
+use kuorum_kinds::builtin::storagemigration_v1::STORAGE_VERSION_MIGRATION;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::apiregistration_v1::APIService;
 use kuorum_schema::api::meta_v1::{APIGroupList, APIResourceList};
@@ -35,10 +36,19 @@ impl StoredResource {
 }
 
 /// Returns each resource once. Those with the same storage version hash are one, such as Events in their two groups.
-pub fn stored_resources(api: &ApiClient) -> Result<Vec<StoredResource>> {
+///
+/// Each group takes a request, so `names`, unless empty, limits them to theirs, the core group and that of migrations.
+pub fn stored_resources(api: &ApiClient, names: &[String]) -> Result<Vec<StoredResource>> {
+    let named_groups = names.iter().filter_map(|name| Some(name.split_once('.')?.1));
+    let needed: HashSet<&str> = named_groups.chain(["", STORAGE_VERSION_MIGRATION.group]).collect();
+
     let mut resources = Vec::new();
     let mut hashes = HashSet::new();
     for (group, base_path) in local_group_versions(api)? {
+        if !names.is_empty() && !needed.contains(group.as_str()) {
+            continue;
+        }
+
         let list = call(api, Method::GET, &base_path, None)?;
         for resource in APIResourceList::of(&list).resources() {
             let hash = resource.storage_version_hash();
