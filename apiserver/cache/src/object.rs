@@ -8,6 +8,7 @@ mod label_summary;
 mod message;
 mod piece;
 mod selectable;
+mod shape;
 mod template;
 mod variant;
 

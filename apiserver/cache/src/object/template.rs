@@ -1,9 +1,7 @@
 //! Finds an object that resembles a new one, so that only their difference needs memory.
 //!
-//! The first field set of `managedFields` lists the fields that an object was created with, and the UID of its owner.
-//! It is therefore equal among the Pods of one ReplicaSet. The number of field sets tells whether they have a status
-//! yet. Objects of one such *shape* can still be of several sorts, such as running and unschedulable Pods. Writes bring
-//! these in waves, but a load in any order, so a shape has several templates.
+//! Objects of one [`Shape`] can still be of several sorts, such as running and unschedulable Pods. Writes bring these
+//! in waves, but a load in any order, so a shape has several templates.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -13,10 +11,10 @@ use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use kuorum_schema::codec::stored::Document;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::budget::Reservation;
 use super::delta::Delta;
+use super::shape::Shape;
 
 /// The lengths of JSON that may share a template. Smaller objects would save little, and larger ones are mostly their
 /// own data.
@@ -31,7 +29,7 @@ const EXCESS_PART_MAX: usize = 16;
 /// One in this many of those longer replicas becomes a template itself, for the others of its sort.
 const LONGER_REPLICAS_MAX: usize = 16;
 
-/// The templates of each shape that are in use, the most recently used first.
+/// The templates that are in use, under each hash of their shape, the most recently used first.
 static TEMPLATES: LazyLock<Mutex<HashMap<u64, Vec<Weak<Template>>>>> = LazyLock::new(Mutex::default);
 
 /// One object's encodings, from which those of its *replicas* differ little.
@@ -39,7 +37,7 @@ pub(super) struct Template {
     pub document: Arc<Document>,
     /// The protobuf message of the first replica that was encoded.
     pub message: OnceLock<SharedMessage>,
-    shape: u64,
+    shape: Shape,
     /// Identifies the object that `document` is a version of.
     create_revision: u64,
     has_replicas: AtomicBool,
@@ -55,17 +53,17 @@ pub(super) struct SharedMessage {
 impl Template {
     /// Returns a template for a document, and the document's delta unless it has become the template itself.
     pub fn find(document: &Arc<Document>, create_revision: u64) -> Option<(Arc<Template>, Option<Delta>)> {
-        let shape = shape(document)?;
-        for template in candidates(shape, document) {
-            let Some(delta) = template.delta(document, create_revision) else {
-                continue;
-            };
-            if template.is_outgrown_by(document) {
-                break;
-            }
+        if !TEMPLATE_SIZES.contains(&document.text().len()) {
+            return None;
+        }
 
-            template.has_replicas.store(true, Ordering::Relaxed);
-            template.mark_used();
+        let shape = Shape::of(document)?;
+        let mut found = Template::fitting(shape.exact, document, create_revision);
+        // Siblings differ less from each other than from another owner's objects, so they get a template of their own.
+        if found.is_none() && shape.is_of_only_child(create_revision) {
+            found = Template::fitting(shape.family, document, create_revision);
+        }
+        if let Some((template, delta)) = found {
             return Some((template, Some(delta)));
         }
 
@@ -77,15 +75,30 @@ impl Template {
             has_replicas: AtomicBool::new(false),
             longer_replicas: AtomicUsize::new(0),
         });
-        template.mark_used();
+        shape.hashes().for_each(|hash| template.mark_used(hash));
         Some((template, None))
     }
 
-    /// Puts this template first among those of its shape. If they are too many, the least recently used is no longer
+    /// Makes the document a replica of one of the templates under `hash`, if one fits.
+    fn fitting(hash: u64, document: &Document, create_revision: u64) -> Option<(Arc<Template>, Delta)> {
+        let (template, delta) = candidates(hash, document).into_iter().find_map(|template| {
+            let delta = template.delta(document, create_revision)?;
+            Some((template, delta))
+        })?;
+        if template.is_outgrown_by(document) {
+            return None;
+        }
+
+        template.has_replicas.store(true, Ordering::Relaxed);
+        template.mark_used(hash);
+        Some((template, delta))
+    }
+
+    /// Puts this template first among those under `hash`. If they are too many, the least recently used is no longer
     /// offered to new objects.
-    fn mark_used(self: &Arc<Self>) {
+    fn mark_used(self: &Arc<Self>, hash: u64) {
         let mut templates = TEMPLATES.lock();
-        let of_shape = templates.entry(self.shape).or_default();
+        let of_shape = templates.entry(hash).or_insert_with(|| Vec::with_capacity(1));
         of_shape.retain(|other| other.as_ptr() != Arc::as_ptr(self));
         of_shape.truncate(TEMPLATES_PER_SHAPE - 1);
         of_shape.insert(0, Arc::downgrade(self));
@@ -120,10 +133,10 @@ impl Template {
     }
 }
 
-/// Returns the templates of a shape, those first whose length is nearest to that of `document`.
-fn candidates(shape: u64, document: &Document) -> SmallVec<[Arc<Template>; TEMPLATES_PER_SHAPE]> {
+/// Returns the templates under `hash`, those first whose length is nearest to that of `document`.
+fn candidates(hash: u64, document: &Document) -> SmallVec<[Arc<Template>; TEMPLATES_PER_SHAPE]> {
     let mut candidates = SmallVec::new();
-    if let Some(of_shape) = TEMPLATES.lock().get(&shape) {
+    if let Some(of_shape) = TEMPLATES.lock().get(&hash) {
         candidates.extend(of_shape.iter().filter_map(Weak::upgrade));
     }
 
@@ -132,27 +145,15 @@ fn candidates(shape: u64, document: &Document) -> SmallVec<[Arc<Template>; TEMPL
     candidates
 }
 
-/// Returns a hash that is equal among similar objects, or `None` for an object that is not worth sharing.
-fn shape(document: &Document) -> Option<u64> {
-    if !TEMPLATE_SIZES.contains(&document.text().len()) {
-        return None;
-    }
-
-    let mut field_sets = document.field_sets();
-    let first = field_sets.next()?;
-    Some(xxh3_64_with_seed(first.as_bytes(), field_sets.count() as u64))
-}
-
 impl Drop for Template {
     fn drop(&mut self) {
         let mut templates = TEMPLATES.lock();
-        let Some(of_shape) = templates.get_mut(&self.shape) else {
-            return;
-        };
-
-        of_shape.retain(|template| template.strong_count() > 0);
-        if of_shape.is_empty() {
-            templates.remove(&self.shape);
+        for hash in self.shape.hashes() {
+            let Some(of_shape) = templates.get_mut(&hash) else { continue };
+            of_shape.retain(|template| template.strong_count() > 0);
+            if of_shape.is_empty() {
+                templates.remove(&hash);
+            }
         }
     }
 }
@@ -176,7 +177,7 @@ mod tests {
         let (second, delta) = find("b", 2);
         assert!(Arc::ptr_eq(&first, &second) && no_delta.is_none() && delta.unwrap().memory_bytes() < 64);
 
-        let shape = first.shape;
+        let shape = first.shape.exact;
         drop(first);
         assert!(TEMPLATES.lock().contains_key(&shape));
         drop(second);
@@ -188,6 +189,24 @@ mod tests {
         let find = |name, letter, created| Template::find(&document("replaced", name, letter), created).unwrap();
         let found = [find("a", "x", 1), find("a", "x", 1), find("b", "y", 2), find("c", "y", 3), find("b", "y", 2)];
         assert_eq!(found.each_ref().map(|(_, delta)| delta.is_some()), [false, false, false, true, true]);
+    }
+
+    #[test]
+    fn only_children_share_a_template_and_siblings_get_their_own() {
+        let find = |owner: &str, created: u64| {
+            let shape = format!(r#"children":{{}},"k:{{\"uid\":\"{owner}\"}}"#);
+            Template::find(&document(&shape, &created.to_string(), "x"), created).unwrap().0
+        };
+        let first = find("job-a", 1);
+        let [only_child, its_next_version] = [find("job-b", 2), find("job-b", 2)];
+        assert!(Arc::ptr_eq(&first, &only_child) && Arc::ptr_eq(&first, &its_next_version));
+
+        let siblings = [3, 4, 5].map(|created| find("replica-set", created));
+        assert!(!Arc::ptr_eq(&first, &siblings[1]) && Arc::ptr_eq(&siblings[1], &siblings[2]));
+
+        let hashes = Vec::from_iter(first.shape.hashes().chain(siblings[1].shape.hashes()));
+        drop((first, only_child, its_next_version, siblings));
+        assert!(hashes.iter().all(|hash| !TEMPLATES.lock().contains_key(hash)));
     }
 
     /// Returns the memory of documents with these `data`, which arrive in this order.
