@@ -28,6 +28,8 @@ const CONCURRENT_RANGES: usize = 4;
 const CHUNKS_PER_WORKER: usize = 6;
 /// A chunk counts once more for each so many bytes, because the memory budget covers it only after it is decoded.
 const CHUNK_BYTES: usize = 256 << 10;
+/// A load looks at the heap this often while it grows by the size of a significant resource.
+const CHECKS_PER_SIGNIFICANT_SIZE: usize = 8;
 /// Other tasks get their turn after so many objects have lost their bodies.
 const EVICTED_PER_STEP: usize = 512;
 /// How long a load waits for a KMS plugin to decrypt a seed. Values are repaired if it arrives later.
@@ -78,7 +80,7 @@ type Resources = HashMap<String, Resource>;
 
 impl Reader {
     /// Adds the objects of `resources` in `ranges` to `listing`. Each resource must lie within one range. `fits` gets
-    /// the listing's size, which counts against the memory budget, whenever that has grown. If it says no, the
+    /// the listing's size, which counts against the memory budget, whenever that has grown by a step. If it says no, the
     /// listing goes on without the bodies that can be evicted.
     pub async fn read(
         &self,
@@ -97,6 +99,7 @@ impl Reader {
         let chunks = stream::iter(ranges).flat_map_unordered(CONCURRENT_RANGES, |range| self.chunks(range));
         let decode = |chunk| self.clone().decode(chunk, by_prefix.clone());
         let mut parts = decode_concurrently(chunks.boxed(), self.decoding_bytes_max(), decode);
+        let mut checked_bytes = 0;
         while let Some(part) = parts.try_next().await? {
             listing.append(part);
             let store = self
@@ -104,6 +107,13 @@ impl Reader {
                 .upgrade()
                 .ok_or_else(|| Status::cancelled("this front-end is shutting down"))?;
             listing.update_subtotal(&store);
+            // `fits` measures the heap, which takes a third as long as decoding a chunk.
+            let step_bytes = store.context.memory.shares().significant_resource() / CHECKS_PER_SIGNIFICANT_SIZE;
+            if listing.bytes.abs_diff(checked_bytes) < step_bytes {
+                continue;
+            }
+
+            checked_bytes = listing.bytes;
             if fits(&store, listing.bytes) {
                 continue;
             }
