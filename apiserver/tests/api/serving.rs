@@ -60,9 +60,10 @@ pub async fn stop(running: RunningServer) {
 #[tokio::test]
 async fn only_configured_cipher_suites_are_negotiated() {
     let pki = Pki::new();
-    let suite = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256";
+    // HTTP/2 requires the second suite, which does not match the ECDSA certificate.
+    let suites = ["TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"];
     let options = ServingOptions {
-        tls_cipher_suites: vec![suite.to_owned()],
+        tls_cipher_suites: suites.map(str::to_owned).into(),
         ..ServingOptions::default()
     };
     let running = start_with(serving(&pki, options)).await;

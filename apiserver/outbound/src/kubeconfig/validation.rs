@@ -125,7 +125,12 @@ users: [{{name: c, user: {{{user}}}}}]"
                 "exec: {apiVersion: client.authentication.k8s.io/v1beta1, command: a}",
             ),
         ];
-        assert_fields_have_effects(&shape(), &examples.each_ref().map(String::as_str), |document| {
+        // The file's type is only checked.
+        let mut settings = shape();
+        let fields = settings.as_object_mut().unwrap();
+        fields.retain(|name, _| !["apiVersion", "kind"].contains(&name.as_str()));
+
+        assert_fields_have_effects(&settings, &examples.each_ref().map(String::as_str), |document| {
             let config = Kubeconfig::parse(document.to_string().as_bytes(), Path::new("")).ok()?;
             let token = if let Some(Token::Text(token)) = &config.token {
                 token.as_str()
@@ -159,6 +164,7 @@ users: [{{name: c, user: {{{user}}}}}]"
             (text("", "tokenFile: /nonexistent"), "does not exist"),
             (text("", "as-groups: [a]"), "need as"),
             (text("", "").replace("kind: Config", "kind: Pod"), "kind must be Config"),
+            (text("", "").replace("apiVersion: v1", "apiVersion: v2"), "apiVersion must be v1"),
             (text("", "").replace("users: [", "users: [{name: c}, "), "has the name \"c\" twice"),
         ] {
             let error = Kubeconfig::parse(text.as_bytes(), Path::new("")).unwrap_err().to_string();

@@ -316,7 +316,13 @@ spec:
     args: [--secure-port, 443]
     env: [{name: A, value: true}]
 ";
-    let expected = ["`--oidc-username-prefix=oidc:` in quotes", "`--oidc-groups-prefix=a: b`", "`443`", "`true`"];
+    let expected = [
+        "`--oidc-username-prefix=oidc:` in quotes",
+        "`--oidc-groups-prefix=a: b`",
+        "`443`",
+        "`true`",
+        "--oidc-client-id are required",
+    ];
     assert_findings(manifest, &expected.map(|text| (Blocker, text))).await;
 }
 
