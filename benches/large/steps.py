@@ -6,6 +6,7 @@ import time
 from http import HTTPStatus
 from pathlib import Path
 
+from aging.sampler import disk_bytes
 from servers import Server, duration, launcher
 
 from large.population import LARGEST_NAMESPACE
@@ -50,13 +51,12 @@ def note_footprint(trial: Trial) -> None:
     subject, json_mb = trial.subject, trial.contents.json_bytes / 1e6
     front_end = subject.usage(subject.front_end)
     [memory_mb], [peak_mb] = front_end.memory_mb(), front_end.peak_mb()
-    files = (subject.directory / subject.members[0]).rglob("*")
     trial.figures |= {
         "objects; their JSON": f"{trial.contents.objects:,}; {size(json_mb)}",
         "front-end's memory (PSS); its peak (RSS)": f"{size(memory_mb)}; {size(peak_mb)}",
         "front-end's memory, of the JSON": f"{memory_mb / json_mb:.2f} ×",
         "a member's memory (PSS)": size(max(subject.usage(*subject.members).memory_mb())),
-        "a member's files": size(sum(file.stat().st_size for file in files) / 1e6),
+        "a member's files": size(disk_bytes(subject.directory / subject.members[0]) / 1e6),
     }
 
 

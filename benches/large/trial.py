@@ -63,11 +63,14 @@ class Trial:
         self.afterwards = ExitStack()
         # The client's pauses and errors count from here.
         self.served_since = 0.0
+        # Of all front-ends so far. A restart begins a new process, with a peak of its own.
+        self.peak_mb = 0.0
 
     def measure(self, step: Step) -> None:
         """A step that fails gets that as its result, and leaves the cluster running if it can."""
         try:
             cell = self.run(step)
+            self.note_peak()
         except Skipped as reason:
             cell = Cell(str(reason))
         except (StepFailed, RequestFailed, launcher.SetupError, OSError) as error:
@@ -99,6 +102,11 @@ class Trial:
             if self.subject.cpu_seconds() - before < IDLE_CORES * IDLE_SECONDS:
                 return
         log.warning("the servers are still busy after %d s", SETTLE_SECONDS_MAX)
+
+    def note_peak(self) -> None:
+        """A front-end keeps growing for minutes after its start, while it encodes its objects in the background."""
+        self.peak_mb = max(self.peak_mb, *self.subject.usage(self.subject.front_end).peak_mb())
+        self.figures["front-end's peak (RSS) in all steps"] = f"{self.peak_mb:,.0f} MB"
 
     def status(self, path: str) -> int:
         return self.client.attempt(Request("GET", path)).status
