@@ -3,14 +3,16 @@
 import re
 from pathlib import Path
 
-from suite import chart, headlines, latency, limits
+from suite import chart, headlines, latency, limits, lone, size
 from suite.results import Block, Failure, Outcome, Results
 from suite.steps import STEPS
 
-PAGES = "README.md", "docs/performance.md", "docs/reliability.md"
+PAGES = "README.md", "docs/performance.md", "docs/reliability.md", "benches/README.md"
 CHART = "docs/images/comparison.svg"
 BEGIN, END = "<!-- figures:", "<!-- end -->"
 MARKED = re.compile(rf"{BEGIN} (\S+) -->(?:(?!{BEGIN}).)*?{END}", re.DOTALL)
+# These steps share their table with the step `peer-NAME`, which is separate because the peer carries a smaller size.
+SHARED_TABLES = {"limits": limits.side_by_side, "size": size.side_by_side}
 
 
 def markdown(block: Block) -> str:
@@ -39,21 +41,26 @@ def blocks(results: Results, name: str) -> list[Block]:
     measured = outcome.blocks
     if name == "latency":
         measured = [latency.mark_saturated(block) if isinstance(block, list) else block for block in measured]
+    if name == "lone" and not outcome.failure:
+        measured = [*lone.comparison(outcome.tables())]
     return [*failure_notice(outcome), *measured, *ranges, caption(outcome)]
 
 
-def limits_blocks(results: Results) -> list[Block]:
-    """The two servers share a table. Each has a step of its own, because finding its largest size takes several runs."""
-    ours = results.outcome("limits")
-    peer = results.steps.get("peer-limits")
+def shared_blocks(results: Results, name: str) -> list[Block]:
+    ours = results.outcome(name)
+    peer = results.steps.get(f"peer-{name}")
     if not peer:
-        return blocks(results, "limits")
+        return blocks(results, name)
 
     tables = ours.tables()
     if tables and peer.tables():
-        tables = [limits.side_by_side(tables[0], peer.tables()[0])]
+        tables = [SHARED_TABLES[name](tables[0], peer.tables()[0])]
     peer_notes = [f"The peer: {note}" for note in (*failure_notice(peer), caption(peer))]
     return [*failure_notice(ours), *tables, caption(ours), *peer_notes]
+
+
+def floor_blocks(outcome: Outcome) -> list[Block]:
+    return [*(failure_notice(outcome) or lone.floor(outcome.tables())), caption(outcome)]
 
 
 def torture_verdict(outcome: Outcome) -> str:
@@ -80,7 +87,12 @@ def contents(results: Results, name: str) -> str:
     if name in headlines.HEADLINES:
         return headlines.quote(results, name) or "(the benchmark failed)"
 
-    shown = limits_blocks(results) if name == "limits" else blocks(results, name)
+    if name == "lone.floor":
+        shown = floor_blocks(results.outcome("lone"))
+    elif name in SHARED_TABLES:
+        shown = shared_blocks(results, name)
+    else:
+        shown = blocks(results, name)
     return "\n\n".join(["", *map(markdown, shown), ""])
 
 

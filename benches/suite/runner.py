@@ -17,6 +17,7 @@ from suite.results import ROOT, Block, Failure, parse
 TOOL_VARIABLES = {
     "kuorum-load": "KUORUM_LOAD",
     "kuorum-floor": "KUORUM_FLOOR",
+    "kuorum-etcd-snapshot": "KUORUM_ETCD_SNAPSHOT",
     "mock-dependencies": "KUORUM_MOCK_DEPENDENCIES",
     "kuorum-previous": "KUORUM_PREVIOUS_BIN",
 }

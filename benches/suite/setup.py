@@ -30,7 +30,8 @@ def machine() -> str:
 
 def commit() -> str:
     """Returns the checkout's commit. The files that `benches/figures` writes do not count as changes."""
-    changes = run("git", "-C", ROOT, "status", "--porcelain", "--", ":!docs", ":!README.md", f":!{FILE}")
+    written = "docs", "README.md", "benches/README.md", FILE
+    changes = run("git", "-C", ROOT, "status", "--porcelain", "--", *(f":!{path}" for path in written))
     return run("git", "-C", ROOT, "rev-parse", "--short=8", "HEAD").strip() + ("-dirty" if changes else "")
 
 

@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from aging.control_plane import COMPONENTS
+from large.subject import ETCD_TOOLS
 
-from suite import headlines, limits, reliability, setup
+from suite import headlines, limits, reliability, setup, size
 from suite.results import Block, Failure, Outcome
 from suite.runner import Runner, tool
 from suite.setup import SERVERS
@@ -41,7 +42,7 @@ class Step:
 def is_given(need: str, options: argparse.Namespace) -> bool:
     if need.startswith("--"):
         return getattr(options, need[2:].replace("-", "_")) is not None
-    programs = {**SERVERS, **COMPONENTS}
+    programs = {**SERVERS, **COMPONENTS, **ETCD_TOOLS}
     return bool(shutil.which(programs[need])) if need in programs else tool(options, need).exists()
 
 
@@ -51,6 +52,7 @@ def benchmark(command: str) -> Measure:
 
 ALONE = ["kuorum", "kuorum-load"]
 BESIDE_PEER = [*SERVERS, "kuorum-load"]
+SIZE_TOOLS = ["kuorum-etcd-snapshot", *ETCD_TOOLS, *COMPONENTS]
 STEPS = {
     "start": Step(benchmark("start"), [*SERVERS]),
     "production": Step(benchmark("measure --production --peer --rows traffic"), BESIDE_PEER),
@@ -60,10 +62,12 @@ STEPS = {
     "upgrade": Step(reliability.upgrade, ["kuorum", "torture", "kuorum-previous"]),
     "torture": Step(reliability.torture, ["kuorum", "torture", "kuorum-previous"]),
     "limits": Step(lambda runner: limits.measure(runner, runner.options.nodes), ALONE),
+    "size": Step(lambda runner: size.measure(runner, runner.options.pods), ["kuorum", *SIZE_TOOLS]),
     "latency": Step(benchmark("measure --peer --rows latency"), BESIDE_PEER),
     "lone": Step(benchmark("lone --peer"), [*BESIDE_PEER, "kuorum-floor"]),
     "pod-memory": Step(benchmark("measure --production --rows pod-memory"), ALONE),
     "peer-limits": Step(lambda runner: limits.measure(runner, runner.options.peer_nodes, "--peer"), BESIDE_PEER),
+    "peer-size": Step(lambda runner: size.measure(runner, runner.options.peer_pods, "--peer"), [*SERVERS, *SIZE_TOOLS]),
     "conformance": Step(reliability.conformance, ["kuorum", "e2e.test", "ginkgo", "--kubeconfig"]),
 }
 # The manual shows no result of these steps, so they only run a command.

@@ -41,7 +41,7 @@ class Manual(unittest.TestCase):
 
     def test_each_step_is_shown_once(self):
         names = [name for page in pages.PAGES for name in pages.MARKED.findall((ROOT / page).read_text())]
-        self.assertCountEqual([name for name in names if name in STEPS], STEPS.keys() - {"peer-limits"})
+        self.assertCountEqual([name for name in names if name in STEPS], STEPS.keys() - {"peer-limits", "peer-size"})
 
     def test_each_result_has_a_step(self) -> None:
         self.assertLessEqual(Results.load(ROOT).steps.keys(), STEPS.keys())
@@ -72,6 +72,17 @@ class Manual(unittest.TestCase):
         self.assertRegex(text, "kuorum, 90 nodes .* kube-apiserver, 10 nodes")
         self.assertIn("| 2 MB | not run |", text)
         self.assertIn("| 4 MB | healthy: **no**<br>CPU: 5 %<br>memory: 6 MB |", text)
+
+    def test_the_floor_is_shown_only_beside_its_benchmark(self) -> None:
+        results = Results.load(ROOT)
+        manual, beside = pages.contents(results, "lone"), pages.contents(results, "lone.floor")
+        for title in "kuorum to floor", "context switches":
+            self.assertNotIn(title, manual)
+            self.assertIn(title, beside)
+
+        results.steps["lone"] = Outcome(results.steps["lone"].setup, failure="a crash")
+        for name in "lone", "lone.floor":
+            self.assertIn("**This step failed:** a crash.", pages.contents(results, name))
 
     def test_the_readme_counts_failed_conformance_tests(self) -> None:
         outcome = Results.load(ROOT).steps["conformance"]
