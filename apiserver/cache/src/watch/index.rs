@@ -195,10 +195,10 @@ fn label_filter(event: &Event) -> u64 {
     labels.fold(0, |filter, (key, value)| filter | label_bits(bare_label_hash(key, value)))
 }
 
-/// Picks three of the 64 bits. An object with five other labels has all three in 1 % of the cases, and one with ten in
+/// Picks five of the 64 bits. An object with five other labels has them all in 0.4 % of the cases, and one with ten in
 /// 5 %.
 fn label_bits(hash: u64) -> u64 {
-    (0..3).fold(0, |bits, part| bits | (1 << ((hash >> (6 * part)) % 64)))
+    (0..5).fold(0, |bits, part| bits | (1 << ((hash >> (6 * part)) % 64)))
 }
 
 fn hash(text: &str) -> u32 {
