@@ -1,7 +1,7 @@
 //! The manual's figures and the command that measures them. See `tests/figures/`.
 
 use anyhow::Result;
-use kuorum_tests::script;
+use kuorum_tests::{paths, script};
 
 #[test]
 fn the_manual_shows_the_recorded_results() -> Result<()> {
@@ -31,4 +31,10 @@ fn the_load_test_cleans_up() -> Result<()> {
 #[test]
 fn a_step_of_the_large_cluster_is_judged_by_what_its_client_saw() -> Result<()> {
     script::run("size", &mut script::python("figures/test_size.py")).map(drop)
+}
+
+#[test]
+fn the_growth_matrix_covers_each_operation() -> Result<()> {
+    let mut test = script::python("figures/test_growth.py");
+    script::run("growth", test.env("KUORUM_BIN", paths::kuorum())).map(drop)
 }

@@ -1,0 +1,1 @@
+"""The operations of the matrix, one module for each family."""
