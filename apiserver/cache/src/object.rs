@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 
 use kuorum_schema::codec::DecodeError;
 use kuorum_schema::codec::stored::{self, Document};
-use kuorum_schema::{Schema, Value, bug};
+use kuorum_schema::{Schema, Value, bug, selector};
 
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
@@ -375,6 +375,16 @@ impl<'a> Labels<'a> {
     pub fn iter(self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let mut parts = self.0.split_terminator('\0');
         std::iter::from_fn(move || Some((parts.next()?, parts.next()?)))
+    }
+}
+
+impl selector::Labels for Labels<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        Labels::get(*self, key)
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.iter()
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_state::loopback::Client;
-use kuorum_apiserver_state::objects::{LabelView, omit_empty};
+use kuorum_apiserver_state::objects::omit_empty;
 use kuorum_auth::authz::rbac::GROUP;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::equality;
@@ -126,7 +126,7 @@ fn selectors_of(role: &Value) -> Result<Arc<[Selector]>, ControllerError> {
 
 /// Decodes nothing, because few of a cluster's roles are selected.
 fn is_selected(selectors: &[Selector], role: &Object) -> bool {
-    selectors.iter().any(|selector| selector.matches(&LabelView(role.labels())))
+    selectors.iter().any(|selector| selector.matches(&role.labels()))
 }
 
 fn selects(selector: &Selector, role: &Value) -> bool {

@@ -9,7 +9,6 @@ use kuorum_apiserver_http::request::options::ListOptions;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::conversion::{self, WebhookUse};
-use kuorum_apiserver_state::objects::LabelView;
 use kuorum_apiserver_state::response::served_json::needs_webhook;
 use kuorum_cache::watch::{Filter, Scope};
 use kuorum_cache::{LabelSummary, Object, Resource};
@@ -131,7 +130,7 @@ impl Predicate {
         let has_labels = match &self.labels {
             None => true,
             Some(labels) if needs_webhook(&self.kind, object) => labels.matches(object_meta(&served).labels().raw()),
-            Some(labels) => labels.matches(&LabelView(object.labels())),
+            Some(labels) => labels.matches(&object.labels()),
         };
         has_labels && self.fields.iter().all(|condition| condition.matches(object, &served))
     }

@@ -52,7 +52,6 @@ use tokio_util::sync::CancellationToken;
 use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLocks;
 use crate::index::{Index, controller_uid};
-use crate::labels::SERVICE_NAME;
 use classes::{ANNOTATION_MARKER, Classes, Defaults, PRIORITY_MARKER, extended_resource_name};
 use crds::CrdTracker;
 use diagnostics::Diagnostics;
@@ -61,6 +60,9 @@ use extensions::Extensions;
 use identity_leases::IdentityLeases;
 use node_clients::NodeClients;
 use work_queues::WorkQueues;
+
+/// The label that links an EndpointSlice to its Service.
+pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// The server's handler chain: layers and routes. It is injected into [`App`] so that connections, controllers and
 /// plugins can send requests without depending on the handlers.

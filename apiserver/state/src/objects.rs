@@ -365,19 +365,6 @@ pub fn encode_for_store(kind: &Kind, object: &Value) -> Bytes {
     value::pack(&json, offset)
 }
 
-/// Adapts cached labels for selector matching.
-pub struct LabelView<'a>(pub kuorum_cache::Labels<'a>);
-
-impl kuorum_schema::selector::Labels for LabelView<'_> {
-    fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key)
-    }
-
-    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter()
-    }
-}
-
 /// Removes an object's empty strings, lists and maps, like Go's `omitempty`.
 pub fn omit_empty(mut object: Value) -> Value {
     if let Value::Object(members) = &mut object {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_apiserver_http::status::ApiError;
-use kuorum_apiserver_state::objects::{LabelView, fence};
+use kuorum_apiserver_state::objects::fence;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
@@ -139,7 +139,7 @@ impl MatchCriteria {
         Ok(request
             .namespace
             .as_ref()
-            .is_none_or(|namespace| namespaces.matches(&LabelView(namespace.labels()))))
+            .is_none_or(|namespace| namespaces.matches(&namespace.labels())))
     }
 }
 

@@ -8,7 +8,7 @@ use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::backends::webhook::format_gvk;
 use kuorum_apiserver_state::context::ResourceRequest;
-use kuorum_apiserver_state::objects::{LabelView, ObjectStorage};
+use kuorum_apiserver_state::objects::ObjectStorage;
 use kuorum_apiserver_state::{conversion, custom};
 use kuorum_cache::{Object, Resource, StoreError};
 use kuorum_kinds::kind::Kind;
@@ -189,7 +189,7 @@ impl ParamRef {
         let selector = self.selector.as_ref().map_err(String::clone)?;
         // A conversion webhook may change the labels, so the stored ones rule no object out.
         let has_webhook = kind.conversion_webhook().is_some();
-        let is_candidate = |object: &Object| has_webhook || selector.matches(&LabelView(object.labels()));
+        let is_candidate = |object: &Object| has_webhook || selector.matches(&object.labels());
         Ok(resource
             .read_all(namespace, is_candidate, review.request.deadline)
             .await

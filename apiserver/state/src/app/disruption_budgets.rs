@@ -7,7 +7,6 @@ use kuorum_schema::api::policy_v1::PodDisruptionBudget;
 use kuorum_schema::selector::Selector;
 
 use crate::index::Index;
-use crate::objects::LabelView;
 
 /// The term of a budget whose selector requires no particular label.
 const ANY_LABELS: &str = "";
@@ -37,7 +36,7 @@ impl DisruptionBudgets {
 }
 
 pub fn covers(budget: &PodDisruptionBudget, labels: Labels<'_>) -> bool {
-    Selector::from_label_selector(budget.spec().selector()).is_ok_and(|selector| selector.matches(&LabelView(labels)))
+    Selector::from_label_selector(budget.spec().selector()).is_ok_and(|selector| selector.matches(&labels))
 }
 
 fn label_term((key, value): (&str, &str)) -> String {

@@ -11,8 +11,6 @@ use crate::app::App;
 
 const SERVICES: &str = "/registry/core/services/";
 const SLICES: &str = "/registry/discovery.k8s.io/endpointslices/";
-/// The label that links an EndpointSlice to its Service.
-pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 #[derive(Clone, Debug)]
 pub struct ServiceRef {
