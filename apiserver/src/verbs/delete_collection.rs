@@ -49,7 +49,14 @@ pub async fn delete_collection(
         list_options.resource_version_match = "Exact".to_owned();
     }
 
-    let mut deletion = Deletion { objects: &objects, admission, options: &options, deleted: 0 };
+    let is_continued = !list_options.continue_token.is_empty();
+    let mut deletion = Deletion {
+        objects: &objects,
+        admission,
+        options: &options,
+        is_continued,
+        deleted: 0,
+    };
     let first = query.first_page(request).await?;
     deletion.delete_page(&first).await?;
     if !query.is_cut(&first) {
@@ -71,6 +78,8 @@ struct Deletion<'a> {
     objects: &'a ObjectStorage<'a>,
     admission: &'a Chain,
     options: &'a DeleteOptions,
+    /// Whether the client deletes in pages, and this is not the first. It then gets all workers from the start.
+    is_continued: bool,
     deleted: usize,
 }
 
@@ -104,9 +113,10 @@ impl Deletion<'_> {
     /// Whether another deletion may begin beside the `running` ones. With it, their objects would have these `bytes`.
     fn has_room(&self, deleted: usize, running: usize, bytes: usize) -> bool {
         let app = self.objects.request.app;
-        let workers = (1 + deleted / OBJECTS_PER_WORKER).min(app.config.delete_collection_workers.max(1) as usize);
+        let has_worker = (running as i64) < app.config.delete_collection_workers
+            && (self.is_continued || running <= deleted / OBJECTS_PER_WORKER);
         let pool_quarter = || app.store.memory_shares().pool_quarter(app.store.memory_usage().heap);
-        running == 0 || (running < workers && bytes * DECODED_FACTOR <= pool_quarter())
+        running == 0 || (has_worker && bytes * DECODED_FACTOR <= pool_quarter())
     }
 
     async fn delete(&self, object: Arc<Object>) -> Result<(), ApiError> {

@@ -234,3 +234,21 @@ async fn a_collection_is_deleted_in_as_many_rounds_as_its_workers_need() {
         assert_eq!(server.get(CONFIG_MAPS).await.json()["items"], json!([]));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_later_page_of_a_collection_is_deleted_with_all_workers() {
+    const COMMIT: Duration = Duration::from_millis(10);
+    let server = Server::with_config(Config::default()).await;
+    for number in 0..321 {
+        server.post(CONFIG_MAPS, &config_map(&format!("c{number}"))).await.is(201);
+    }
+    let first_page = server.delete(&format!("{CONFIG_MAPS}?limit=1")).await.json();
+    let token = first_page["metadata"]["continue"].as_str().unwrap();
+
+    server.store.memory_backend().unwrap().delay_transactions(COMMIT);
+    let started = Instant::now();
+    server.delete(&format!("{CONFIG_MAPS}?continue={token}")).await.is(200);
+    let rounds = started.elapsed().as_millis() / COMMIT.as_millis();
+    assert!((10..16).contains(&rounds), "{rounds} rounds");
+    assert_eq!(server.get(CONFIG_MAPS).await.json()["items"], json!([]));
+}
