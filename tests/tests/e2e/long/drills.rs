@@ -184,7 +184,7 @@ fn a_sample_of_incidents_is_explained() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes a quarter of an hour on an idle machine; `make drills` runs it"]
+#[ignore = "takes half an hour on an idle machine; `make drills` runs it"]
 fn every_incident_is_explained() -> Result<()> {
     let only = env::var("KUORUM_DRILLS").unwrap_or_default();
     let mut drills: Vec<_> = DRILLS.iter().collect();

@@ -30,8 +30,8 @@ pub use self::case::Case;
 use self::round::Machine;
 use super::number;
 
-/// More would leave too little CPU time for starting the next ones.
-const CLUSTERS_PER_CORE: u64 = 9;
+/// More would saturate the cores. Mocks and members are then truly slow, and the verdict rightly says so.
+const CLUSTERS_PER_CORE: u64 = 5;
 
 /// Runs all `cases`, also after one has failed.
 pub fn run(cases: Vec<Case>) -> Result<()> {
