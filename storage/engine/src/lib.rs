@@ -7,6 +7,7 @@
 
 mod batch;
 mod closed;
+mod concurrent_reads;
 mod damaged;
 pub mod data_dir;
 mod durable;
@@ -64,6 +65,11 @@ pub trait Cursor {
 pub trait Engine: Read + Send + Sync + 'static {
     /// Applies the batch atomically, without waiting for the disk.
     fn write(&self, batch: Batch) -> Result<()>;
+
+    /// Returns the value of each key, in their order.
+    fn get_all(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Vec<u8>>>> {
+        keys.iter().map(|key| self.get(key)).collect()
+    }
 
     /// Returns a point-in-time read view.
     fn view(&self) -> Box<dyn Read + '_>;

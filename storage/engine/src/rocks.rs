@@ -12,7 +12,7 @@ use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMo
 use crate::options::{self, db_error};
 use crate::sizes::Sizes;
 use crate::space::FULL_DISK_RETRY;
-use crate::{Batch, Cursor, Engine, Error, FsUsage, Read, Result, verify};
+use crate::{Batch, Cursor, Engine, Error, FsUsage, Read, Result, concurrent_reads, verify};
 
 /// For how long an ENOSPC counts, unless it is repeated.
 const OUT_OF_SPACE_HOLD: Duration = Duration::from_secs(2);
@@ -246,6 +246,12 @@ impl Engine for RocksEngine {
             }
             written => written.map_err(db_error("write state machine")),
         }
+    }
+
+    fn get_all(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Vec<u8>>>> {
+        // The blocks of a small database are quick to read. The lock is held while the sizes change, which can be slow.
+        let is_large = self.sizes.try_lock().is_some_and(|sizes| *sizes != Sizes::SMALL);
+        concurrent_reads::get_all(self, keys, if is_large { kuorum_platform::cores::count() } else { 1 })
     }
 
     fn view(&self) -> Box<dyn Read + '_> {

@@ -125,6 +125,7 @@ impl<'a> Applier<'a> {
         self.wall_time_ms = command.wall_time_ms;
         match command.body {
             Some(command::Body::Batch(batch)) => {
+                self.read_ahead(&batch.txns)?;
                 let space = self.space();
                 let txns = batch.txns.into_iter();
                 Ok(CommandResult::Txns(txns.map(|t| self.client_txn(t, space)).collect::<Result<_>>()?))
@@ -172,6 +173,19 @@ impl<'a> Applier<'a> {
         } else {
             Space::Available
         }
+    }
+
+    /// Reads at once the objects that these transactions are going to replace or delete.
+    fn read_ahead(&mut self, txns: &[v1::command::ClientTxn]) -> Result<()> {
+        let replaced = txns.iter().flat_map(|request| &request.txn).flat_map(replaced_keys);
+        let keys = Vec::from_iter(replaced.filter(|key| !self.overlay.contains_key(*key)));
+        let row_keys = Vec::from_iter(keys.iter().map(|key| key::current(key)));
+        let rows = self.engine.get_all(&row_keys)?;
+
+        for ((key, row_key), row) in keys.into_iter().zip(&row_keys).zip(rows) {
+            self.overlay.insert(key.clone(), decode_object(row_key, row)?);
+        }
+        Ok(())
     }
 
     fn client_txn(&mut self, request: v1::command::ClientTxn, space: Space) -> Result<v1::TxnResult> {
@@ -512,13 +526,28 @@ impl<'a> Applier<'a> {
         }
 
         let row_key = key::current(key);
-        let object = match self.engine.get(&row_key)? {
-            Some(row) => Some(Object::decode(row).ok_or_else(|| Error::bad_row("object", &row_key))?),
-            None => None,
-        };
+        let object = decode_object(&row_key, self.engine.get(&row_key)?)?;
         self.overlay.insert(key.clone(), object.clone());
         Ok(object)
     }
+}
+
+fn decode_object(row_key: &[u8], row: Option<Vec<u8>>) -> Result<Option<Object>> {
+    row.map(|row| Object::decode(row).ok_or_else(|| Error::bad_row("object", row_key)))
+        .transpose()
+}
+
+/// Returns the keys that a transaction changes, except those that it creates. A bloom filter answers for these.
+fn replaced_keys(txn: &v1::Txn) -> impl Iterator<Item = &Bytes> {
+    let changed = txn.ops.iter().take(TXN_OPS_MAX).flat_map(|op| &op.op).map(|op| match op {
+        op::Op::Put(put) => &put.key,
+        op::Op::Delete(key) => key,
+    });
+    let is_created = |key: &Bytes| {
+        let mut compares = txn.compares.iter().take(TXN_OPS_MAX);
+        compares.any(|compare| compare.mod_revision == MOD_REVISION_ABSENT && compare.key == key)
+    };
+    changed.filter(move |key| !is_created(key))
 }
 
 /// Returns whether a compare holds for a key with the metadata `current`, which is `None` for an absent key.
