@@ -64,7 +64,12 @@ ACCEPTED = {
         "history: watch configmaps: resume by name",
     ],
     "It searches the change log, which is in the order of revisions. An index by key would add a row to every write.": [
-        f"{background}: ctl {command}" for background in ("objects", "history") for command in ("history", "recover: *")
+        "objects: ctl history",
+        "history: ctl history",
+        "history: ctl recover: *",
+    ],
+    "It searches the change log too, but that explains only a part of its growth. The rest has not been profiled.": [
+        "objects: ctl recover: *",
     ],
     "It first lists the store's clusters with their sizes, as `ctl prefix list` does.": [
         "*: ctl prefix drop",
