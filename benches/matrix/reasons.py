@@ -68,20 +68,26 @@ ACCEPTED = {
         "history: ctl history",
         "history: ctl recover: *",
     ],
-    "It searches the change log too, but that explains only a part of its growth. The rest has not been profiled.": [
+    "It decodes every object that may be a dependent, to read its owners: those of an object's namespace, or for a "
+    "namespace the cluster-scoped ones. It also searches the change log. The store cannot index owners, because it "
+    "does not read values, which may be encrypted.": [
         "objects: ctl recover: *",
     ],
-    "It first lists the store's clusters with their sizes, as `ctl prefix list` does.": [
+    "It must know the clusters around and within its prefix, and gets them as `ctl prefix list` does, by two scans of "
+    "all keys. A table of clusters and their sizes would add work to every write.": [
         "*: ctl prefix drop",
         "*: ctl prefix restore",
     ],
-    "When a ServiceCIDR goes, which is rare, each address and Service is checked against the remaining ranges.": [
+    "When a ServiceCIDR goes, which is rare, each front-end decodes all Services and ServiceCIDRs to warn of addresses "
+    "outside of the ranges. Unless another range covers it, the controller also tests the name of each IPAddress, "
+    "because names are not in the order of addresses.": [
         "*: delete servicecidrs",
         "*: deletecollection servicecidrs: by name",
         "*: controller service-cidr: an unused range",
         "*: controller service-cidr: a range within another",
     ],
-    "A new, changed or deleted spec loads all FlowSchemas and priority levels again, as upstream.": [
+    "A new, changed or deleted spec decodes all FlowSchemas and priority levels, and configures the engine anew, as "
+    "upstream. For a level, the FlowSchemas are decoded once more, to find those that refer to it.": [
         f"configuration: {verb} {resource}*"
         for verb in ("create", "delete", "deletecollection")
         for resource in ("flowschemas", "prioritylevelconfigurations")
