@@ -82,11 +82,19 @@ test: setup-build setup-short-tests ## Run the short tests, or those that ARGS s
 test-all: setup-build setup-test ## Also run the long tests: torture, containers, packages, the browser, real controllers
 	deploy/scripts/test $(ARGS)
 
+# The benchmarks need the workspace's programs, and the etcd of `make cluster-test`.
+.PHONY: weekly
+weekly: setup-build setup-test ## Run all that CI leaves out, and each benchmark briefly; CHECKS selects, SEED repeats; docs/testing.md
+	@deploy/scripts/setup cluster-test
+	cargo build --release --workspace
+	deploy/scripts/weekly $(CHECKS) $(if $(SEED),--seed $(SEED)) $(ARGS)
+
 .PHONY: check
 check: setup-build setup-check ## Check formatting, dependency rules, lints and rustdoc; changes nothing
 	cargo fmt --all --check
 	deploy/scripts/deny
 	deploy/scripts/lint-scripts
+	python3 -B tests/test_weekly.py
 	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e,kuorum-fuzz/targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps --document-private-items
 

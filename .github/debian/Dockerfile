@@ -1,4 +1,4 @@
-# The machine that .ci/run and `make release` expect. The Make targets install everything else.
+# The machine that .ci/run, `make weekly` and `make release` expect. The Make targets install everything else.
 FROM rust:1.95-bookworm
 
 # Debian 12's own Docker lacks Compose 2.
@@ -7,10 +7,13 @@ COPY --from=docker:28-dind /usr/local/libexec/docker/ /usr/local/libexec/docker/
 COPY --from=mambaorg/micromamba:2.9.0 /bin/micromamba /usr/local/bin/
 
 # apt's lists stay, because the scripts find Debian's archive in them.
-RUN apt-get update && apt-get install -y --no-install-recommends iproute2 iptables
-RUN rustup component add clippy rustfmt
+RUN apt-get update && apt-get install -y --no-install-recommends iproute2 iptables linux-perf strace
+RUN rustup component add clippy rustfmt && rustup target add aarch64-apple-darwin
 RUN micromamba create --quiet --yes --prefix /opt/nextest --override-channels -c conda-forge cargo-nextest=0.9.132 \
  && ln -s /opt/nextest/bin/cargo-nextest /usr/local/bin/
+# `make compare-x509` lists its differences from this version of Go.
+RUN micromamba create --quiet --yes --prefix /opt/go --override-channels -c conda-forge go-nocgo=1.26.3 \
+ && ln -s /opt/go/bin/go /usr/local/bin/
 # The checkout belongs to the runner's user.
 RUN git config --system safe.directory /src
 
