@@ -1,7 +1,5 @@
-//! Benchmarks: criterion microbenchmarks (`benches/`), the load generator `kuorum-load` (`load/`), and the comparison
-//! of kuorum's store with etcd, `kuorum-store-load` (`store/`).
+//! The load generator `kuorum-load` (`load/`), whose objects the criterion microbenchmarks (`benches/`) share.
 //!
 //! Performance is measured only here. Tests do not assert on speed.
 
 pub mod load;
-pub mod store;

@@ -1,4 +1,4 @@
-//! A minimal gRPC client for the suite and for benchmarks. It finds the leader and caches no data.
+//! A minimal gRPC client for the suite. It finds the leader and caches no data.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What tests and benchmarks of the store share: a minimal client, the store's contract, and an engine in memory.
+//! What the tests of the store share: a minimal client, the store's contract, and an engine in memory.
 
 mod client;
 pub mod contract;
