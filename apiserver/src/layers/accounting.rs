@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::StatusCode;
 use http::header::USER_AGENT;
+use http::{HeaderMap, StatusCode};
 use kuorum_apiserver_http::request::info::RequestInfo;
+use kuorum_apiserver_http::request::negotiate::asks_for_metadata;
 use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_auth::authn::CREDENTIAL_ID;
@@ -17,7 +18,7 @@ use kuorum_schema::request::{Cause, Dependency};
 use super::traces::without_rest;
 
 /// A client that gives up sooner has not waited for the server.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const CLIENT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// Charges a request up to the head of its response. There is no `code` if the client has given up.
 pub fn charge(request: &ReceivedRequest, code: Option<StatusCode>, started: Instant) -> Arc<Account> {
@@ -74,7 +75,7 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
     let record = &request.record;
     let is_anonymous = record.user.get().is_some_and(|user| user.is_anonymous());
     let timeout = |what: &str| {
-        if duration < PATIENCE_MIN {
+        if duration < CLIENT_TIMEOUT_MIN {
             return None;
         }
         let (step, cause) = record.steps.blame(duration)?;
@@ -91,7 +92,7 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
         (Some(StatusCode::NOT_FOUND), None)
             if matches!(request.info().verb, Verb::List | Verb::Watch) && !is_anonymous =>
         {
-            Some((Cause::UnknownApi, "Not Found".to_owned()))
+            Some((unknown_api(&request.parts().headers), "Not Found".to_owned()))
         }
         // The checks of a probe have problems of their own.
         (Some(code), None)
@@ -100,6 +101,16 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
             Some((Cause::Unforeseen, code.canonical_reason().unwrap_or_default().to_owned()))
         }
         (Some(_), None) => None,
+    }
+}
+
+/// A client that reads only metadata follows whatever discovery has shown, and needs no API in particular.
+/// kube-controller-manager never stops such an informer, so it lists a deleted CRD's resource until it restarts.
+fn unknown_api(headers: &HeaderMap) -> Cause {
+    if asks_for_metadata(headers) {
+        Cause::Ordinary("clients list the metadata of an API that is gone")
+    } else {
+        Cause::UnknownApi
     }
 }
 
@@ -157,4 +168,26 @@ pub fn target(request: &ReceivedRequest) -> Target<'_> {
     let process = (request.connection.address.ip().to_canonical(), credential, impersonated);
     let selectors = (query.text("labelSelector"), query.text("fieldSelector"));
     Target::new(without_rest(request.info()), (process, selectors))
+}
+
+#[cfg(test)]
+mod tests {
+    use http::header::ACCEPT;
+
+    use super::*;
+
+    #[test]
+    fn only_a_client_that_reads_whole_objects_needs_their_api() {
+        let needs_api = |accept: &str| {
+            let headers = HeaderMap::from_iter([(ACCEPT, accept.parse().unwrap())]);
+            unknown_api(&headers) == Cause::UnknownApi
+        };
+        for view in ["PartialObjectMetadata", "PartialObjectMetadataList"] {
+            let accept = format!("application/vnd.kubernetes.protobuf;as={view};g=meta.k8s.io;v=v1,application/json");
+            assert!(!needs_api(&accept), "{view}");
+        }
+        for accept in ["", "application/json, */*", "application/json;as=Table;v=v1;g=meta.k8s.io"] {
+            assert!(needs_api(accept), "{accept}");
+        }
+    }
 }

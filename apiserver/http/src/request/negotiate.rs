@@ -169,6 +169,12 @@ impl Accept {
     }
 }
 
+/// Returns whether the client prefers only the metadata of objects, whatever the endpoint offers.
+pub fn asks_for_metadata(headers: &HeaderMap) -> bool {
+    let preferred = clauses(accept_text(headers)).first().map(|clause| clause.parameter("as"));
+    matches!(preferred, Some("PartialObjectMetadata" | "PartialObjectMetadataList"))
+}
+
 /// The 406 for a client that accepts none of `types`.
 pub fn not_acceptable_error(types: impl Iterator<Item = &'static str>) -> ApiError {
     ApiError::not_acceptable(format!("only the following media types are accepted: {}", join(types)))

@@ -31,7 +31,7 @@ pub enum Cause {
     ServingCertificate,
     /// An authorizer, an admission plugin, a webhook or a policy has decided against the request.
     Denied(Cow<'static, str>),
-    /// A list or watch has got 404. An informer then never starts.
+    /// A list or watch of whole objects has got 404. An informer then never starts.
     UnknownApi,
 
     /// The refusal is part of a healthy cluster's life, however long it lasts. The text says which one it is.
