@@ -26,11 +26,12 @@ mod range;
 pub mod row;
 mod state;
 mod time_search;
+mod txn;
 
 #[cfg(test)]
 mod tests;
 
-pub use apply::{Applier, Space, TxnEvents, validate_txn};
+pub use apply::{Applier, TxnEvents};
 pub use audit::audit;
 pub use blob::{BLOB_BYTES_MIN, delete_keys_without_blob};
 pub use change_log::{ChangeLogReader, EventQuery, prefix_end, revision_at};
@@ -48,6 +49,7 @@ pub use kuorum_proto::codec::TXN_OPS_MAX;
 pub use range::{Bounds, RangeEntry, RangeReader};
 pub use state::{Alarm, MvccState};
 pub use time_search::TimeSearch;
+pub use txn::{Space, validate_txn};
 
 /// Why a read failed.
 #[derive(Debug, thiserror::Error)]

@@ -16,16 +16,12 @@ use super::invariants::Baseline;
 use super::key_cache::{KeyCache, Lookup};
 use super::row::{EventRow, Meta, Object, Value};
 use super::state::{Alarm, MvccState, encode_alarms};
-use super::{KEY_BYTES_MAX, TXN_OPS_MAX, VALUE_BYTES_MAX, blob, key};
+use super::txn::{Space, holds, replaced_keys, validate_txn};
+use super::{blob, key};
 use crate::engine::{Batch, Engine, Error, Result};
 
 /// Quota cost of a row of the change log in addition to its key and value.
 pub(super) const ROW_OVERHEAD_BYTES: u64 = 48;
-
-/// As the mod revision of a compare, it requires that the key does not exist.
-const MOD_REVISION_ABSENT: u64 = 0;
-/// As the mod revision of a compare, it requires that the key exists, at any revision.
-const MOD_REVISION_EXISTS: u64 = u64::MAX;
 
 /// The events of one transaction, shared by all subscribers.
 #[derive(Debug, Clone, PartialEq)]
@@ -62,13 +58,6 @@ pub struct Applier<'a> {
 struct ChangeLogMark {
     revision: u64,
     bytes: u64,
-}
-
-/// Whether the alarm NOSPACE rejects puts. CORRUPT rejects none, because only the alarmed members stop serving.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Space {
-    Available,
-    Exceeded,
 }
 
 /// An operation whose conditions have held. An `expires_ms` of 0 means never.
@@ -537,67 +526,11 @@ fn decode_object(row_key: &[u8], row: Option<Vec<u8>>) -> Result<Option<Object>>
         .transpose()
 }
 
-/// Returns the keys that a transaction changes, except those that it creates. A bloom filter answers for these.
-fn replaced_keys(txn: &v1::Txn) -> impl Iterator<Item = &Bytes> {
-    let changed = txn.ops.iter().take(TXN_OPS_MAX).flat_map(|op| &op.op).map(|op| match op {
-        op::Op::Put(put) => &put.key,
-        op::Op::Delete(key) => key,
-    });
-    let is_created = |key: &Bytes| {
-        let mut compares = txn.compares.iter().take(TXN_OPS_MAX);
-        compares.any(|compare| compare.mod_revision == MOD_REVISION_ABSENT && compare.key == key)
-    };
-    changed.filter(move |key| !is_created(key))
-}
-
-/// Returns whether a compare holds for a key with the metadata `current`, which is `None` for an absent key.
-fn holds(compare: &v1::Compare, current: Option<Meta>) -> bool {
-    let mod_revision = current.map_or(MOD_REVISION_ABSENT, |meta| meta.mod_revision);
-    match compare.mod_revision {
-        MOD_REVISION_EXISTS => mod_revision != MOD_REVISION_ABSENT,
-        required => mod_revision == required,
-    }
-}
-
 /// Returns whether a command that clears alarms selects `alarm`. Member id 0 and an empty kind are wildcards.
 fn clears(set: &command::SetAlarm, alarm: &Alarm) -> bool {
     let matches_member = set.member_id == 0 || set.member_id == alarm.member_id;
     let matches_kind = set.kind.is_empty() || set.kind == alarm.kind;
     matches_member && matches_kind
-}
-
-/// Returns the reason to reject a transaction before evaluating it, if any. All members must agree on it, so a new
-/// rule belongs before the proposal instead.
-pub fn validate_txn(txn: &v1::Txn, space: Space) -> Option<(txn_result::rejected::Code, &'static str)> {
-    use txn_result::rejected::Code;
-    if txn.ops.len() > TXN_OPS_MAX || txn.compares.len() > TXN_OPS_MAX {
-        return Some((Code::TooLarge, "too many operations in one transaction"));
-    }
-
-    let mut keys = std::collections::HashSet::with_capacity(txn.ops.len());
-    for op in &txn.ops {
-        let key = match &op.op {
-            Some(op::Op::Put(put)) => {
-                if space == Space::Exceeded {
-                    return Some((Code::NoSpace, "database space exceeded"));
-                }
-                if put.value.len() > VALUE_BYTES_MAX {
-                    return Some((Code::TooLarge, "value is too large"));
-                }
-                &put.key
-            }
-            Some(op::Op::Delete(key)) => key,
-            None => return Some((Code::Unknown, "unknown operation or field: upgrade the store")),
-        };
-        if key.is_empty() || key.len() > KEY_BYTES_MAX {
-            return Some((Code::TooLarge, "key is empty or too large"));
-        }
-
-        if !keys.insert(key) {
-            return Some((Code::Unknown, "a key appears twice in one transaction"));
-        }
-    }
-    None
 }
 
 /// Copies a part of a command for an event or a result, which outlive it. A slice would keep the whole log entry in
