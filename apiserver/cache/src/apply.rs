@@ -1,9 +1,12 @@
 //! Applies the store's events to the caches: each transaction becomes visible in a resource as a whole.
 
+mod decoding;
+
 use std::collections::HashMap;
 
 use kuorum_proto::v1;
 
+use self::decoding::Decoding;
 use crate::inner::StoreInner;
 use crate::invariants::Violation;
 use crate::key::resource_prefix;
@@ -80,27 +83,22 @@ impl Resource {
 
         // A change whose value is unreadable cannot be delivered. Watchers would miss it, so their watches must end.
         let mut has_gap = false;
-        for event in events {
-            // A load reads at the member's revision, which can be ahead of the session. It then has this event already.
-            if event.revision <= current.changed {
-                continue;
-            }
+        // A load reads at the member's revision, which can be ahead of the session. It then has some events already.
+        let new = events.iter().filter(|event| event.revision > current.changed);
+        let decoding = Decoding::start(self, new.map(|&event| event.clone()).collect());
+        for (event, value) in decoding.events() {
             state.changed = event.revision;
 
             let name = self.relative_key(&event.key);
-            let after = match event.kind() {
-                v1::event::Kind::Put => {
-                    match self.decode_value(&event.key, &event.value, event.create_revision, event.revision) {
-                        DecodedValue::Object(object) => Some(object),
-                        DecodedValue::Unreadable(unreadable) => {
-                            self.shared.unreadable.insert(*unreadable);
-                            has_gap = true;
-                            None
-                        }
-                        DecodedValue::Foreign => continue,
-                    }
+            let after = match value {
+                Some(DecodedValue::Object(object)) => Some(object),
+                Some(DecodedValue::Unreadable(unreadable)) => {
+                    self.shared.unreadable.insert(*unreadable);
+                    has_gap = true;
+                    None
                 }
-                v1::event::Kind::Delete => None,
+                Some(DecodedValue::Foreign) => continue,
+                None => None,
             };
 
             let is_readable = after.is_some() || event.kind() == v1::event::Kind::Delete;
@@ -138,8 +136,7 @@ mod tests {
     use crate::watch::{ChunkLimits, JsonLines, Scope, WatchStart};
     use crate::{CachePolicy, ResourceSpec, value};
 
-    #[tokio::test]
-    async fn bookmark_is_not_older_than_event_of_partially_applied_batch() {
+    pub(super) fn things() -> (Arc<Context>, Resource) {
         let context = Arc::new(Context::default());
         let spec = ResourceSpec {
             prefix: "/registry/core/things/".into(),
@@ -148,7 +145,23 @@ mod tests {
         };
         let resource = Resource::new(spec, CachePolicy::Always, &context);
         resource.replace(Vec::new(), 0, &[]);
+        (context, resource)
+    }
 
+    pub(super) fn put(name: &str, revision: u64) -> v1::Event {
+        let json = format!(r#"{{"metadata":{{"name":"{name}"}},"data":"{}"}}"#, "x".repeat(4000));
+        v1::Event {
+            kind: v1::event::Kind::Put.into(),
+            key: format!("/registry/core/things/{name}").into(),
+            value: value::pack(json.as_bytes(), r#"{"metadata":{"#.len() as u32),
+            revision,
+            ..Default::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn bookmark_is_not_older_than_event_of_partially_applied_batch() {
+        let (_context, resource) = things();
         let start = WatchStart::After(0);
         let revision = 1;
         let mut watcher = resource
@@ -156,11 +169,20 @@ mod tests {
             .await
             .unwrap();
 
-        let value = value::pack(br#"{"metadata":{"name":"a"}}"#, r#"{"metadata":{"#.len() as u32);
-        let kind = v1::event::Kind::Put.into();
-        let key = "/registry/core/things/a".into();
-        resource.receive(&[&v1::Event { kind, key, value, revision, ..Default::default() }]);
+        resource.receive(&[&put("a", revision)]);
         watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();
         assert_eq!(watcher.synced_revision(), Some(revision));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn a_batch_that_several_threads_decode_leaves_the_last_version_of_each_object() {
+        let (_context, resource) = things();
+        let events = Vec::from_iter((1..=1000).map(|revision| put(&(revision % 10).to_string(), revision)));
+        resource.receive(&Vec::from_iter(&events));
+
+        let view = resource.view().unwrap();
+        for revision in 991..=1000 {
+            assert_eq!(view.get_key(&(revision % 10).to_string()).unwrap().revision(), revision);
+        }
     }
 }

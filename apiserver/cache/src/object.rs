@@ -35,7 +35,6 @@ use message::{CachedMessage, MessageLengths};
 pub use piece::{Piece, RetainedSource, Source};
 pub use selectable::Field;
 use selectable::SelectableAttributes;
-pub use template::TEMPLATE_SIZES;
 use variant::CachedVariant;
 pub use variant::Variant;
 

@@ -8,8 +8,9 @@ mod residence;
 mod view;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use kuorum_schema::Schema;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -55,6 +56,8 @@ pub(crate) struct ResourceInner {
     /// Whether new versions enter the cache without their bodies. Changes only while `writer` is held.
     pub drops_bodies: AtomicBool,
     weight: AtomicUsize,
+    /// See [`Resource::encode_eagerly`].
+    eager_schema: OnceLock<Arc<Schema>>,
     pub hub: Hub,
     pub metrics: ResourceMetrics,
     observers: Observers,
@@ -90,6 +93,7 @@ impl Resource {
             writer: Mutex::default(),
             drops_bodies: AtomicBool::new(policy == CachePolicy::Never(Evictable::Bodies)),
             weight: AtomicUsize::new(1),
+            eager_schema: OnceLock::new(),
             observers: Observers::default(),
             event_handlers: Observers::default(),
             subtotal: store.memory.objects.subtotal(),
@@ -132,6 +136,13 @@ impl Resource {
 
     pub fn weight(&self) -> usize {
         self.shared.weight.load(Ordering::Relaxed)
+    }
+
+    /// Has [some objects](Object::is_encoded_eagerly) encoded as protobuf of `schema` when they change. In a cluster,
+    /// nearly every change is sent to a protobuf watcher at once, and a list that finds all messages cached is a mere
+    /// copy. A load encodes none, because that would delay the start of the front-end.
+    pub fn encode_eagerly(&self, schema: &Arc<Schema>) {
+        self.shared.eager_schema.get_or_init(|| schema.clone());
     }
 
     /// Adds an observer that is notified before readers see a change, starting with the current objects. For indexes,

@@ -7,7 +7,6 @@ pub mod classes;
 pub mod crds;
 pub mod diagnostics;
 pub mod disruption_budgets;
-pub(crate) mod eager_encoder;
 pub mod epoch_key;
 pub mod extensions;
 pub mod health;
@@ -184,8 +183,7 @@ impl App {
         store.defer(loading::DEFERRED);
         store.register(release::resource_spec());
         for kind in registry.all_built_in_stored() {
-            let resource = caching::register(&store, &config, kind);
-            resource.add_event_handler(Arc::new(eager_encoder::EagerEncoder(kind.schema.clone())));
+            caching::register(&store, &config, kind).encode_eagerly(&kind.schema);
         }
 
         let mut authorization = Authorization::from_config(&config)?;

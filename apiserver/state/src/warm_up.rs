@@ -9,7 +9,6 @@ use kuorum_kinds::kind::Kind;
 use tokio::time::Instant;
 
 use crate::app::App;
-use crate::app::eager_encoder::is_encoded_eagerly;
 use crate::response::served_json::{changed_json, needs_webhook};
 
 /// The JSON of the objects between two pauses, which takes a few milliseconds.
@@ -67,7 +66,7 @@ fn prepare_batch(kind: &Arc<Kind>, resource: &Resource, start: &str) -> Option<S
 fn prepare(kind: &Arc<Kind>, object: &Object) {
     match kind.custom {
         Some(_) if !needs_webhook(kind, object) => drop(changed_json(kind, object)),
-        None if is_encoded_eagerly(object) => drop(object.message_after(None, &kind.schema)),
+        None if object.is_encoded_eagerly() => drop(object.message_after(None, &kind.schema)),
         _ => {}
     }
 }

@@ -12,7 +12,7 @@ use kuorum_schema::{Schema, Value, bug, catalog, protobuf};
 
 use super::budget::{Budget, Reservation};
 use super::delta::Delta;
-use super::template::{SharedMessage, Template};
+use super::template::{SharedMessage, TEMPLATE_SIZES, Template};
 use super::{Object, Piece};
 use crate::slow_path::SlowPath;
 
@@ -69,6 +69,14 @@ impl Object {
             SlowPath::ProtobufEncoding.count();
             self.message_after(None, schema)
         })
+    }
+
+    /// Returns whether the message is worth encoding before a reader asks for it.
+    pub fn is_encoded_eagerly(&self) -> bool {
+        // Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
+        let has_medium_size = TEMPLATE_SIZES.contains(&self.json_len());
+        // The version with a deletion timestamp is often the last one, and then no list will read it.
+        has_medium_size && !self.deleting() && self.has_body()
     }
 
     /// Like [`Object::message`], but reuses what is unchanged in the cached message of the `previous` version.

@@ -18,7 +18,7 @@ use super::shape::Shape;
 
 /// The lengths of JSON that may share a template. Smaller objects would save little, and larger ones are mostly their
 /// own data.
-pub const TEMPLATE_SIZES: Range<usize> = 2 << 10..64 << 10;
+pub(super) const TEMPLATE_SIZES: Range<usize> = 2 << 10..64 << 10;
 /// An object that differs by more than one part in this many becomes a template itself.
 const DELTA_PART_MAX: usize = 3;
 /// Each template that does not fit a new object costs a comparison.

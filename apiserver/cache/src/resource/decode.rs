@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kuorum_proto::v1;
 
 use super::Resource;
 use crate::error::StoreError;
@@ -32,6 +33,24 @@ impl DecodedValue {
 }
 
 impl Resource {
+    /// Returns the value of an event, with its protobuf message if that is wanted. A delete has none.
+    pub(crate) fn decode_event(&self, event: &v1::Event) -> Option<DecodedValue> {
+        if event.kind() == v1::event::Kind::Delete {
+            return None;
+        }
+
+        let value = self.decode_value(&event.key, &event.value, event.create_revision, event.revision);
+        if let DecodedValue::Object(object) = &value
+            && let Some(schema) = self.shared.eager_schema.get()
+            && object.is_encoded_eagerly()
+            && !self.drops_bodies()
+        {
+            let previous = self.view().ok().and_then(|view| view.peek_key(object.key()));
+            object.message_after(previous.as_deref().filter(|previous| previous.has_body()), schema);
+        }
+        Some(value)
+    }
+
     /// Decrypts and decodes a stored value.
     pub(crate) fn decode_value(&self, key: &[u8], value: &Bytes, created: u64, modified: u64) -> DecodedValue {
         let spec = &self.shared.spec;
