@@ -1,9 +1,9 @@
 //! The gRPC store backend: an event session, a transaction stream, and reads of past revisions.
 //!
 //! Three loops run in the background. `session` follows the events of one member, and carries the fences.
-//! `write::stream` sends the transactions, normally to the same member. `survey` asks all members for their status, so
-//! that the other two can move to a nearer member or a new leader. They share what they learn through `members`, and
-//! `position` keeps them away from a member with another history.
+//! `write::stream` sends the transactions to the same member. `survey` asks all members for their status, so that the
+//! session can move to a nearer member or a new leader. They share what they learn through `members`, and `position`
+//! keeps them away from a member with another history.
 
 mod batching;
 mod clock_skew;
@@ -116,7 +116,7 @@ impl Backend for Remote {
         }
     }
 
-    /// A fence takes a leader, a quorum and a working session. Writes may take another path.
+    /// A fence takes a leader, a quorum and a working session. Its member may still fail to forward writes.
     fn available(&self) -> bool {
         !self.contact.is_lost() && !self.contact.is_cut_off(self.fences.silence()) && !self.writer.is_failing()
     }

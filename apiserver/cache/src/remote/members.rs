@@ -140,18 +140,6 @@ impl Members {
         self.offer(LeaderHint { member_id, url: url.to_owned(), term, confirmed: true });
     }
 
-    /// Records that the member at `url` has decided a transaction, unless another one is known to lead.
-    pub fn confirm_leader_url(&self, url: &str) {
-        self.leader.send_if_modified(|current| {
-            let is_news = current.url.is_empty() || (current.url == url && !current.confirmed);
-            if is_news {
-                current.url = url.to_owned();
-                current.confirmed = true;
-            }
-            is_news
-        });
-    }
-
     /// Replaces the hint, unless `hint` is outdated or adds nothing.
     fn offer(&self, hint: LeaderHint) {
         self.leader.send_if_modified(|current| {
@@ -233,11 +221,23 @@ impl Members {
         self.session.borrow().as_ref().map(|entrance| entrance.url.clone())
     }
 
-    /// Resolves when a session opens with a member that is neither the present one nor the one at `url`.
+    /// Returns the session's member, as soon as there is a session.
+    pub async fn wait_for_entrance(&self) -> Entrance {
+        let mut session = self.session();
+        loop {
+            let current = session.borrow_and_update().clone();
+            if let Some(entrance) = current {
+                return entrance;
+            }
+            // `self` owns the sender, so this cannot fail.
+            let _ = session.changed().await;
+        }
+    }
+
+    /// Resolves when the session is with another member than the one at `url`.
     pub async fn entrance_moves_elsewhere(&self, url: &str) {
         let mut session = self.session();
-        let before = self.entrance();
-        let is_elsewhere = |entrance: &Entrance| entrance.url != url && Some(&entrance.url) != before.as_ref();
+        let is_elsewhere = |entrance: &Entrance| entrance.url != url;
         // `self` owns the sender, so this cannot fail.
         let _ = session.wait_for(|entrance| entrance.as_ref().is_some_and(is_elsewhere)).await;
     }

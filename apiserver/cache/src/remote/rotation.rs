@@ -1,4 +1,4 @@
-//! The order and pace in which a stream tries the members: each once without a pause, the leader first.
+//! The order and pace in which the session tries the members: each once without a pause, the leader first.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ impl Rotation {
     }
 
     /// Ends the round, and waits for the backoff or for news of a leader.
-    pub async fn pause(&mut self, members: &Members) {
+    async fn pause(&mut self, members: &Members) {
         let mut leader = members.leader();
         let elected = leader.wait_for(|hint| hint.term > self.term);
         let _ = tokio::time::timeout(jittered(self.backoff.delay()), elected).await;

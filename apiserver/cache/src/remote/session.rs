@@ -75,6 +75,8 @@ enum SessionEnd {
     Incomplete,
     #[error("the member lags or has lost the leader")]
     Lagging { leader: String },
+    #[error("the member cannot forward writes to the leader")]
+    NotForwarding { leader: String },
     #[error("the member is silent, and {other} has responded")]
     Silent { other: String },
     /// To this member, or else to the leader.
@@ -122,6 +124,7 @@ pub(crate) async fn run(
         let end = session.follow(&url).await;
         members.set_session(None);
         session.fences.close(&end.to_string());
+        session.writer.record_session_end(&end.to_string());
 
         let has_worked = session.revision() > revision || session.contact.elapsed() < started.elapsed();
         if has_worked {
@@ -136,7 +139,7 @@ pub(crate) async fn run(
                 chosen.clone_from(target);
                 continue;
             }
-            SessionEnd::Lagging { leader } => {
+            SessionEnd::Lagging { leader } | SessionEnd::NotForwarding { leader } => {
                 members.reports().avoid(&url);
                 chosen = Some(leader.clone());
             }
@@ -178,6 +181,12 @@ fn move_reason(members: &Members, target: Option<&str>) -> &'static str {
         Some(url) if members.leader().borrow().url == url => "that member is the leader",
         Some(_) => "that member is nearer",
     }
+}
+
+/// Returns how long a follower may hold up fences or writes, given the leader's `round_trip`. A fence takes two round
+/// trips, and may wait as long for that of another front-end. A forwarded stream takes as many to open.
+fn follower_timeout(round_trip: Duration) -> Duration {
+    2 * SILENCE + 4 * round_trip
 }
 
 /// The member of an open session.
@@ -288,6 +297,7 @@ impl Session {
         let registered = self.store()?.registered.clone();
         let mut probe = tokio::time::interval(PROBE_INTERVAL);
         let reader = self.reader(&client);
+        let mut leader = self.members.leader();
 
         loop {
             // While a background load has too many events waiting, an accepted session receives no further ones.
@@ -299,6 +309,12 @@ impl Session {
                     continue;
                 }
                 message = responses.message(), if may_receive => message?.ok_or(SessionEnd::Closed)?,
+                // A deposed leader may never say so, and all writes wait until the session has left it. A follower
+                // gets until the next check to learn of the new leader.
+                Ok(()) = leader.changed(), if member.leader_id == member.id => {
+                    self.check_member(&member)?;
+                    continue;
+                }
                 _ = checks.tick() => {
                     self.check_member(&member)?;
                     let store = self.store()?;
@@ -429,6 +445,9 @@ impl Session {
         if let Some(leader) = self.leader_ahead_of(member, waited) {
             return Err(SessionEnd::Lagging { leader });
         }
+        if let Some(leader) = self.leader_beyond_reach_of(member) {
+            return Err(SessionEnd::NotForwarding { leader });
+        }
         if waited.min(member.heard_at.elapsed()) >= FENCE_TIMEOUT && self.members.urls().len() > 1 {
             return Err(SessionEnd::Fence(format!("no response to a fence within {FENCE_TIMEOUT:?}")));
         }
@@ -450,11 +469,27 @@ impl Session {
         let leader = self.members.leader().borrow().clone();
         let round_trip = self.members.reports().recent_round_trip(&leader, waited)?;
         let is_behind = if member.leader_id == leader.member_id {
-            // A fence takes two round trips, and may wait as long for that of another front-end.
-            waited.min(member.leader_since.elapsed()) >= 2 * SILENCE + 4 * round_trip
+            waited.min(member.leader_since.elapsed()) >= follower_timeout(round_trip)
         } else {
             waited.min(member.opened_at.elapsed()) >= SILENCE
         };
         (is_behind && leader.member_id != member.id && leader.url != member.url).then_some(leader.url)
+    }
+
+    /// Returns the leader's URL if it responds, while write streams keep failing at a member that follows it. Without a
+    /// leader that responds, no other member is known to do better, so the session stays.
+    fn leader_beyond_reach_of(&self, member: &Current<'_>) -> Option<String> {
+        let failures = self.writer.failures()?;
+        let leader = self.members.leader().borrow().clone();
+        if leader.member_id != member.leader_id || leader.member_id == member.id {
+            return None;
+        }
+
+        // Streams fail at every member during an election, so only those under the present leader count.
+        let since = failures.first.max(member.leader_since);
+        let round_trip = self.members.reports().recent_round_trip(&leader, since.elapsed())?;
+        // The time ends with the last failure, because a later stream may be open and have had nothing to prove it.
+        let failed_for = failures.last.saturating_duration_since(since);
+        (failed_for >= follower_timeout(round_trip)).then_some(leader.url)
     }
 }

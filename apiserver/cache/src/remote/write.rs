@@ -4,7 +4,6 @@
 //! unknown only if the transaction was sent and has no result when the wait times out. The timeout is extended while
 //! the leader keeps deciding other transactions, or reports progress.
 
-mod route;
 pub(super) mod stream;
 
 use std::collections::BTreeMap;
@@ -75,8 +74,7 @@ struct WriterState {
     progress: Option<Instant>,
     /// When `pending` last ceased to be empty.
     busy_since: Option<Instant>,
-    /// Since when no stream has worked.
-    failing_since: Option<Instant>,
+    failures: Option<Failures>,
     last_error: String,
     /// Set while the cluster is being restored or dropped.
     is_suspended: bool,
@@ -135,6 +133,13 @@ struct PendingTxn {
     has_undecided_attempt: bool,
     /// The caller has timed out, and only waits for the result of the current attempt.
     is_last_attempt: bool,
+}
+
+/// When streams have ended, since one last worked or the session opened.
+#[derive(Clone, Copy)]
+pub(crate) struct Failures {
+    pub first: Instant,
+    pub last: Instant,
 }
 
 /// What may have become of the transactions that a stream has carried without a result.
@@ -282,17 +287,27 @@ impl TxnWriter {
         self.state.lock().progress.is_some_and(|at| at.elapsed() < LEADER_TIMEOUT)
     }
 
+    pub fn failures(&self) -> Option<Failures> {
+        self.state.lock().failures
+    }
+
     /// Returns whether no stream has worked for longer than an election takes.
     pub fn is_failing(&self) -> bool {
-        self.state
-            .lock()
-            .failing_since
-            .is_some_and(|since| since.elapsed() > LEADER_TIMEOUT)
+        self.failures()
+            .is_some_and(|failures| failures.first.elapsed() > LEADER_TIMEOUT)
     }
 
     /// Records that a stream works, or that the writes have a new path to try.
     pub fn clear_failure(&self) {
-        self.state.lock().failing_since = None;
+        self.state.lock().failures = None;
+    }
+
+    /// Records why there is no session. That is also why the writes wait, unless their stream has outlived it.
+    pub fn record_session_end(&self, reason: &str) {
+        let mut state = self.state.lock();
+        if !state.is_accepted {
+            reason.clone_into(&mut state.last_error);
+        }
     }
 
     fn last_error(&self) -> String {
@@ -309,7 +324,6 @@ impl TxnWriter {
         let mut state = self.state.lock();
         state.stream += 1;
         state.sent_through = 0;
-        state.is_accepted = false;
         state.waker = None;
         WriteRequests { writer: self.clone(), stream: state.stream, is_first: true }
     }
@@ -333,9 +347,13 @@ impl TxnWriter {
             "the write stream has ended; the next one retries"
         );
         state.stream += 1;
+        state.is_accepted = false;
         state.last_error = last_error.to_owned();
         state.progress = None;
-        state.failing_since.get_or_insert_with(Instant::now);
+
+        let now = Instant::now();
+        let first = state.failures.map_or(now, |failures| failures.first);
+        state.failures = Some(Failures { first, last: now });
 
         let sent_through = std::mem::take(&mut state.sent_through);
         for (_, pending) in state.pending.range_mut(..=sent_through) {

@@ -55,10 +55,11 @@ struct ClusterState {
     range_starts: Vec<Bytes>,
     /// The member that received the last session request.
     session_member: usize,
+    sessions: usize,
     /// The member that received the last transaction that was decided.
     write_member: usize,
-    /// Whether followers forward writes. Otherwise they refer to the leader, like one that cannot reach it.
-    forwards: bool,
+    /// Members that serve sessions, but cannot forward writes while they are followers.
+    not_forwarding: Vec<usize>,
     links: HashMap<usize, Link>,
 }
 
@@ -93,8 +94,12 @@ impl Cluster {
         self.data.lock().unwrap().write_member
     }
 
-    pub fn enable_forwarding(&self) {
-        self.data.lock().unwrap().forwards = true;
+    pub fn session_count(&self) -> usize {
+        self.data.lock().unwrap().sessions
+    }
+
+    pub fn set_not_forwarding(&self, members: &[usize]) {
+        self.data.lock().unwrap().not_forwarding = members.to_vec();
     }
 
     /// Applies to new connections.
@@ -248,6 +253,10 @@ impl Cluster {
 }
 
 impl ClusterState {
+    fn takes_writes(&self, member: usize) -> bool {
+        self.leader == member || !self.not_forwarding.contains(&member)
+    }
+
     fn admit(&self, position: Option<&v1::Position>) -> Result<(), Status> {
         match position.and_then(|position| position.history) {
             Some(seen) if seen.conflicts_with(&self.history) => {
@@ -342,6 +351,7 @@ impl Store for Member {
         let data = self.cluster.data.clone();
         let mut revision = self.cluster.revision.subscribe();
         data.lock().unwrap().session_member = self.id;
+        data.lock().unwrap().sessions += 1;
 
         let id = self.id;
         let member_id = self.id as u64 + 1;
@@ -431,12 +441,15 @@ impl Store for Member {
     ) -> Result<Response<Self::WriteStream>, Status> {
         let id = self.id;
         let cluster = self.cluster.clone();
-        let leader = self.leader();
-        let is_leader = leader.member_id == id as u64 + 1;
-        let forwards =
-            !is_leader && cluster.data.lock().unwrap().forwards && request.metadata().contains_key(FORWARD_KEY);
-        let refusal = v1::WriteResponse { not_leader: Some(leader), ..Default::default() };
-        if !is_leader && !forwards {
+        let refusal = v1::WriteResponse {
+            not_leader: Some(v1::Leader::default()),
+            reason: "a follower cannot forward to the leader".to_owned(),
+            ..Default::default()
+        };
+        let is_leader = cluster.data.lock().unwrap().leader == id;
+        let may_forward = request.metadata().contains_key(FORWARD_KEY);
+        let is_accepted = (is_leader || may_forward) && cluster.data.lock().unwrap().takes_writes(id);
+        if !is_accepted {
             let mut response: Response<Self::WriteStream> = Response::new(Box::pin(stream::iter([Ok(refusal)])));
             response.metadata_mut().insert(REFUSED_KEY, 1.into());
             tokio::spawn(request.into_inner().for_each(move |request| {
@@ -449,7 +462,7 @@ impl Store for Member {
         let mut requests = request.into_inner();
         let (out, responses) = mpsc::channel(16);
         let mut response: Response<Self::WriteStream> = Response::new(Box::pin(ReceiverStream::new(responses)));
-        if forwards {
+        if !is_leader {
             response.metadata_mut().insert(FORWARD_KEY, 1.into());
         }
 
@@ -457,7 +470,7 @@ impl Store for Member {
             while let Ok(Some(request)) = requests.message().await {
                 let response = {
                     let mut data = cluster.data.lock().unwrap();
-                    if (data.leader != id && !forwards) || data.admit(request.position.as_ref()).is_err() {
+                    if !data.takes_writes(id) || data.admit(request.position.as_ref()).is_err() {
                         Some(refusal.clone())
                     } else {
                         data.write_member = id;

@@ -30,7 +30,6 @@ async fn wait_for_entrance(cluster: &Cluster, store: &Store, member: usize) {
 #[tokio::test(start_paused = true)]
 async fn the_nearest_member_is_the_entrance_unless_it_lags() {
     let cluster = Cluster::new();
-    cluster.enable_forwarding();
     [0, 2].into_iter().for_each(|member| cluster.set_link(member, FAR));
     let (store, _) = front_end(&cluster);
     wait_for_entrance(&cluster, &store, 1).await;
@@ -45,7 +44,6 @@ async fn the_nearest_member_is_the_entrance_unless_it_lags() {
 #[tokio::test(start_paused = true)]
 async fn writes_go_through_a_follower_while_the_leader_is_unreachable() {
     let cluster = Cluster::new();
-    cluster.enable_forwarding();
     let (store, _) = front_end(&cluster);
     wait_for_entrance(&cluster, &store, 0).await;
     cluster.set_down(&[0]);
@@ -60,15 +58,60 @@ async fn writes_go_through_a_follower_while_the_leader_is_unreachable() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_session_leaves_a_follower_for_as_long_as_it_cannot_forward() {
+    let cluster = Cluster::new();
+    [0, 2].into_iter().for_each(|member| cluster.set_link(member, FAR));
+    let (store, resource) = front_end(&cluster);
+    wait_for_entrance(&cluster, &store, 1).await;
+    let before = store.fence(deadline()).await.unwrap();
+    let mut watcher = watch(&resource, WatchStart::After(before)).await;
+
+    cluster.set_not_forwarding(&[1]);
+    let start = Instant::now();
+    let written = put(&store).await;
+    assert!(matches!(written, Ok(CommitOutcome::Committed(revision)) if revision == before + 1), "{written:?}");
+    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
+    assert_eq!((cluster.session_member(), cluster.write_member()), (0, 0));
+    assert_eq!(read(&mut watcher, 1).await, [("MODIFIED".to_owned(), "a".to_owned(), before + 1)]);
+
+    // The follower is tried again after 10 s and after 20 s more. Each try takes two sessions.
+    let sessions = cluster.session_count();
+    let start = Instant::now();
+    while start.elapsed() < Duration::from_secs(50) {
+        put(&store).await.unwrap();
+        assert!(store.available());
+        sleep(Duration::from_millis(200)).await;
+    }
+    assert_eq!(cluster.session_count() - sessions, 4);
+
+    cluster.set_not_forwarding(&[]);
+    wait_for_entrance(&cluster, &store, 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_cannot_forward_is_left_without_any_write() {
+    let cluster = Cluster::new();
+    [0, 2].into_iter().for_each(|member| cluster.set_link(member, FAR));
+    cluster.set_not_forwarding(&[1]);
+    let (store, _) = front_end(&cluster);
+    for member in [1, 0] {
+        wait::until_true("the session to move", async || cluster.session_member() == member).await;
+        assert!(store.available());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn followers_that_cannot_forward_leave_a_front_end_unready_until_it_reaches_the_leader() {
     let cluster = Cluster::new();
+    cluster.set_not_forwarding(&[1, 2]);
     cluster.set_down(&[0]);
     let (store, _) = front_end(&cluster);
     store.wait_ready().await;
     wait::until_true("the loss to be noticed without a write", async || !store.available()).await;
     store.fence(deadline()).await.unwrap();
     let error = put(&store).await.unwrap_err().to_string();
-    assert!(error.contains("the leader at http://member-0 is unreachable"), "{error}");
+    assert!(error.contains("a follower cannot forward to the leader"), "{error}");
+    assert_eq!(cluster.session_count(), 1, "no other member is known to do better");
 
     cluster.set_down(&[]);
     wait::until_true("the recovery to be noticed without a write", async || store.available()).await;
@@ -124,6 +167,7 @@ async fn a_fence_waits_behind_an_event_that_takes_longer_than_any_timeout() {
 #[tokio::test(start_paused = true)]
 async fn a_write_is_not_sent_to_members_that_refuse_it() {
     let cluster = Cluster::new();
+    cluster.set_not_forwarding(&[1, 2]);
     (0..3).for_each(|member| cluster.set_link(member, FAR));
     let (store, _) = front_end(&cluster);
     wait_for_entrance(&cluster, &store, 0).await;

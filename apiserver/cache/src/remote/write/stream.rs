@@ -1,116 +1,114 @@
-//! Keeps a write stream open, also while there is nothing to write, so that readiness covers the path of writes.
+//! Keeps a write stream open to the session's member, which forwards it if it is a follower. The stream is also open
+//! while there is nothing to write, so that readiness covers the path of writes.
+//!
+//! The stream never chooses a member. If it keeps failing at a follower, the session moves, and the stream with it.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_platform::backoff::Backoff;
 use kuorum_proto::error::failure_reason;
 use kuorum_proto::forwarding::{FORWARD_KEY, REFUSED_KEY};
 use kuorum_proto::v1;
 use kuorum_proto::v1::store_client::StoreClient;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Response, Streaming};
+use tonic::transport::Channel;
+use tonic::{Request, Status, Streaming};
 
-use super::route::Route;
 use super::{TxnWriter, Unanswered};
 use crate::remote::MESSAGE_BYTES_MAX;
 use crate::remote::contact::PROBE_INTERVAL;
-use crate::remote::members::Members;
-use crate::remote::survey::{SEARCH_INTERVAL, SILENCE};
+use crate::remote::members::{Entrance, Members};
+use crate::remote::survey::SEARCH_INTERVAL;
 
 /// A member that cannot take writes says so at once, so a stream that lasts this long works.
 const PROVEN_AFTER: Duration = Duration::from_secs(1);
+/// The pause between streams. It is short, because every write waits for the next try after an election.
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(80);
 
 /// Why a stream ended.
 enum StreamEnd {
-    /// This member proposed none of the pending transactions. It may know the leader, or why it could not forward them.
-    NotLeader { leader: v1::Leader, reason: String },
+    /// The member proposed none of the pending transactions.
+    Refused(String),
     /// The member could not be reached, or failed.
     Broken(String),
-    /// Another member has shown that it leads.
-    Superseded,
     /// The session has moved to another member.
     Moved,
-    /// The detour around the session's member is over.
-    Returned,
 }
 
-/// The last member that has failed during an outage.
-struct BrokenMember {
-    url: String,
-    reason: String,
+impl From<Status> for StreamEnd {
+    fn from(status: Status) -> Self {
+        StreamEnd::Broken(failure_reason(&status))
+    }
 }
 
 /// Runs until the store is dropped.
 pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
-    let mut route = Route::new();
-    let mut broken: Option<BrokenMember> = None;
+    let mut backoff = Backoff::doubling(BACKOFF_MIN, BACKOFF_MAX);
+    let mut is_outage_logged = false;
 
     loop {
-        wait_for_work(&writer, &members).await;
-        let url = route.next(&members).await;
-        let mut attempt = Attempt {
-            writer: &writer,
-            members: &members,
-            url: &url,
-            has_worked: false,
-        };
+        let Entrance { url, channel } = next_entrance(&writer, &members).await;
+        // These receivers are made before the attempt, so that news that arrives during it also ends the pause.
+        let mut session = members.session();
+        let mut leader = members.leader();
 
+        let mut attempt = Attempt { writer: &writer, has_worked: false };
         let end = tokio::select! {
             biased;
-            end = attempt.run() => end,
+            ended = attempt.run(channel) => {
+                let Err(end) = ended;
+                end
+            }
             () = session_leaves(&writer, &members, &url) => StreamEnd::Moved,
-            () = detour_ends(&writer, &members, &url, route.detour.delay()) => StreamEnd::Returned,
         };
         if attempt.has_worked {
-            broken = None;
+            backoff.reset();
+            is_outage_logged = false;
         }
-
-        let is_referred = match &end {
-            StreamEnd::NotLeader { leader, .. } => !leader.client_urls.is_empty(),
-            end => matches!(end, StreamEnd::Superseded),
-        };
-        route.record_end(&members, &url, attempt.has_worked, is_referred);
 
         match end {
             StreamEnd::Moved => writer.close("the session has moved to another member", Unanswered::MaybeProposed),
-            StreamEnd::Returned => {
-                writer.close("the writes are returning to the session's member", Unanswered::MaybeProposed);
-                route.record_return();
-            }
-            StreamEnd::Superseded => writer.close("the store has a new leader", Unanswered::MaybeProposed),
-            StreamEnd::NotLeader { leader, reason } => {
-                writer.close(&explain(&leader, reason, broken.as_ref()), Unanswered::NotProposed);
-                members.clear_leader_hint(&url);
-                members.set_leader_hint(&leader);
-            }
+            StreamEnd::Refused(reason) => writer.close(&reason, Unanswered::NotProposed),
             StreamEnd::Broken(reason) => {
-                // An outage is logged once, not on every attempt.
-                if broken.is_none() {
+                if !is_outage_logged {
                     tracing::warn!(
                         %url,
                         %reason,
                         "store write stream lost; reconnecting and resending pending transactions"
                     );
+                    is_outage_logged = true;
                 }
-
                 writer.close(&reason, Unanswered::MaybeProposed);
-                members.clear_leader_hint(&url);
-                members.discard(&url);
-                broken = Some(BrokenMember { url, reason });
             }
+        }
+
+        // Another session or another leader may take the writes at once.
+        tokio::select! {
+            biased;
+            _ = session.changed() => backoff.reset(),
+            _ = leader.changed() => backoff.reset(),
+            () = tokio::time::sleep(backoff.delay()) => backoff.grow(),
         }
     }
 }
 
-/// Without transactions, an attempt is made only now and then, and only while there is a session.
-async fn wait_for_work(writer: &TxnWriter, members: &Members) {
-    while !writer.has_work() {
-        let is_idle = tokio::time::timeout(PROBE_INTERVAL, writer.work_available.notified())
-            .await
-            .is_err();
-        if is_idle && members.entrance().is_some() {
-            return;
+/// Waits until an attempt is due and there is a session. Without transactions, one is due only now and then.
+async fn next_entrance(writer: &TxnWriter, members: &Members) -> Entrance {
+    loop {
+        let _ = tokio::time::timeout(PROBE_INTERVAL, wait_for_work(writer)).await;
+        // This wait has a limit, because it is the wait for work that drops the transactions whose callers have left.
+        if let Ok(entrance) = tokio::time::timeout(PROBE_INTERVAL, members.wait_for_entrance()).await {
+            return entrance;
         }
+    }
+}
+
+async fn wait_for_work(writer: &TxnWriter) {
+    while !writer.has_work() {
+        writer.work_available.notified().await;
     }
 }
 
@@ -128,115 +126,57 @@ async fn session_leaves(writer: &TxnWriter, members: &Members, url: &str) {
     }
 }
 
-/// Resolves after `duration` if the session is with another member than `url`, but not during a slow transaction.
-async fn detour_ends(writer: &TxnWriter, members: &Members, url: &str, duration: Duration) {
-    loop {
-        tokio::time::sleep(duration).await;
-        if members.entrance().is_some_and(|entrance| entrance != url) && writer.silence() < SILENCE {
-            return;
-        }
-    }
-}
-
-/// Returns why the writes wait, after a member has refused them.
-fn explain(leader: &v1::Leader, reason: String, broken: Option<&BrokenMember>) -> String {
-    let broken_leader = broken.filter(|member| leader.client_urls.contains(&member.url));
-    match (leader.client_urls.first(), broken_leader) {
-        (_, Some(member)) => format!("the leader at {} is unreachable: {}", member.url, member.reason),
-        (Some(url), None) => format!("the leader at {url} is not responding"),
-        (None, None) if reason.is_empty() => "the store has no leader".to_owned(),
-        (None, None) => reason,
+/// Returns why the writes wait, after a member has refused them. Only a follower that tried to forward gives a `reason`.
+fn explain(leader: &v1::Leader, reason: String) -> String {
+    match leader.client_urls.first() {
+        Some(url) => format!("the member refers writes to the leader at {url}"),
+        None if reason.is_empty() => "the store has no leader".to_owned(),
+        None => reason,
     }
 }
 
 /// One stream.
 struct Attempt<'a> {
     writer: &'a Arc<TxnWriter>,
-    members: &'a Members,
-    url: &'a str,
     has_worked: bool,
 }
 
 impl Attempt<'_> {
-    async fn run(&mut self) -> StreamEnd {
-        let members = self.members;
-        let url = self.url;
-        let response = match members.unless_superseded(url, self.open()).await {
-            Some(Ok(response)) => response,
-            Some(Err(end)) => return end,
-            None => return StreamEnd::Superseded,
-        };
+    async fn run(&mut self, channel: Channel) -> Result<Infallible, StreamEnd> {
+        let mut request = Request::new(self.writer.open());
+        request.metadata_mut().insert(FORWARD_KEY, MetadataValue::from(1));
+
+        let mut client = StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let response = client.write(request).await?;
         if !response.metadata().contains_key(REFUSED_KEY) {
             self.writer.start_sending();
         }
-
-        // A follower notices a new leader by itself.
-        if response.metadata().contains_key(FORWARD_KEY) {
-            return self.receive(response).await;
-        }
-
-        members
-            .unless_superseded(url, self.receive(response))
-            .await
-            .unwrap_or(StreamEnd::Superseded)
+        self.receive(response.into_inner()).await
     }
 
-    async fn open(&self) -> Result<Response<Streaming<v1::WriteResponse>>, StreamEnd> {
-        let channel = self
-            .members
-            .channel(self.url)
-            .await
-            .map_err(|error| StreamEnd::Broken(error.to_string()))?;
-        let mut request = Request::new(self.writer.open());
-        // Any other follower may be in a third zone.
-        if self.members.entrance().as_deref() == Some(self.url) {
-            request.metadata_mut().insert(FORWARD_KEY, MetadataValue::from(1));
-        }
-
-        let mut client = StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        client
-            .write(request)
-            .await
-            .map_err(|status| StreamEnd::Broken(failure_reason(&status)))
-    }
-
-    async fn receive(&mut self, response: Response<Streaming<v1::WriteResponse>>) -> StreamEnd {
-        // A member that decides a transaction without forwarding it is the leader.
-        let mut confirms_leader = !response.metadata().contains_key(FORWARD_KEY);
-        let mut responses = response.into_inner();
-
+    async fn receive(&mut self, mut responses: Streaming<v1::WriteResponse>) -> Result<Infallible, StreamEnd> {
         let mut proven = std::pin::pin!(tokio::time::sleep(PROVEN_AFTER));
         loop {
             let message = tokio::select! {
                 biased;
-                message = responses.message() => message,
+                message = responses.message() => message?,
                 () = &mut proven, if !self.has_worked => {
                     self.record_working();
                     continue;
                 }
             };
 
-            let v1::WriteResponse { results, not_leader, history, reason } = match message {
-                Ok(Some(response)) => response,
-                Ok(None) => return StreamEnd::Broken("the leader closed the stream".to_owned()),
-                Err(status) => return StreamEnd::Broken(failure_reason(&status)),
+            let Some(v1::WriteResponse { results, not_leader, reason, .. }) = message else {
+                return Err(StreamEnd::Broken("the member closed the stream".to_owned()));
             };
             if results.is_empty() && not_leader.is_none() {
                 self.writer.record_progress();
             } else if self.writer.deliver_results(results) {
                 self.record_working();
-                if std::mem::take(&mut confirms_leader) {
-                    self.members.confirm_leader_url(self.url);
-                }
             }
 
             if let Some(leader) = not_leader {
-                // A member of another cluster names that cluster's leader.
-                let is_foreign = self.writer.position.conflicts_with(history);
-                return StreamEnd::NotLeader {
-                    leader: if is_foreign { v1::Leader::default() } else { leader },
-                    reason,
-                };
+                return Err(StreamEnd::Refused(explain(&leader, reason)));
             }
         }
     }
