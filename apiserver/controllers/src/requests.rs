@@ -54,7 +54,14 @@ pub async fn delete_collection(client: &Client, path: &str, query: &str) -> Resu
     let mut token = String::new();
     loop {
         let path = format!("{path}?limit={PAGE_OBJECTS}&continue={token}&{query}");
-        let page = client.send(Method::DELETE, &path, None).await?;
+        let page = match client.send(Method::DELETE, &path, None).await {
+            // The deletion has outlasted the history of its first page. Its pages need not have one revision.
+            Err(LoopbackError { continue_token: Some(renewed), .. }) if *renewed != *token => {
+                token = renewed.into_string();
+                continue;
+            }
+            response => response?,
+        };
         match page["metadata"]["continue"].as_str() {
             None | Some("") => return Ok(()),
             Some(next) => token = next.to_owned(),

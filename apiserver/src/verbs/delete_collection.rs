@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use http::StatusCode;
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::Response;
@@ -12,11 +13,13 @@ use kuorum_apiserver_overload::cpu_isolation;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::loopback::Loopback;
 use kuorum_apiserver_state::objects::ObjectStorage;
+use kuorum_apiserver_state::response::api_response;
 use kuorum_cache::Object;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
 
 use super::delete::options::{DeleteOptions, IGNORE_READ_ERRORS};
+use super::list::token::ContinueToken;
 use super::list::{Page, Query, response};
 use super::{delete, list};
 
@@ -26,7 +29,8 @@ const OBJECTS_PER_WORKER: usize = 8;
 /// A deletion holds several decoded copies of its object, and many requests may delete at once.
 const DECODED_FACTOR: usize = 64;
 
-/// Deletes the matching objects, and responds with the list from before the deletion.
+/// Deletes the matching objects, and responds with the list from before the deletion, or with a `Status` if that list
+/// can no longer be read.
 pub async fn delete_collection(
     request: &ResourceRequest<'_>,
     admission: &Chain,
@@ -64,14 +68,32 @@ pub async fn delete_collection(
     }
 
     let mut next = first.next.clone();
+    let mut last_revision = first.revision();
     while let Some(token) = next {
-        let page = query.later_page(request, &token).await?;
+        let page = later_page(request, &query, token).await?;
         deletion.delete_page(&page).await?;
+        last_revision = page.revision();
         next = page.next;
     }
 
-    // The deleted objects do not fit into memory, so the response reads them again.
+    // The deleted objects do not fit into memory, so the response reads them again, unless they are compacted.
+    if last_revision != first.revision() || first.revision() < request.app.store.compact_revision() {
+        return Ok(api_response::success(request, StatusCode::OK));
+    }
     response::with_all_pages(request, query, first)
+}
+
+/// Reads a page after the first. If their revision has been compacted, the deletion goes on at the latest one, unless
+/// the client has asked for the objects of exactly that revision.
+async fn later_page(request: &ResourceRequest<'_>, query: &Query, token: ContinueToken) -> Result<Page, ApiError> {
+    let page = query.later_page(request, &token).await;
+    let is_expired = page.as_ref().is_err_and(|error| error.code() == StatusCode::GONE);
+    if !is_expired || query.options.resource_version_match == "Exact" {
+        return page;
+    }
+
+    let latest = ContinueToken { revision: None, ..token };
+    query.later_page(request, &latest).await
 }
 
 struct Deletion<'a> {
@@ -131,7 +153,7 @@ impl Deletion<'_> {
         match delete::delete_one(self.objects, self.admission, object.namespace(), object.name(), &options).await {
             Ok(_) => Ok(()),
             // The object was deleted concurrently.
-            Err(error) if error.code() == http::StatusCode::NOT_FOUND => Ok(()),
+            Err(error) if error.code() == StatusCode::NOT_FOUND => Ok(()),
             Err(error) => Err(error),
         }
     }

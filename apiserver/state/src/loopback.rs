@@ -27,6 +27,8 @@ pub struct LoopbackError {
     pub code: u16,
     pub message: String,
     pub advice: Option<Advice>,
+    /// With a 410 for a page of a list, the token that reads this page at the latest revision.
+    pub continue_token: Option<Box<str>>,
 }
 
 /// Marks a request that bypasses admission. It is a request extension, which no network client can set.
@@ -164,6 +166,7 @@ impl Client {
             code,
             message,
             advice: None,
+            continue_token: None,
         };
         let payload = body.map_or_else(Bytes::new, |b| Bytes::from(b.to_string()));
         let preconditions = self.preconditions.iter().cloned().chain(self.term.precondition()).collect();
@@ -194,7 +197,16 @@ impl Client {
         }
 
         // Some errors, such as a 429, are plain text.
-        let message = parsed.map_or_else(|_| status.to_string(), |value| Status::of(&value).message().to_owned());
-        Err(LoopbackError { advice, ..error(status.as_u16(), message) })
+        let Ok(body) = parsed else {
+            return Err(LoopbackError { advice, ..error(status.as_u16(), status.to_string()) });
+        };
+        let failure = Status::of(&body);
+        let token = failure.metadata().r#continue();
+        let continue_token = (!token.is_empty()).then(|| token.into());
+        Err(LoopbackError {
+            advice,
+            continue_token,
+            ..error(status.as_u16(), failure.message().to_owned())
+        })
     }
 }

@@ -8,7 +8,9 @@ mod pod_collector;
 mod upstream_rules;
 
 use kuorum_apiserver_options::Config;
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::until_true;
 
 use crate::admission_edge_cases::{ADMISSION, rule, store_unreadable, unreachable_webhook};
 use crate::custom_resources::{create_crd, widget, widget_crd};
@@ -179,4 +181,37 @@ async fn a_namespace_waits_for_objects_that_cannot_be_read() {
         .wait_until(NAMESPACE, |namespace| has_condition(namespace, "ContentDeletionFailed"))
         .await;
     controllers.stop().await;
+}
+
+#[tokio::test]
+async fn the_deletion_of_a_namespace_goes_on_after_a_compaction() {
+    const MORE_THAN_A_PAGE: usize = 510;
+    let server = Server::start().await;
+    server
+        .post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}}))
+        .await
+        .is(201);
+    let config_maps = format!("{NAMESPACE}/configmaps");
+    for number in 0..MORE_THAN_A_PAGE {
+        server.post(&config_maps, &config_map(&format!("c{number}"))).await.is(201);
+    }
+    server.delete(NAMESPACE).await.is(200);
+
+    let backend = server.store.memory_backend().unwrap();
+    backend.hold_transactions_after(5);
+    let controllers = server.run_controllers("namespace-controller");
+    until_true("a deletion within the first page", async || backend.has_held_transactions()).await;
+    backend.compact(u64::MAX);
+    backend.admit_transactions();
+    backend.release_transactions();
+    server.wait_until_gone(NAMESPACE).await;
+    controllers.stop().await;
+
+    // A second attempt would remove the namespace too, but only after the first has reported its failure.
+    let versions = backend.values("/registry/core/namespaces/going");
+    assert!(!versions.is_empty());
+    for version in &versions {
+        let text = String::from_utf8_lossy(version);
+        assert!(!text.contains("ContentDeletionFailed"), "{text}");
+    }
 }

@@ -3,6 +3,7 @@
 use kuorum_cache::MemoryShares;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait::until_true;
 
 use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map, without_service_accounts};
@@ -114,6 +115,39 @@ async fn deletecollection_deletes_all_pages_and_responds_with_them() {
         .json();
     assert_eq!(names(&deleted), all_names()[..OBJECTS - 1]);
     assert_eq!(names(&server.get(CONFIG_MAPS).await.json()), ["c11"]);
+}
+
+#[tokio::test]
+async fn deletecollection_goes_on_after_a_compaction_unless_its_revision_is_exact() {
+    for is_exact in [false, true] {
+        let server = without_caches().await;
+        create_large_objects(&server).await;
+        let version = if is_exact {
+            server.store.revision().to_string()
+        } else {
+            String::new()
+        };
+        let path = format!("{CONFIG_MAPS}?resourceVersion={version}");
+
+        let backend = server.store.memory_backend().unwrap();
+        backend.hold_transactions_after(1);
+        let compaction = async {
+            until_true("the second deletion", async || backend.has_held_transactions()).await;
+            backend.compact(u64::MAX);
+            backend.admit_transactions();
+            backend.release_transactions();
+        };
+        let (response, ()) = tokio::join!(server.delete(&path), compaction);
+
+        let left = names(&server.get(CONFIG_MAPS).await.json());
+        if is_exact {
+            assert_eq!(response.is(410).json()["reason"], "Expired");
+            assert_eq!(left.last(), all_names().last());
+        } else {
+            assert_eq!(response.is(200).json()["status"], "Success");
+            assert_eq!(left, [""; 0]);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -23,6 +23,7 @@ pub async fn ensure(client: &Client, features: Features) -> Result<(), LoopbackE
         code: 500,
         message: error.to_string(),
         advice: None,
+        continue_token: None,
     })?;
     let (roles, bindings): (Vec<_>, Vec<_>) = objects
         .into_iter()

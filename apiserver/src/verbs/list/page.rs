@@ -20,6 +20,10 @@ pub struct Page {
 }
 
 impl Page {
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
     pub fn items(&self) -> Items {
         self.items.clone()
     }
