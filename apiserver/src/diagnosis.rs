@@ -11,7 +11,7 @@ use std::time::Duration;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::app::diagnostics::FrontEndIdentity;
 use kuorum_cache::MemberState;
-use kuorum_diagnostics::report::{self, Assessment};
+use kuorum_diagnostics::report::{self, Assessment, Trusted};
 use kuorum_diagnostics::{Overview, StoreSpace, TICK, Windows, certificate_problem, client_problems, reload_problem};
 use kuorum_platform::listener::CANNOT_ACCEPT;
 use kuorum_platform::problems::{self, Kind, Problem, ProblemLog, Recurring};
@@ -156,9 +156,9 @@ fn assessment(app: &App) -> Assessment {
     };
 
     let keys = app.authenticator.service_account_keys.all();
-    assessment.trusts("service account keys", keys.iter().map(|key| key.key.id().as_bytes()));
+    assessment.trusts(Trusted::ServiceAccountKeys, keys.iter().map(|key| key.key.id().as_bytes()));
     let roots = app.authenticator.client_ca.as_ref().and_then(|ca| ca.roots());
-    assessment.trusts("client CA", roots.iter().flat_map(|roots| roots.certificates()));
+    assessment.trusts(Trusted::ClientCa, roots.iter().flat_map(|roots| roots.certificates()));
     assessment
 }
 

@@ -2,6 +2,7 @@
 
 use kuorum_platform::problems::{Kind, Problem, Severity};
 use kuorum_proto::v1::{self, AccountWindow, FrontEndReport, finding};
+use kuorum_schema::request::Cause;
 use prost::Message;
 
 use crate::accounts::Windows;
@@ -21,12 +22,39 @@ pub fn fill(report: &mut FrontEndReport, assessment: Assessment, windows: &Windo
     report.last_five_minutes = windows.five_minutes.to_wire().encode_to_vec().into();
 }
 
+/// What all front-ends must have in common to accept the same clients.
+#[derive(Clone, Copy)]
+pub enum Trusted {
+    ClientCa,
+    ServiceAccountKeys,
+}
+
+impl Trusted {
+    pub(crate) const ALL: [Trusted; 2] = [Trusted::ClientCa, Trusted::ServiceAccountKeys];
+
+    /// The name in reports and in problems.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Trusted::ClientCa => "client CA",
+            Trusted::ServiceAccountKeys => "service account keys",
+        }
+    }
+
+    /// The cause for which a front-end with the wrong one rejects clients.
+    pub(crate) fn cause(self) -> Cause {
+        match self {
+            Trusted::ClientCa => Cause::ClientCa,
+            Trusted::ServiceAccountKeys => Cause::ServiceAccountKey,
+        }
+    }
+}
+
 /// What a front-end has found out about itself.
 #[derive(Default)]
 pub struct Assessment {
     pub host: String,
     pub problems: Vec<Problem>,
-    /// What all front-ends must have in common to accept the same clients.
+    /// A fingerprint of each [`Trusted`].
     pub trust: Vec<v1::Trust>,
 }
 
@@ -47,9 +75,9 @@ impl Assessment {
     }
 
     /// Adds something that the front-end trusts. The order of its `parts` does not matter.
-    pub fn trusts<'a>(&mut self, name: &str, parts: impl Iterator<Item = &'a [u8]>) {
+    pub fn trusts<'a>(&mut self, trusted: Trusted, parts: impl Iterator<Item = &'a [u8]>) {
         let fingerprint = crate::tally::fingerprint(std::collections::BTreeSet::from_iter(parts));
-        self.trust.push(v1::Trust { name: name.to_owned(), fingerprint });
+        self.trust.push(v1::Trust { name: trusted.name().to_owned(), fingerprint });
     }
 }
 

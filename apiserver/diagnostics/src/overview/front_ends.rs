@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kuorum_platform::problems::{Kind, Problem, Severity};
 
-use crate::report::Assessment;
+use crate::problem_of;
+use crate::report::{Assessment, Trusted};
 
 pub(super) struct FrontEnd {
     pub address: String,
@@ -16,8 +17,8 @@ impl FrontEnd {
         name(&self.address, &self.assessment.host)
     }
 
-    fn fingerprint(&self, trusted: &str) -> Option<u64> {
-        let trust = self.assessment.trust.iter().find(|trust| trust.name == trusted)?;
+    fn fingerprint(&self, trusted: Trusted) -> Option<u64> {
+        let trust = self.assessment.trust.iter().find(|trust| trust.name == trusted.name())?;
         Some(trust.fingerprint)
     }
 }
@@ -42,25 +43,28 @@ pub(super) fn problems(front_ends: &[FrontEnd]) -> Vec<Problem> {
         .values()
         .filter_map(|reports| merge(reports, front_ends.len(), &differences));
     let notes = differences.iter().map(|trusted| {
-        Problem::new(Kind::Configuration, format!("the front-ends differ in their {trusted}"))
+        Problem::new(Kind::Configuration, format!("the front-ends differ in their {}", trusted.name()))
             .detail("that is normal only during a rotation")
             .severity(Severity::Note)
     });
     merged.chain(notes).collect()
 }
 
-/// Returns the names of what the front-ends should all trust, and do not.
-fn differences(front_ends: &[FrontEnd]) -> Vec<&str> {
-    let all = front_ends.iter().flat_map(|front_end| &front_end.assessment.trust);
-    let names = BTreeSet::from_iter(all.map(|trust| trust.name.as_str()));
-    let differs = |name: &&str| {
-        BTreeSet::from_iter(front_ends.iter().filter_map(|front_end| front_end.fingerprint(name))).len() > 1
+/// Returns what the front-ends should have in common, and do not.
+fn differences(front_ends: &[FrontEnd]) -> Vec<Trusted> {
+    let differs = |trusted: &Trusted| {
+        BTreeSet::from_iter(front_ends.iter().filter_map(|front_end| front_end.fingerprint(*trusted))).len() > 1
     };
-    names.into_iter().filter(differs).collect()
+    Trusted::ALL.into_iter().filter(differs).collect()
+}
+
+/// Whether a difference in `trusted` can cause the problem. Other keys do not explain a rejected certificate.
+fn explains(trusted: Trusted, problem: &Problem) -> bool {
+    problem.subject == problem_of(&trusted.cause(), "").subject
 }
 
 /// Makes one problem of those that have the same subject.
-fn merge(reports: &[(&FrontEnd, &Problem)], front_end_count: usize, differences: &[&str]) -> Option<Problem> {
+fn merge(reports: &[(&FrontEnd, &Problem)], front_end_count: usize, differences: &[Trusted]) -> Option<Problem> {
     let (front_end, problem) = reports.iter().max_by_key(|(_, problem)| problem.severity)?;
     if problem.severity == Severity::Suspicion {
         return None;
@@ -70,12 +74,12 @@ fn merge(reports: &[(&FrontEnd, &Problem)], front_end_count: usize, differences:
     let is_on_all = reports.len() == front_end_count;
 
     let is_grave = problem.severity > Severity::Note;
-    if is_grave && problem.kind == Kind::Access && !differences.is_empty() {
+    let difference = differences.iter().find(|trusted| explains(**trusted, &problem));
+    if is_grave && let Some(trusted) = difference {
         // The clients are not to blame, and the advice for them would be wrong.
         problem.details.insert(0, problem.subject);
         problem.details.pop();
-        problem.subject =
-            format!("it rejects clients, and differs from the others in its {}", differences.join(" and "));
+        problem.subject = format!("it rejects clients, and differs from the others in its {}", trusted.name());
         problem.kind = Kind::Configuration;
         problem.details.push("give all front-ends the same files".to_owned());
     } else if is_grave && !is_on_all && problem.kind == Kind::Dependency {

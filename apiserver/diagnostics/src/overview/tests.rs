@@ -1,8 +1,10 @@
 use kuorum_proto::v1::StatusResponse;
+use kuorum_schema::request::Cause;
 
 use super::*;
 use crate::accounts::tests::{SUCCESS, pods};
-use crate::{Accounts, RequestCost, Target};
+use crate::report::Trusted;
+use crate::{Accounts, RequestCost, Target, problem_of};
 
 fn member(name: &str, diagnosis: Diagnosis) -> MemberState {
     let status = StatusResponse {
@@ -46,7 +48,8 @@ fn overview_of(front_ends: &[(&[&Problem], &str)]) -> Overview {
             problems: problems.iter().copied().cloned().collect(),
             trust: Vec::new(),
         };
-        assessment.trusts("keys", [key.as_bytes()].into_iter());
+        assessment.trusts(Trusted::ServiceAccountKeys, [key.as_bytes()].into_iter());
+        assessment.trusts(Trusted::ClientCa, ["the same".as_bytes()].into_iter());
         assessed(&number.to_string(), assessment, &Accounts::default())
     });
     Overview::new(&[keeping("m1", reports.collect())], None)
@@ -78,15 +81,25 @@ fn a_problem_names_its_front_ends_unless_all_have_it() {
 fn a_front_end_with_other_keys_is_blamed_for_the_clients_that_it_rejects() {
     let rotating = overview_of(&[(&[], "old"), (&[], "new")]);
     assert_eq!(subjects(rotating.problems()), [""; 0]);
-    assert_eq!(subjects(rotating.notes()), ["the front-ends differ in their keys"]);
+    assert_eq!(subjects(rotating.notes()), ["the front-ends differ in their service account keys"]);
 
-    let rejected = &Problem::new(Kind::Access, "credentials are rejected").detail("renew them");
+    let rejected = &problem_of(&Cause::ServiceAccountKey, "unknown key");
     let wrong = overview_of(&[(&[], "right"), (&[rejected], "wrong")]);
     assert_eq!(
         Vec::from_iter(wrong.problems().map(Problem::to_string)),
-        ["front-end cp-1 (1): it rejects clients, and differs from the others in its keys: credentials are rejected; \
-          give all front-ends the same files"]
+        ["front-end cp-1 (1): it rejects clients, and differs from the others in its service account keys: no \
+          service account key verifies clients' tokens; last error: unknown key; give all front-ends the same files"]
     );
+}
+
+#[test]
+fn other_keys_are_not_blamed_for_rejections_that_they_do_not_explain() {
+    for cause in [Cause::ClientCa, Cause::Credentials] {
+        let rejected = &problem_of(&cause, "invalid");
+        let rotating = overview_of(&[(&[rejected], "old"), (&[rejected], "new")]);
+        assert_eq!(Vec::from_iter(rotating.problems()), [rejected]);
+        assert_eq!(subjects(rotating.notes()), ["the front-ends differ in their service account keys"]);
+    }
 }
 
 #[test]
