@@ -60,7 +60,7 @@ impl SlowCalls {
             };
 
             let mut current = self.current.lock();
-            if current.len() < DEPENDENCIES_MAX {
+            if current.len() < DEPENDENCIES_MAX || current.contains_key(&dependency) {
                 current.entry(dependency).or_default().add(calls);
             }
         }
@@ -113,22 +113,36 @@ fn problem(dependency: &Dependency, Calls { all, slow, slow_time }: Calls) -> Op
 mod tests {
     use super::*;
 
+    fn call(latencies: &SlowCalls, webhook: &str, times: usize, millis: u64) {
+        let step = StepTime {
+            step: Step::Call(Dependency::AdmissionWebhook(webhook.to_owned())),
+            count: 1,
+            total: Duration::from_millis(millis),
+            own: Duration::ZERO,
+        };
+        latencies.record(vec![step; times]);
+    }
+
+    #[test]
+    fn a_known_webhook_is_still_counted_when_no_further_one_is_followed() {
+        let latencies = SlowCalls::default();
+        for number in 0..DEPENDENCIES_MAX {
+            call(&latencies, &number.to_string(), 1, 5);
+        }
+        call(&latencies, "0", 4, 600);
+        call(&latencies, "further", 4, 600);
+
+        let subjects = Vec::from_iter(latencies.tick(&[]).into_iter().map(|problem| problem.subject));
+        assert_eq!(subjects, [r#"the admission webhook "0" is slow"#]);
+    }
+
     #[test]
     fn only_a_webhook_that_is_often_slow_is_named_and_for_a_minute() {
         let latencies = SlowCalls::default();
-        let call = |name: &str, times, millis| {
-            let step = StepTime {
-                step: Step::Call(Dependency::AdmissionWebhook(name.to_owned())),
-                count: 1,
-                total: Duration::from_millis(millis),
-                own: Duration::ZERO,
-            };
-            (0..times).for_each(|_| latencies.record(vec![step.clone()]));
-        };
-        call("slow", 4, 600);
-        call("cold", 1, 900);
-        call("busy", 1000, 5);
-        call("busy", 10, 600);
+        call(&latencies, "slow", 4, 600);
+        call(&latencies, "cold", 1, 900);
+        call(&latencies, "busy", 1000, 5);
+        call(&latencies, "busy", 10, 600);
 
         let expected = r#"the admission webhook "slow" is slow: 4 of 4 calls in the last minute took 600.0ms on average; repair it, or call it for fewer requests"#;
         for _ in 0..TICKS_PER_MINUTE {
