@@ -96,24 +96,16 @@ pub fn is_half_deleted(object: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_cache::{ResourceSpec, Store, Txn, value};
-    use kuorum_cache_testing::InMemory;
+    use kuorum_cache_testing::LoneResource;
 
     use super::*;
 
     #[tokio::test]
     async fn a_walk_in_pages_sees_each_object_of_its_namespace_once() {
-        let store = Store::memory();
-        let things = store.register(ResourceSpec {
-            prefix: "/registry/g/things/".into(),
-            namespaced: true,
-            fields: vec![],
-        });
-        store.start();
+        let things = LoneResource::namespaced();
         for (namespace, count) in [("a", 2), ("b", 2 * PAGE_OBJECTS + 2), ("c", 2)] {
             for name in (0..count).map(|number| number.to_string()) {
-                let txn = Txn::new().put(things.key(namespace, &name), value::named(&name));
-                store.commit(txn, deadline()).await.unwrap();
+                things.put(namespace, &name).await;
             }
         }
 

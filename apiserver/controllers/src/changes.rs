@@ -149,8 +149,7 @@ impl Observer for Feeds {
 mod tests {
     use std::collections::BTreeMap;
 
-    use kuorum_cache::{ResourceSpec, Store, Txn, value};
-    use kuorum_cache_testing::InMemory;
+    use kuorum_cache_testing::LoneResource;
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
 
@@ -159,14 +158,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_reader_keeps_up_through_bursts_and_reloads_and_rarely_reads_everything() {
-        let store = Store::memory();
-        let things = store.register(ResourceSpec {
-            prefix: "/registry/g/things/".into(),
-            namespaced: true,
-            fields: vec![],
-        });
-        store.start();
-        let changes = Changes::follow(things.clone());
+        let things = LoneResource::namespaced();
+        let changes = Changes::follow(things.resource());
         let mut random = StdRng::seed_from_u64(0);
         let (mut feed, mut known) = (Feed::default(), BTreeMap::new());
 
@@ -174,15 +167,16 @@ mod tests {
             let (is_burst, is_reloaded) = (round == 10, round == 20);
             for number in 0..if is_burst { 3 * CHANGES_MIN } else { 20 } {
                 let name = if is_burst { number } else { random.random_range(0..40) };
-                let key = things.key(if random.random_bool(0.7) { "a" } else { "b" }, &name.to_string());
-                let txn = match random.random_bool(0.7) {
-                    true => Txn::new().put(key, value::pack(br#"{"metadata":{"uid":"u"}}"#, 13)),
-                    false => Txn::new().delete(key),
-                };
-                store.commit(txn, caches::deadline()).await.unwrap();
+                let name = name.to_string();
+                let namespace = if random.random_bool(0.7) { "a" } else { "b" };
+                if random.random_bool(0.7) {
+                    things.put_json(namespace, &name, r#"{"metadata":{"uid":"u"}}"#).await;
+                } else {
+                    things.delete(namespace, &name).await;
+                }
             }
             if is_reloaded {
-                store.memory_backend().unwrap().reload(&things);
+                things.reload();
             }
 
             let update = changes.read("a", &mut feed).unwrap();

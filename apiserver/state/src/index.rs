@@ -91,11 +91,9 @@ impl Observer for Entries {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_cache::{ResourceSpec, Store, Txn, value};
-    use kuorum_cache_testing::InMemory;
+    use kuorum_cache_testing::LoneResource;
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
-    use tokio::time::{Duration, Instant};
 
     use super::*;
 
@@ -103,26 +101,20 @@ mod tests {
     async fn the_index_finds_what_a_walk_finds_through_changes_and_a_reload() {
         const TERMS: [&str; 4] = ["", "x", "x1", "x/1"];
         let term = |object: &Object| TERMS.get(object.revision() as usize % 5).map(|term| (*term).to_owned());
-        let store = Store::memory();
-        let things = store.register(ResourceSpec {
-            prefix: "/registry/g/things/".into(),
-            namespaced: true,
-            fields: vec![],
-        });
-        store.start();
-        let index = Index::new(things.clone(), term);
+        let things = LoneResource::namespaced();
+        let index = Index::new(things.resource(), term);
         let mut random = StdRng::seed_from_u64(0);
 
         for step in 0..300 {
-            let key =
-                things.key(if random.random_bool(0.7) { "a" } else { "ab" }, &random.random_range(0..20).to_string());
-            let txn = match random.random_bool(0.7) {
-                true => Txn::new().put(key, value::named("thing")),
-                false => Txn::new().delete(key),
-            };
-            store.commit(txn, Instant::now() + Duration::from_secs(60)).await.unwrap();
+            let namespace = if random.random_bool(0.7) { "a" } else { "ab" };
+            let name = random.random_range(0..20).to_string();
+            if random.random_bool(0.7) {
+                things.put(namespace, &name).await;
+            } else {
+                things.delete(namespace, &name).await;
+            }
             if step == 150 {
-                store.memory_backend().unwrap().reload(&things);
+                things.reload();
             }
 
             let all = things.view().unwrap().snapshot();

@@ -3,6 +3,8 @@
 //!
 //! API server tests run on it, and it is the reference model for the remote store.
 
+mod lone_resource;
+
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::ops::Range;
@@ -19,6 +21,8 @@ use kuorum_proto::v1;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+
+pub use lone_resource::LoneResource;
 
 const STORE_IS_ALIVE: &str = "the backend is reached through its store";
 

@@ -108,8 +108,7 @@ impl Tally {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_cache::{ResourceSpec, Store, Txn, value};
-    use kuorum_cache_testing::InMemory;
+    use kuorum_cache_testing::LoneResource;
     use kuorum_schema::quantity::{Format, Quantity};
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
@@ -144,24 +143,18 @@ mod tests {
 
     #[tokio::test]
     async fn the_usage_is_that_of_a_walk_while_objects_change_and_expire_and_the_rules_change() {
-        let store = Store::memory();
-        let things = store.register(ResourceSpec {
-            prefix: "/registry/g/things/".into(),
-            namespaced: true,
-            fields: vec![],
-        });
-        store.start();
-        let changes = Changes::follow(things.clone());
+        let things = LoneResource::namespaced();
+        let changes = Changes::follow(things.resource());
         let mut random = StdRng::seed_from_u64(0);
         let mut tally = Tally::default();
 
         for now in 0..200 {
-            let key = things.key("a", &random.random_range(0..30).to_string());
-            let txn = match random.random_bool(0.7) {
-                true => Txn::new().put(key, value::named("thing")),
-                false => Txn::new().delete(key),
-            };
-            store.commit(txn, caches::deadline()).await.unwrap();
+            let name = random.random_range(0..30).to_string();
+            if random.random_bool(0.7) {
+                things.put("a", &name).await;
+            } else {
+                things.delete("a", &name).await;
+            }
 
             let factor = 1 + now / 70;
             let calculate = |object: &Object| {

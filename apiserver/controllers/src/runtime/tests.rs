@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kuorum_apiserver_telemetry::monitoring;
-use kuorum_cache::{ResourceSpec, Store, Txn, value};
-use kuorum_cache_testing::InMemory;
+use kuorum_cache_testing::LoneResource;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -192,17 +191,10 @@ fn metrics_follow_the_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn a_resync_reaches_every_object_with_a_short_backlog_despite_further_requests() {
-    let store = Store::memory();
-    let things = store.register(ResourceSpec {
-        prefix: "/registry/g/things/".into(),
-        namespaced: false,
-        fields: vec![],
-    });
-    store.start();
+    let things = LoneResource::cluster_scoped();
     let names = BTreeSet::from_iter((0..3 * BACKLOG_MAX + 1).map(|number| number.to_string()));
     for name in &names {
-        let txn = Txn::new().put(things.key("", name), value::named(name));
-        store.commit(txn, crate::caches::deadline()).await.unwrap();
+        things.put("", name).await;
     }
 
     let queue = Queue::new("test");

@@ -45,27 +45,18 @@ pub fn extended_resource_name(class: &Object) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_cache::{ResourceSpec, Store, Txn, value};
-    use kuorum_cache_testing::InMemory;
-    use tokio::time::{Duration, Instant};
+    use kuorum_cache_testing::LoneResource;
 
     use super::*;
 
     #[tokio::test]
     async fn a_class_is_a_candidate_only_while_it_is_marked() {
-        let store = Store::memory();
-        let classes = store.register(ResourceSpec {
-            prefix: "/registry/scheduling.k8s.io/priorityclasses/".into(),
-            namespaced: false,
-            fields: vec![],
-        });
-        store.start();
-        let defaults = Defaults::new(classes.clone(), PRIORITY_MARKER);
+        let classes = LoneResource::cluster_scoped();
+        let defaults = Defaults::new(classes.resource(), PRIORITY_MARKER);
 
         for (name, is_default, expected) in [("a", false, ""), ("b", true, "b"), ("a", true, "ab"), ("b", false, "a")] {
             let class = format!(r#"{{"metadata":{{"name":"{name}"}},"globalDefault":{is_default}}}"#);
-            let txn = Txn::new().put(classes.key("", name), value::pack(class.as_bytes(), 13));
-            store.commit(txn, Instant::now() + Duration::from_secs(60)).await.unwrap();
+            classes.put_json("", name, &class).await;
 
             let candidates = defaults.candidates().unwrap();
             assert_eq!(String::from_iter(candidates.iter().map(|class| class.name())), expected);

@@ -124,28 +124,20 @@ fn is_exempt(pod: &Object, classes: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_cache::{ResourceSpec, Store, Txn, value};
-    use kuorum_cache_testing::InMemory;
+    use kuorum_cache_testing::LoneResource;
     use kuorum_schema::json;
 
     use super::*;
 
     #[tokio::test]
     async fn a_sample_prefers_other_controllers_to_replicas_and_keeps_to_its_limits() {
-        let store = Store::memory();
-        let pods = store.register(ResourceSpec {
-            prefix: "/registry/core/pods/".into(),
-            namespaced: true,
-            fields: vec![],
-        });
-        store.start();
+        let pods = LoneResource::namespaced();
         let later = Instant::now() + Duration::from_secs(3600);
         for (name, owner, class) in [("a", "x", ""), ("b", "x", ""), ("c", "x", ""), ("d", "y", ""), ("e", "z", "vm")] {
             let owners = json!([{"uid": name}, {"uid": owner, "controller": true}]);
             let pod =
                 format!(r#"{{"metadata":{{"ownerReferences":{owners}}},"spec":{{"runtimeClassName":"{class}"}}}}"#);
-            let txn = Txn::new().put(pods.key("n", name), value::pack(pod.as_bytes(), 13));
-            store.commit(txn, later.into()).await.unwrap();
+            pods.put_json("n", name, &pod).await;
         }
 
         let vm = &["vm".to_owned()][..];
