@@ -36,7 +36,12 @@ impl DisruptionBudgets {
 }
 
 pub fn covers(budget: &PodDisruptionBudget, labels: Labels<'_>) -> bool {
-    Selector::from_label_selector(budget.spec().selector()).is_ok_and(|selector| selector.matches(&labels))
+    selector_of(budget).is_some_and(|selector| selector.matches(&labels))
+}
+
+/// A budget with an invalid selector covers no pod, as upstream.
+fn selector_of(budget: &PodDisruptionBudget) -> Option<Selector> {
+    Selector::from_label_selector(budget.spec().selector()).ok()
 }
 
 fn label_term((key, value): (&str, &str)) -> String {
@@ -44,7 +49,7 @@ fn label_term((key, value): (&str, &str)) -> String {
 }
 
 fn required_label(budget: &Object) -> Option<String> {
-    let selector = Selector::from_label_selector(PodDisruptionBudget::of(&budget.value()).spec().selector()).ok()?;
+    let selector = selector_of(PodDisruptionBudget::of(&budget.value()))?;
     let required = selector.requirements().iter().take(REQUIREMENTS_MAX).filter_map(|requirement| {
         let key = requirement.key();
         Some((key, selector.requires_exact_match(key)?))
@@ -57,23 +62,15 @@ fn required_label(budget: &Object) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_cache::{ResourceSpec, Store, Txn, value};
-    use kuorum_cache_testing::InMemory;
+    use kuorum_cache_testing::LoneResource;
     use kuorum_schema::json;
-    use tokio::time::{Duration, Instant};
 
     use super::*;
 
     #[tokio::test]
     async fn the_index_finds_the_budgets_that_a_walk_finds() {
-        let store = Store::memory();
-        let budgets = store.register(ResourceSpec {
-            prefix: "/registry/policy/poddisruptionbudgets/".into(),
-            namespaced: true,
-            fields: vec![],
-        });
-        store.start();
-        let index = DisruptionBudgets::new(budgets.clone());
+        let budgets = LoneResource::namespaced();
+        let index = DisruptionBudgets::new(budgets.resource());
 
         let expression =
             |operator, values| json!({"matchExpressions": [{"key": "a", "operator": operator, "values": values}]});
@@ -86,12 +83,12 @@ mod tests {
             (expression("In", json!(["2"])), json!({"a": "2", "b": ""})),
             (expression("In", json!(["1", "2"])), json!({"c": "1"})),
             (expression("NotIn", json!(["1"])), json!({"a": "3"})),
+            (expression("Unknown", json!(["1"])), json!({"a": "1"})),
         ];
         // Each budget's own labels stand for those of a pod.
         for (number, (selector, labels)) in cases.iter().enumerate() {
             let budget = format!(r#"{{"metadata":{{"labels":{labels}}},"spec":{{"selector":{selector}}}}}"#);
-            let txn = Txn::new().put(budgets.key("n", &number.to_string()), value::pack(budget.as_bytes(), 13));
-            store.commit(txn, Instant::now() + Duration::from_secs(60)).await.unwrap();
+            budgets.put_json("n", &number.to_string(), &budget).await;
         }
 
         let all = budgets.view().unwrap().snapshot();
@@ -101,6 +98,7 @@ mod tests {
                 .filter(|budget| covers(PodDisruptionBudget::of(&budget.value()), pod.labels()));
             let walked = BTreeSet::from_iter(walked.map(|budget| budget.name().to_owned()));
             assert!(walked.contains("1") && !walked.contains("0"), "an empty selector covers all, and none nothing");
+            assert!(!walked.contains("8"), "an invalid selector covers nothing");
             assert_eq!(index.covering("n", pod.labels()).unwrap(), walked, "{:?}", pod.labels());
         }
     }
