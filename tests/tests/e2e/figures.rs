@@ -29,7 +29,7 @@ fn the_load_test_cleans_up() -> Result<()> {
 }
 
 #[test]
-fn a_step_of_the_large_cluster_is_judged_by_what_its_client_saw() -> Result<()> {
+fn a_step_of_the_large_cluster_is_charged_with_what_its_client_saw() -> Result<()> {
     script::run("size", &mut script::python("figures/test_size.py")).map(drop)
 }
 
