@@ -76,8 +76,8 @@ pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
 pub use memory::{DataSize, MemoryShares, MemoryUsage};
 pub use object::{
-    Field, LabelSummary, Labels, Message, Object, Piece, RetainedSource, Source, Variant,
-    limit_encodings, resume_encodings, suspend_encodings,
+    Field, LabelSummary, Labels, Message, Object, Piece, RetainedSource, Source, Variant, limit_encodings,
+    resume_encodings, suspend_encodings,
 };
 pub use observer::Observer;
 pub use past_objects::PastRange;
