@@ -61,7 +61,7 @@ impl Decoding {
             progress.unclaimed.start = index + 1;
             let decoded = progress.values[index].take();
             drop(progress);
-            (event, decoded.or_else(|| self.resource.decode_event(event)))
+            (event, decoded.or_else(|| self.resource.decode_new_value(event)))
         })
     }
 
@@ -70,7 +70,7 @@ impl Decoding {
         let Some(index) = self.progress.lock().unclaimed.next_back() else {
             return false;
         };
-        let value = self.resource.decode_event(&self.events[index]);
+        let value = self.resource.decode_new_value(&self.events[index]);
         self.progress.lock().values[index] = value;
         true
     }

@@ -34,7 +34,7 @@ impl DecodedValue {
 
 impl Resource {
     /// Returns the value of an event, with its protobuf message if that is wanted. A delete has none.
-    pub(crate) fn decode_event(&self, event: &v1::Event) -> Option<DecodedValue> {
+    pub(crate) fn decode_new_value(&self, event: &v1::Event) -> Option<DecodedValue> {
         if event.kind() == v1::event::Kind::Delete {
             return None;
         }
