@@ -9,6 +9,8 @@ use kuorum_cache_testing::LoneResource;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use kuorum_cache_testing::InMemory;
+
 use super::resync::BACKLOG_MAX;
 use super::schedule::{ATTEMPTS_MAX, SLOW_AFTER, WORKERS};
 use super::watch::STEP_OBJECTS;
