@@ -5,11 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kuorum_apiserver_telemetry::monitoring;
-use kuorum_cache_testing::LoneResource;
+use kuorum_cache_testing::{InMemory, LoneResource};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
-
-use kuorum_cache_testing::InMemory;
 
 use super::resync::BACKLOG_MAX;
 use super::schedule::{ATTEMPTS_MAX, SLOW_AFTER, WORKERS};
