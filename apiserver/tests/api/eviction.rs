@@ -137,7 +137,9 @@ async fn deletecollection_goes_on_after_a_compaction_unless_its_revision_is_exac
             backend.admit_transactions();
             backend.release_transactions();
         };
-        let (response, ()) = tokio::join!(server.delete(&path), compaction);
+        // Without options in the body, the query's version would also be a precondition for each object.
+        let options = json!({"apiVersion": "v1", "kind": "DeleteOptions"});
+        let (response, ()) = tokio::join!(server.call("DELETE", &path, Some(&options)), compaction);
 
         let left = names(&server.get(CONFIG_MAPS).await.json());
         if is_exact {

@@ -78,13 +78,11 @@ fn only_administrators_see_clients_whose_text_stays_text() -> Result<()> {
         ensure!(text.contains("evil") && !text.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{text:?}");
     }
 
-    ensure!(
-        cluster
-            .admin(1)
-            .get("/metrics")?
-            .body
-            .contains(r#"kuorum_problems{kind="client"} 1"#)
-    );
+    // A scrape may get the counts of an earlier one.
+    wait::until("the problem's metric", || {
+        let metrics = cluster.admin(1).get("/metrics")?.body;
+        Ok(metrics.contains(r#"kuorum_problems{kind="client"} 1"#).then_some(()))
+    })?;
     ensure!(kubectl.run(&["get", "--raw", "/debug/clients"])?.contains("evil"));
     ensure!(
         kubectl
