@@ -1,12 +1,11 @@
 """Generates CRDs, and writes an object of any CRD, which makes a server compile its schema."""
 
-import json
 import re
 import time
 from http import HTTPStatus
 from typing import Any
 
-from connection import Connection, Request, Response
+from testbed import Client, Request, Response
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 OBJECT_NAME = "example"
@@ -84,23 +83,23 @@ def example_object(crd: Any, optional: set[str]) -> Any:
     return content | {"apiVersion": api_version(crd), "kind": kind, "metadata": {"name": OBJECT_NAME}}
 
 
-def create_when_established(connection: Connection, crd: Any, content: Any) -> Response:
-    request = Request("POST", collection(crd), json.dumps(content).encode())
+def create_when_established(client: Client, crd: Any, content: Any) -> Response:
+    request = Request("POST", collection(crd), content)
     deadline = time.monotonic() + ESTABLISHED_SECONDS
     while True:
-        response = connection.exchange(request)
+        response = client.send(request)
         is_early = response.status in (HTTPStatus.NOT_FOUND, HTTPStatus.TOO_MANY_REQUESTS)
         if not is_early or time.monotonic() > deadline:
             return response
         time.sleep(0.02)
 
 
-def create_example(connection: Connection, crd: Any) -> Response:
+def create_example(client: Client, crd: Any) -> Response:
     """The status is 422 if no valid object was found."""
-    response = create_when_established(connection, crd, example_object(crd, set()))
+    response = create_when_established(client, crd, example_object(crd, set()))
     if response.status != HTTPStatus.UNPROCESSABLE_ENTITY:
         return response
 
     # Crossplane requires fields with CEL rules, whose messages name them.
-    mentioned = set(re.findall(r"\w+", json.loads(response.body)["message"]))
-    return create_when_established(connection, crd, example_object(crd, mentioned))
+    mentioned = set(re.findall(r"\w+", response.json["message"]))
+    return create_when_established(client, crd, example_object(crd, mentioned))

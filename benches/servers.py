@@ -4,31 +4,26 @@ import json
 import os
 import re
 import resource
-import ssl
+import signal
 import subprocess
 import sys
 import tempfile
-import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests/support"))
-import launcher as launcher
-from launcher import LocalCluster as LocalCluster
-from launcher import free_ports as free_ports
+from testbed import TOKEN, Client, KuorumStack, Process, Request, Stack, command_of
+from testbed.retries import Policy, never
 
 RELEASE = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/kuorum-target")) / "release"
 KUORUM = Path(os.environ.get("KUORUM_BIN", RELEASE / "kuorum"))
 LOAD = Path(os.environ.get("KUORUM_LOAD", RELEASE / "kuorum-load"))
 PORT_SHARING = "--permit-port-sharing"
-TOKEN = "measure"
 # A front-end loads the whole store before it is ready.
 RESTART_SECONDS = 3600
+# With all retries, on a busy machine.
+REQUEST_SECONDS = 300
 SERVICE_RANGE = "--service-cluster-ip-range=10.0.0.0/16"
 PLAIN_FLAGS = ["--disable-admission-plugins=ServiceAccount", SERVICE_RANGE]
 # Returns the flags of a configuration, whose files it may write into a server's directory.
@@ -102,7 +97,7 @@ class Command:
     @staticmethod
     def of(pid: int) -> "Command":
         process = Path(f"/proc/{pid}")
-        words, log = launcher.command_of(pid), (process / "fd/2").readlink()
+        words, log = command_of(pid), (process / "fd/2").readlink()
         return Command(words, (process / "cwd").readlink(), log if log.is_file() else Path(os.devnull))
 
 
@@ -131,13 +126,9 @@ class Server:
             sys.exit(f"{arguments}: {report['failed']} failed: {report['example_failure']}")
         return Figures.of(report)
 
-    def start_first(self, command: Command, environment: dict[str, str]) -> launcher.Process:
-        """Starts the successor of the first process."""
-        return self.start_successor(0, command, environment)
-
-    def start_successor(self, index: int, command: Command, environment: dict[str, str]) -> launcher.Process:
+    def start_successor(self, index: int, command: Command, environment: dict[str, str]) -> Process:
         """Starts a process that takes the place of another in `pids`."""
-        started = launcher.Process(command.words, command.log, cwd=command.directory, environment=environment, new_session=True)
+        started = Process(command.words, command.log, cwd=command.directory, environment=environment, new_session=True)
         self.pids[index] = started.pid
         return started
 
@@ -161,13 +152,6 @@ class Server:
         return [int(re.findall(rf"\n{key}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text())[0]) * 1024 / 1e6 for pid in self.pids]
 
 
-def token_flag(directory: Path) -> str:
-    """Makes TOKEN an administrator's."""
-    tokens = directory / "tokens.csv"
-    tokens.write_text(f'{TOKEN},measure,measure,"system:masters"\n')
-    return f"--token-auth-file={tokens}"
-
-
 def rsa_serving_flags(pki: Path) -> list[str]:
     """Creates a cluster's CA, and a serving certificate with kubeadm's default key."""
     run(KUORUM, "pki", "init", "--dir", pki)
@@ -178,108 +162,54 @@ def rsa_serving_flags(pki: Path) -> list[str]:
 
 
 class OwnServer(Server):
-    """A server that these scripts have started, and that takes TOKEN."""
+    """A stack that these scripts have started, for a `with` block. It takes TOKEN, and its front-ends come first in `pids`."""
 
-    directory: Path
-    url: str
-    tls: ssl.SSLContext
+    def __init__(self, stack: Stack, profile: Profile) -> None:
+        self.stack = stack
+        self.directory = stack.directory
+        self.url = stack.url(stack.front_ends[0])
+        try:
+            stack.up([stack.token_flag(), *profile(self.directory)])
+        except BaseException:
+            stack.close()
+            raise
 
-    def request(self, path: str, body: Any = None, method: str | None = None) -> bytes:
-        """By default a POST if there is a body. A PATCH is a merge patch."""
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind}
-        request = urllib.request.Request(self.url + path, body and json.dumps(body).encode(), headers, method=method)
-        with urllib.request.urlopen(request, context=self.tls) as answer:
-            return answer.read()
+        self.client = stack.enter_context(self.new_client())
+        pids = [stack.pid(name) for name in (*stack.front_ends, *stack.members)]
+        super().__init__(self.directory / "kubeconfig-1", pids, len(stack.front_ends))
 
-    def restart_front_end(self) -> float:
-        """Returns the seconds from its start until it is ready."""
-        raise NotImplementedError
-
-
-class Cluster(OwnServer):
-    """Front-ends, by default without controllers, and members, for a `with` block. The front-ends come first in `pids`."""
-
-    def __init__(self, front_ends: int = 1, *, rsa: bool = False, port_sharing: bool = False, profile: Profile = plain,
-                 binary: Path = KUORUM, controllers: str = "-*", members: int = 3) -> None:
-        """`rsa` chooses the serving key. `port_sharing` applies if this release of kuorum has it."""
-        self.directory = Path(tempfile.mkdtemp(prefix="kuorum-measure-"))
-        port = self.base_port = free_ports()
-        self.url = f"https://127.0.0.1:{port + 1}"
-        self.tls = ssl._create_unverified_context()
-        flags = [token_flag(self.directory), *profile(self.directory)]
-        if rsa:
-            flags += rsa_serving_flags(self.directory / "pki")
-        if port_sharing and PORT_SHARING in run(KUORUM, "apiserver", "--help"):
-            flags.append(f"{PORT_SHARING}=true")
-        self.processes = LocalCluster(self.directory, base_port=port, members=members, front_ends=front_ends, flags=flags,
-                                      environment=ENVIRONMENT | {"KUORUM_BIN": str(binary), "KUORUM_CONTROLLERS": controllers})
-        files = sorted(self.directory.glob("*-[0-9].pid"))
-        super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files], front_ends)
-
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.processes.stop(purge=True)
+        self.stack.close()
 
-    def start_successor(self, index: int, command: Command, environment: dict[str, str]) -> launcher.Process:
-        started = super().start_successor(index, command, environment)
-        (self.directory / f"apiserver-{index + 1}.pid").write_text(str(started.pid))
+    def new_client(self, policy: Policy = never) -> Client:
+        """Returns an administrator's client with connections of its own."""
+        return Client(self.url, TOKEN, retries=policy, timeout=REQUEST_SECONDS)
+
+    def start_successor(self, index: int, command: Command, environment: dict[str, str]) -> Process:
+        started = self.stack.start(self.stack.front_ends[index], command.words, environment)
+        self.pids[index] = started.pid
         return started
 
-    def restart_front_end(self) -> float:
-        """Returns the seconds from its start until it is ready."""
-        command = Command.of(self.pids[0])
-        launcher.terminate(self.pids[0])
-        process, began = self.start_first(command, {}), time.monotonic()
-        process.wait_until("the front-end is ready", self.is_ready, RESTART_SECONDS)
-        return time.monotonic() - began
-
-    def is_ready(self) -> bool:
-        try:
-            self.request("/readyz")
-            return True
-        except OSError:
-            return False
+    def restart_front_end(self) -> None:
+        command = command_of(self.pids[0])
+        os.kill(self.pids[0], signal.SIGKILL)
+        started = self.stack.start_again(self.stack.front_ends[0], command)
+        self.pids[0] = started.pid
+        started.wait_until("the front-end is ready", lambda: self.client.attempt(Request("GET", "/readyz")).ok, RESTART_SECONDS)
 
     def leader(self) -> int:
         """Returns the process of the member that leads."""
-        store = self.directory / "pki/store"
-        statuses = run(KUORUM, "ctl", "--cacert", store / "ca.crt", "--cert", store / "operator.crt", "--key", store / "operator.key",
-                       "--endpoints", f"https://127.0.0.1:{self.base_port + 101}", "--write-out", "json", "status", "--cluster")
-        members = (entry["Status"] for entry in json.loads(statuses))
-        name = next(status["member"]["name"] for status in members if status["member"]["ID"] == status["leader"])
-        return self.processes.pid(name)
+        return self.stack.pid(self.stack.leader())
 
-    def wait_until_served(self, path: str) -> None:
-        """A CRD is established after its creation has returned."""
 
-        def is_served() -> bool:
-            try:
-                self.request(path)
-                return True
-            except urllib.error.HTTPError as error:
-                if error.code != 404:
-                    raise
-                return False
+class Cluster(OwnServer):
+    """kuorum, by default without controllers."""
 
-        launcher.until(f"{path} is served", is_served, interval=0.002)
-
-    def define(self, numbers: range) -> None:
-        """Adds custom kinds of twenty fields, ten to a group, and makes an object of the last."""
-        spec = {"type": "object", "properties": {f"field{i}": {"type": "string"} for i in range(20)}}
-        schema = {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}
-
-        def one(number: int) -> str:
-            group = f"g{number // 10}.bench.test"
-            self.request("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {
-                "metadata": {"name": f"k{number}s.{group}"},
-                "spec": {"group": group, "scope": "Cluster", "names": {"plural": f"k{number}s", "kind": f"K{number}"},
-                         "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}]}})
-            return f"{group}/v1"
-
-        with ThreadPoolExecutor(8) as clients:
-            *_, version = clients.map(one, numbers)
-        self.wait_until_served(f"/apis/{version}/k{numbers[-1]}s")
-        self.request(f"/apis/{version}/k{numbers[-1]}s", {"apiVersion": version, "kind": f"K{numbers[-1]}", "metadata": {"name": "a"}})
+    def __init__(self, front_ends: int = 1, *, profile: Profile = plain, binary: Path = KUORUM, controllers: str = "-*",
+                 members: int = 3) -> None:
+        stack = KuorumStack(binary, front_ends=front_ends, members=members)
+        stack.environment["KUORUM_CONTROLLERS"] = controllers
+        super().__init__(stack, profile)

@@ -4,15 +4,16 @@ import base64
 import os
 from abc import ABC, abstractmethod
 from collections import deque
-from contextlib import closing
 from itertools import count
 
 from custom_kinds import CRDS, collection, definition, example_object, schema_with_rules
 from production.objects import ADMISSION, LIMITS, POD_SECURITY, QUOTA, RBAC, WORKLOADS, admission_rule
+from testbed import Client, retries
+from testbed.kubelet import NODES, pod_path
 
-from aging.client import Client, PatientClient, issue_certificate
 from aging.control_plane import ControlPlane
-from aging.kubelet import NODES, SETTINGS, Counter, Kubelet, pod_path
+from aging.identity import client_of
+from aging.kubelet import SETTINGS, BusyKubelet, Counter
 
 NAMESPACES = "/api/v1/namespaces"
 # The namespace that lasts for the whole run.
@@ -83,10 +84,10 @@ class Nodes(Population):
         super().__init__(plane, client)
         self.events_per_pod = events_per_pod
         self.started_pods = Counter()
-        self.kubelets: dict[str, Kubelet] = {}
+        self.kubelets: dict[str, BusyKubelet] = {}
 
     def create(self, name: str) -> None:
-        self.kubelets[name] = Kubelet(self.plane.server, name, self.events_per_pod, self.started_pods)
+        self.kubelets[name] = BusyKubelet(self.plane.server, name, self.events_per_pod, self.started_pods)
         self.kubelets[name].start()
 
     def delete(self, name: str) -> None:
@@ -95,7 +96,7 @@ class Nodes(Population):
         self.client.delete(f"{NODES}/{name}")
 
         # kube-controller-manager would take a minute to do this.
-        for pod in self.client.get(kubelet.pods_query)["items"]:
+        for pod in self.client.get(kubelet.path)["items"]:
             self.client.delete(f"{pod_path(pod)}?gracePeriodSeconds=0")
 
 
@@ -140,9 +141,8 @@ class Users(Population):
     def create(self, name: str) -> None:
         grant_config_maps(self.client, APPS, {"kind": "User", "name": name})
 
-        certificate = issue_certificate(self.plane.server, name, f"group-of-{name}")
         metadata = {"name": name, "labels": {name: "true"}}
-        with closing(PatientClient(self.plane.server, certificate)) as user:
+        with client_of(self.plane.server, name, f"group-of-{name}", retries.until_effective) as user:
             user.create(f"{NAMESPACES}/{APPS}/configmaps?fieldManager={name}", {"metadata": metadata})
             user.get(f"{NAMESPACES}/{APPS}/configmaps?labelSelector={name}")
 

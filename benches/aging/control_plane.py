@@ -7,11 +7,12 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from peer import APISERVER, Peer, Processes, running_peer
+from peer import APISERVER, Peer
 from production.flags import production_flags
 from production.objects import configure_cluster
 from production.webhooks import running_webhooks
-from servers import KUORUM, Cluster, launcher, run
+from servers import Cluster, OwnServer, run
+from testbed import Processes
 
 EVENT_TTL_SECONDS = 5
 RETENTION = "30s"
@@ -26,18 +27,12 @@ COMPONENT_FLAGS = ["--kube-api-qps=500", "--kube-api-burst=500"]
 
 @dataclass
 class ControlPlane:
-    server: Cluster | Peer
+    server: OwnServer
     components: Processes
     webhooks_url: str
 
     def data_directories(self) -> list[Path]:
-        return sorted(self.server.directory.glob("etcd-?" if isinstance(self.server, Peer) else "storage-?"))
-
-    def start_component(self, name: str, *flags: str) -> None:
-        kubeconfig = self.components.directory / f"{name}.kubeconfig"
-        identity = ["--pki-dir", self.server.directory / "pki", "--user", f"system:{name}"]
-        run(KUORUM, "kubeconfig", *identity, "--server", self.server.url, "--output", kubeconfig)
-        self.components.start(name, *launcher.component_command(COMPONENTS[name], kubeconfig), *COMPONENT_FLAGS, *flags)
+        return [self.server.directory / member for member in self.server.stack.members]
 
     def print_logs(self) -> None:
         for log in *self.server.directory.glob("*.log"), *self.components.directory.glob("*.log"):
@@ -57,24 +52,17 @@ def profile(directory: Path) -> list[str]:
 def running_control_plane(system: str) -> Iterator[ControlPlane]:
     os.environ["KUORUM_AUTO_COMPACTION_RETENTION"] = RETENTION
     with ExitStack() as stack:
-        server: Cluster | Peer
-        if system == "peer":
-            server = stack.enter_context(running_peer(profile=profile))
-        else:
-            server = stack.enter_context(Cluster(profile=profile))
+        server = stack.enter_context(Peer(profile=profile) if system == "peer" else Cluster(profile=profile))
         webhooks_url = stack.enter_context(running_webhooks(server.directory / "pki"))
         configure_cluster(server, webhooks_url)
 
         plane = ControlPlane(server, stack.enter_context(Processes()), webhooks_url)
-        plane.start_component("kube-scheduler")
-        plane.start_component(
-            "kube-controller-manager",
-            "--use-service-account-credentials",
-            f"--root-ca-file={server.directory}/pki/ca.crt",
-            f"--flex-volume-plugin-dir={plane.components.directory}/plugins",
-            # Nodes send no heartbeats while the load pauses.
-            "--node-monitor-grace-period=30m",
-        )
+        commands = {
+            "kube-scheduler": server.stack.scheduler_command,
+            "kube-controller-manager": server.stack.controller_manager_command,
+        }
+        for name, command in commands.items():
+            plane.components.start(name, [*command(COMPONENTS[name]), *COMPONENT_FLAGS])
         try:
             yield plane
         except (Exception, SystemExit):

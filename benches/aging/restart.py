@@ -7,14 +7,13 @@ import json
 import os
 import shutil
 import signal
-import ssl
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from peer import Processes
 from servers import Command, OwnServer, run
+from testbed import Processes
 
 from aging.records import Figures
 from aging.sampler import cpu_seconds
@@ -76,14 +75,13 @@ def time_restart(copy: Path) -> Figures:
 def start_in_namespaces(copy: Path) -> Figures:
     launch = json.loads((copy / LAUNCH_FILE).read_text())
     front_end, *members = launch["commands"]
-    tls = ssl.create_default_context(cafile=copy / "pki/ca.crt")
     run("mount", "--bind", copy, launch["directory"])
 
     with Processes() as processes:
         began = time.monotonic()
-        pids = [processes.start(f"member-{number}", *command) for number, command in enumerate(members)]
-        pids.append(processes.start("front-end", *front_end))
-        processes.wait_for("front-end", f"{launch['url']}/readyz", tls)
+        pids = [processes.start(f"member-{number}", command).pid for number, command in enumerate(members)]
+        pids.append(processes.start("front-end", front_end).pid)
+        processes.wait_for("front-end", f"{launch['url']}/readyz")
         return {"seconds": time.monotonic() - began, "cpu_seconds": sum(map(cpu_seconds, pids))}
 
 

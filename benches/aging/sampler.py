@@ -1,16 +1,14 @@
 """Measures the servers while the load pauses."""
 
 import os
-import ssl
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from connection import Request
+from testbed import Client, Request, retries
 
-from aging.client import Client
 from aging.control_plane import EVENT_TTL_SECONDS, ControlPlane
 from aging.records import Figures
 
@@ -62,8 +60,8 @@ def disk_bytes(directory: Path) -> int:
 
 
 def count_series(client: Client) -> int:
-    with closing(client):
-        lines = client.send(Request("GET", "/metrics")).body.splitlines()
+    with client:
+        lines = client.require(Request("GET", "/metrics", accept="text/plain")).body.splitlines()
     return sum(1 for line in lines if line and not line.startswith(b"#"))
 
 
@@ -89,7 +87,7 @@ class Sampler:
             "members_mb": sum(members_mb),
             "disk_mb": sum(map(disk_bytes, self.plane.data_directories())) / 1e6,
             "descriptors": sum(len(os.listdir(f"/proc/{pid}/fd")) for pid in self.server.pids),
-            "series": count_series(Client(self.server)) + sum(map(count_series, self.member_clients())),
+            "series": sum(map(count_series, self.clients())),
             **idle,
             **self.costs_since_last_sample(pods),
         }
@@ -110,12 +108,10 @@ class Sampler:
             "clients_cpu_ms_per_pod": 1e3 * (after.clients_cpu_seconds - before.clients_cpu_seconds) / new_pods,
         }
 
-    def member_clients(self) -> list[Client]:
-        pki = self.server.directory / "pki/store"
-        tls = ssl.create_default_context(cafile=pki / "ca.crt")
-        tls.load_cert_chain(pki / "operator.crt", pki / "operator.key")
-
-        clients = [Client(self.server, tls) for _ in self.plane.data_directories()]
-        for port, client in enumerate(clients, start=self.server.base_port + 101):
-            client.url = f"https://127.0.0.1:{port}"
-        return clients
+    def clients(self) -> list[Client]:
+        """Returns one for each server."""
+        stack = self.server.stack
+        members = (
+            Client(stack.url(name), tls=stack.store_tls(), retries=retries.until_available) for name in stack.members
+        )
+        return [self.server.new_client(retries.until_available), *members]

@@ -6,10 +6,9 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from servers import launcher
+from testbed import STRATEGIC_PATCH, Request, retries, until_none
 
 from aging import churn
-from aging.client import PatientClient
 from aging.control_plane import ControlPlane
 
 POD_SPEC = json.loads((Path(__file__).parents[1] / "manifests/pod.json").read_text())["spec"]
@@ -30,7 +29,7 @@ def is_rolled_out(deployment: Any) -> bool:
 
 class Workload:
     def __init__(self, plane: ControlPlane, pods_per_second: float, events_per_pod: int) -> None:
-        self.client = PatientClient(plane.server)
+        self.client = plane.server.new_client(retries.until_effective)
         self.pods_per_second = pods_per_second
         self.numbers = count()
         self.next_due = 0.0
@@ -97,7 +96,9 @@ class Workload:
 
     def roll_out(self, name: str) -> None:
         template = {"metadata": {"labels": {"version": str(next(self.numbers))}}}
-        self.client.patch(f"{DEPLOYMENTS}/{name}", {"spec": {"template": template}})
+        self.client.require(
+            Request("PATCH", f"{DEPLOYMENTS}/{name}", {"spec": {"template": template}}, STRATEGIC_PATCH)
+        )
 
     def start_job(self) -> None:
         name = f"job-{next(self.numbers)}"
@@ -116,4 +117,4 @@ class Workload:
         def statuses() -> list[str]:
             return [f"{each['metadata']['name']}: {each['status']}" for each in self.unfinished()]
 
-        launcher.until_none("the Jobs and rollouts have finished", statuses, FINISH_SECONDS, interval=1)
+        until_none("the Jobs and rollouts have finished", statuses, FINISH_SECONDS, interval=1)

@@ -12,7 +12,7 @@ from ipaddress import IPv4Address
 from itertools import count
 from typing import NamedTuple
 
-from aging.kubelet import LEASES
+from testbed.kubelet import LEASES
 
 from large.templates import REPLICAS, Template, Templates, Workload
 

@@ -1,17 +1,13 @@
 """The small client that runs beside every step, and records its pauses and errors."""
 
-import json
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing
 from dataclasses import dataclass, field
-from http import HTTPStatus
 from itertools import count
 
-from aging.client import Client
-from connection import Request
 from servers import OwnServer
+from testbed import Client, Request
 
 from large.population import FIRST_LEASE, FIRST_POD
 
@@ -49,8 +45,7 @@ class Experience:
 
 
 def annotation(path: str, number: int) -> Request:
-    patch = {"metadata": {"annotations": {"probe": str(number)}}}
-    return Request("PATCH", path, json.dumps(patch).encode(), "application/merge-patch+json")
+    return Request("PATCH", path, {"metadata": {"annotations": {"probe": str(number)}}})
 
 
 class Probe:
@@ -80,7 +75,7 @@ class Probe:
         return calls
 
     def run(self, requests: Iterator[Request], calls: list[Call]) -> None:
-        with closing(Client(self.server)) as client:
+        with self.server.new_client() as client:
             while not self.stopped.wait(INTERVAL_SECONDS):
                 call = Call(time.monotonic())
                 calls.append(call)
@@ -90,10 +85,10 @@ class Probe:
         while True:
             began = time.monotonic()
             response = client.attempt(request)
-            if response.status == HTTPStatus.OK:
+            if response.ok:
                 call.succeeded = time.monotonic()
                 return
 
-            call.errors.append(Error(began, f"{request.method} {request.path}: {response}"))
+            call.errors.append(Error(began, f"{request.line}: {response}"))
             if self.stopped.wait(RETRY_SECONDS):
                 return

@@ -6,10 +6,9 @@ import secrets
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
-from peer import Peer, Processes
+from peer import Peer
 from servers import KUORUM, Cluster
 
 from large.snapshots import Snapshots
@@ -20,22 +19,18 @@ QUOTA_BYTES = 16 << 30
 
 class Kuorum(Subject):
     title = "kuorum"
-    front_end = "apiserver-1"
-    members = "storage-1", "storage-2", "storage-3"
 
     def __init__(self, cluster: Cluster, snapshots: Snapshots, stack: ExitStack) -> None:
         super().__init__(cluster, snapshots.kuorum)
-        self.cluster = cluster
         self.backup = self.directory / "backup"
         self.backup_writer = stack.enter_context(ExitStack())
         self.token_flags: list[str] = []
 
     def ctl(self, *arguments: object) -> list[object]:
-        return [KUORUM, "ctl", "--write-out=json", *self.store_flags(), *arguments]
+        return [KUORUM, "ctl", "--write-out=json", *self.stack.store_flags(), *arguments]
 
-    def launch(self, name: str) -> None:
-        flags = self.token_flags if name in self.members else []
-        self.cluster.processes.start_again(name, [*self.commands[name], *flags])
+    def command(self, name: str) -> list[str]:
+        return super().command(name) + (self.token_flags if name in self.members else [])
 
     def is_store_healthy(self) -> bool:
         members = self.query(*self.ctl("health", "--cluster")) and self.query(*self.ctl("member", "list"))
@@ -88,36 +83,30 @@ class Kuorum(Subject):
 
 class KubeApiserver(Subject):
     title = "kube-apiserver"
-    front_end = "kube-apiserver"
-    members = "etcd-1", "etcd-2", "etcd-3"
 
     def __init__(self, peer: Peer, snapshots: Snapshots) -> None:
         super().__init__(peer, snapshots.etcd)
-        self.peer = peer
 
     def ask(self, *arguments: object) -> str | None:
-        return self.query(ETCD_TOOLS["etcdctl"], "--write-out=json", *self.store_flags(), *arguments)
-
-    def launch(self, name: str) -> None:
-        self.peer.processes.start(name, *self.commands[name])
+        return self.query(ETCD_TOOLS["etcdctl"], "--write-out=json", *self.stack.store_flags(), *arguments)
 
     def is_store_healthy(self) -> bool:
         return self.ask("endpoint", "health") is not None
 
     def replace_member(self, name: str) -> None:
-        others = self.store_flags(*(member for member in self.members if member != name))
+        others = self.stack.store_flags(*(member for member in self.members if member != name))
         members = json.loads(self.etcdctl(*others, "--write-out=json", "member", "list"))["members"]
         lost = next(member["ID"] for member in members if member["name"] == name)
         self.etcdctl(*others, "member", "remove", f"{lost:x}")
 
         # etcd refuses a new member until the others have been connected for five seconds.
-        add = ETCD_TOOLS["etcdctl"], *others, "member", "add", name, f"--peer-urls={self.url(name, 200)}"
+        add = ETCD_TOOLS["etcdctl"], *others, "member", "add", name, f"--peer-urls={self.stack.peer_url(name)}"
         self.wait_until("etcd accepts the new member", lambda: self.query(*add))
         settings = self.directory / f"{name}.json"
         settings.write_text(json.dumps(json.loads(settings.read_text()) | {"initial-cluster-state": "existing"}))
 
     def save_snapshot(self) -> None:
-        self.etcdctl(*self.store_flags(self.members[0]), "snapshot", "save", self.saved.source)
+        self.etcdctl(*self.stack.store_flags(self.members[0]), "snapshot", "save", self.saved.source)
 
     def recovery_point(self) -> RecoveryPoint:
         return self.saved
@@ -132,7 +121,7 @@ class KubeApiserver(Subject):
             self.tool(ETCD_TOOLS["etcdutl"], "snapshot", "restore", point.source, *self.restore_flags(name, token))
 
     def compare_hashes(self) -> None:
-        flags = *self.store_flags(), "--write-out=json"
+        flags = *self.stack.store_flags(), "--write-out=json"
         statuses = json.loads(self.etcdctl(*flags, "endpoint", "status"))
         revision = min(member["Status"]["header"]["revision"] for member in statuses)
         hashes = json.loads(self.etcdctl(*flags, "endpoint", "hashkv", f"--rev={revision}"))
@@ -143,24 +132,18 @@ class KubeApiserver(Subject):
             raise StepFailed(f"the members' hashes differ: {hashes}")
 
     def namespace_controller(self) -> AbstractContextManager[object]:
-        command = self.controller_manager_command("--controllers=namespace-controller")
+        command = [*self.controller_manager_command(), "--controllers=namespace-controller"]
         return self.counted("namespace-controller", command)
 
 
 @contextmanager
 def running_kuorum(snapshots: Snapshots) -> Iterator[Subject]:
-    def profile(directory: Path) -> list[str]:
-        snapshots.copy_pki(directory)
-        return snapshots.flags()
-
     os.environ["KUORUM_QUOTA_BACKEND_BYTES"] = str(QUOTA_BYTES)
     with ExitStack() as stack:
-        yield Kuorum(stack.enter_context(Cluster(profile=profile, controllers="*")), snapshots, stack)
+        yield Kuorum(stack.enter_context(Cluster(profile=snapshots.profile, controllers="*")), snapshots, stack)
 
 
 @contextmanager
 def running_kube_apiserver(snapshots: Snapshots) -> Iterator[Subject]:
-    with Processes() as processes:
-        snapshots.copy_pki(processes.directory)
-        peer = Peer(processes, rsa=False, port_sharing=False, profile=lambda _: snapshots.flags())
+    with Peer(profile=snapshots.profile) as peer:
         yield KubeApiserver(peer, snapshots)

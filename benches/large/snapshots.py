@@ -14,7 +14,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from production.flags import encryption_flag
-from servers import KUORUM, RELEASE, Cluster, duration, launcher, run
+from servers import KUORUM, RELEASE, Cluster, duration, run
+from testbed import SetupError
 
 from large.population import Population, large_job_pods
 from large.templates import Author, Templates
@@ -62,12 +63,10 @@ class Snapshots:
     def contents(self) -> Contents:
         return Contents(**json.loads(self.contents_file.read_text()))
 
-    def flags(self) -> list[str]:
-        return [f"--encryption-provider-config={self.directory}/encryption.json"]
-
-    def copy_pki(self, cluster_directory: Path) -> None:
+    def profile(self, cluster_directory: Path) -> list[str]:
         """Each namespace has the CA in a ConfigMap, and the controllers would rewrite all of them for another CA."""
         shutil.copytree(self.directory / "pki", cluster_directory / "pki")
+        return [f"--encryption-provider-config={self.directory}/encryption.json"]
 
     def fill(self, pods: int) -> None:
         log.info("filling %s", self.directory)
@@ -96,5 +95,5 @@ class Snapshots:
                 contents.json_bytes += len(text)
 
         if generator.returncode:
-            raise launcher.SetupError(f"{GENERATOR.name} exited with {generator.returncode}")
+            raise SetupError(f"{GENERATOR.name} exited with {generator.returncode}")
         return contents

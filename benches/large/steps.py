@@ -7,7 +7,8 @@ from http import HTTPStatus
 from pathlib import Path
 
 from aging.sampler import disk_bytes
-from servers import Server, duration, launcher
+from servers import Server, duration
+from testbed import Process
 
 from large.population import LARGEST_NAMESPACE
 from large.runbooks import Kuorum
@@ -86,7 +87,7 @@ def restart(trial: Trial) -> None:
 def lose_leader(trial: Trial) -> None:
     """The member returns when its successor has committed a write."""
     subject = trial.subject
-    subject.stop(subject.leader(), signal.SIGKILL)
+    subject.stop(subject.stack.leader(), signal.SIGKILL)
     trial.client.create(CONFIG_MAPS, {"metadata": {"name": "after-failover"}})
 
     subject.start_stopped_servers()
@@ -95,7 +96,7 @@ def lose_leader(trial: Trial) -> None:
 
 def replace_member(trial: Trial) -> None:
     subject = trial.subject
-    leader = subject.leader()
+    leader = subject.stack.leader()
     follower = next(member for member in subject.members if member != leader)
     subject.erase(follower)
     subject.replace_member(follower)
@@ -137,7 +138,7 @@ def restore(trial: Trial) -> None:
 
 def defragment(trial: Trial) -> None:
     """etcdctl takes one member after the other."""
-    trial.subject.etcdctl(*trial.subject.store_flags(), "defrag")
+    trial.subject.etcdctl(*trial.subject.stack.store_flags(), "defrag")
 
 
 def sync_components(trial: Trial) -> None:
@@ -147,9 +148,9 @@ def sync_components(trial: Trial) -> None:
         raise Skipped("they do not fit")
 
     subject = trial.subject
-    commands = subject.controller_manager_command(), subject.component_command("kube-scheduler")
+    commands = subject.controller_manager_command(), subject.scheduler_command()
     components = [
-        trial.afterwards.enter_context(launcher.Process(command, subject.directory / f"{Path(command[0]).name}.log"))
+        trial.afterwards.enter_context(Process(command, subject.directory / f"{Path(command[0]).name}.log"))
         for command in commands
     ]
 

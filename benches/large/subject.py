@@ -12,8 +12,9 @@ from pathlib import Path
 
 from aging.control_plane import COMPONENTS
 from aging.sampler import cpu_seconds
-from peer import ETCD, Peer
-from servers import KUORUM, Cluster, Server, launcher, run
+from peer import ETCD
+from servers import OwnServer, Server, run
+from testbed import Process, command_of, until, wait_for_exit
 
 # etcd's tools lie beside it. kuorum's members are defragmented with etcdctl too.
 ETCD_TOOLS = {
@@ -43,22 +44,19 @@ def is_alive(pid: int) -> bool:
 
 class Subject(ABC):
     title: str
-    front_end: str
-    members: tuple[str, ...]
 
-    def __init__(self, server: Cluster | Peer, snapshot: Path) -> None:
+    def __init__(self, server: OwnServer, snapshot: Path) -> None:
         self.server = server
+        self.stack = server.stack
         self.directory = server.directory
+        [self.front_end] = self.stack.front_ends
+        self.members = self.stack.members
         self.filled = RecoveryPoint(snapshot)
         self.saved = RecoveryPoint(self.directory / "saved.db")
         # The processes whose CPU time counts, and what the earlier ones have used.
-        self.running = {name: server.processes.pid(name) for name in (self.front_end, *self.members)}
+        self.running = {name: self.stack.pid(name) for name in (self.front_end, *self.members)}
         self.ended_cpu_seconds = 0.0
-        self.commands = {name: launcher.command_of(pid) for name, pid in self.running.items()}
-
-    @abstractmethod
-    def launch(self, name: str) -> None:
-        """Starts a server that has ended, with its command."""
+        self.commands = {name: command_of(pid) for name, pid in self.running.items()}
 
     @abstractmethod
     def is_store_healthy(self) -> bool:
@@ -98,22 +96,21 @@ class Subject(ABC):
     def usage(self, *names: str) -> Server:
         return Server(Path(), [self.running[name] for name in names])
 
-    def leader(self) -> str:
-        pid = self.server.leader()
-        return next(name for name in self.members if self.running[name] == pid)
+    def command(self, name: str) -> list[str]:
+        """Returns the command line for the server's next start."""
+        return self.commands[name]
 
     def stop(self, name: str, number: int = signal.SIGTERM) -> None:
         pid = self.running.pop(name)
         if is_alive(pid):
             self.ended_cpu_seconds += cpu_seconds(pid)
             os.kill(pid, number)
-            launcher.process.wait_for_exit(pid)
+            wait_for_exit(pid)
 
     def start_stopped_servers(self) -> None:
         for name in *self.members, self.front_end:
             if name not in self.running or not is_alive(self.running[name]):
-                self.launch(name)
-                self.running[name] = self.server.processes.pid(name)
+                self.running[name] = self.stack.start_again(name, self.command(name)).pid
 
     def erase(self, member: str) -> None:
         self.stop(member, signal.SIGKILL)
@@ -128,11 +125,11 @@ class Subject(ABC):
                     raise StepFailed(f"{name} has ended: {run('tail', '-n', 5, self.directory / f'{name}.log')}")
             return condition()
 
-        launcher.until(what, check, WAIT_SECONDS, interval=POLL_SECONDS)
+        until(what, check, WAIT_SECONDS, interval=POLL_SECONDS)
 
     def tool(self, *command: object) -> str:
         """Runs a command whose CPU time counts, and returns its output."""
-        with launcher.Process(command, self.directory / "tools.log") as process:
+        with Process(command, self.directory / "tools.log") as process:
             # The clock of a process can be read until it is reaped.
             os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
             self.ended_cpu_seconds += cpu_seconds(process.pid)
@@ -148,30 +145,20 @@ class Subject(ABC):
     @contextmanager
     def counted(self, name: str, command: Sequence[object]) -> Iterator[None]:
         """Runs a program beside the servers, as one of them."""
-        with launcher.Process(command, self.directory / f"{name}.log") as process:
+        with Process(command, self.directory / f"{name}.log") as process:
             self.running[name] = process.pid
             try:
                 yield
             finally:
                 self.stop(name)
 
-    def store_flags(self, *members: str) -> list[str]:
-        """Connects `kuorum ctl` or etcdctl to these members, or else to all."""
-        store = self.directory / "pki/store"
-        urls = ",".join(self.url(name, 100) for name in members or self.members)
-        identity = [f"--cert={store}/operator.crt", f"--key={store}/operator.key"]
-        return [f"--endpoints={urls}", f"--cacert={store}/ca.crt", *identity]
-
-    def url(self, member: str, port_offset: int) -> str:
-        return f"https://127.0.0.1:{self.server.base_port + port_offset + 1 + self.members.index(member)}"
-
     def restore_flags(self, member: str, token: str) -> list[str]:
         """Both `kuorum ctl snapshot restore` and etcdutl take these."""
         return [
             f"--name={member}",
             f"--data-dir={self.directory / member}",
-            f"--initial-advertise-peer-urls={self.url(member, 200)}",
-            f"--initial-cluster={','.join(f'{name}={self.url(name, 200)}' for name in self.members)}",
+            f"--initial-advertise-peer-urls={self.stack.peer_url(member)}",
+            f"--initial-cluster={','.join(f'{name}={self.stack.peer_url(name)}' for name in self.members)}",
             f"--initial-cluster-token={token}",
         ]
 
@@ -179,20 +166,8 @@ class Subject(ABC):
         # etcdctl allows five seconds for any amount of data.
         return self.tool(ETCD_TOOLS["etcdctl"], f"--command-timeout={WAIT_SECONDS}s", *arguments)
 
-    def component_command(self, name: str, *flags: str) -> list[str]:
-        kubeconfig = self.directory / f"{name}.kubeconfig"
-        identity = ["--pki-dir", self.directory / "pki", "--user", f"system:{name}"]
-        if not kubeconfig.exists():
-            run(KUORUM, "kubeconfig", *identity, "--server", self.server.url, "--output", kubeconfig)
-        return [*launcher.component_command(COMPONENTS[name], kubeconfig), *flags]
+    def controller_manager_command(self) -> list[str]:
+        return self.stack.controller_manager_command(COMPONENTS["kube-controller-manager"])
 
-    def controller_manager_command(self, *flags: str) -> list[str]:
-        return self.component_command(
-            "kube-controller-manager",
-            "--use-service-account-credentials",
-            f"--root-ca-file={self.directory}/pki/ca.crt",
-            f"--flex-volume-plugin-dir={self.directory}/plugins",
-            # No kubelet sends heartbeats.
-            "--node-monitor-grace-period=1h",
-            *flags,
-        )
+    def scheduler_command(self) -> list[str]:
+        return self.stack.scheduler_command(COMPONENTS["kube-scheduler"])

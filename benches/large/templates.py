@@ -9,9 +9,9 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from aging.client import PatientClient
-from aging.kubelet import LEASES, NODES, now
 from servers import OwnServer
+from testbed import retries
+from testbed.kubelet import LEASES, NODES, now
 
 REPLICAS = 25
 GROUP = "size.kuorum.dev"
@@ -139,8 +139,7 @@ class Author:
     """Needs a server whose only controllers give a namespace its ServiceAccount and its CA."""
 
     def __init__(self, server: OwnServer) -> None:
-        self.server = server
-        self.client = PatientClient(server)
+        self.client = server.new_client(retries.until_effective)
 
     def templates(self, large_job_pods: int) -> Templates:
         # The order matters: a Pod needs its node, its namespace and its ServiceAccount.
@@ -158,7 +157,7 @@ class Author:
         return f"{collection}/{content['metadata']['name']}"
 
     def patch(self, path: str, patch: dict[str, Any], manager: str) -> None:
-        self.server.request(f"{path}?fieldManager={manager}", patch, "PATCH")
+        self.client.call("PATCH", f"{path}?fieldManager={manager}", patch)
 
     def template(self, path: str) -> Template:
         *_, plural, _name = path.split("/")

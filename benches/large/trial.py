@@ -8,9 +8,8 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from aging.client import Client, RequestFailed
-from connection import Request
-from servers import duration, launcher
+from servers import duration
+from testbed import Request, SetupError, retries
 
 from large.probe import Experience, Probe
 from large.snapshots import Contents
@@ -55,7 +54,7 @@ class Trial:
         self.subject = subject
         self.contents = contents
         self.probe = probe
-        self.client = Client(subject.server)
+        self.client = subject.server.new_client(retries.until_available)
         # One column of the table, by the titles of its rows.
         self.steps: dict[str, Cell] = {}
         self.figures: dict[str, str] = {}
@@ -73,7 +72,7 @@ class Trial:
             self.note_peak()
         except Skipped as reason:
             cell = Cell(str(reason))
-        except (StepFailed, RequestFailed, launcher.SetupError, OSError) as error:
+        except (StepFailed, SetupError, OSError) as error:
             log.error("%s", error)
             cell = Cell("failed", meets_requirements=False)
             self.subject.start_stopped_servers()

@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from connection import Request
+from testbed import Request
 
 from matrix.fixtures import REGULATED, UNLIMITED
 from matrix.objects import SHARED
-from matrix.subject import BULK_CONNECTIONS, Subject, request
+from matrix.subject import BULK_CONNECTIONS, Subject
 
 # Kinds that configure the server itself. They have their own background, because a cost that grows with them is in
 # many cells, and would hide one that grows with the data.
@@ -99,13 +99,13 @@ def fill_history(subject: Subject, size: int) -> None:
     subject.send_all(subject.creation("pods", word, small) for word in busy)
     paths = [f"{subject.path('pods', word)}/status" for word in busy]
     subject.send_all(
-        request("PATCH", paths[number % len(paths)], {"status": {"message": str(number)}})
+        Request("PATCH", paths[number % len(paths)], {"status": {"message": str(number)}})
         for number in range(size * POD_CHANGES)
     )
 
     deleted = words(size * DELETIONS)
     subject.send_all(subject.creation("configmaps", word) for word in deleted)
-    subject.send_all(request("DELETE", subject.path("configmaps", word)) for word in deleted)
+    subject.send_all(Request("DELETE", subject.path("configmaps", word)) for word in deleted)
 
 
 BACKGROUNDS = [

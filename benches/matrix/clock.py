@@ -8,7 +8,7 @@ from functools import lru_cache
 from io import FileIO
 
 from aging.sampler import cpu_seconds
-from servers import launcher
+from testbed import until
 
 POLL_SECONDS = 0.0003
 SETTLE_SECONDS_MAX = 300
@@ -43,9 +43,7 @@ def settle(pids: list[int]) -> float:
         is_resting = not any(map(is_working, pids)) and used_seconds(pids) == before
         return before if is_resting else None
 
-    return launcher.until(
-        "the servers rest", time_at_rest, SETTLE_SECONDS_MAX, interval=POLL_SECONDS, interval_max=0.01
-    )
+    return until("the servers rest", time_at_rest, SETTLE_SECONDS_MAX, interval=POLL_SECONDS, interval_max=0.01)
 
 
 def commands_seconds() -> float:

@@ -3,7 +3,7 @@
 import base64
 from typing import Any
 
-from servers import TOKEN
+from testbed import TOKEN, retries
 
 from matrix.flags import DEVELOPER, EMPTY, MEMBER, QUIET
 from matrix.kinds import discover, read_lines
@@ -31,14 +31,16 @@ def define_custom_kinds(subject: Subject) -> None:
         "metadata": {"name": "{resource}.{group}".format(**SINGLES)},
         "spec": {"group": SINGLES["group"], "scope": "Cluster", "names": names, "versions": [version]},
     }
-    for crd in widgets, singles:
-        subject.cluster.request(CRDS, crd)
-        subject.cluster.wait_until_served(f"/apis/{crd['spec']['group']}/v1/{crd['spec']['names']['plural']}")
+    with subject.cluster.new_client(retries.until_effective) as client:
+        for crd in widgets, singles:
+            client.create(CRDS, crd)
+            # A CRD is established after its creation has returned.
+            client.get(f"/apis/{crd['spec']['group']}/v1/{crd['spec']['names']['plural']}")
 
     subject.kinds = discover(subject.cluster)
     kind = subject.kinds.pop(SINGLES["resource"])
     single = {"apiVersion": kind.api_version, "kind": kind.name, "metadata": {"name": SHARED}}
-    subject.cluster.request(kind.collection(None), single)
+    subject.client.create(kind.collection(None), single)
 
 
 def add_developer(subject: Subject) -> None:

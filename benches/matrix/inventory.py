@@ -5,7 +5,8 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 
-from servers import KUORUM, launcher, run
+from servers import KUORUM, run
+from testbed import SetupError
 
 from matrix.kinds import REPOSITORY, Kind, samples
 
@@ -13,7 +14,7 @@ from matrix.kinds import REPOSITORY, Kind, samples
 def find_all(what: str, pattern: str, text: str) -> list[str]:
     if found := re.findall(pattern, text):
         return found
-    raise launcher.SetupError(f"the list of {what} is not where it was: nothing matches {pattern}")
+    raise SetupError(f"the list of {what} is not where it was: nothing matches {pattern}")
 
 
 def admission_plugins() -> list[str]:

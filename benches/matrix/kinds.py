@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml  # type: ignore[import-untyped]
-from servers import OwnServer, launcher
+from servers import OwnServer
+from testbed import SetupError
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 DIFFERENTIAL_DATA = REPOSITORY / "tests/differential/data"
@@ -46,7 +47,7 @@ class Kind:
     def sample(self) -> Any:
         if found := samples().get((self.api_version, self.name)):
             return found
-        raise launcher.SetupError(f"{API_SAMPLES} has no {self.name} of {self.api_version}")
+        raise SetupError(f"{API_SAMPLES} has no {self.name} of {self.api_version}")
 
 
 def root_of(api_version: str) -> str:
@@ -69,7 +70,7 @@ def samples() -> dict[tuple[str, str], Any]:
 def api_versions(server: OwnServer) -> Iterator[str]:
     """Yields each group's preferred version before its others."""
     yield "v1"
-    for group in json.loads(server.request("/apis"))["groups"]:
+    for group in server.client.get("/apis")["groups"]:
         yield from (version["groupVersion"] for version in group["versions"])
 
 
@@ -78,7 +79,7 @@ def discover(server: OwnServer) -> dict[str, Kind]:
     kinds: dict[str, Kind] = {}
     for api_version in api_versions(server):
         group = api_version.rpartition("/")[0]
-        entries = json.loads(server.request(root_of(api_version)))["resources"]
+        entries = server.client.get(root_of(api_version))["resources"]
         for entry in entries:
             plural = entry["name"]
             if "/" in plural or any((kind.group, kind.plural) == (group, plural) for kind in kinds.values()):

@@ -4,8 +4,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from aging.client import RequestFailed
-from servers import duration, launcher, row, table
+from servers import duration, row, table
+from testbed import SetupError
 
 from matrix.comparison import GROWTH_MAX, Comparison
 from matrix.reasons import GROWING, reason_for
@@ -52,7 +52,7 @@ class Report:
         """Lets the run go on, so that it names everything that cannot be measured."""
         try:
             yield
-        except (RequestFailed, launcher.SetupError) as error:
+        except SetupError as error:
             self.add_failure(name, str(error))
         except (OSError, LookupError, ValueError, StopIteration) as error:
             # A connection has broken, or a response is not what the cell expects.

@@ -1,7 +1,7 @@
 """Fills a pair of clusters with a background, and measures the cells beside it."""
 
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from functools import partial
 
 from servers import Cluster
@@ -25,9 +25,8 @@ def started(backend: Backend) -> Iterator[Subject]:
     """One member is enough, because each applies the same entries."""
     with Cluster(members=1, controllers="*", profile=partial(all_features, backend)) as cluster:
         subject = Subject(cluster, backend)
-        with closing(subject.client):
-            fixtures.install(subject)
-            yield subject
+        fixtures.install(subject)
+        yield subject
 
 
 def all_cells(kinds: dict[str, Kind]) -> list[Cell]:

@@ -1,17 +1,15 @@
 """A cluster under measurement, and what a cell can do with it."""
 
 import itertools
-import json
 import subprocess
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Callable, Container, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from http import HTTPStatus
+from http.client import HTTPResponse
 from typing import Any, NamedTuple
 
-from aging.client import Client, RequestFailed
-from connection import Connection, Request, Response
-from servers import KUORUM, TOKEN, Cluster, launcher
+from servers import KUORUM, Cluster
+from testbed import Bulk, Request, RequestFailed, Response, SetupError, until
 
 from matrix import clock
 from matrix.backend import Backend
@@ -19,7 +17,6 @@ from matrix.flags import DEVELOPER
 from matrix.kinds import Kind
 from matrix.objects import SHARED, manifest, merged, name_for
 
-MERGE_PATCH = "application/merge-patch+json"
 # Concurrent writes share Raft entries, which makes filling a cluster several times as fast.
 BULK_CONNECTIONS = 64
 WAIT_SECONDS = 20
@@ -37,23 +34,11 @@ class Cell(NamedTuple):
     run: Callable[["Subject"], None]
 
 
-class PromptClient(Client):
-    """Retries only to replace a connection that was closed for being idle."""
-
-    def is_transient(self, status: int) -> bool:
-        return status == HTTPStatus.SERVICE_UNAVAILABLE and self.connection is None
-
-
-def request(method: str, path: str, body: Any = None) -> Request:
-    content = b"" if body is None else json.dumps(body).encode()
-    return Request(method, path, content, MERGE_PATCH if method == "PATCH" else "application/json")
-
-
 class Subject:
     def __init__(self, cluster: Cluster, backend: Backend) -> None:
         self.cluster = cluster
         self.backend = backend
-        self.client = PromptClient(cluster)
+        self.client = cluster.client
         self.numbers = itertools.count()
 
         self.kinds: dict[str, Kind] = {}
@@ -85,25 +70,24 @@ class Subject:
     def creation(self, resource: str, word: str, changes: Any = None, namespace: str = SHARED) -> Request:
         kind = self.kinds[resource]
         content = merged(manifest(kind, word, namespace, self.owner), changes or {})
-        return request("POST", kind.collection(namespace), content)
+        return Request("POST", kind.collection(namespace), content)
 
-    def exchange(self, sent: Request, token: str = DEVELOPER, tolerated: Iterable[int] = ()) -> Response:
-        self.client.token = token
-        response = self.client.send(sent, list(tolerated))
+    def exchange(self, sent: Request, token: str = DEVELOPER, tolerated: Container[int] = ()) -> Response:
+        response = self.client.require(sent.with_token(token), tolerated)
         self.result_bytes += len(response.body)
         return response
 
     def send(self, method: str, path: str, body: Any = None, token: str = DEVELOPER) -> Any:
-        return json.loads(self.exchange(request(method, path, body), token).body)
+        return self.exchange(Request(method, path, body), token).json
 
     def expect(self, status: int, sent: Request, token: str = DEVELOPER) -> None:
         response = self.exchange(sent, token, [status])
         if response.status != status:
-            raise RequestFailed(f"{sent.method} {sent.path}: {response}, instead of {status}")
+            raise SetupError(f"{sent.line}: {response}, instead of {status}")
 
     def find(self, path: str) -> Any:
-        response = self.exchange(request("GET", path), tolerated=[HTTPStatus.NOT_FOUND])
-        return None if response.status == HTTPStatus.NOT_FOUND else json.loads(response.body)
+        response = self.exchange(Request("GET", path), tolerated=[HTTPStatus.NOT_FOUND])
+        return None if response.status == HTTPStatus.NOT_FOUND else response.json
 
     def create(self, resource: str, changes: Any = None, *, word: str = "", namespace: str = SHARED) -> str:
         """Returns the new object's path."""
@@ -113,7 +97,7 @@ class Subject:
 
     def remove(self, path: str) -> None:
         """Deletes an object if it exists, and waits for its finalizers."""
-        self.exchange(request("DELETE", f"{path}?gracePeriodSeconds=0"), tolerated=[HTTPStatus.NOT_FOUND])
+        self.exchange(Request("DELETE", f"{path}?gracePeriodSeconds=0"), tolerated=[HTTPStatus.NOT_FOUND])
         self.wait_until_gone(path)
 
     @contextmanager
@@ -133,40 +117,30 @@ class Subject:
             clock.settle(self.cluster.pids)
             return holds(self.find(path))
 
-        launcher.until(f"the controllers have changed {path}", is_reached, WAIT_SECONDS, interval_max=0.5)
+        until(f"the controllers have changed {path}", is_reached, WAIT_SECONDS, interval_max=0.5)
 
     def wait_until_gone(self, path: str) -> None:
         self.wait_until(path, lambda found: found is None)
 
     @contextmanager
-    def connection(self) -> Iterator[Connection]:
-        with closing(Connection(self.cluster.url, self.cluster.tls)) as connection:
-            yield connection
+    def measured_watch(self, path: str) -> Iterator[HTTPResponse]:
+        """Measures the opening of a watch together with the block, but neither a handshake nor the watch's end."""
+        with self.cluster.new_client() as client, ExitStack() as watch:
+            client.require(Request("GET", "/version"))
+            with self.measured():
+                yield watch.enter_context(client.stream(Request("GET", path).with_token(DEVELOPER)))
 
     def send_all(self, requests: Iterable[Request]) -> None:
         """Sends requests concurrently, as an administrator."""
-        waiting = deque[tuple[Connection, Request]]()
-
-        def receive_oldest() -> Connection:
-            connection, sent = waiting.popleft()
-            response = connection.receive()
-            if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-                raise RequestFailed(f"{sent.method} {sent.path}: {response}")
-            return connection
-
-        with ExitStack() as stack:
-            for sent in requests:
-                is_full = len(waiting) == BULK_CONNECTIONS
-                connection = receive_oldest() if is_full else stack.enter_context(self.connection())
-                connection.send(sent, TOKEN)
-                waiting.append((connection, sent))
-            while waiting:
-                receive_oldest()
+        with Bulk(self.client, BULK_CONNECTIONS) as bulk:
+            for request, response in bulk.send_all(requests):
+                if not response.ok:
+                    raise RequestFailed(request, response)
 
     def ctl(self, *arguments: object) -> None:
         command = [str(word) for word in (KUORUM, "ctl", "--cluster-dir", self.cluster.directory, *arguments)]
         environment = {"KUBECONFIG": str(self.cluster.kubeconfig), "TMPDIR": str(self.cluster.directory)}
         done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, check=False)
         if done.returncode:
-            raise RequestFailed(f"{' '.join(command[1:])}: {(done.stderr or done.stdout).decode().strip()}")
+            raise SetupError(f"{' '.join(command[1:])}: {(done.stderr or done.stdout).decode().strip()}")
         self.result_bytes += len(done.stdout)

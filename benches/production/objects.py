@@ -1,13 +1,12 @@
 """The policies, bindings, quotas and nodes of a production cluster, and the changes that come with its age."""
 
 import base64
-import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
-from urllib.error import HTTPError
 
-from servers import OwnServer, launcher
+from servers import OwnServer
+from testbed import Request, until
 
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
@@ -34,7 +33,7 @@ LIMITS = [{"type": "Container", "default": {"cpu": "1"}, "max": {"cpu": "8", "me
 
 
 def create(server: OwnServer, path: str, name: str, **fields: Any) -> None:
-    server.request(path, {"metadata": {"name": name}, **fields})
+    server.client.call("POST", path, {"metadata": {"name": name}, **fields})
 
 
 def bind(server: OwnServer, path: str, name: str, role: str, namespace: str, account: str) -> None:
@@ -91,21 +90,20 @@ def configure_rbac(server: OwnServer) -> None:
 def wait_for_policies(server: OwnServer) -> None:
     """kube-apiserver loads policies once a second."""
     service = {"metadata": {"name": "denied"}, "spec": {"type": "NodePort", "ports": [{"port": 80}]}}
+    request = Request("POST", "/api/v1/namespaces/probe/services?dryRun=All", service)
 
     def is_denied() -> bool:
-        try:
-            server.request("/api/v1/namespaces/probe/services?dryRun=All", service)
-        except HTTPError as error:
-            return b"ValidatingAdmissionPolicy" in error.read()
-        return False
+        return b"ValidatingAdmissionPolicy" in server.client.send(request).body
 
-    launcher.until("the admission policies are in force", is_denied, interval=0.1)
+    until("the admission policies are in force", is_denied, interval=0.1)
 
 
 def configure_cluster(server: OwnServer, webhooks_url: str) -> None:
     configure_admission(server, webhooks_url)
     configure_rbac(server)
-    server.request("/api/v1/namespaces", {"metadata": {"name": "probe", "labels": WORKLOADS["matchLabels"]}})
+    server.client.call(
+        "POST", "/api/v1/namespaces", {"metadata": {"name": "probe", "labels": WORKLOADS["matchLabels"]}}
+    )
     wait_for_policies(server)
 
 
@@ -114,12 +112,12 @@ def configure_namespace(server: OwnServer, namespace: str) -> None:
     labels = {f"pod-security.kubernetes.io/{mode}": level for mode, level in POD_SECURITY.items()}
     for name in namespace, f"{namespace}-overflow":
         path = f"/api/v1/namespaces/{name}"
-        server.request("/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+        server.client.call("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
         create(server, f"{path}/limitranges", "limits", spec={"limits": LIMITS})
         create(server, f"{path}/resourcequotas", "quota", spec={"hard": QUOTA})
         # No controller runs that would do this.
         status = {"hard": QUOTA, "used": dict.fromkeys(QUOTA, "0")}
-        server.request(f"{path}/resourcequotas/quota/status", {"status": status}, "PATCH")
+        server.client.call("PATCH", f"{path}/resourcequotas/quota/status", {"status": status})
     create(server, f"/api/v1/namespaces/{namespace}/serviceaccounts", "controller")
     bind(server, f"{RBAC}/clusterrolebindings", namespace, "controller", namespace, "controller")
     for number in range(NODES):
@@ -127,9 +125,9 @@ def configure_namespace(server: OwnServer, namespace: str) -> None:
 
 
 def patch_all(server: OwnServer, collection: str, suffix: str, patch: Any) -> None:
-    names = [item["metadata"]["name"] for item in json.loads(server.request(collection))["items"]]
+    names = [item["metadata"]["name"] for item in server.client.get(collection)["items"]]
     with ThreadPoolExecutor(4) as clients:
-        list(clients.map(lambda name: server.request(f"{collection}/{name}{suffix}", patch, "PATCH"), names))
+        list(clients.map(lambda name: server.client.call("PATCH", f"{collection}/{name}{suffix}", patch), names))
 
 
 def age(server: OwnServer, namespace: str) -> None:
@@ -141,11 +139,11 @@ def age(server: OwnServer, namespace: str) -> None:
     finalizer = {"metadata": {"finalizers": [f"{GROUP}/cleanup"]}}
     patch_all(server, f"/apis/{GROUP}/v1/namespaces/{namespace}/pools", "?fieldManager=operator", finalizer)
     path = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/pools.{GROUP}"
-    crd = json.loads(server.request(path))
+    crd = server.client.get(path)
     for version in crd["spec"]["versions"]:
         version["storage"] = version["name"] == "v2"
         version["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["paused"] = {"type": "boolean"}
-    server.request(path, crd, "PUT")
+    server.client.call("PUT", path, crd)
     server.restart_front_end()
     wait_for_policies(server)
     wait_until_idle(server)
@@ -159,4 +157,4 @@ def wait_until_idle(server: OwnServer) -> None:
         time.sleep(1)
         return sum(server.cpu_seconds()) - before < 0.15
 
-    launcher.until("the server is idle", is_idle, interval=0)
+    until("the server is idle", is_idle, interval=0)

@@ -5,8 +5,8 @@ import socket
 import time
 from pathlib import Path
 
-from peer import Processes
 from servers import RELEASE
+from testbed import Processes
 
 PROGRAM = Path(os.environ.get("KUORUM_FLOOR", RELEASE / "kuorum-floor"))
 # As in src/bin/kuorum-floor.rs.
@@ -30,8 +30,7 @@ class Floor:
         self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def start(self, name: str, *ports: int) -> int:
-        self.processes.start(name, PROGRAM, self.processes.directory / name, *ports)
-        process = self.processes.started[name]
+        process = self.processes.start(name, [PROGRAM, self.processes.directory / name, *ports])
         process.wait_until(f"the floor's {name} listens", lambda: "listening" in process.output())
         return process.pid
 

@@ -3,12 +3,11 @@
 import math
 import time
 from collections import defaultdict
-from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from peer import Peer
-from servers import KUORUM, Cluster, Command, Server, launcher, run
+from servers import Command, OwnServer, Server
+from testbed import terminate
 from usage import Interval, means
 
 from quiet.turns import (
@@ -40,13 +39,13 @@ class StackedResult:
 class StackedSubject:
     """A server with a front-end on each member, and what has been measured of it so far."""
 
-    def __init__(self, name: str, server: Cluster | Peer, stack: ExitStack) -> None:
+    def __init__(self, name: str, server: OwnServer) -> None:
         self.name = name
         self.server = server
         self.idle: list[Interval] = []
         self.turns: dict[str, list[Turn]] = defaultdict(list)
 
-        clients = [Server(self.confine_to_own_member(index, stack), []) for index in range(MACHINES)]
+        clients = [Server(self.confine_to_own_member(index), []) for index in range(MACHINES)]
         for client in clients:
             send(client, REQUEST, WARM_UP_REQUESTS, rate=0)
 
@@ -55,20 +54,17 @@ class StackedSubject:
         beside_leader = clients.pop(server.pids[MACHINES:].index(self.leader))
         self.clients = dict(zip(ENTRANCES, (beside_leader, clients[0]), strict=True))
 
-    def confine_to_own_member(self, index: int, stack: ExitStack) -> Path:
+    def confine_to_own_member(self, index: int) -> Path:
         """Restarts a front-end with the URL of one member, and returns its kubeconfig."""
         server = self.server
-        members = [f"https://127.0.0.1:{server.base_port + 101 + each}" for each in range(MACHINES)]
+        members = [server.stack.url(member) for member in server.stack.members]
         command = Command.of(server.pids[index])
         command.words = [word.replace(",".join(members), members[index]) for word in command.words]
 
-        launcher.terminate(server.pids[index])
-        url = f"https://127.0.0.1:{server.base_port + 1 + index}"
-        stack.enter_context(server.start_successor(index, command, {})).wait_for_url(f"{url}/readyz", server.tls)
-
-        kubeconfig = server.directory / f"stacked-{index}"
-        run(KUORUM, "kubeconfig", "--pki-dir", server.directory / "pki", "--server", url, "--output", kubeconfig)
-        return kubeconfig
+        terminate(server.pids[index])
+        url = server.stack.url(server.stack.front_ends[index])
+        server.start_successor(index, command, {}).wait_for_url(f"{url}/readyz")
+        return server.directory / f"kubeconfig-{index + 1}"
 
     def take_turn(self, entrance: str, count: int) -> None:
         self.turns[entrance].append(run_turn(self.clients[entrance], self.pids, REQUEST, count, RATE))

@@ -9,8 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from peer import Peer
-from servers import Cluster, Figures, Server
+from servers import Figures, OwnServer, Server
 from usage import Interval, Meter, Usage, means
 
 from quiet import floor
@@ -108,7 +107,7 @@ def run_turn(client: Server, pids: list[int], request: str, count: int, rate: in
     return run(1 + count) - short
 
 
-def check_leader(name: str, server: Cluster | Peer, leader: int) -> None:
+def check_leader(name: str, server: OwnServer, leader: int) -> None:
     if server.leader() != leader:
         sys.exit(f"lone: the store of {name} has changed its leader; is the machine idle?")
 
@@ -121,7 +120,7 @@ class Metered(Protocol):
 class Subject:
     """A server, and what has been measured of it so far."""
 
-    def __init__(self, name: str, server: Cluster | Peer) -> None:
+    def __init__(self, name: str, server: OwnServer) -> None:
         self.name = name
         self.server = server
         self.idle: list[Interval] = []

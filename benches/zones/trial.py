@@ -10,14 +10,14 @@ import time
 import traceback
 from collections import Counter
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 
-from peer import READY_SECONDS
-from servers import run
+from servers import PLAIN_FLAGS, run
+from testbed import START_SECONDS, TOKEN, Client, Request, retries
+from testbed.stack import BALANCER
 
 from zones import workload
-from zones.client import Client
 from zones.dependencies import Mocks
 from zones.metrics import REQUEST_SECONDS, Metrics, Observations, have_recovered, summarize
 from zones.network import Network
@@ -30,6 +30,7 @@ WARM_UP_SECONDS = 3
 RECOVERY_SECONDS_MIN, RECOVERY_SECONDS_MAX = 3, 20
 # Gives a measurement precedence over the stacks that are starting.
 NICENESS = -15
+DIALS_MAX = 100
 
 
 def spawn(function: Callable[..., object], *arguments: object) -> None:
@@ -66,12 +67,22 @@ class Trial:
         with lock.open("w") as file:
             if self.stack.is_peer:
                 fcntl.flock(file, fcntl.LOCK_EX)
-            self.stack.start_front_ends()
+            self.stack.start_front_ends(PLAIN_FLAGS)
         os.setpriority(os.PRIO_PGRP, 0, NICENESS)
         self.stack.place_leader()
 
     def connect(self, front_end: str) -> Client:
-        return Client(self.stack.base_port, self.stack.tls, front_end)
+        """The first connection leads to this front-end. The balancer chooses for all later ones."""
+        url = self.stack.url(BALANCER)
+        # The balancer prefers the front-end with fewer connections, so the wrong ones stay open meanwhile.
+        with ExitStack() as wrong:
+            for _ in range(DIALS_MAX):
+                client = Client(url, front_end, retries=retries.like_client_go, timeout=workload.TIMEOUT_SECONDS)
+                if client.send(Request("GET", "/version")).ok:
+                    client.token = TOKEN
+                    return client
+                wrong.enter_context(client)
+        sys.exit(f"the balancer sends no connection to {front_end}")
 
     def start_clients(self) -> None:
         workload.create_objects(self.connect(FRONT_ENDS[0]), FRONT_ENDS)
@@ -101,13 +112,13 @@ class Trial:
         for dependent in dependents:
             spawn(workload.depend, *dependent)
         for _, request, served in dependents:
-            if not served.wait(READY_SECONDS):
+            if not served.wait(START_SECONDS):
                 sys.exit(f"{request['path']} was not served before the first fault")
 
     def warm_up(self) -> None:
         self.links.is_delayed = True
         time.sleep(WARM_UP_SECONDS)
-        if not self.stack.leads(MEMBERS[self.scenario.leader - 1]):
+        if self.stack.leader() != MEMBERS[self.scenario.leader - 1]:
             sys.exit("the leader has changed before the first fault")
         is_disturbed = any(seen.failures or seen.relists or seen.lost_leaderships for seen in self.groups)
         if is_disturbed or not have_recovered(self.groups, time.monotonic() - WARM_UP_SECONDS):

@@ -6,15 +6,15 @@ import math
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
-from http import HTTPStatus
 from itertools import count
 from pathlib import Path
 from typing import Any
 
-from zones.client import TIMEOUT_SECONDS, Client, Failed
+from testbed import Client, Reflector, Request, RequestFailed
+
 from zones.metrics import REQUEST_SECONDS, Observations, Write
 
 POD = json.loads((Path(__file__).resolve().parents[1] / "manifests/pod.json").read_text())
@@ -24,9 +24,8 @@ LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 LEASE = "faults"
 # The defaults of kube-controller-manager.
 LEASE_SECONDS, RENEW_SECONDS, RETRY_SECONDS = 15, 10, 2
-# The reflector's backoff, with the mean of its jitter.
-BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 1.2, 45
-WATCH_SECONDS = 300
+# That of the controllers' leader election.
+TIMEOUT_SECONDS = 5
 DEPENDENT_SECONDS = 1
 
 
@@ -49,8 +48,8 @@ def create_large_object(client: Client, kilobytes: int, timeout: float, seen: Ob
     text = base64.b64encode(os.urandom(kilobytes * 750)).decode()
     body = {"metadata": {"generateName": "large-"}, "data": {"text": text}}
     try:
-        client.call("POST", f"{NAMESPACE}/configmaps", body, timeout)
-    except Failed as failure:
+        client.require(Request("POST", f"{NAMESPACE}/configmaps", body), timeout=timeout)
+    except RequestFailed as failure:
         seen.fail(time.monotonic(), failure)
 
 
@@ -60,7 +59,7 @@ def repeat(request: Callable[[], object], seen: Observations) -> None:
         began = time.monotonic()
         try:
             request()
-        except Failed as failure:
+        except RequestFailed as failure:
             seen.fail(began, failure)
         sleep_until(began + REQUEST_SECONDS)
 
@@ -82,9 +81,9 @@ def depend(client: Client, request: dict[str, Any], served: threading.Event) -> 
     """Repeats a request that needs a dependency. It may fail, so it only adds load, and sets `served` if it succeeds."""
     while True:
         body = json.loads(json.dumps(request["body"]).replace("$NAME", os.urandom(8).hex()))
-        with suppress(Failed):
-            response = client.call("POST" if body else "GET", request["path"], body)
-            if request["expected"] in json.dumps(response, separators=(",", ":")):
+        with suppress(RequestFailed):
+            response = client.require(Request("POST" if body else "GET", request["path"], body))
+            if request["expected"] in json.dumps(json.loads(response.body), separators=(",", ":")):
                 served.set()
         time.sleep(DEPENDENT_SECONDS)
 
@@ -102,62 +101,29 @@ def write(client: Client, name: str, seen: Observations) -> None:
     repeat(patch, seen)
 
 
-class Informer:
-    """Resumes and lists again by the rules of client-go's reflector."""
-
+class Informer(Reflector):
     def __init__(self, client: Client, seen: Observations) -> None:
-        self.client, self.seen = client, seen
-        self.version, self.backoff = "0", BACKOFF_SECONDS_MIN
+        super().__init__(client, PODS)
+        self.seen = seen
 
-    def run(self) -> None:
-        while True:
-            try:
-                self.list_pods()
-            except Failed as failure:
-                if failure.status == HTTPStatus.GONE or "Too large resource version" in str(failure):
-                    self.version = ""
-                    continue
-            else:
-                while self.watch():
-                    pass
-                self.seen.relists += 1
-            self.back_off()
-
-    def back_off(self) -> None:
-        time.sleep(self.backoff)
-        self.backoff = min(2 * self.backoff, BACKOFF_SECONDS_MAX)
-
-    def list_pods(self) -> None:
-        self.advance(self.client.call("GET", f"{PODS}?resourceVersion={self.version}", timeout=WATCH_SECONDS))
-
-    def advance(self, resource: Any) -> None:
-        self.version = str(revision(resource))
+    def apply(self, event_type: str, resource: Any) -> None:
         self.seen.progress.append((time.monotonic(), revision(resource)))
 
-    def watch(self) -> bool:
-        """Returns whether the next watch may resume without a list."""
-        began = time.monotonic()
-        try:
-            # The reflector takes a watch that ends at once and without an event for an error.
-            return self.receive() > 0 or time.monotonic() - began >= 1
-        except Failed as failure:
-            if failure.status != HTTPStatus.TOO_MANY_REQUESTS:
-                return False
-            self.back_off()
-            return True
+    def replace(self, listing: Any) -> None:
+        self.seen.progress.append((time.monotonic(), revision(listing)))
 
-    def receive(self) -> int:
-        query = f"watch=true&allowWatchBookmarks=true&timeoutSeconds={WATCH_SECONDS}&resourceVersion={self.version}"
-        events, received = self.client.watch(f"{PODS}?{query}", WATCH_SECONDS), 0
+    def receive(self, request: Request, events: Iterator[Any]) -> int:
         self.seen.watches.append((opened := time.monotonic(), math.inf))
         try:
-            for received, event in enumerate(events, 1):
-                if event["type"] == "ERROR":
-                    raise Failed(event["object"].get("code"), event["object"].get("message"))
-                self.advance(event["object"])
-            return received
+            return super().receive(request, events)
         finally:
             self.seen.watches[-1] = opened, time.monotonic()
+
+    def recover(self, failure: RequestFailed) -> None:
+        was_watching = not self.must_list
+        super().recover(failure)
+        if was_watching and self.must_list:
+            self.seen.relists += 1
 
 
 class Candidate:
@@ -206,8 +172,8 @@ class Candidate:
         if (timeout := min(TIMEOUT_SECONDS, deadline - time.monotonic())) <= 0:
             return False
         try:
-            lease = self.client.call(method, f"{LEASES}/{LEASE}", body, timeout)
-        except Failed:
+            lease = self.client.require(Request(method, f"{LEASES}/{LEASE}", body), timeout=timeout).json
+        except RequestFailed:
             return False
         if not self.lease or lease["spec"] != self.lease["spec"]:
             self.changed_at = time.monotonic()

@@ -1,13 +1,15 @@
 """A cluster with two front-ends, and HTTPS servers behind its Services. For a network namespace: see backends.rs."""
-import base64, http.client, http.server, itertools, json, os, re, shutil, socket, ssl, subprocess, sys, tempfile, threading
+import base64, http.server, itertools, json, os, re, socket, ssl, subprocess, sys, threading
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
 sys.path[:0] = str(TESTS / "oracle"), str(TESTS / "support")
-from launcher import BASE_PORT as BALANCER, LocalCluster, until  # noqa: E402
+import testbed  # noqa: E402
+from testbed import until  # noqa: E402
 from oracle import certificate  # noqa: E402
 
 ADDRESS = "10.99.0.1"
+BALANCER = 16443
 TOKEN = "secret-of-ann"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 # client-go logs this if the empty first message of a WebSocket arrives before it has created its streams.
@@ -19,23 +21,24 @@ class Cluster:
         """`$DIR` in flags and files is where the files, and the backends' `ca.crt`, are."""
         outside = subprocess.check_output(["ip", "route", "show", "default"])
         assert not outside, "run this in a network namespace that leads nowhere"
-        self.dir = Path(tempfile.mkdtemp(prefix="kuorum-backends-"))
+        self.stack = testbed.KuorumStack(os.environ["KUORUM_BIN"], front_ends=2, members=stores)
+        self.stack.base_port = BALANCER
+        self.dir, self.pid = self.stack.directory, self.stack.pid
         self.routes_to_endpoints = "--enable-aggregator-routing" in flags
-        self.tls = ssl._create_unverified_context()
+        self.tls = testbed.tls_context()
         (self.dir / "tokens.csv").write_text(f'{TOKEN},ann,ann-uid,"system:masters"\n')
         certificate(self.dir, "ca")
         self.ca_bundle = base64.b64encode((self.dir / "ca.crt").read_bytes()).decode()
         for name, content in files.items():
             (self.dir / name).write_text(json.dumps(content).replace("$DIR", str(self.dir)))
         flags = [flag.replace("$DIR", str(self.dir)) for flag in flags]
-        self.processes = LocalCluster(self.dir, members=stores, flags=[f"--token-auth-file={self.dir}/tokens.csv", *flags])
-        self.pid = self.processes.pid
+        self.stack.up([f"--token-auth-file={self.dir}/tokens.csv", *flags])
         until("the default account", lambda: self.call("GET", "/api/v1/namespaces/default/serviceaccounts/default")[0] == 200)
 
     def stop(self):
-        self.processes.stop()
+        self.stack.down()
         logs = "".join(log.read_text() for log in self.dir.glob("*.log"))
-        shutil.rmtree(self.dir)
+        self.stack.close()
         assert "panicked" not in logs and TOKEN not in logs, logs
 
     def memory_mb(self, field="VmRSS"):
@@ -43,13 +46,9 @@ class Cluster:
         return int(status.split(field + ":")[1].split()[0]) / 1024
 
     def call(self, method, path, body=None, front_end=1, headers={}):
-        connection = http.client.HTTPSConnection("127.0.0.1", BALANCER + front_end, context=self.tls, timeout=60)
-        media = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        connection.request(method, path, body and json.dumps(body), {"Authorization": f"Bearer {TOKEN}", "Content-Type": media, **headers})
-        answer = connection.getresponse()
-        data = answer.read()
-        connection.close()
-        return answer.status, json.loads(data) if data.startswith(b"{") else data.decode()
+        with testbed.Client(f"https://127.0.0.1:{BALANCER + front_end}", TOKEN) as client:
+            answer = client.send(testbed.Request(method, path, body, accept="*/*", headers=tuple(headers.items())))
+        return answer.status, answer.body.decode() if answer.json is None else answer.json
 
     def ok(self, *request, **options):
         code, answer = self.call(*request, **options)

@@ -3,8 +3,8 @@
 import os
 import re
 import subprocess
-from urllib.request import ProxyHandler, build_opener
 
+from ..support.testbed import fetch
 from . import images, workload
 from .machines import NODES
 from .shell import ENVIRONMENT, OUT, WAIT_SECONDS, Failure, expect, render, run
@@ -51,7 +51,8 @@ def _download(port_forward: str) -> bytes:
             address = re.match(r"Forwarding from (\S+)", process.stdout.readline())
             if not address:
                 raise Failure(f"`{port_forward}` does not listen")
-            with build_opener(ProxyHandler({})).open(f"http://{address[1]}/file", timeout=WAIT_SECONDS) as response:
-                return bytes(response.read())
+            response = fetch(f"http://{address[1]}/file", timeout=WAIT_SECONDS)
+            expect(response.ok, f"`{port_forward}` gives {response}")
+            return response.body
         finally:
             process.terminate()

@@ -9,7 +9,7 @@ from pathlib import Path
 from string import Template
 from typing import Any, TypeVar
 
-from ..support.launcher import SetupError, until_none
+from ..support.testbed import SetupError, until_none
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]

@@ -1,17 +1,14 @@
-"""A small client of the Kubernetes API, and the wait for a condition."""
+"""Calls the API by the names of resources, and has the wait for a condition."""
 
-import json
 import sys
-import threading
 import time
 from functools import partial
 from pathlib import Path
 
-import requests
-from kubernetes import client, config
+import yaml
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
-import launcher
+import testbed
 
 # Long enough for the slowest test machine. A passing test never reaches it.
 TIMEOUT_SECONDS = 120
@@ -37,7 +34,7 @@ VERSIONS = {
     for resource in resources.split()
 }
 
-until_none = partial(launcher.until_none, seconds=TIMEOUT_SECONDS, interval=POLL_SECONDS)
+until_none = partial(testbed.until_none, seconds=TIMEOUT_SECONDS, interval=POLL_SECONDS)
 
 
 def wait_until_stable(what, find_problems):
@@ -59,24 +56,11 @@ def path(resource, namespace="", name="", version=None):
 
 
 class Api:
-    def __init__(self, kubeconfig):
-        self.settings = client.Configuration()
-        config.load_kube_config(kubeconfig, client_configuration=self.settings)
-        self.threads = threading.local()
-
-    def request(self, method, target, **options):
-        if not hasattr(self.threads, "session"):
-            session = self.threads.session = requests.Session()
-            session.trust_env = False
-            session.verify, session.cert = self.settings.ssl_ca_cert, (self.settings.cert_file, self.settings.key_file)
-        return self.threads.session.request(method, self.settings.host + target, **options)
-
-    def call(self, method, target, body=None, tolerated=()):
-        """Returns the response's object, or None for a tolerated status code."""
-        headers = {"Content-Type": "application/merge-patch+json"} if method == "PATCH" else {}
-        response = self.request(method, target, json=body, headers=headers, timeout=TIMEOUT_SECONDS)
-        assert response.ok or response.status_code in tolerated, f"{method} {target}: {response.text}"
-        return response.json() if response.ok else None
+    def __init__(self, directory):
+        """The directory is that of `deploy/local/up`."""
+        url = yaml.safe_load((directory / "kubeconfig-1").read_text())["clusters"][0]["cluster"]["server"]
+        self.client = testbed.Client(url, tls=testbed.tls_context(directory / "pki/admin"), timeout=TIMEOUT_SECONDS)
+        self.call = self.client.call
 
     def create(self, resource, namespace, name, metadata=None, **fields):
         return self.call("POST", path(resource, namespace), {"metadata": {"name": name, **(metadata or {})}, **fields})
@@ -92,10 +76,3 @@ class Api:
 
     def delete(self, resource, namespace, name):
         self.call("DELETE", path(resource, namespace, name), {"propagationPolicy": "Background"})
-
-    def watch(self, resource):
-        """Yields each version of each object for ever. After a reconnection, it yields the current ones again."""
-        while True:
-            for line in self.request("GET", path(resource) + "?watch=1", stream=True).iter_lines(chunk_size=None):
-                if line and (event := json.loads(line))["type"] in ("ADDED", "MODIFIED"):
-                    yield event["object"]

@@ -1,10 +1,8 @@
 """Simulates what is outside of the control plane, and records what happens to it: nodes with kubelets, and disks."""
 
-import _thread
-import threading
 from collections import namedtuple
 
-from api import path
+from api import path, testbed
 
 NODES = ["node-1", "node-2", "node-3"]
 PROVISIONER = "disks.example.com"
@@ -27,58 +25,53 @@ def completion_index(pod):
     return pod["metadata"].get("annotations", {}).get("batch.kubernetes.io/job-completion-index", "")
 
 
-def follow(api, resource, handle):
-    def run():
-        try:
-            for found in api.watch(resource):
-                handle(found)
-        finally:
-            # The test would otherwise wait for this thread's work until it times out.
-            _thread.interrupt_main()
-
-    threading.Thread(target=run, daemon=True).start()
-
-
-class Kubelets:
-    """Runs and removes pods. The tag of the image says what becomes of one: see `status_of`."""
-
+class Nodes:
     def __init__(self, api):
-        self.api = api
         self.started = []
         for name in NODES:
-            capacity = {"cpu": "100", "memory": "100Gi", "pods": "500"}
-            status = {"capacity": capacity, "conditions": [{"type": "Ready", "status": "True"}]}
-            api.create("nodes", "", name, {"labels": {"kubernetes.io/hostname": name}}, status=status)
+            Kubelet(api.client, name, self.started).start()
             api.patch("nodes", "", name, spec={"taints": None})
-        follow(api, "pods", self.sync)
-
-    def sync(self, pod):
-        metadata = pod["metadata"]
-        target = path("pods", metadata["namespace"], metadata["name"])
-        if "nodeName" not in pod["spec"]:
-            return
-        is_deleted, has_ended = "deletionTimestamp" in metadata, pod["status"]["phase"] in ("Succeeded", "Failed")
-        if is_deleted and has_ended:
-            options = {"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}}
-            self.api.call("DELETE", target, options, OUTDATED)
-        elif is_deleted:
-            self.report(target, metadata, {"phase": "Failed"})
-        elif "startTime" not in pod["status"]:
-            self.started.append(container_of(pod))
-            self.report(target, metadata, status_of(pod))
-
-    def report(self, target, metadata, status):
-        patch = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": status}
-        self.api.call("PATCH", f"{target}/status", patch, OUTDATED)
 
 
-def status_of(pod):
-    tag, now = container_of(pod).image.split(":")[1], pod["metadata"]["creationTimestamp"]
-    phases = {"missing": "Pending", "succeeds": "Succeeded", "fails": "Failed"}
-    phase = "Succeeded" if tag == "last-index-hangs" and completion_index(pod) != "2" else phases.get(tag, "Running")
-    is_ready = phase == "Running" and tag != "unready"
-    conditions = [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}]
-    return {"phase": phase, "startTime": now, "conditions": conditions}
+class Kubelet(testbed.Kubelet):
+    """The tag of the image says what becomes of a pod."""
+
+    def __init__(self, client, name, started):
+        super().__init__(client, name)
+        self.started = started
+
+    def start_pod(self, pod):
+        container = container_of(pod)
+        self.started.append(container)
+
+        tag = container.image.split(":")[1]
+        phase = {"missing": "Pending", "succeeds": "Succeeded", "fails": "Failed"}.get(tag, "Running")
+        if tag == "last-index-hangs" and completion_index(pod) != "2":
+            phase = "Succeeded"
+        self.report(pod, phase, is_ready=phase == "Running" and tag != "unready")
+
+    def stop_pod(self, pod):
+        if pod["status"]["phase"] in ("Succeeded", "Failed"):
+            super().stop_pod(pod)
+        else:
+            self.report(pod, "Failed")
+
+
+class Follower(testbed.Reflector):
+    """Passes each version of each object to `handle`. A request that fails ends the test."""
+
+    def __init__(self, api, resource, handle):
+        super().__init__(api.client, path(resource))
+        self.handle = handle
+
+    def apply(self, event_type, resource):
+        if event_type in ("ADDED", "MODIFIED"):
+            self.handle(resource)
+
+    def recover(self, failure):
+        if failure.request.method != "GET":
+            raise failure
+        super().recover(failure)
 
 
 class Disks:
@@ -89,8 +82,8 @@ class Disks:
         self.created, self.deleted = set(), set()
         for policy in ["Retain", "Delete"]:
             api.create("storageclasses", "", policy.lower(), provisioner=PROVISIONER, reclaimPolicy=policy)
-        follow(api, "persistentvolumeclaims", self.provision)
-        follow(api, "persistentvolumes", self.reclaim)
+        Follower(api, "persistentvolumeclaims", self.provision).start()
+        Follower(api, "persistentvolumes", self.reclaim).start()
 
     def provision(self, claim):
         metadata, spec = claim["metadata"], claim["spec"]

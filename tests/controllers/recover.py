@@ -16,8 +16,8 @@ import sys
 from pathlib import Path
 
 from advice import follow_advice
-from api import Api, launcher, until_none, wait_until_stable
-from machines import Disks, Kubelets, container_of
+from api import Api, testbed, until_none, wait_until_stable
+from machines import Disks, Nodes, container_of
 from shop import MISTAKES, PRIORITY_CLASS, Shop, define_databases, retire_first_version
 from state import differences, objects_of, summarize
 
@@ -54,8 +54,8 @@ def control_plane(directory):
     with contextlib.ExitStack() as stack:
         for name, flags in programs.items():
             program = Path(os.environ["KUORUM_TOOLS"], "kubernetes/bin", name)
-            command = [*launcher.component_command(program, directory / "kubeconfig-1"), "--kube-api-qps=500", *flags]
-            stack.enter_context(launcher.Process(command, directory / f"{name}.txt"))
+            command = [*testbed.component_command(program, directory / "kubeconfig-1"), "--kube-api-qps=500", *flags]
+            stack.enter_context(testbed.Process(command, directory / f"{name}.txt"))
         yield
 
 
@@ -151,7 +151,7 @@ class Incident:
         return {container_of(pod) for pod in pods if pod["status"]["phase"] in ("Pending", "Running")}
 
 
-def run(api, shops, seed, kubelets, disks):
+def run(api, shops, seed, nodes, disks):
     for step in [Shop.install, Shop.begin_rollouts, Shop.halt_rollouts]:
         for shop in shops:
             step(shop)
@@ -168,7 +168,7 @@ def run(api, shops, seed, kubelets, disks):
     for incident in incidents:
         incident.delete_objects(quotas=True)
 
-    starts, created, deleted = len(kubelets.started), set(disks.created), set(disks.deleted)
+    starts, created, deleted = len(nodes.started), set(disks.created), set(disks.deleted)
     for incident in incidents:
         incident.recover()
     wait_until_stable(
@@ -177,7 +177,7 @@ def run(api, shops, seed, kubelets, disks):
     )
     assert disks.deleted == deleted, f"the recovery has had disks deleted: {disks.deleted - deleted}"
     assert disks.created == created, f"the recovery has had empty disks created: {disks.created - created}"
-    started = set(kubelets.started[starts:])
+    started = set(nodes.started[starts:])
     assert started, "the recovery has started nothing"
     unexpected = started.difference(*(incident.running_containers() for incident in incidents))
     assert not unexpected, f"the recovery has started what was not running: {sorted(unexpected)}"
@@ -187,15 +187,15 @@ def run(api, shops, seed, kubelets, disks):
 def main():
     directory, seed = Path(sys.argv[1]), int(os.environ["KUORUM_SEED"])
     kubeconfig = os.environ["KUBECONFIG"] = str(directory / "kubeconfig-1")
-    api = Api(kubeconfig)
+    api = Api(directory)
     api.create("priorityclasses", "", PRIORITY_CLASS, value=1)
     # The garbage collector looks for new resources only twice a minute, so the CRD is upgraded before it starts.
     define_databases(api, {"v1alpha1": True})
     shops = [Shop(api, kubeconfig, namespace) for namespace in ["whole", "at-once", "one-by-one"]]
     define_databases(api, {"v1alpha1": False, "v1": True})
     with control_plane(directory):
-        kubelets, disks = Kubelets(api), Disks(api)
-        run(api, shops, seed, kubelets, disks)
+        nodes, disks = Nodes(api), Disks(api)
+        run(api, shops, seed, nodes, disks)
         follow_advice(api, disks)
 
 

@@ -5,7 +5,7 @@ import asyncio
 from pathlib import Path
 
 import helm_sdkpy as helm
-from api import path, until_none
+from api import path, testbed, until_none
 from machines import container_of
 
 CRD = "databases.example.com"
@@ -94,7 +94,7 @@ def define_databases(api, versions):
         api.create("customresourcedefinitions", "", CRD, spec=spec)
 
     def is_served(version):
-        return api.request("GET", path("databases", version=f"example.com/{version}")).ok
+        return api.client.send(testbed.Request("GET", path("databases", version=f"example.com/{version}"))).ok
 
     until_none("the CRD's versions", lambda: [v for v, served in versions.items() if is_served(v) != served])
 

@@ -24,14 +24,14 @@ from functools import partial
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
-import launcher
+import testbed
 
 CHART = Path(__file__).resolve().parents[2] / "deploy/helm/kuorum"
 NAMESPACE = f"kuorum-test-{uuid.uuid4().hex[:6]}"
 MEMBERS = [f"kuorum-store-{ordinal}" for ordinal in range(3)]
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
-until = partial(launcher.until, seconds=300, interval=2)
+until = partial(testbed.until, seconds=300, interval=2)
 
 
 def run(*command, code=0, **options):

@@ -1,11 +1,11 @@
 """Servers under the names kube-apiserver and etcd, with certificates that are not kuorum's. See deployments.rs."""
-import os, ssl, subprocess, sys, tempfile, unittest, urllib.error, urllib.request
+import os, subprocess, sys, tempfile, unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/backends"))
 from harness import BALANCER, TOKEN, Cluster, until  # noqa: E402, F401
-from launcher import Process, dev_command  # noqa: E402, F401
+from testbed import Process, dev_command, fetch  # noqa: E402, F401
 
 KUORUM = os.environ["KUORUM_BIN"]
 
@@ -18,14 +18,8 @@ def run(*command, code=0, **options):
 
 def get(url):
     """Status and text, as a probe gets them; status 0 without a connection."""
-    handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=ssl._create_unverified_context())
-    try:
-        with urllib.request.build_opener(*handlers).open(url, timeout=10) as answer:
-            return answer.status, answer.read().decode()
-    except urllib.error.HTTPError as refusal:
-        return refusal.code, refusal.read().decode()
-    except OSError:
-        return 0, ""
+    answer = fetch(url, timeout=10)
+    return answer.status, answer.body.decode() if answer.status else ""
 
 
 def issue(path, subject, by=None, hosts=None):

@@ -12,7 +12,7 @@ from pathlib import Path
 from support import BALANCER, KUORUM, ROOT, Case, run, until
 
 # isort: split
-from launcher import LocalCluster  # `support` puts it on the path.
+from testbed import KuorumStack  # `support` puts it on the path.
 
 RELEASE = Path(os.environ["RELEASE_UNDER_TEST"])
 TOOLS = Path(os.environ["KUORUM_TOOLS"])
@@ -110,14 +110,12 @@ class Arm64(Case):
     def three_members(self, binary):
         """Starts a cluster, always in the same directory, and compares the members' data before it stops."""
         directory = self.dir / "cluster"
-        environment = {"KUORUM_BIN": str(binary), "KUORUM_READY_SECONDS": "600"}
-        cluster = LocalCluster(directory, front_ends=1, environment=environment)
-        try:
-            server = f"https://127.0.0.1:{BALANCER + 1}"
-            yield functools.partial(self.kubectl, server, directory / "pki/ca", directory / "pki/admin")
+        with KuorumStack(binary, directory=directory) as stack:
+            stack.base_port = BALANCER
+            stack.environment["KUORUM_READY_SECONDS"] = "600"
+            stack.up()
+            yield functools.partial(self.kubectl, stack.url("apiserver-1"), stack.pki / "ca", stack.pki / "admin")
             run(binary, "ctl", "--cluster-dir", directory, "hashkv", "--cluster")
-        finally:
-            cluster.stop()
 
     def test_a_cluster_moves_from_amd64_and_back(self):
         # The oldest supported glibc, on a CPU with only the first version of the architecture.

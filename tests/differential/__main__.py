@@ -12,12 +12,13 @@ from contextlib import contextmanager
 from itertools import product
 from pathlib import Path
 
-from .client import Server, SetupError
+from ..support.testbed import SetupError
 from .launch import Launcher
 from .lifecycle.old_objects import store_old_objects
 from .pair import Pair
 from .report import Report
 from .runner import SUITES, Run
+from .server import Server
 
 # This suite needs servers of its own, because its objects are written directly into their stores.
 OLD = "old"

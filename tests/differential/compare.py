@@ -3,9 +3,9 @@
 import re
 from collections.abc import Iterator
 
-from .client import Response
 from .documents import Json, dig, members
 from .masks import mask, normalize
+from .server import Response
 
 # The most serious comes first.
 ASPECTS = ["status", "causes", "object", "table", "protobuf", "message", "warnings", "order"]
@@ -15,9 +15,9 @@ Differences = dict[str, list[str]]
 
 
 def compare(reference: Response, candidate: Response) -> Differences:
-    want, got = normalize(reference.raw), normalize(candidate.raw)
-    if reference.code != candidate.code:
-        return {"status": [f"{reference.code} but {candidate.code}: {_messages(got if reference.ok else want)[0]}"]}
+    want, got = normalize(reference.body), normalize(candidate.body)
+    if reference.status != candidate.status:
+        return {"status": [f"{reference.status} but {candidate.status}: {_messages(got if reference.ok else want)[0]}"]}
     found = {"status": [], "warnings": _unmatched(_warnings(reference), _warnings(candidate))}
     if not reference.ok:
         return found | _compare_rejections(want, got)

@@ -22,7 +22,7 @@ class Intended:
             aspect in self.aspects
             and re.search(self.difference, difference)
             and re.search(self.request, str(exchange.request))
-            and re.search(self.reference, exchange.reference.raw.decode(errors="replace"))
+            and re.search(self.reference, exchange.reference.body.decode(errors="replace"))
         )
 
 

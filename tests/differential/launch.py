@@ -3,29 +3,28 @@
 import json
 import os
 import re
-import secrets
 import shutil
-import subprocess
 import tempfile
-from contextlib import ExitStack
 from pathlib import Path
 from signal import SIGKILL, SIGTERM
 
-from ..support.launcher import (
+from ..support.testbed import (
     ISSUER,
     START_SECONDS,
-    LocalCluster,
+    TOKEN,
+    EnvtestStack,
+    KuorumStack,
     Process,
+    SetupError,
     apiserver_flags,
+    command_of,
     component_command,
     dev_command,
-    etcd_command,
-    etcd_settings,
     free_port,
-    free_ports,
+    run,
 )
 from . import gates
-from .client import Server, SetupError
+from .server import Server
 
 COMMON_FLAGS = [
     "--authorization-mode=Node,RBAC",
@@ -44,27 +43,25 @@ CONTROLLER_FRONT_ENDS = ["apiserver-1", "apiserver-2"]
 CLIENT_FRONT_END = "apiserver-3"
 
 
-class Launcher(ExitStack):
+class Launcher(EnvtestStack):
     """The servers end, and their data is removed, when the `with` block ends."""
 
     def __init__(self, gate_setting: str) -> None:
-        super().__init__()
+        directory = tempfile.TemporaryDirectory(dir=_roomy_memory())
+        super().__init__(Path(directory.name))
+        self.push(directory)
         self.gate_setting = gate_setting
-        self.directory = Path(self.enter_context(tempfile.TemporaryDirectory(dir=_roomy_memory())))
-        self.etcd_url = f"http://127.0.0.1:{free_port()}"
-        self.token, tokens = secrets.token_hex(), self.directory / "tokens"
-        tokens.write_text(f"{self.token},admin,admin,system:masters\n")
-        self.flags = [*COMMON_FLAGS, f"--token-auth-file={tokens}"]
+        self.environment = ENVIRONMENT
+        self.flags = [*COMMON_FLAGS, self.token_flag()]
 
     def start_reference(self, kube_apiserver: str, etcd: str) -> Server:
-        self.start_etcd(etcd)
+        self.start_etcd(etcd, {"enable-grpc-gateway": True})
         key = self.directory / "service-accounts.key"
-        run("openssl", "genrsa", "-out", str(key), "2048")
+        run("openssl", "genrsa", "-out", key, 2048)
         return self._serve(
             kube_apiserver,
             *gates.flags(release_of(run(kube_apiserver, "--version")), self.gate_setting),
-            f"--etcd-servers={self.etcd_url}",
-            f"--cert-dir={self.directory / 'certificates'}",
+            *self.front_end_flags(),
             *apiserver_flags(key),
         )
 
@@ -82,26 +79,18 @@ class Launcher(ExitStack):
         # An instrumented binary writes its counters only if it exits normally.
         return self._serve(*command, *gates.flags(release, self.gate_setting), stop=SIGTERM)
 
-    def start_candidate_cluster(self, kuorum: str, reference: Server, controllers: str) -> tuple[LocalCluster, Server]:
+    def start_candidate_cluster(self, kuorum: str, reference: Server, controllers: str) -> tuple[KuorumStack, Server]:
         """Starts two front-ends with controllers, and one without, whose clients outlast any fault of the leader."""
-        run(kuorum, "--version")  # If the program is missing, `up` would take the one on the PATH.
-        base_port = free_ports()
-        cluster = LocalCluster(
-            self.directory / "cluster",
-            base_port=base_port,
-            members=1,
-            front_ends=3,
-            flags=[*self.flags, *CANDIDATE_FLAGS, f"--emulated-version={_served_release(reference)}"],
-            environment={"KUORUM_BIN": kuorum, "KUORUM_CONTROLLERS": controllers, "RUST_MIN_STACK": str(16 << 20)},
-        )
-        self.callback(cluster.stop)
+        cluster = self.enter_context(KuorumStack(kuorum, front_ends=3, members=1, directory=self.directory / "cluster"))
+        cluster.environment = ENVIRONMENT | {"KUORUM_CONTROLLERS": controllers}
+        cluster.up([*self.flags, *CANDIDATE_FLAGS, f"--emulated-version={_served_release(reference)}"])
 
-        command = cluster.command(CLIENT_FRONT_END)
+        command = command_of(cluster.pid(CLIENT_FRONT_END))
         command.remove(f"--controllers={controllers}")
         os.kill(cluster.pid(CLIENT_FRONT_END), SIGTERM)
         cluster.start_again(CLIENT_FRONT_END, [*command, "--controllers=-*"])
 
-        server = Server(f"https://127.0.0.1:{base_port + 3}", self.token)
+        server = Server(cluster.url(CLIENT_FRONT_END), TOKEN)
         server.wait_until("kuorum is ready", lambda server: server.get("/readyz").ok, START_SECONDS)
         return cluster, server
 
@@ -109,41 +98,29 @@ class Launcher(ExitStack):
         """Returns before the controllers run."""
         kubeconfig = {
             "clusters": [{"name": "local", "cluster": {"server": reference.url, "insecure-skip-tls-verify": True}}],
-            "users": [{"name": "admin", "user": {"token": self.token}}],
+            "users": [{"name": "admin", "user": {"token": TOKEN}}],
             "contexts": [{"name": "local", "context": {"cluster": "local", "user": "admin"}}],
             "current-context": "local",
         }
         file = self.directory / "kubeconfig"
         file.write_text(json.dumps(kubeconfig))
 
-        self._spawn(
+        command = [
             *component_command(program, file),
             f"--controllers={','.join(controllers)}",
             f"--service-account-private-key-file={self.directory / 'service-accounts.key'}",
             f"--root-ca-file={self.directory / 'certificates/apiserver.crt'}",
             "--kube-api-qps=10000",
             "--kube-api-burst=10000",
-        )
-
-    def start_etcd(self, etcd: str) -> None:
-        settings = single_member(self.etcd_url) | {"enable-grpc-gateway": True}
-        self._spawn(*etcd_command(etcd, self.directory / "etcd", settings))
+        ]
+        self.start("kube-controller-manager", command)
 
     def _serve(self, program: str, *arguments: str, stop: int = SIGKILL) -> Server:
         port = free_port()
-        process = self._spawn(program, *arguments, f"--secure-port={port}", *self.flags, stop=stop)
-        server = Server(f"https://127.0.0.1:{port}", self.token)
-        wait_until_ready(process, server)
+        command = [program, *arguments, f"--secure-port={port}", *self.flags]
+        server = Server(f"https://127.0.0.1:{port}", TOKEN)
+        wait_until_ready(self.start(Path(program).name, command, stop_signal=stop), server)
         return server
-
-    def _spawn(self, program: str, *arguments: str, stop: int = SIGKILL) -> Process:
-        log = self.directory / f"{Path(program).name}.log"
-        return self.enter_context(Process([program, *arguments], log, environment=ENVIRONMENT, stop_signal=stop))
-
-
-def single_member(client_url: str) -> dict[str, object]:
-    """Returns the settings of an etcd without peers."""
-    return etcd_settings("default", client_url, {"default": f"http://127.0.0.1:{free_port()}"})
 
 
 def wait_until_ready(process: Process, server: Server) -> None:
@@ -158,16 +135,9 @@ def _roomy_memory() -> Path | None:
 def _served_release(server: Server) -> str:
     version = server.get("/version")
     if not version.ok:
-        raise SetupError(f"{server.url} responds {version.code} {version.raw!r}")
+        raise SetupError(f"{server.url} responds {version.status} {version.body!r}")
     return release_of(version.json["gitVersion"])
 
 
 def release_of(version: str) -> str:
     return str(re.findall(r"v(\d+\.\d+)", version)[0])
-
-
-def run(*command: str) -> str:
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
-    if result.returncode:
-        raise SetupError(f"{' '.join(command)} failed:\n{result.stderr}")
-    return result.stdout

@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from .client import Server, SetupError
+from ..support.testbed import SetupError
 from .documents import Json, Path, members
+from .server import Server
 
 # The path, value and schema of a part of an object.
 Part = tuple[Path, Json, Json]
@@ -29,7 +30,7 @@ class Schemas:
     def read(server: Server) -> "Schemas":
         index = server.get("/openapi/v3")
         if not index.ok:
-            raise SetupError(f"{server.url} responds {index.code} to a request for its OpenAPI documents")
+            raise SetupError(f"{server.url} responds {index.status} to a request for its OpenAPI documents")
         paths = [p for p in sorted(index.json["paths"]) if p == "api/v1" or p.startswith("apis/") and p.count("/") == 2]
         responses = (server.get("/openapi/v3/" + path) for path in paths)
         # The index can still name the group of a deleted CRD.

@@ -3,9 +3,10 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .client import MERGE_PATCH, Request, Response, Server, SetupError
+from ..support.testbed import MERGE_PATCH, Request, SetupError
 from .compare import Differences, compare, worst_aspect
 from .documents import dig
+from .server import Response, Server
 
 # Go starts to iterate over a small map at one of eight slots, so 24 attempts miss a given order in 4 % of cases.
 RESENDS = 24
@@ -39,7 +40,7 @@ class Pair:
         """Compares what `ask` gets from each server. `request` describes it for the report."""
         reference, candidate = ask(self.reference), ask(self.candidate)
         exchange = Exchange(request, reference, candidate, compare(reference, candidate))
-        if resend and min(reference.code, candidate.code) >= 400 and worst_aspect(exchange.differences):
+        if resend and min(reference.status, candidate.status) >= 400 and worst_aspect(exchange.differences):
             return self._resend(exchange, ask)
         return exchange
 
@@ -61,7 +62,7 @@ class Pair:
         for server in self.servers:
             response = server.send(request)
             if not response.ok and dig(response.json, ["reason"]) != "AlreadyExists":
-                raise SetupError(f"{server.url} responds {response.code} {response.raw!r} to {request}")
+                raise SetupError(f"{server.url} responds {response.status} {response.body!r} to {request}")
 
     def create_namespace(self, name: str) -> None:
         self.prepare(Request("POST", "/api/v1/namespaces", {"metadata": {"name": name}}))

@@ -76,11 +76,11 @@ class Report:
 
 def describe(case: str, example: list[Exchange]) -> str:
     """Prints the requests of an example, and how the responses to the last one differ."""
-    lines = [f"{each.request!s:.5000}\n-> {each.reference.code} and {each.candidate.code}" for each in example]
+    lines = [f"{each.request!s:.5000}\n-> {each.reference.status} and {each.candidate.status}" for each in example]
     last = example[-1]
     for side, response in (("reference", last.reference), ("candidate", last.candidate)):
         if not response.ok:
-            lines.append(f"{side}: {dig(response.json, ['message']) or response.raw!s:.700}")
+            lines.append(f"{side}: {dig(response.json, ['message']) or response.body!s:.700}")
     for aspect, differences in (classify(last)[0] or last.differences).items():
         lines += [f"[{aspect}] {difference:.2000}" for difference in differences[:4]]
     return "\n".join([f"`{case}`\n", "```text", *lines, "```"])

@@ -7,8 +7,8 @@ from contextlib import closing
 from dataclasses import dataclass
 from random import Random
 
+from ..support.testbed import SetupError
 from . import suites
-from .client import SetupError
 from .compare import group
 from .intended import classify
 from .pair import Exchange, Pair

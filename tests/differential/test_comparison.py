@@ -3,12 +3,12 @@
 import time
 import unittest
 
-from .client import Response, Server
 from .compare import compare, group, worst_aspect
 from .documents import Json, compact
 from .intended import Intended, classify
 from .pair import Exchange, Pair
 from .report import ALL, Report
+from .server import Response, Server
 
 TODAY = time.strftime("%F", time.gmtime())
 

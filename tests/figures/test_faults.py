@@ -3,13 +3,15 @@
 import math
 import sys
 import unittest
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "benches"))
+from testbed import RequestFailed, Response
 from zones import report
-from zones.client import Failed
 from zones.metrics import Metrics, Observations, Write, have_recovered, summarize
 from zones.network import Links, State
 from zones.scenario import KINDS, Cut, Dependencies, Freeze, Invalid, LoseZone, Scenario, from_seed, load, parse
@@ -116,14 +118,17 @@ class Figures(unittest.TestCase):
 class Reflector(unittest.TestCase):
     def resumes_after(self, *events, status=None):
         class Client:
-            def watch(self, *_):
+            def watch(self, request, _):
                 if status:
-                    raise Failed(status, "refused")
-                return iter(events)
+                    raise RequestFailed(request, Response(status, b"refused"))
+                return nullcontext(iter(events))
 
         informer = Informer(Client(), Observations())
-        informer.backoff = 0
-        return informer.watch()
+        informer.must_list = False
+        with mock.patch.object(informer.stopped, "wait"):
+            informer.step()
+        self.assertEqual(informer.seen.relists, informer.must_list)
+        return not informer.must_list
 
     def test_which_ends_of_a_watch_cause_a_list(self):
         event = {"type": "MODIFIED", "object": {"metadata": {"resourceVersion": "5"}}}

@@ -8,12 +8,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "benches"))
-from aging.client import RequestFailed
 from matrix.backend import running_backend
 from matrix.comparison import Comparison
 from matrix.report import Report
 from matrix.runner import all_cells, started, uncovered
 from matrix.subject import Sample
+from testbed import SetupError
 
 
 class Verdicts(unittest.TestCase):
@@ -34,7 +34,7 @@ class Verdicts(unittest.TestCase):
 
     def test_a_cell_that_fails_does_not_end_the_run(self) -> None:
         report = Report(shows_all=False)
-        for name, error in ("refused", RequestFailed("403")), ("unexpected", KeyError("status")):
+        for name, error in ("refused", SetupError("403")), ("unexpected", KeyError("status")):
             with report.noting_failure(name):
                 raise error
         self.assertEqual(report.failures, {"refused", "unexpected"})

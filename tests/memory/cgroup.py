@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..support.launcher import until
+from ..support.testbed import until
 
 ROOT = Path("/sys/fs/cgroup")
 PREFIX = "kuorum-memory-"

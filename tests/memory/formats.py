@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from .client import JSON
+from ..support.testbed import JSON
 
 # The lines between them are at least as deep, which excludes references to other objects.
 YAML_ITEM = re.compile(r'^    name: (\S+)\n(?:    .*\n)*?    resourceVersion: "(\d+)"$', re.MULTILINE)

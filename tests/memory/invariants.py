@@ -2,12 +2,11 @@
 
 from http import HTTPStatus
 
-from .client import Connection, Request
+from ..support.testbed import Request
 from .failure import Failure
 from .kinds import CORE, LEASES, PODS
-from .population import MERGE_PATCH, encode
 from .reads import require, with_retries
-from .servers import FrontEnd
+from .servers import TENANT, FrontEnd
 
 BYSTANDER = "bystander"
 
@@ -20,13 +19,13 @@ def check_bystander(front_end: FrontEnd, culprit_plural: str = "") -> None:
     if culprit_plural != "nodes":
         objects.append((f"{CORE}/nodes", name))
 
-    election = encode({"spec": {"holderIdentity": "another"}})
-    requests = [Request("POST", path, encode(content)) for path, content in objects]
-    requests.append(Request("PATCH", f"{LEASES.path(BYSTANDER)}/{BYSTANDER}", election, MERGE_PATCH))
+    election = {"spec": {"holderIdentity": "another"}}
+    requests = [Request("POST", path, content) for path, content in objects]
+    requests.append(Request("PATCH", f"{LEASES.path(BYSTANDER)}/{BYSTANDER}", election))
     requests += [Request("DELETE", f"{path}/{BYSTANDER}") for path, _ in objects]
-    with Connection(front_end.port) as connection:
+    with front_end.client() as client:
         for request in requests:
-            require(request, with_retries(connection, request.by_tenant()), (HTTPStatus.OK, HTTPStatus.CREATED))
+            require(request, with_retries(client, request.with_token(TENANT)), (HTTPStatus.OK, HTTPStatus.CREATED))
 
 
 def check_whole_or_closed(front_end: FrontEnd) -> None:
@@ -34,7 +33,7 @@ def check_whole_or_closed(front_end: FrontEnd) -> None:
     if not front_end.is_closed():
         return
 
-    response = front_end.exchange(Request("GET", PODS.path(BYSTANDER)).by_tenant())
+    response = front_end.exchange(Request("GET", PODS.path(BYSTANDER)).with_token(TENANT))
     is_ready = front_end.passes("/readyz")
     if front_end.is_closed() and (response.status != HTTPStatus.TOO_MANY_REQUESTS or is_ready):
         raise Failure(f"{front_end.name} is closed, but {'is ready' if is_ready else f'responds with {response}'}")

@@ -3,11 +3,10 @@
 import random
 import signal
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 
-from ..support.launcher import until
+from ..support.testbed import Request, until
 from . import runaway, steps
-from .client import TENANT, Connection, Request
 from .failure import RETRY_SECONDS, TIMEOUT_SECONDS, Failure
 from .formats import COMPACT_JSON
 from .invariants import BYSTANDER, check_bystander, check_whole_or_closed
@@ -15,13 +14,14 @@ from .kinds import NAMESPACE, RBAC, WIDGETS, Content, widget_definition
 from .model import Model
 from .plan import Plan
 from .pods import STATUS_WRITERS, create_owner
-from .population import Population, Requests, encode, slice_of
+from .population import Population, Requests, slice_of
 from .reads import PAGE_SIZE, check_contents, check_list, require, with_retries
-from .reflector import Reflector
-from .servers import Cluster, FrontEnd
+from .servers import TENANT, Cluster, FrontEnd
+from .watches import CheckedWatch
 from .writes import Write, Writer
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+READ_BYTES = 1 << 20
 
 
 class Player:
@@ -30,7 +30,7 @@ class Player:
         self.cluster = cluster
         self.writer = Writer(cluster.writer)
         self.models: dict[Population, Model] = {}
-        self.reflectors: list[Reflector] = []
+        self.watches: list[CheckedWatch] = []
         self.step_number = 0
         self.rng = random.Random(plan.seed)
         self.objects_max = 0
@@ -45,8 +45,8 @@ class Player:
             "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
             "subjects": [{"kind": "User", "name": TENANT}],
         }
-        self.post(Request("POST", f"{RBAC}/clusterrolebindings", encode(binding)))
-        self.post(Request("POST", CRDS, encode(widget_definition())))
+        self.post(Request("POST", f"{RBAC}/clusterrolebindings", binding))
+        self.post(Request("POST", CRDS, widget_definition()))
         for namespace in (NAMESPACE, BYSTANDER):
             runaway.create_namespace(self.cluster.writer, namespace)
         until("the CRD is served", lambda: all(each.passes(WIDGETS.path()) for each in self.cluster.front_ends))
@@ -55,14 +55,14 @@ class Player:
             owners = [self.post(create_owner(number)) for number in range(population.owners)]
             self.models[population] = Model(Requests(population, owners))
         for watch in self.plan.watches:
-            self.reflectors.append(Reflector(self.cluster.front_ends[watch.front_end], self.models[watch.population]))
+            self.watches.append(CheckedWatch(self.cluster.front_ends[watch.front_end], self.models[watch.population]))
 
     def post(self, request: Request) -> Content:
         return runaway.post(self.cluster.writer, request)
 
     def close(self) -> None:
-        for reflector in self.reflectors:
-            reflector.stop()
+        for watch in self.watches:
+            watch.stop()
 
     def play(self, step: steps.Step) -> None:
         self.step_number += 1
@@ -80,8 +80,8 @@ class Player:
         check_bystander(self.cluster.writer, step.population.kind.plural if isinstance(step, steps.Runaway) else "")
         for front_end in self.cluster.front_ends[1:]:
             check_whole_or_closed(front_end)
-        for reflector in self.reflectors:
-            reflector.check_events()
+        for watch in self.watches:
+            watch.check_events()
 
     def dispatch(self, step: steps.Step) -> None:
         match step:
@@ -137,19 +137,18 @@ class Player:
 
     def read_while_updating(self, model: Model, step: steps.Readers) -> None:
         front_end = self.cluster.writer
-        request = Request("GET", model.requests.path).by_tenant()
+        request = Request("GET", model.requests.path).with_token(TENANT)
 
         def read() -> None:
             # It may get 429, or be cut off.
-            with suppress(OSError), Connection(front_end.port) as connection:
-                connection.send([request])
-                for _ in connection.receive().pieces:
+            with suppress(OSError), front_end.client() as client, client.stream(request) as stream:
+                while stream.read(READ_BYTES):
                     pass
 
         with ExitStack() as stack, ThreadPoolExecutor(step.fast) as pool:
             lists = [pool.submit(read) for _ in range(step.fast)]
             for _ in range(step.stalled):
-                stack.enter_context(Connection(front_end.port)).send([request])
+                stack.enter_context(closing(front_end.client().begin(request)))
                 self.relabel(model, step.updates_max // step.stalled)
             check_bystander(front_end)
             stack.close()
@@ -182,8 +181,8 @@ class Player:
 
     def delete_collection(self, model: Model, slice_number: int) -> None:
         request = model.requests.delete_slice(slice_number)
-        with Connection(self.cluster.writer.port) as connection:
-            require(request, with_retries(connection, request))
+        with self.cluster.writer.client() as client:
+            require(request, with_retries(client, request))
         for number in [number for number in model.revisions if slice_of(number) == slice_number]:
             model.remove(number)
 
@@ -224,8 +223,8 @@ class Player:
         for front_end in self.cluster.front_ends:
             self.wait_until_settled(front_end)
             self.check_objects(front_end)
-        for reflector in self.reflectors:
-            reflector.check_caught_up()
+        for watch in self.watches:
+            watch.check_caught_up()
 
     def check_objects(self, front_end: FrontEnd) -> None:
         for model in self.models.values():

@@ -4,9 +4,8 @@ import hashlib
 from collections.abc import Callable
 from typing import NamedTuple
 
-from .client import Request
+from ..support.testbed import Request
 from .kinds import NAMESPACE, Content
-from .population import encode
 
 TIME = "2026-01-01T00:00:00Z"
 CONDITIONS = ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"]
@@ -23,7 +22,7 @@ def create_owner(number: int, namespace: str = NAMESPACE) -> Request:
     else:
         spec["selector"] = {"matchLabels": labels}
         path = f"/apis/apps/v1/namespaces/{namespace}/replicasets"
-    return Request("POST", path, encode({"metadata": {"name": f"owner-{number}"}, "spec": spec}))
+    return Request("POST", path, {"metadata": {"name": f"owner-{number}"}, "spec": spec})
 
 
 def unschedulable(_: int) -> Content:

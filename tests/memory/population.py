@@ -5,16 +5,13 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any
 
-from .client import Request
+from ..support.testbed import STRATEGIC_PATCH, Request
 from .kinds import FILLER, NAMESPACE, NUMBER, Content, Kind
 
 NAME_PREFIX = "gen-"
 # Each object has the label of one of these, by which a deletecollection selects it.
 SLICES = 8
-MERGE_PATCH = "application/merge-patch+json"
-STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 FINALIZER = "memory.test/held"
 _SLICE = "@SLICE@"
 _NOISE = random.Random(0).randbytes(1 << 20).hex().encode()
@@ -78,22 +75,22 @@ class Requests:
 
     def annotate(self, number: int, key: str, size: int) -> Request:
         patch = b'{"metadata":{"annotations":{"%s":"%s"}}}' % (key.encode(), noise(number, size))
-        return Request("PATCH", self.path_of(number), patch, MERGE_PATCH)
+        return Request("PATCH", self.path_of(number), patch)
 
     def relabel(self, number: int, mark: int) -> Request:
         """Does not change the object's size."""
         patch = b'{"metadata":{"labels":{"mark":"%04d"}}}' % mark
-        return Request("PATCH", self.path_of(number), patch, MERGE_PATCH)
+        return Request("PATCH", self.path_of(number), patch)
 
     def set_status(self, number: int, manager: str, status: Content) -> Request:
         path = f"{self.path_of(number)}/status?fieldManager={manager}"
-        return Request("PATCH", path, encode({"status": status}), STRATEGIC_PATCH)
+        return Request("PATCH", path, {"status": status}, STRATEGIC_PATCH)
 
     def remove_finalizer(self, number: int) -> Request:
         patch = b'{"metadata":{"$deleteFromPrimitiveList/finalizers":["%s"]}}' % FINALIZER.encode()
         if self.population.kind.has_protobuf:
             return Request("PATCH", self.path_of(number), patch, STRATEGIC_PATCH)
-        return Request("PATCH", self.path_of(number), b'{"metadata":{"finalizers":null}}', MERGE_PATCH)
+        return Request("PATCH", self.path_of(number), b'{"metadata":{"finalizers":null}}')
 
     def delete(self, number: int) -> Request:
         return Request("DELETE", self.path_of(number))
@@ -118,10 +115,6 @@ def body(population: Population, owner: Content | None, namespace: str) -> bytes
         name = owner["metadata"]["name"]
         reference = {"apiVersion": owner["apiVersion"], "kind": owner["kind"], "uid": owner["metadata"]["uid"]}
         metadata |= {"generateName": NAME_PREFIX, "ownerReferences": [reference | {"name": name, "controller": True}]}
-    return encode(content)
-
-
-def encode(content: Any) -> bytes:
     return json.dumps(content, separators=(",", ":")).encode()
 
 

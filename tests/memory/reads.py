@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import NamedTuple
 from urllib.parse import urlencode
 
-from .client import Connection, Request, Response
+from ..support.testbed import Client, Request, Response
 from .failure import RETRY_SECONDS, TIMEOUT_SECONDS, Failure
 from .formats import COMPACT_JSON, Format, Page
 from .model import Model, checksum
@@ -27,21 +27,21 @@ class Interrupted(Exception):
     """The server has asked its client to list again."""
 
 
-def with_retries(connection: Connection, request: Request) -> Response:
+def with_retries(client: Client, request: Request) -> Response:
     """Repeats a request while it gets 429."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
-    while (response := connection.exchange(request)).status == HTTPStatus.TOO_MANY_REQUESTS:
+    while (response := client.send(request)).status == HTTPStatus.TOO_MANY_REQUESTS:
         if time.monotonic() > deadline:
-            raise Failure(f"for {TIMEOUT_SECONDS} s, {request}: {response}")
+            raise Failure(f"for {TIMEOUT_SECONDS} s, {request.line}: {response}")
         time.sleep(RETRY_SECONDS)
         # A closed front-end ends the connection.
-        connection.reconnect()
+        client.close()
     return response
 
 
 def require(request: Request, response: Response, statuses: Container[int] = (HTTPStatus.OK,)) -> bytes:
     if response.status not in statuses:
-        raise Failure(f"{request}: {response}")
+        raise Failure(f"{request.line}: {response}")
     return response.body
 
 
@@ -51,17 +51,17 @@ def list_request(path: str, form: Format, page_size: int | None, token: str = ""
     return Request("GET", f"{path}?{query}", accept=form.accept)
 
 
-def list_pages(connection: Connection, path: str, form: Format, page_size: int | None) -> Listing:
+def list_pages(client: Client, path: str, form: Format, page_size: int | None) -> Listing:
     pages: list[Page] = []
     while not pages or pages[-1].continue_token:
         request = list_request(path, form, page_size, pages[-1].continue_token if pages else "")
-        response = with_retries(connection, request)
+        response = with_retries(client, request)
         if pages and response.status == HTTPStatus.GONE:
-            raise Interrupted(f"{request}: {response}")
+            raise Interrupted(f"{request.line}: {response}")
 
         pages.append(form.parse(require(request, response)))
         if page_size and len(pages[-1].items) > page_size:
-            raise Failure(f"{request} returns {len(pages[-1].items)} objects")
+            raise Failure(f"{request.line} returns {len(pages[-1].items)} objects")
     return join(pages)
 
 
@@ -81,12 +81,12 @@ def join(pages: list[Page]) -> Listing:
 
 def list_once(front_end: FrontEnd, path: str, form: Format, page_size: int | None) -> Listing | None:
     """Returns None if the list would have to fit into memory, and does not."""
-    with Connection(front_end.port) as connection:
+    with front_end.client() as client:
         if page_size or form == COMPACT_JSON:
-            return list_pages(connection, path, form, page_size)
+            return list_pages(client, path, form, page_size)
 
         request = list_request(path, form, None)
-        response = connection.exchange(request)
+        response = client.send(request)
         if response.status == HTTPStatus.TOO_MANY_REQUESTS:
             return None
         return join([form.parse(require(request, response))])
@@ -115,7 +115,7 @@ def check_contents(front_end: FrontEnd, model: Model, rng: random.Random) -> Non
     for number in numbers:
         request = model.requests.get(number)
         # A closed front-end drains its connections, so each request has its own.
-        with Connection(front_end.port) as connection:
-            content = require(request, with_retries(connection, request))
+        with front_end.client() as client:
+            content = require(request, with_retries(client, request))
             if checksum(content) != model.checksums[number]:
-                raise Failure(f"{request} on {front_end.name} differs from what was written: {content[:2000]!r}")
+                raise Failure(f"{request.line} on {front_end.name} differs from what was written: {content[:2000]!r}")

@@ -4,15 +4,14 @@ import json
 from collections.abc import Callable
 from http import HTTPStatus
 
-from ..support.launcher import until
-from .client import Request
+from ..support.testbed import Request, until
 from .failure import TIMEOUT_SECONDS, Failure
 from .invariants import check_bystander
 from .kinds import CORE, EVENTS, NAMESPACES, SERVICE_ACCOUNTS, Content
 from .pods import create_owner
-from .population import Population, Requests, encode
+from .population import Population, Requests
 from .reads import require
-from .servers import FrontEnd
+from .servers import TENANT, FrontEnd
 from .steps import Removal, Runaway
 from .writes import Write, Writer
 
@@ -45,9 +44,9 @@ def post(front_end: FrontEnd, request: Request) -> Content:
 
 
 def create_namespace(front_end: FrontEnd, name: str) -> None:
-    post(front_end, Request("POST", NAMESPACES.path(), encode({"metadata": {"name": name}})))
+    post(front_end, Request("POST", NAMESPACES.path(), {"metadata": {"name": name}}))
     # A controller may have been faster.
-    account = Request("POST", SERVICE_ACCOUNTS.path(name), encode({"metadata": {"name": "default"}}))
+    account = Request("POST", SERVICE_ACCOUNTS.path(name), {"metadata": {"name": "default"}})
     require(account, front_end.exchange(account), (HTTPStatus.CREATED, HTTPStatus.CONFLICT))
 
 
@@ -90,7 +89,7 @@ def remove(step: Runaway, writer: Writer, requests: Requests, accepted: Accepted
         scattered = sorted(numbers, key=lambda number: number * 7919 % 10_007)
         writer.insist(accepted, (Write(number, requests.delete(number)) for number in scattered))
     else:
-        request = deletion(step.removal).by_tenant()
+        request = deletion(step.removal).with_token(TENANT)
         require(request, front_end.exchange(request))
 
     if step.population.has_finalizer:

@@ -1,4 +1,7 @@
-"""Starts the processes of a plan on loopback, and tells what state they are in."""
+"""Starts the processes of a plan on loopback, and tells what state they are in.
+
+`KuorumStack` does not fit, because each front-end begins in a cgroup of its own, and its exit status is checked.
+"""
 
 import re
 import signal
@@ -9,12 +12,14 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 
-from ..support.launcher import Process, apiserver_flags, free_ports
+from ..support.testbed import Client, Process, Request, Response, apiserver_flags, free_ports, run
 from .cgroup import Cgroup
-from .client import ADMINISTRATOR, TENANT, Connection, Request, Response
 from .failure import TIMEOUT_SECONDS, Failure
 from .plan import Plan, Topology
 
+ADMINISTRATOR = "administrator"
+# This user may do anything too, but the server takes it for an ordinary one.
+TENANT = "tenant"
 UNLOADED_METRIC = re.compile(r"^kuorum_unloaded_resource\{.*\} 1", re.MULTILINE)
 # The message for an evicted resource has the same beginning.
 UNLOADED_MESSAGE = "a resource does not fit into memory; it is unloaded"
@@ -64,9 +69,12 @@ class FrontEnd(Server):
             raise Failure(f"after {stop_signal.name}, {self.name} {self.cause_of_death()}")
         self.start()
 
+    def client(self, token: str = ADMINISTRATOR) -> Client:
+        return Client(f"https://127.0.0.1:{self.port}", token)
+
     def exchange(self, request: Request) -> Response:
-        with Connection(self.port) as connection:
-            return connection.exchange(request)
+        with self.client() as client:
+            return client.send(request)
 
     def passes(self, probe: str) -> bool:
         self.check_alive()
@@ -104,7 +112,7 @@ class Cluster:
 def start_cluster(plan: Plan, kuorum: Path, directory: Path, cgroups: list[Cgroup]) -> Iterator[Cluster]:
     """Does not wait until the servers are ready."""
     pki = directory / "pki"
-    subprocess.run([kuorum, "pki", "init", "--dir", pki, "--member=default=127.0.0.1"], check=True, capture_output=True)
+    run(kuorum, "pki", "init", "--dir", pki, "--member=default=127.0.0.1")
     base_port = free_ports()
     cluster = Cluster(front_ends=[], members=[])
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from textwrap import indent
 
-from ..support.launcher import SetupError
+from ..support.testbed import SetupError
 from .cgroup import Cgroup
 from .failure import Failure
 from .plan import Plan

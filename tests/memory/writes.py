@@ -2,20 +2,20 @@
 
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack
 from http import HTTPStatus
 from itertools import islice
 from typing import NamedTuple, Protocol
 
-from .client import Connection, Request, Response
+from ..support.testbed import Bulk, Request, Response
 from .failure import RETRY_SECONDS, TIMEOUT_SECONDS, Failure
 from .population import Population
-from .servers import FrontEnd
+from .servers import TENANT, FrontEnd
 
 CONNECTIONS = 16
 LARGE_OBJECT_BYTES = 16_000
 LARGE_OBJECT_CONNECTIONS = 4
-PIPELINED_REQUESTS = 4
+# A batch has so many writes for each connection.
+BATCH_ROUNDS = 4
 
 
 class Write(NamedTuple):
@@ -56,38 +56,19 @@ class Writer:
         width = LARGE_OBJECT_CONNECTIONS if is_large else CONNECTIONS
         before = self.refusals
 
-        with ExitStack() as stack:
-            connections = [stack.enter_context(Connection(self.front_end.port)) for _ in range(width)]
+        with Bulk(self.front_end.client(TENANT), width) as bulk:
             while batch := next_batch(writes, width, is_large=is_large):
-                self._settle(model, connections, batch, may_be_refused=refusals_max is not None)
+                for write, response in settle(bulk, batch):
+                    self._record(model, write, response, may_be_refused=refusals_max is not None)
                 if refusals_max is not None and self.refusals - before >= refusals_max:
                     return
-
-    def _settle(self, model: Model, connections: list[Connection], batch: list[Write], *, may_be_refused: bool) -> None:
-        """Repeats the writes that get 429, as client-go does."""
-        deadline = time.monotonic() + TIMEOUT_SECONDS
-        while True:
-            postponed = []
-            for write, response in exchange_all(connections, batch):
-                if response.status == HTTPStatus.TOO_MANY_REQUESTS:
-                    postponed.append(write)
-                    reason = f"{write.request}: {response}"
-                else:
-                    self._record(model, write, response, may_be_refused=may_be_refused)
-            if not postponed:
-                return
-
-            if time.monotonic() > deadline:
-                raise Failure(f"for {TIMEOUT_SECONDS} s, {reason}")
-            time.sleep(RETRY_SECONDS)
-            batch = postponed
 
     def _record(self, model: Model, write: Write, response: Response, *, may_be_refused: bool) -> None:
         if response.status == HTTPStatus.INSUFFICIENT_STORAGE and may_be_refused:
             self.refusals += 1
-            self.last_refusal = f"{write.request}: {response}"
+            self.last_refusal = f"{write.request.line}: {response}"
         elif response.status not in (HTTPStatus.OK, HTTPStatus.CREATED, HTTPStatus.ACCEPTED):
-            raise Failure(f"{write.request}: {response}")
+            raise Failure(f"{write.request.line}: {response}")
         elif write.request.method == "DELETE":
             model.remove(write.number)
         else:
@@ -95,18 +76,29 @@ class Writer:
 
 
 def next_batch(writes: Iterator[Write], connections: int, *, is_large: bool) -> list[Write]:
-    """Only small requests are pipelined, because with full socket buffers each side would wait for the other."""
+    """Large writes come in small batches, so that few of them follow the last refusal that a step waits for."""
     batch = list(islice(writes, connections))
-    if batch and not is_large and len(batch[0].request.body) < LARGE_OBJECT_BYTES:
-        batch += islice(writes, connections * (PIPELINED_REQUESTS - 1))
+    if batch and not is_large and len(batch[0].request.content()) < LARGE_OBJECT_BYTES:
+        batch += islice(writes, connections * (BATCH_ROUNDS - 1))
     return batch
 
 
-def exchange_all(connections: list[Connection], batch: list[Write]) -> Iterator[tuple[Write, Response]]:
-    """Sends on all connections before it reads, which needs no threads. An object must occur only once."""
-    shares = {connection: batch[index :: len(connections)] for index, connection in enumerate(connections)}
-    for connection, share in shares.items():
-        connection.send([write.request.by_tenant() for write in share])
-    for connection, share in shares.items():
-        for write in share:
-            yield write, connection.receive().finish()
+def settle(bulk: Bulk, batch: list[Write]) -> Iterator[tuple[Write, Response]]:
+    """Repeats the writes that get 429, as client-go does. An object must occur only once."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while True:
+        postponed = []
+        requests = (write.request for write in batch)
+        for write, (request, response) in zip(batch, bulk.send_all(requests), strict=True):
+            if response.status == HTTPStatus.TOO_MANY_REQUESTS:
+                postponed.append(write)
+                reason = f"{request.line}: {response}"
+            else:
+                yield write, response
+        if not postponed:
+            return
+
+        if time.monotonic() > deadline:
+            raise Failure(f"for {TIMEOUT_SECONDS} s, {reason}")
+        time.sleep(RETRY_SECONDS)
+        batch = postponed

@@ -4,17 +4,18 @@ All plugins are on in every cell. Most of these requests are dry runs, so that n
 """
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 from typing import Any
 
-from connection import Request
+from testbed import Request
 
 from matrix.cells import subresources, verbs
 from matrix.fixtures import GUARDED, REGULATED
 from matrix.flags import QUIET, kubelet
 from matrix.objects import CONTAINER, SHARED
-from matrix.subject import Cell, Subject, request
+from matrix.subject import Cell, Subject
 
 ANTI_AFFINITY = {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "kubernetes.io/hostname"}]}
 WITH_DEVICE = CONTAINER | {"resources": {"limits": {"example.com/device": "1"}}}
@@ -68,7 +69,7 @@ DYNAMIC = [
 
 
 def dry_run(sent: Request) -> Request:
-    return sent._replace(path=f"{sent.path}?dryRun=All")
+    return replace(sent, path=f"{sent.path}?dryRun=All")
 
 
 def admit(resource: str, changes: Any, namespace: str, subject: Subject) -> None:
@@ -93,7 +94,7 @@ def provision_namespace(subject: Subject) -> None:
 def raise_pod_security(namespace: str, subject: Subject) -> None:
     stricter = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}
     with subject.measured():
-        subject.exchange(dry_run(request("PATCH", subject.path("namespaces", namespace), stricter)))
+        subject.exchange(dry_run(Request("PATCH", subject.path("namespaces", namespace), stricter)))
 
 
 def expand_claim(subject: Subject) -> None:
@@ -101,13 +102,13 @@ def expand_claim(subject: Subject) -> None:
         subject.send("PATCH", f"{claim}/status", {"status": {"phase": "Bound"}})
         with subject.measured():
             subject.exchange(
-                dry_run(request("PATCH", claim, {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}))
+                dry_run(Request("PATCH", claim, {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}))
             )
 
 
 def as_kubelet(method: str, resource: str, subresource: str, body: Any, subject: Subject) -> None:
     word = SHARED if resource == "serviceaccounts" else QUIET
-    sent = dry_run(request(method, f"{subject.path(resource, word)}/{subresource}", body))
+    sent = dry_run(Request(method, f"{subject.path(resource, word)}/{subresource}", body))
     with subject.measured():
         subject.exchange(sent, kubelet(QUIET))
 
@@ -118,7 +119,7 @@ def request_token(audiences: list[str], status: int, subject: Subject) -> None:
     pod = {"apiVersion": "v1", "kind": "Pod", "name": QUIET, "uid": uid}
     body = {"spec": {"boundObjectRef": pod, "audiences": audiences}}
     with subject.measured():
-        subject.expect(status, request("POST", f"{subject.path('serviceaccounts')}/token", body), kubelet(QUIET))
+        subject.expect(status, Request("POST", f"{subject.path('serviceaccounts')}/token", body), kubelet(QUIET))
 
 
 def write(resource: str, subresource: str, subject: Subject) -> None:

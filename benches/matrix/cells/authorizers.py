@@ -4,11 +4,13 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from http import HTTPStatus
 
+from testbed import Request
+
 from matrix.backend import GUEST
 from matrix.cells.admission import dry_run
 from matrix.flags import AUDITOR, EMPTY, MEMBER, QUIET, STRANGER, kubelet
 from matrix.objects import SHARED
-from matrix.subject import Cell, Subject, request
+from matrix.subject import Cell, Subject
 
 OK = HTTPStatus.OK
 DENIED = HTTPStatus.FORBIDDEN
@@ -26,7 +28,7 @@ NEEDED_BY_PODS = [
 
 def get(token: str, resource: str, word: str, status: int, subject: Subject) -> None:
     with subject.measured():
-        subject.expect(status, request("GET", subject.path(resource, word)), token)
+        subject.expect(status, Request("GET", subject.path(resource, word)), token)
 
 
 def get_as_account(resource: str, status: int, subject: Subject) -> None:

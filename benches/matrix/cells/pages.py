@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from functools import partial
 
-from connection import Request
+from testbed import Request
 
 from matrix import inventory
 from matrix.cells.verbs import read

@@ -5,13 +5,13 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any
 
-from aging.client import RequestFailed
+from testbed import Request, SetupError
 
 from matrix.cells.verbs import read
 from matrix.flags import EMPTY, QUIET
 from matrix.kinds import Kind
 from matrix.objects import CONTAINER, DRIVER, LONG_AGO, SHARED, merged
-from matrix.subject import Cell, Subject, request
+from matrix.subject import Cell, Subject
 
 METHODS = {"create": "POST", "delete": "DELETE", "get": "GET", "patch": "PATCH", "update": "PUT"}
 UNSCHEDULED = {"spec": {"nodeName": None}}
@@ -70,7 +70,7 @@ def write(kind: Kind, subresource: str, verb: str, subject: Subject) -> None:
         with subject.measured():
             after = subject.send(METHODS[verb], path, change if verb == "patch" else merged(before, change))
         if after["metadata"]["resourceVersion"] == before["metadata"]["resourceVersion"]:
-            raise RequestFailed(f"{path}: the write has changed nothing")
+            raise SetupError(f"{path}: the write has changed nothing")
 
 
 def bind(path_of: str, subject: Subject) -> None:
@@ -104,7 +104,7 @@ def connect(resource: str, subresource: str, verb: str, subject: Subject) -> Non
     status = HTTPStatus.SERVICE_UNAVAILABLE if resource == "services" else HTTPStatus.BAD_REQUEST
     target = subject.path(resource, EMPTY if resource == "services" else QUIET)
     with subject.measured():
-        subject.expect(status, request(METHODS[verb], f"{target}/{subresource}"))
+        subject.expect(status, Request(METHODS[verb], f"{target}/{subresource}"))
 
 
 def get(resource: str, word: str, subresource: str, subject: Subject) -> None:

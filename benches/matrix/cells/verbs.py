@@ -2,17 +2,18 @@
 
 import json
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
+from http.client import HTTPResponse
 from typing import Any
 
-from aging.client import RequestFailed
-from connection import Request
+from testbed import APPLY, Request, SetupError
 
-from matrix.flags import DEVELOPER, QUIET
+from matrix.flags import QUIET
 from matrix.kinds import Kind
 from matrix.objects import SHARED, merged, name_for
-from matrix.subject import Cell, Subject, request
+from matrix.subject import Cell, Subject
 
 PAGE = 5
 
@@ -39,7 +40,7 @@ def get(kind: Kind, subject: Subject) -> None:
 
 def read(path: str, subject: Subject) -> None:
     with subject.measured():
-        subject.exchange(request("GET", path))
+        subject.exchange(Request("GET", path, accept="*/*"))
 
 
 def update(kind: Kind, subject: Subject) -> None:
@@ -59,7 +60,7 @@ def apply(kind: Kind, subject: Subject) -> None:
     body = json.dumps(merged(identity, new_label(subject))).encode()
     path = f"{subject.path(kind.resource)}?fieldManager=applier&force=true"
     with subject.measured():
-        subject.exchange(Request("PATCH", path, body, "application/apply-patch+yaml"))
+        subject.exchange(Request("PATCH", path, body, APPLY))
 
 
 def next_request(kind: Kind, subject: Subject) -> None:
@@ -67,7 +68,7 @@ def next_request(kind: Kind, subject: Subject) -> None:
     subject.send("PATCH", subject.path(kind.resource), new_label(subject))
     creation = subject.creation("pods", subject.new_word())
     with subject.measured():
-        subject.exchange(creation._replace(path=f"{creation.path}?dryRun=All"))
+        subject.exchange(replace(creation, path=f"{creation.path}?dryRun=All"))
 
 
 def delete(kind: Kind, subject: Subject) -> None:
@@ -85,15 +86,14 @@ def delete_collection(kind: Kind, subject: Subject) -> None:
 
 
 def first_event(path: str, subject: Subject) -> None:
-    with subject.connection() as connection, subject.measured():
-        connection.send(request("GET", path), DEVELOPER)
-        status, pieces = connection.receive_stream()
-        check_event(path, status, next(pieces))
+    with subject.measured_watch(path) as stream:
+        check_event(path, stream)
 
 
-def check_event(path: str, status: int, event: bytes) -> None:
-    if status != HTTPStatus.OK or not event.startswith((b'{"type":"ADDED"', b'{"type":"MODIFIED"')):
-        raise RequestFailed(f"{path}: {status} {event[:300].decode()}")
+def check_event(path: str, stream: HTTPResponse) -> None:
+    event = stream.readline()
+    if stream.status != HTTPStatus.OK or not event.startswith((b'{"type":"ADDED"', b'{"type":"MODIFIED"')):
+        raise SetupError(f"{path}: {stream.status} {event[:300].decode()}")
 
 
 def resume(path: str, subject: Subject) -> None:
@@ -104,11 +104,9 @@ def resume(path: str, subject: Subject) -> None:
 def deliver(kind: Kind, subject: Subject) -> None:
     revision = subject.send("GET", f"{kind.collection(SHARED)}?limit=1")["metadata"]["resourceVersion"]
     path = f"{kind.collection(None)}?watch=1&resourceVersion={revision}"
-    with subject.connection() as connection, subject.measured():
-        connection.send(request("GET", path), DEVELOPER)
-        status, pieces = connection.receive_stream()
+    with subject.measured_watch(path) as stream:
         subject.send("PATCH", subject.path(kind.resource), new_label(subject))
-        check_event(path, status, next(pieces))
+        check_event(path, stream)
 
 
 def cases(kind: Kind) -> dict[str, Callable[[Subject], None]]:

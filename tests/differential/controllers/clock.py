@@ -8,7 +8,8 @@ import threading
 import time
 from typing import Self
 
-from ..client import Server, SetupError
+from ...support.testbed import SetupError
+from ..server import Server
 from .cluster import Cluster
 from .fixtures import must_send
 from .history import SHARED_NAMESPACE, Object
@@ -62,7 +63,7 @@ class Clock:
     def _probe(self, server: Server) -> None:
         missing_owner = Object("ConfigMap", "missing").reference() | {"uid": f"missing-{self._ticks}"}
         must_send(server, PROBE.create(owners=[missing_owner]))
-        server.wait_until("a probe is collected", lambda server: server.get(PROBE.path).code == 404, TICK_SECONDS_MAX)
+        server.wait_until("a probe is collected", lambda server: server.get(PROBE.path).status == 404, TICK_SECONDS_MAX)
 
     def _stop(self, reason: str) -> None:
         with self._ticked:

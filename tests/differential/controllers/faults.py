@@ -10,10 +10,10 @@ from random import Random
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 from threading import Event
 
-from ...support.launcher import START_SECONDS, LocalCluster
-from ..client import Server, SetupError
+from ...support.testbed import START_SECONDS, KuorumStack, SetupError, command_of
 from ..documents import dig
 from ..launch import CONTROLLER_FRONT_ENDS
+from ..server import Server
 from .clock import Clock
 
 SIGNALS = {"kill": SIGKILL, "freeze": SIGSTOP, "stop": SIGTERM}
@@ -22,7 +22,7 @@ TICKS_BETWEEN_FAULTS = range(4, 20)
 
 
 class Faults:
-    def __init__(self, processes: LocalCluster, server: Server, clock: Clock, seed: int) -> None:
+    def __init__(self, processes: KuorumStack, server: Server, clock: Clock, seed: int) -> None:
         self.processes = processes
         self.server = server
         self.clock = clock
@@ -55,7 +55,7 @@ class Faults:
         holder = self._holder()
         name = self._front_end(holder)
         pid = self.processes.pid(name)
-        command = self.processes.command(name)
+        command = command_of(pid)
 
         os.kill(pid, SIGNALS[fault])
         try:
@@ -75,6 +75,6 @@ class Faults:
     def _front_end(self, holder: str) -> str:
         """A front-end's identity is its address and port."""
         for name in CONTROLLER_FRONT_ENDS:
-            if holder.rpartition("_")[2] in self.processes.command(name):
+            if holder.rpartition("_")[2] in command_of(self.processes.pid(name)):
                 return name
         raise SetupError(f"no front-end has the leader's identity {holder!r}")

@@ -1,8 +1,8 @@
 """What all histories share: two namespaces, a Node, two custom kinds, and webhooks that an object's label selects."""
 
-from ...support.launcher import START_SECONDS
-from ..client import Request, Server, SetupError
+from ...support.testbed import START_SECONDS, Request, SetupError
 from ..documents import Json, dig
+from ..server import Server
 from ..suites._webhook import Webhook
 from .history import OTHER_NAMESPACE, SHARED_NAMESPACE, SHARED_NODE, Object
 from .kinds import CUSTOM_GROUP, CUSTOM_KINDS, KINDS
@@ -15,7 +15,7 @@ WEBHOOK_LABEL = "webhook"
 def must_send(server: Server, request: Request) -> None:
     response = server.send(request)
     if not response.ok:
-        raise SetupError(f"{server.url} responds {response.code} {response.raw!r} to {request}")
+        raise SetupError(f"{server.url} responds {response.status} {response.body!r} to {request}")
 
 
 def webhook_configuration(webhook: Webhook) -> Json:

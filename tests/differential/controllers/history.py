@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from ..client import JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, Request
+from ...support.testbed import JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, Request
 from ..documents import Json
 from .kinds import CUSTOM_KINDS, KINDS
 

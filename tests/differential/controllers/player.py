@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
-from ..client import Request, SetupError
+from ...support.testbed import Request, SetupError
 from ..documents import compact
 from . import intended
 from .clock import TICK_SECONDS_MIN, Clock
@@ -58,14 +58,14 @@ class Client:
         with self.cluster.connection() as server:
             for request in step.requests:
                 response = server.send(self._expand(request))
-                if response.code == 201:
+                if response.status == 201:
                     metadata = response.json["metadata"]
                     self.uids[metadata["name"]] = metadata["uid"]
-                elif response.code in (403, 409):
-                    self.rejections[mask(f"{request.method} {request.path}")] = {"code": str(response.code)}
+                elif response.status in (403, 409):
+                    self.rejections[mask(f"{request.method} {request.path}")] = {"code": str(response.status)}
                 # A history does not know which of its objects have been collected.
-                elif not response.ok and response.code != 404:
-                    raise SetupError(f"{server.url} responds {response.code} {response.raw!r} to {request}")
+                elif not response.ok and response.status != 404:
+                    raise SetupError(f"{server.url} responds {response.status} {response.body!r} to {request}")
 
     def clean_up(self) -> None:
         """Ends the retries for stuck objects, which would use up the rate limits that all histories share."""

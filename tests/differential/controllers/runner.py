@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from ..client import SetupError
+from ...support.testbed import SetupError
 from . import intended
 from .cases import Case
 from .player import Outcome, Sides, playing

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from ...support.launcher import LocalCluster
-from ..client import Server
+from ...support.testbed import KuorumStack
 from ..launch import Launcher
+from ..server import Server
 from ..suites._webhook import Webhook
 from . import fixtures
 
@@ -39,7 +39,7 @@ class Programs:
 class Servers:
     reference: Server
     candidate: Server
-    candidate_processes: LocalCluster
+    candidate_processes: KuorumStack
 
 
 def start(launcher: Launcher, programs: Programs, selection: str) -> Servers:

@@ -1,9 +1,10 @@
 """The kinds that the reference serves, where their objects go, and the fixtures that cases rely on."""
 
-from ..client import Request, Server
+from ...support.testbed import Request
 from ..documents import Json, load
 from ..openapi import Resource, Schemas
 from ..pair import Pair
+from ..server import Server
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 # Objects of these kinds affect other requests, or make a server connect to the address in them. So each kind has one
@@ -53,6 +54,6 @@ def _install(pair: Pair, crd: Json) -> None:
     documents = [f"/openapi/v3/apis/{spec['group']}/{each['name']}" for each in spec["versions"] if each["served"]]
 
     def is_published(server: Server) -> bool:
-        return all(f"/{plural}".encode() in server.get(document).raw for document in documents)
+        return all(f"/{plural}".encode() in server.get(document).body for document in documents)
 
     pair.wait_until(f"the schema of {plural} is published", is_published, timeout_seconds=90)

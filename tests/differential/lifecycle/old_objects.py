@@ -4,19 +4,17 @@ An object stays only if the reference accepts an update of its labels, which mea
 """
 
 import base64
-import http.client
-import urllib.parse
 import uuid
 from collections.abc import Iterator
-from contextlib import closing
 from random import Random
 
-from ..client import MERGE_PATCH, Request, Server, SetupError
+from ...support.testbed import MERGE_PATCH, Client, Request
 from ..documents import Json, compact, dig
 from ..mutate import Mutator
 from ..openapi import Resource
 from ..pair import Pair
 from ..patches import edited
+from ..server import Server
 from .catalog import FIXTURES, Catalog, namespace
 
 NAME_PREFIX = "old-"
@@ -30,7 +28,7 @@ CUSTOM_GROUP = "diff.example.com"
 
 def store_old_objects(reference: Server, etcd_url: str, seed: int) -> None:
     catalog = Catalog(Pair(reference, reference))
-    with closing(http.client.HTTPConnection(urllib.parse.urlsplit(etcd_url).netloc)) as etcd:
+    with Client(etcd_url) as etcd:
         for number, old in enumerate(_candidates(reference, catalog, Random(seed))):
             resource = catalog.resource(old)
             old = _merged(old, _identity(old, resource, number))
@@ -91,10 +89,6 @@ def _key(resource: Resource, name: str) -> str:
     return "/".join(filter(None, ["/registry", group, DIRECTORIES.get(plural, plural), namespace(resource), name]))
 
 
-def _call(etcd: http.client.HTTPConnection, method: str, **fields: str) -> None:
+def _call(etcd: Client, method: str, **fields: str) -> None:
     body = {name: base64.b64encode(value.encode()).decode() for name, value in fields.items()}
-    etcd.request("POST", f"/v3/kv/{method}", compact(body))
-    response = etcd.getresponse()
-    text = response.read()
-    if response.status != 200:
-        raise SetupError(f"etcd responds {response.status} {text!r} to a {method}")
+    etcd.call("POST", f"/v3/kv/{method}", body)

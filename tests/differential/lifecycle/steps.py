@@ -4,14 +4,14 @@ import urllib.parse
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from .. import client
-from ..client import JSON, PROTOBUF, Request, Response, Server
+from ...support.testbed import APPLY, JSON, JSON_PATCH, MERGE_PATCH, PROTOBUF, STRATEGIC_PATCH, TABLE, Request
 from ..documents import Json, Path, compact, dig
 from ..pair import Exchange, Pair
 from ..patches import Edit, edited, json_patch, merge_patch
+from ..server import Response, Server
 from .catalog import Catalog
 
-READS = {"get": JSON, "get-table": client.TABLE, "get-protobuf": PROTOBUF}
+READS = {"get": JSON, "get-table": TABLE, "get-protobuf": PROTOBUF}
 RESOURCE_VERSION: Path = ["metadata", "resourceVersion"]
 
 
@@ -97,7 +97,7 @@ class Subject:
         def ask(server: Server) -> Response:
             request = requests[server]
             response = server.send(_in_protobuf(server, path, request) if step.verb == "update-protobuf" else request)
-            if before[server] and response.code == 200:
+            if before[server] and response.status == 200:
                 response.changed = dig(response.json, RESOURCE_VERSION) != dig(before[server], RESOURCE_VERSION)
             return response
 
@@ -115,16 +115,16 @@ class Subject:
                 version = {"op": "add", "path": RESOURCE_VERSION, "value": dig(current, RESOURCE_VERSION)}
                 return Request("PUT", target, edited(step.body, [version]))
             case "apply":
-                return Request("PATCH", target, step.body, client.APPLY)
+                return Request("PATCH", target, step.body, APPLY)
             case "json-patch":
-                return Request("PATCH", target, json_patch(step.edits), client.JSON_PATCH)
+                return Request("PATCH", target, json_patch(step.edits), JSON_PATCH)
             case "merge-patch":
                 patch = merge_patch(current, edited(current, step.edits), schemas, {})
-                return Request("PATCH", target, patch, client.MERGE_PATCH)
+                return Request("PATCH", target, patch, MERGE_PATCH)
             case "strategic-patch":
                 schema = self.catalog.resource(self.sample, step.version).schema
                 patch = merge_patch(current, edited(current, step.edits), schemas, schema)
-                return Request("PATCH", target, patch, client.STRATEGIC_PATCH)
+                return Request("PATCH", target, patch, STRATEGIC_PATCH)
             case "delete":
                 return Request("DELETE", target)
         return Request("GET", target, accept=READS[step.verb])
@@ -133,4 +133,4 @@ class Subject:
 def _in_protobuf(server: Server, path: str, update: Request) -> Request:
     """Has the server itself encode the body, in a dry run. If it does not, the body stays JSON."""
     encoded = server.send(replace(update, path=path + "?dryRun=All", accept=f"{PROTOBUF},{JSON}"))
-    return replace(update, body=encoded.raw, content_type=PROTOBUF) if encoded.ok and not encoded.json else update
+    return replace(update, body=encoded.body, content_type=PROTOBUF) if encoded.ok and not encoded.json else update

@@ -12,9 +12,9 @@ import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
-from ..client import SetupError
+from ...support.testbed import SetupError, run
 from ..documents import compact
-from ..launch import release_of, run
+from ..launch import release_of
 from . import alerts, bootstrap, fields, flags, metrics, mistakes
 from .control_plane import ControlPlane, Observations
 from .rules import Rules

@@ -2,15 +2,14 @@
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..client import MERGE_PATCH, Request, Server, SetupError
-from ..launch import run
+from ...support.testbed import MERGE_PATCH, Client, Request, SetupError, run, tls_context
+from ..server import Server
 from ..suites._webhook import Webhook
 from . import metrics
-from .control_plane import ControlPlane, Observations, require
+from .control_plane import ControlPlane, Observations
 from .rules import Rules
 
 # So many that a server's own requests do not decide whether a share exceeds its threshold.
@@ -96,9 +95,9 @@ def _scrape_after_ordinary_requests(server: Server) -> str:
     """A burn rate has no value unless there are writes, and reads of every scope."""
     namespace = "/api/v1/namespaces/default"
     for _ in range(ORDINARY_ROUNDS):
-        require(server, Request("PATCH", namespace, {}, MERGE_PATCH))
+        server.client.require(Request("PATCH", namespace, {}, MERGE_PATCH))
         for path in namespace, metrics.TEMPLATES, "/api/v1/podtemplates":
-            require(server, Request("GET", path))
+            server.client.require(Request("GET", path))
     return metrics.scrape(server)
 
 
@@ -114,8 +113,8 @@ def _certificate(plane: ControlPlane, name: str, *, days: int, ca: Path | None =
 
 
 def _authenticate(server: Server, certificate: Path) -> None:
-    with closing(Server(server.url, "", certificate)) as client:
-        require(client, Request("GET", "/api"))
+    with Client(server.url, tls=tls_context(certificate)) as client:
+        client.get("/api")
 
 
 def _fail_writes(server: Server, webhook: Webhook) -> None:
@@ -127,7 +126,7 @@ def _fail_writes(server: Server, webhook: Webhook) -> None:
 
 
 def _expect(server: Server, request: Request, code: int) -> None:
-    with server.stream(request, timeout_seconds=30) as response:
+    with server.client.stream(request, timeout=30) as response:
         body = response.read()
     if response.status != code:
         raise SetupError(f"{request.method} {request.path} got {response.status} instead of {code}: {body!r}")

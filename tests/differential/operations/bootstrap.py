@@ -1,9 +1,9 @@
 """The objects of a new cluster: with the default gates, with all gates on, and with all gates off."""
 
 from .. import gates
-from ..client import Request, Server
 from ..documents import Json, compact
-from .control_plane import ControlPlane, Observations, require
+from ..server import Server
+from .control_plane import ControlPlane, Observations
 
 RESOURCES = {
     "/api/v1": ["namespaces", "services"],
@@ -32,7 +32,7 @@ def _objects(server: Server) -> Observations:
     seen: Observations = {}
     for prefix, resources in RESOURCES.items():
         for resource in resources:
-            for item in require(server, Request("GET", f"{prefix}/{resource}"))["items"]:
+            for item in server.client.get(f"{prefix}/{resource}")["items"]:
                 seen |= _describe(resource, item)
     return seen
 

@@ -8,7 +8,7 @@ import re
 from contextlib import suppress
 from pathlib import Path
 
-from ..client import SetupError
+from ...support.testbed import SetupError
 from ..documents import Json, compact
 from .control_plane import ControlPlane, Observations
 

@@ -2,8 +2,8 @@
 
 import re
 
-from ..client import Request, Server, SetupError
-from ..launch import run
+from ...support.testbed import Request, SetupError, run
+from ..server import Server
 from .control_plane import ControlPlane, Observations
 
 FLAGZ = "--feature-gates=ComponentFlagz=true"
@@ -104,7 +104,7 @@ def _has(shown: str, value: str) -> bool:
 
 
 def _flagz(server: Server) -> dict[str, str]:
-    text = server.send(Request("GET", "/flagz", accept="text/plain")).raw.decode()
+    text = server.send(Request("GET", "/flagz", accept="text/plain")).body.decode()
     return dict(re.findall(r"(?m)^([a-z][\w-]*)(?:: |[:= ])(.*)$", text))
 
 
@@ -114,5 +114,5 @@ def _large_objects(server: Server) -> Observations:
     for size in [1_800_000, 2_000_000, 2_200_000]:
         revision = {"metadata": {"name": f"size-{size}"}, "revision": 1, "data": {"text": "x" * size}}
         response = server.send(Request("POST", "/apis/apps/v1/namespaces/default/controllerrevisions", revision))
-        seen[f"a create of {size} bytes"] = [response.code, re.sub(r"\d+", "N", response.json.get("message", ""))]
+        seen[f"a create of {size} bytes"] = [response.status, re.sub(r"\d+", "N", response.json.get("message", ""))]
     return seen

@@ -2,13 +2,13 @@
 
 import re
 from collections import Counter
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 
-from ..client import APPLY, MERGE_PATCH, Request, Server
-from ..launch import run
+from ...support.testbed import APPLY, MERGE_PATCH, Client, Request, run, tls_context
+from ..server import Server
 from ..suites._webhook import Webhook
-from .control_plane import ControlPlane, Observations, require
+from .control_plane import ControlPlane, Observations
 
 # What the rules and the API server's dashboard select in kube-prometheus 4d719f1d, except for go_goroutines.
 USED_BY_RULES = {
@@ -68,20 +68,20 @@ def _scrape_after_traffic(plane: ControlPlane) -> str:
 
     flags = ["--runtime-config=api/beta=true", f"--client-ca-file={client}.crt"]
     with Webhook() as webhook, plane.serving(*flags) as server:
-        with closing(Server(server.url, "", client)) as with_certificate:
-            require(with_certificate, Request("GET", "/api"))
+        with Client(server.url, tls=tls_context(client)) as with_certificate:
+            with_certificate.get("/api")
         register_unavailable_api(server)
         send_requests(server)
         run_into_timeout(server)
         call_slow_webhook(server, webhook)
         webhook.shutdown()
         # Without a version, upstream waits for a current cache, and ends the watch if etcd reports no progress.
-        with server.stream(Request("GET", f"{TEMPLATES}?watch=1&resourceVersion=0")):
+        with server.client.stream(Request("GET", f"{TEMPLATES}?watch=1&resourceVersion=0")):
             return scrape(server)
 
 
 def scrape(server: Server) -> str:
-    return server.send(Request("GET", "/metrics", accept="text/plain")).raw.decode()
+    return server.send(Request("GET", "/metrics", accept="text/plain")).body.decode()
 
 
 def _create(name: str) -> Request:
@@ -115,7 +115,7 @@ def send_requests(server: Server) -> None:
 
 def run_into_timeout(server: Server) -> None:
     without_body = Request("POST", "/api/v1/namespaces?timeout=1s", headers=(("Content-Length", "10"),))
-    with suppress(OSError), server.stream(without_body, timeout_seconds=4):
+    with suppress(OSError), server.client.stream(without_body, timeout=4):
         pass
 
 
@@ -128,8 +128,8 @@ def register_unavailable_api(server: Server) -> None:
         "versionPriority": 1,
     }
     path = "/apis/apiregistration.k8s.io/v1/apiservices"
-    require(server, Request("POST", path, {"metadata": {"name": "v1.example.test"}, "spec": spec}))
-    server.wait_until("the API is unavailable", lambda server: b"ServiceNotFound" in server.get(path).raw)
+    server.client.require(Request("POST", path, {"metadata": {"name": "v1.example.test"}, "spec": spec}))
+    server.wait_until("the API is unavailable", lambda server: b"ServiceNotFound" in server.get(path).body)
 
 
 def call_slow_webhook(server: Server, webhook: Webhook) -> None:
@@ -147,11 +147,11 @@ def call_slow_webhook(server: Server, webhook: Webhook) -> None:
         for resource, client_config in client_configs.items()
     ]
     path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
-    require(server, Request("POST", path, {"metadata": {"name": "slow"}, "webhooks": hooks}))
+    server.client.require(Request("POST", path, {"metadata": {"name": "slow"}, "webhooks": hooks}))
 
     probe = Request("POST", "/api/v1/namespaces/default/secrets?dryRun=All", {"metadata": {"name": "probe"}})
     server.wait_until("the webhooks are called", lambda server: server.send(probe).ok and webhook.received)
-    require(server, _create("slow"))
+    server.client.require(_create("slow"))
 
 
 def samples(text: str) -> list[Sample]:

@@ -3,8 +3,9 @@
 import re
 from contextlib import suppress
 
-from ..client import Request, Server, SetupError
-from .control_plane import ControlPlane, Observations, require
+from ...support.testbed import TOKEN, Request, SetupError
+from ..server import Server
+from .control_plane import ControlPlane, Observations
 
 NETWORKING = "/apis/networking.k8s.io/v1"
 CHANGED_FLAGS = [
@@ -41,7 +42,7 @@ def observe(plane: ControlPlane) -> Observations:
     with plane.serving() as server:
         _create_service_without_cidr(server)
 
-    plane.write("tokens", f"{plane.token},admin,admin,system:masters\n,a,a\ntwice,b,b\ntwice,c,c\n")
+    plane.write("tokens.csv", f"{TOKEN},admin,admin,system:masters\n,a,a\ntwice,b,b\ntwice,c,c\n")
     with plane.serving(*CHANGED_FLAGS) as server:
         with suppress(SetupError):  # A missing Event is a difference.
             server.wait_until("the Events exist", lambda server: _events(server).keys() >= REASONS)
@@ -53,16 +54,16 @@ def observe(plane: ControlPlane) -> Observations:
 
 def _create_service_without_cidr(server: Server) -> None:
     cidr = {"metadata": {"name": "extra"}, "spec": {"cidrs": ["10.9.0.0/24"]}}
-    require(server, Request("POST", f"{NETWORKING}/servicecidrs", cidr))
+    server.client.require(Request("POST", f"{NETWORKING}/servicecidrs", cidr))
 
     spec = {"type": "NodePort", "clusterIP": "10.9.0.9", "ports": [{"port": 80, "nodePort": 30080}]}
     create = Request("POST", "/api/v1/namespaces/default/services", {"metadata": {"name": "web"}, "spec": spec})
     server.wait_until("the ServiceCIDR is in use", lambda server: server.send(create).ok)
-    require(server, Request("DELETE", f"{NETWORKING}/servicecidrs/extra"))
+    server.client.require(Request("DELETE", f"{NETWORKING}/servicecidrs/extra"))
 
 
 def _events(server: Server) -> Observations:
     return {
         event["reason"]: [event["type"], event["reportingComponent"], event["involvedObject"]["name"], event["message"]]
-        for event in require(server, Request("GET", "/api/v1/events"))["items"]
+        for event in server.client.get("/api/v1/events")["items"]
     }

@@ -7,7 +7,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..client import SetupError
+from ...support.testbed import SetupError
 from .metrics import Sample, samples
 
 # An alert with a longer `for` is compared while it is pending.

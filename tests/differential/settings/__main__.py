@@ -13,8 +13,8 @@ from itertools import count
 from pathlib import Path
 from random import Random
 
-from ..client import SetupError
-from ..launch import Launcher, release_of, run
+from ...support.testbed import SetupError, run
+from ..launch import Launcher, release_of
 from .cases import Case, generate
 from .check import misjudgment
 from .compare import differences, reason
@@ -88,8 +88,8 @@ def main() -> int:
     args, results = parse_arguments(), Counter[str]()
     with Launcher("default") as launcher, Fixtures(launcher.directory) as fixtures:
         launcher.start_etcd(args.etcd)
-        version, directory = run(args.reference, "--version").strip(), launcher.directory
-        flags = [f"--etcd-servers={launcher.etcd_url}", f"--cert-dir={directory}/certificates", "-v=2"]
+        version = run(args.reference, "--version").strip()
+        flags = [*launcher.front_end_flags(), "-v=2"]
         reference = Reference(Program([args.reference, *flags], fixtures), version, args.cache)
         command = launcher.candidate_command(args.candidate, release_of(version))
         candidate = Program([*command, "--log-level=info"], fixtures)

@@ -2,8 +2,9 @@
 
 from contextlib import closing
 
-from ..client import Request, Server
+from ...support.testbed import Request
 from ..documents import compact, dig
+from ..server import Server
 from .fixtures import ADMIN_TOKEN, Fixtures
 
 # What each client's requests came to, by `client: request`.
@@ -46,16 +47,16 @@ def _try(client: str, server: Server, headers: list[tuple[str, str]]) -> Access:
         user = dig(review.json, ["status", "userInfo"]) or {}
         extra = sorted(item for item in user.get("extra", {}).items() if item[0] != CREDENTIAL_ID)
         identity = [user.get("username"), user.get("uid"), sorted(user.get("groups", [])), extra]
-        access = {f"{client}: identity": f"{review.code} {compact(identity) if user else ''}"}
+        access = {f"{client}: identity": f"{review.status} {compact(identity) if user else ''}"}
         for path in READS:
-            access[f"{client}: GET {path}"] = str(server.send(Request("GET", path, headers=tuple(headers))).code)
+            access[f"{client}: GET {path}"] = str(server.send(Request("GET", path, headers=tuple(headers))).status)
         return access
 
 
 def _administer(url: str) -> Access:
     """Tries what admission and `--runtime-config` decide. Nothing is stored."""
     with closing(Server(url, ADMIN_TOKEN)) as server:
-        access = {"admin: list CronJobs": str(server.get("/apis/batch/v1/cronjobs").code)}
+        access = {"admin: list CronJobs": str(server.get("/apis/batch/v1/cronjobs").status)}
         for name, context in [("plain", {}), ("privileged", {"privileged": True})]:
             container = {"name": "a", "image": "a:1", "securityContext": context}
             pod = {"metadata": {"name": "a"}, "spec": {"containers": [container]}}
@@ -63,5 +64,5 @@ def _administer(url: str) -> Access:
             spec = dig(response.json, ["spec"]) or {}
             tolerations = sorted(compact(sorted(each.items())) for each in spec.get("tolerations", []))
             mutated = [dig(spec, ["containers", 0, "imagePullPolicy"]), spec.get("nodeSelector"), tolerations]
-            access[f"admin: create a {name} pod"] = f"{response.code} {compact(mutated) if spec else ''}"
+            access[f"admin: create a {name} pod"] = f"{response.status} {compact(mutated) if spec else ''}"
         return access

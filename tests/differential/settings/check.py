@@ -3,8 +3,7 @@
 import json
 import subprocess
 
-from ...support.launcher import START_SECONDS
-from ..client import SetupError
+from ...support.testbed import START_SECONDS, SetupError
 from ..launch import ENVIRONMENT
 from .servers import Outcome
 

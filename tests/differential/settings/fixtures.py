@@ -11,8 +11,8 @@ from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+from ...support.testbed import run
 from ..documents import Json, compact
-from ..launch import run
 
 ADMIN_TOKEN = "admin-token"
 # The name, issuer and subject of each certificate. `intermediate` is a CA.

@@ -7,10 +7,10 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from ...support.launcher import Process, apiserver_flags, free_port
-from ..client import Server, SetupError
+from ...support.testbed import Process, SetupError, apiserver_flags, free_port
 from ..documents import Json, compact
 from ..launch import ENVIRONMENT, wait_until_ready
+from ..server import Server
 from . import access, files
 from .cases import Case
 from .fixtures import ADMIN_TOKEN, Fixtures

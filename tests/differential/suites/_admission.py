@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from random import Random
 
-from ..client import Request
+from ...support.testbed import Request
 from ..documents import Json
 from ..pair import Exchange, Pair
 from ._samples import GIZMO, Sample

@@ -9,9 +9,10 @@ from dataclasses import replace
 from random import Random
 from urllib.parse import urlencode
 
-from ..client import JSON, TABLE, Request, Response, Server
+from ...support.testbed import JSON, TABLE, Request
 from ..documents import Json, dig
 from ..pair import Exchange, Pair
+from ..server import Response, Server
 from ._samples import GROUP, NAMESPACED
 from ._scenario import several
 
@@ -91,12 +92,12 @@ class History:
         def position(match: re.Match[bytes]) -> bytes:
             return b'%s"write-%d"' % (match[1], bisect_right(self.versions[server], int(match[2])))
 
-        raw = response.raw
+        raw = response.body
         if token := dig(response.json, ["metadata", "continue"]):
             # In 1.34, the key has a leading slash if the page came from the cache.
             decoded = base64.urlsafe_b64decode(token + "==").replace(b'"start":"/', b'"start":"')
             raw = raw.replace(json.dumps(token).encode(), decoded)
-        return replace(response, raw=re.sub(rb'("resourceVersion":|"rv":)"?(\d+)"?', position, raw))
+        return replace(response, body=re.sub(rb'("resourceVersion":|"rv":)"?(\d+)"?', position, raw))
 
     def _send(self, request: Request) -> Exchange:
         def ask(server: Server) -> Response:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from random import Random
 
-from ..client import APPLY, MERGE_PATCH, Request
+from ...support.testbed import APPLY, MERGE_PATCH, Request
 from ..documents import Json
 from ..pair import Pair
 from ._scenario import CONTAINER, named, some_fields

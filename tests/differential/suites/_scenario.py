@@ -5,9 +5,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from random import Random
 
-from ..client import Request, Server
+from ...support.testbed import Request
 from ..documents import Json, dig
 from ..pair import Pair
+from ..server import Server
 
 Headers = tuple[tuple[str, str], ...]
 # Creates an object from its collection's path, its name and its fields.

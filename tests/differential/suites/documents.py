@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from functools import partial
 from random import Random
 
-from ..client import JSON, Request, Response, Server
+from ...support.testbed import JSON, Request
 from ..documents import Json
 from ..pair import Exchange
+from ..server import Response, Server
 from ..suite import Suite
 from ._openapi import normalize, normalize_schema
 
@@ -42,7 +43,7 @@ def _without_own_texts(request: Request, server: Server) -> Response:
     response = server.send(request)
     if not response.ok:
         return response
-    document = json.loads(response.raw, object_hook=strip)
+    document = json.loads(response.body, object_hook=strip)
     if "info" in document:
         normalize(document)
     return Response.of(document)

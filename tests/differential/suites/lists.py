@@ -6,9 +6,10 @@ from contextlib import closing
 from dataclasses import replace
 from random import Random
 
-from ..client import Request, Response, Server
+from ...support.testbed import Request
 from ..documents import Json, compact, dig
 from ..pair import Exchange, Pair
+from ..server import Response, Server
 from ..suite import Suite
 from ._history import NAMESPACE, History
 from ._samples import define_gizmos

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from random import Random
 
-from ..client import MERGE_PATCH, Request, Response, Server
+from ...support.testbed import MERGE_PATCH, Request
 from ..documents import Json, compact, dig
 from ..pair import Exchange, Pair
+from ..server import Response, Server
 from ..suite import Suite
 from ._scenario import (
     ACCESS_REVIEWS,
@@ -94,7 +95,7 @@ class Nodes(Suite):
                     body = body.replace(placeholder, server.get(path).json["metadata"]["uid"])
             response = server.send(replace(request, body=body.encode()))
             token = dig(response.json, ["status", "token"])
-            return replace(response, raw=response.raw.replace(token.encode(), b"TOKEN")) if token else response
+            return replace(response, body=response.body.replace(token.encode(), b"TOKEN")) if token else response
 
         return self.pair.exchange(f"{request}\nwith the pod {compact(spec)}", ask)
 

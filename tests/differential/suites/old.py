@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from random import Random
 
-from ..client import SetupError
+from ...support.testbed import SetupError
 from ..documents import Json
 from ..lifecycle.old_objects import NAME_PREFIX
 from ..lifecycle.planner import Planner

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from functools import partial
 from random import Random
 
-from ..client import Request, Server
+from ...support.testbed import Request
 from ..documents import Json, compact
 from ..pair import Exchange, Pair
+from ..server import Server
 from ..suite import Suite
 from . import _admission as admission
 from ._samples import NAMESPACED, define_gizmos
@@ -85,7 +86,7 @@ class Policies(Suite):
 
         def in_force(server: Server) -> bool:
             response = server.send(admission.PROBE)
-            seen = " ".join([*response.warnings, response.raw.decode()])
+            seen = " ".join([*response.warnings, response.body.decode()])
             return response.ok and seen.count("probed-") == 1 and mark in seen
 
         self.pair.wait_until("the policies are in force", in_force)

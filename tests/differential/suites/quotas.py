@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from random import Random
 
-from ..client import MERGE_PATCH, STRATEGIC_PATCH, Request
+from ...support.testbed import MERGE_PATCH, STRATEGIC_PATCH, Request
 from ..documents import Json
 from ..pair import Exchange, Pair
 from ..suite import Suite
@@ -89,7 +89,8 @@ class Quotas(Suite):
             Request("POST", f"{PROBE}/persistentvolumeclaims?dryRun=All", named("a", {"spec": CLAIM_SPEC})),
         ]
         self.pair.wait_until(
-            "the limits are in force", lambda server: all(number.encode() in server.send(probe).raw for probe in probes)
+            "the limits are in force",
+            lambda server: all(number.encode() in server.send(probe).body for probe in probes),
         )
 
 

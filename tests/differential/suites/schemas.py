@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from random import Random
 
-from ..client import APPLY, MERGE_PATCH, Request
+from ...support.testbed import APPLY, MERGE_PATCH, Request
 from ..documents import Json, compact, dig
 from ..pair import Exchange, Pair
 from ..suite import Suite

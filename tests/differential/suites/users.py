@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from random import Random
 
-from ..client import MERGE_PATCH, Request, Response, Server
+from ...support.testbed import MERGE_PATCH, Request
 from ..documents import Json, compact, dig
 from ..pair import Exchange, Pair
+from ..server import Response, Server
 from ..suite import Suite
 from ._scenario import Create, access, named, several, some_fields, temporary_objects, unique_name
 
@@ -78,8 +79,7 @@ class Users(Suite):
 
     def send_as(self, tokens: dict[Server, str], request: Request, roles: Json) -> Exchange:
         def ask(server: Server) -> Response:
-            headers = (*request.headers, ("Authorization", "Bearer " + tokens[server]))
-            response = server.send(replace(request, headers=headers))
+            response = server.send(request.with_token(tokens[server]))
             if dig(response.json, ["kind"]) != "SelfSubjectRulesReview":
                 return response
             # The order of rules is that of a Go map. Distributions add public URLs of their own.
@@ -87,7 +87,7 @@ class Users(Suite):
             generated = (each for each in status["nonResourceRules"] if each["nonResourceURLs"][0] in URLS)
             status["nonResourceRules"] = sorted(generated, key=compact)
             status["resourceRules"].sort(key=compact)
-            return replace(response, raw=compact(response.json).encode())
+            return replace(response, body=compact(response.json).encode())
 
         return self.pair.exchange(f"{request}\nwith the rules {compact(roles)}", ask)
 

@@ -7,15 +7,17 @@ from functools import partial
 from http.client import HTTPResponse
 from random import Random
 
-from ..client import Request, Response, Server
+from ...support.testbed import Request
 from ..documents import Json, dig
 from ..masks import AGE
 from ..pair import Exchange, Pair
+from ..server import Response, Server
 from ..suite import Suite
 from ._history import NAMESPACE, History
 from ._samples import EVENT, define_gizmos
 from ._scenario import some_fields
 
+EVENT_SECONDS = 10
 ODD_OPTIONS = {"resourceVersionMatch": ["Exact", ""], "continue": ["x"], "limit": ["1"], "timeoutSeconds": ["", "0"]}
 
 
@@ -25,7 +27,9 @@ class Watches(Suite):
         pair.create_namespace(NAMESPACE)
         define_gizmos(pair)
         # With an etcd before 3.4.31 or 3.5.13, a watch of the latest state fails unless its resource was written last.
-        with pair.reference.stream(Request("GET", "/apis/scheduling.k8s.io/v1/priorityclasses?watch=true")) as stream:
+        with pair.reference.client.stream(
+            Request("GET", "/apis/scheduling.k8s.io/v1/priorityclasses?watch=true"), EVENT_SECONDS
+        ) as stream:
             self.latest = "" if json.loads(stream.readline())["type"] == "ADDED" else "0"
 
     def case(self, rng: Random) -> Iterator[Exchange]:
@@ -36,7 +40,9 @@ class Watches(Suite):
             for _ in range(10):
                 request = history.read(options(rng, history, self.latest), "PartialObjectMetadata")
                 streams = {
-                    server: connections.enter_context(server.stream(history.resolve(server, request)))
+                    server: connections.enter_context(
+                        server.client.stream(history.resolve(server, request), EVENT_SECONDS)
+                    )
                     for server in self.pair.servers
                 }
                 watches.append((request, streams))

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from functools import partial
 from random import Random
 
-from ..client import Request, Response, Server
+from ...support.testbed import Request
 from ..documents import Json, compact
 from ..pair import Exchange, Pair
+from ..server import Response, Server
 from ..suite import Suite
 from . import _admission as admission
 from ._samples import CLUSTER_ROLE, NAMESPACED, define_gizmos

@@ -3,7 +3,7 @@
 import base64
 from random import Random
 
-from ...client import Request
+from ....support.testbed import Request
 from ..history import History, Object
 
 TOKEN_KEYS = ["token", "ca.crt", "namespace"]

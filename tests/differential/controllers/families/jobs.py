@@ -2,7 +2,7 @@
 
 from random import Random
 
-from ...client import Request
+from ....support.testbed import Request
 from ..history import NOW, History, Object
 
 LONG_AGO = "2020-01-01T00:00:00Z"

@@ -3,7 +3,7 @@
 from itertools import pairwise
 from random import Random
 
-from ...client import Request
+from ....support.testbed import Request
 from ...documents import Json
 from ..history import HOLD, OTHER_NAMESPACE, History, Object
 

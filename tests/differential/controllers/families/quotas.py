@@ -2,7 +2,7 @@
 
 from random import Random
 
-from ...client import Request
+from ....support.testbed import Request
 from ...documents import Json
 from ..history import History, Object
 from ..kinds import CONTAINER

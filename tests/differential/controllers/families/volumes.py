@@ -2,7 +2,7 @@
 
 from random import Random
 
-from ...client import Request
+from ....support.testbed import Request
 from ..history import SHARED_NODE, History, Object
 from ..kinds import CLAIM_SPEC, CUSTOM_GROUP
 

@@ -1,11 +1,8 @@
-"""The base command lines of the servers, to which a test or a benchmark adds its own settings.
+"""The base command lines of single servers, to which a test or a benchmark adds its own settings.
 
-Those of etcd and kube-apiserver also start kuorum under these names. `deploy/local/up` has those of `kuorum storage`
-and `kuorum apiserver`. A change here changes what the benchmarks measure.
+A change here changes what the benchmarks measure.
 """
 
-import json
-from collections.abc import Mapping
 from pathlib import Path
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
@@ -16,25 +13,6 @@ def dev_command(kuorum: str | Path, data: Path, port: int | None = None) -> list
     if port:
         command.append(f"--secure-port={port}")
     return command
-
-
-def etcd_settings(name: str, client_url: str, peer_urls: Mapping[str, str]) -> dict[str, object]:
-    """Returns the settings of one member of a new cluster. `peer_urls` has every member, by name."""
-    return {
-        "name": name,
-        "listen-client-urls": client_url,
-        "advertise-client-urls": client_url,
-        "listen-peer-urls": peer_urls[name],
-        "initial-advertise-peer-urls": peer_urls[name],
-        "initial-cluster": ",".join(f"{member}={url}" for member, url in peer_urls.items()),
-    }
-
-
-def etcd_command(etcd: str | Path, data: Path, settings: Mapping[str, object]) -> list[str]:
-    """Writes the settings to a file beside the data directory, and returns the command that reads it."""
-    file = data.with_suffix(".json")
-    file.write_text(json.dumps({"data-dir": str(data), **settings}))
-    return [str(etcd), "--config-file", str(file)]
 
 
 def apiserver_flags(

@@ -5,11 +5,11 @@ import select
 import signal
 import ssl
 import subprocess
-import urllib.request
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from .client import fetch
 from .wait import POLL_SECONDS, SetupError, T, until
 
 START_SECONDS = 120
@@ -88,9 +88,17 @@ class Process(subprocess.Popen[bytes]):
 
         return until(what, check, seconds, interval=interval, details=self.log_tail)
 
-    def wait_for_url(self, url: str, tls: ssl.SSLContext | None = None, *, interval: float = POLL_SECONDS) -> bytes:
-        """Returns the first body of a successful response."""
-        return self.wait_until(f"a response from {url}", lambda: _get(url, tls), interval=interval)
+    def wait_for_url(self, url: str, tls: ssl.SSLContext | None = None, *, interval: float = POLL_SECONDS) -> None:
+        self.wait_until(f"a successful response from {url}", lambda: fetch(url, tls).ok, interval=interval)
+
+
+def run(*command: object, environment: Mapping[str, str] = {}) -> str:
+    """Runs a tool that must succeed, and returns its output."""
+    words = [str(word) for word in command]
+    done = subprocess.run(words, env={**os.environ, **environment}, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise SetupError(f"{' '.join(words)} exited with {done.returncode}:\n{done.stdout}{done.stderr}")
+    return done.stdout
 
 
 def command_of(pid: int) -> list[str]:
@@ -108,11 +116,3 @@ def wait_for_exit(pid: int) -> None:
         ended, _, _ = select.select([process], [], [], EXIT_SECONDS)
         if not ended:
             raise SetupError(f"the process {pid} has not ended after {EXIT_SECONDS} s")
-
-
-def _get(url: str, tls: ssl.SSLContext | None) -> bytes | None:
-    try:
-        with urllib.request.urlopen(url, context=tls, timeout=START_SECONDS) as response:
-            return bytes(response.read())
-    except OSError:
-        return None
