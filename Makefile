@@ -95,6 +95,7 @@ check: setup-build setup-check ## Check formatting, dependency rules, lints and 
 	deploy/scripts/deny
 	deploy/scripts/lint-scripts
 	python3 -B tests/test_weekly.py
+	python3 -B tests/support/test_testbed.py
 	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e,kuorum-fuzz/targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps --document-private-items
 
