@@ -10,6 +10,6 @@ etcd:
   local:
     # kubeadm appends /etcd. No node can pull a stranger's image from localhost.
     imageRepository: localhost/kuorum
-    imageTag: 0.6.0
+    imageTag: 0.7.0
 # More than one control-plane node needs a load balancer.
 # controlPlaneEndpoint: api.example.com:6443
