@@ -26,10 +26,10 @@ def validation_lines(source: str) -> Iterator[tuple[int, str]]:
 def executions(binary: Path, profiles: Path) -> Iterator[tuple[Path, dict[int, int]]]:
     """Yields each source file, and how often each of its lines ran."""
     # The format of the counters changes with LLVM's version.
-    [llvm] = re.findall(r"LLVM version: (\d+)", subprocess.check_output(["rustc", "-vV"], text=True))
+    llvm = Path(subprocess.check_output(["rustc", "--print", "target-libdir"], text=True).strip()).with_name("bin")
     merged = profiles / "merged.profdata"
-    subprocess.check_call([f"llvm-profdata-{llvm}", "merge", "-o", merged, *profiles.glob("*.profraw")])
-    export = [f"llvm-cov-{llvm}", "export", "--format=lcov", f"--instr-profile={merged}", str(binary), str(SOURCES)]
+    subprocess.check_call([llvm / "llvm-profdata", "merge", "-o", merged, *profiles.glob("*.profraw")])
+    export = [str(llvm / "llvm-cov"), "export", "--format=lcov", f"--instr-profile={merged}", str(binary), str(SOURCES)]
     for record in subprocess.check_output(export, text=True).split("SF:")[1:]:
         counts = {int(line): int(count) for line, count in re.findall(r"\nDA:(\d+),(\d+)", record)}
         yield Path(record.partition("\n")[0]), counts
