@@ -20,8 +20,8 @@ pub fn repository() -> PathBuf {
 pub fn kuorum() -> PathBuf {
     let path = std::env::var_os("KUORUM_BIN").map(PathBuf::from).unwrap_or_else(|| {
         let tests = std::env::current_exe().expect("the path of this test");
-        // <target>/release/deps/<test> or <target>/release/<program> → <target>/release/kuorum
-        let mut candidates = tests.ancestors().skip(1).take(2).map(|directory| directory.join("kuorum"));
+        // Beside a program, or above a test in release/build/<package>/<hash>/out.
+        let mut candidates = tests.ancestors().skip(1).take(5).map(|directory| directory.join("kuorum"));
         candidates.find(|path| path.is_file()).unwrap_or_else(|| "kuorum".into())
     });
     assert!(path.is_file(), "{} not found; run make build", path.display());

@@ -234,11 +234,7 @@ impl Drop for Record {
 
 fn truncate_user_agent(mut agent: String) -> String {
     if agent.len() > USER_AGENT_LEN_MAX {
-        let end = (0..=USER_AGENT_LEN_MAX)
-            .rev()
-            .find(|end| agent.is_char_boundary(*end))
-            .unwrap_or(0);
-        agent.truncate(end);
+        agent.truncate(agent.floor_char_boundary(USER_AGENT_LEN_MAX));
         agent.push_str(TRUNCATED_SUFFIX);
     }
     agent

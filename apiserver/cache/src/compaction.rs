@@ -51,11 +51,10 @@ impl Resource {
         }
 
         // A reload may have reset the count meanwhile.
-        let without_this_pass = |bytes: usize| Some(bytes.saturating_sub(freed_bytes));
-        let _ = self
-            .shared
+        let without_this_pass = |bytes: usize| bytes.saturating_sub(freed_bytes);
+        self.shared
             .freed_bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, without_this_pass);
+            .update(Ordering::Relaxed, Ordering::Relaxed, without_this_pass);
     }
 
     /// Whether a list or a reload may hold the old objects, which would then take memory beside their copies.

@@ -307,8 +307,8 @@ impl Account {
         let removed_bytes: usize = removed.clone().map(|object| object.json_len()).sum();
 
         // The update may run several times, so only `debit` reports a deficit.
-        let update = |bytes: usize| Some((bytes + added_bytes).saturating_sub(removed_bytes));
-        let (Ok(before) | Err(before)) = self.current_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update);
+        let update = |bytes: usize| (bytes + added_bytes).saturating_sub(removed_bytes);
+        let before = self.current_bytes.update(Ordering::Relaxed, Ordering::Relaxed, update);
         let current_bytes = debit("current JSON", before + added_bytes, removed_bytes);
         scale_message_budget(current_bytes);
 

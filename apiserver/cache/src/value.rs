@@ -3,6 +3,8 @@
 //! The offset, from the start of the JSON, is where `"resourceVersion":"<mod revision>",` belongs. The front-end
 //! splices it in once, when the object arrives.
 
+use core::fmt::NumBuffer;
+
 use bytes::Bytes;
 
 const FORMAT: u8 = 1;
@@ -66,7 +68,7 @@ pub fn unsplice(json: &[u8], offset: u32, revision: u64) -> Bytes {
 
 /// The text that [`splice`] inserts.
 pub(crate) fn revision_member(revision: u64) -> String {
-    ["\"resourceVersion\":\"", itoa::Buffer::new().format(revision), "\","].concat()
+    ["\"resourceVersion\":\"", revision.format_into(&mut NumBuffer::new()), "\","].concat()
 }
 
 /// Returns the stored value for one of kuorum's own keys that has nothing but a name.

@@ -117,6 +117,8 @@ impl<'a> Resolver<'a> for Activation<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn program(source: &str) -> Program {
@@ -127,7 +129,7 @@ mod tests {
     fn authorization_check_is_pending_until_decided_and_is_charged() {
         let expression = program("authorizer.group('apps').resource('deployments').check('get').allowed() || false");
         let first = Activation::new(&[], &[], &[], 500_000);
-        assert!(matches!(first.evaluate(&expression), Err(Error::OverBudget)));
+        assert_matches!(first.evaluate(&expression), Err(Error::OverBudget));
         let decisions = [(first.pending_check().unwrap(), Decision { allowed: true, ..Decision::default() })];
         assert_eq!((decisions[0].0.verb.as_str(), decisions[0].0.group.as_deref()), ("get", Some("apps")));
 

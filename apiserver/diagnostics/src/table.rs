@@ -78,11 +78,7 @@ impl From<KeyParts<'_>> for Key {
 }
 
 pub(crate) fn cut(text: &str) -> String {
-    let mut end = text.len().min(TEXT_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text[..end].to_owned()
+    text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
 }
 
 /// How much of its key a row that is too light loses. A client that invents user agents or resources thus cannot spread

@@ -213,6 +213,8 @@ fn split<const N: usize>(data: &[u8], rest_min: usize) -> Result<([u8; N], &[u8]
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const AAD: &[u8] = b"/registry/core/secrets/default/s";
@@ -257,10 +259,10 @@ mod tests {
                 if authenticates {
                     let mut corrupted = ciphertext.to_vec();
                     *corrupted.last_mut().unwrap() ^= 1;
-                    assert!(matches!(
+                    assert_matches!(
                         cipher.decrypt(&corrupted, AAD),
                         Err(CipherError::Authentication | CipherError::Box)
-                    ));
+                    );
                 }
             }
         }

@@ -44,6 +44,8 @@ impl Seed {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -54,10 +56,10 @@ mod tests {
         assert_eq!(seed.decrypt(&ciphertext, b"key").unwrap(), b"value");
         assert_eq!(seed.decrypt(&ciphertext, b"other").unwrap_err(), CipherError::Authentication);
         assert_eq!(seed.decrypt(&ciphertext[..20], b"key").unwrap_err(), CipherError::Short);
-        assert!(matches!(
+        assert_matches!(
             Seed::new(&[8; SEED_LEN]).unwrap().decrypt(&ciphertext, b"key"),
             Err(CipherError::Authentication)
-        ));
+        );
         assert!(matches!(Seed::new(&[7; 16]), Err(CipherError::KeySize(16))));
         assert!(Seed::new(&[7; 200]).is_ok());
     }

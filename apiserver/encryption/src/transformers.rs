@@ -231,7 +231,7 @@ impl Provider {
 
 /// Returns the group and plural of a store prefix, or `None` for internal keys (`/registry/kuorum/…`).
 pub(crate) fn group_resource(prefix: &str) -> Option<(&str, &str)> {
-    let (group, resource) = prefix.strip_prefix("/registry/")?.strip_suffix('/')?.split_once('/')?;
+    let (group, resource) = prefix.strip_circumfix("/registry/", '/')?.split_once('/')?;
     match group {
         "kuorum" => None,
         "core" => Some(("", resource)),

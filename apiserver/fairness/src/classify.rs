@@ -26,7 +26,7 @@ pub struct Classifier {
 }
 
 /// A bitset of rule indexes.
-type RuleSet = SmallVec<[u64; 2]>;
+type RuleSet = SmallVec<u64, 2>;
 
 #[derive(Debug)]
 struct Rule {

@@ -138,7 +138,7 @@ pub fn requests<D: Describe>(fairness: &Fairness<D>, details: bool, time: &dyn F
                 let d = description;
                 row.extend([d.user, d.verb, d.path, d.namespace, d.name, d.api_version, d.resource, d.subresource]);
             }
-            rows.push((request.queue.map_or(u32::MAX, |queue| queue), request.position.unwrap_or(usize::MAX), row));
+            rows.push((request.queue.unwrap_or(u32::MAX), request.position.unwrap_or(usize::MAX), row));
         });
 
         // Sort by queue, with waiting requests in order before executing ones. Requests without a queue come last.

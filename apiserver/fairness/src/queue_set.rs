@@ -31,7 +31,7 @@ use queue::{Queue, Queues};
 use reserve::Reserve;
 
 /// Tasks to wake after all locks have been released.
-pub type WakeList = SmallVec<[Waker; 4]>;
+pub type WakeList = SmallVec<Waker, 4>;
 
 /// Identifies a request in a queue set, from its arrival until [`QueueSet::leave`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

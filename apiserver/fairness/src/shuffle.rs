@@ -7,7 +7,7 @@
 use smallvec::SmallVec;
 
 /// The queue indexes of a hand. The hash's entropy limits a hand to 15 queues from a deck of 16 or more.
-pub type Hand = SmallVec<[u32; 16]>;
+pub type Hand = SmallVec<u32, 16>;
 
 /// The maximum number of hash bits that a deal may consume.
 const HASH_BITS_MAX: f64 = 60.0;

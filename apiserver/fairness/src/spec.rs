@@ -160,6 +160,8 @@ fn unsigned(number: i64) -> Result<u32, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use kuorum_schema::json;
 
@@ -185,7 +187,7 @@ mod tests {
         let level = json!({"metadata": {"name": "a"}, "spec": limited(queuing(10_000_000, 2))});
         let level = PriorityLevel::from_json(&level).unwrap();
         assert_eq!((level.shares, level.has_flows()), (30, true));
-        assert!(matches!(level.response, LimitResponse::Queue { dealer, .. } if dealer.deck() == QUEUES_MAX));
+        assert_matches!(level.response, LimitResponse::Queue { dealer, .. } if dealer.deck() == QUEUES_MAX);
     }
 
     #[test]

@@ -117,8 +117,8 @@ impl Crd {
 
     pub(crate) fn has_one_schema(&self) -> bool {
         self.versions
-            .windows(2)
-            .all(|pair| pair[0].digest.as_ref() == pair[1].digest.as_ref())
+            .array_windows()
+            .all(|[a, b]| a.digest.as_ref() == b.digest.as_ref())
     }
 
     /// Returns the schema of the named version, if that version exists.

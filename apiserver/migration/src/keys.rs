@@ -30,7 +30,7 @@ pub fn path<'a>(prefix: &Prefix, key: &'a [u8]) -> Option<&'a [u8]> {
 
 /// Returns where a key that starts with `/registry/` inside a front-end is stored.
 pub fn store_key(prefix: &Prefix, registry_key: &str) -> Bytes {
-    prefix.key(registry_key.strip_prefix(REGISTRY).unwrap_or(registry_key))
+    prefix.key(registry_key.trim_prefix(REGISTRY))
 }
 
 /// Returns the prefix of a cluster in kube-apiserver's layout, if `key` is a namespace that every cluster has.

@@ -1,5 +1,6 @@
 //! Tests of whole imports and exports, between stores in memory.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io;
 
@@ -307,7 +308,7 @@ fn custom_resources_without_a_crd_are_converted() {
     assert_eq!(store.object(key)["size"], 3);
     assert!(report.resources["widgets.example.com"].crd_missing);
     let etcd = etcd.with("/registry/example.com/widgets/b", gcm("", "{}"));
-    assert!(matches!(etcd.imported(options("/registry")), Err(Error::Unreadable { key, .. }) if key.ends_with("/b")));
+    assert_matches!(etcd.imported(options("/registry")), Err(Error::Unreadable { key, .. }) if key.ends_with("/b"));
 }
 
 #[test]
@@ -339,7 +340,7 @@ fn an_export_leaves_out_other_clusters_and_refuses_a_partial_one() {
     }
 
     let store = store.with(&format!("/b/{}", kuorum_proto::prefix::INCOMPLETE_KEY), "");
-    assert!(matches!(store.exported(options("/b")), Err(Error::Incomplete(_))));
+    assert_matches!(store.exported(options("/b")), Err(Error::Incomplete(_)));
 }
 
 #[test]
@@ -443,7 +444,7 @@ async fn an_unreadable_value_stops_the_import_or_is_reported() {
             .imported(Options { on_unreadable: crate::OnUnreadable::Skip, ..options() })
             .unwrap();
         assert_eq!(store.keys(), ["/registry/core/nodes/n"]);
-        assert!(matches!(&report.unreadable[..], [value] if value.key == key && value.cause.contains(cause)));
+        assert_matches!(&report.unreadable[..], [value] if value.key == key && value.cause.contains(cause));
     }
 }
 

@@ -134,6 +134,7 @@ impl Proxies {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -3,6 +3,7 @@
 mod http2;
 mod small_servers;
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -295,7 +296,7 @@ async fn pending_calls_to_a_silent_server_are_bounded() {
     let client = Client::new(&format!("http://{}/", silent.local_addr().unwrap()), None).unwrap();
     let calls = (0..1025).map(|_| Box::pin(client.get(Duration::from_secs(600))));
     let (result, position, _) = futures_util::future::select_all(calls).await;
-    assert!(matches!((position, result), (1024, Err(CallError::NotSent(_)))));
+    assert_matches!((position, result), (1024, Err(CallError::NotSent(_))));
 }
 
 #[tokio::test]
@@ -312,7 +313,7 @@ async fn the_timeout_starts_when_the_call_is_sent() {
         tokio::time::sleep(short).await;
         client.get(short).await
     };
-    assert!(matches!(tokio::join!(ahead, queued).1, Err(CallError::Timeout(_))));
+    assert_matches!(tokio::join!(ahead, queued).1, Err(CallError::Timeout(_)));
     assert!(started.elapsed() >= long + short);
 }
 
@@ -320,7 +321,7 @@ async fn the_timeout_starts_when_the_call_is_sent() {
 fn a_lack_of_file_descriptors_is_no_failure_of_the_server() {
     let error = CallError::from_connection_error(&std::io::Error::from_raw_os_error(24), &http::Uri::default());
     let failure = kuorum_schema::request::GuardError::<CallError>::from(error).into_failure();
-    assert!(matches!(failure, Err(kuorum_schema::request::Undecided::Busy { .. })), "{failure:?}");
+    assert_matches!(failure, Err(kuorum_schema::request::Undecided::Busy { .. }));
 }
 
 #[tokio::test]

@@ -43,14 +43,9 @@ impl RequestCounts {
     /// Like [`Self::enter`], unless `limit` requests of the same kind are counted already.
     pub fn try_enter(&self, info: &RequestInfo<'_>, limit: usize) -> Option<CountGuard> {
         let count = self.count_for(info);
-        let mut current = count.current();
-        while current < limit {
-            match count.current.compare_exchange_weak(current, current + 1, Relaxed, Relaxed) {
-                Ok(_) => return Some(CountGuard(count.clone())),
-                Err(changed) => current = changed,
-            }
-        }
-        None
+        let add_one = |current| (current < limit).then(|| current + 1);
+        count.current.try_update(Relaxed, Relaxed, add_one).ok()?;
+        Some(CountGuard(count.clone()))
     }
 
     /// Sets the gauge `name` in the current recorder.

@@ -11,6 +11,8 @@ mod surroundings;
 mod volumes;
 mod workloads;
 
+use std::assert_matches;
+
 use kuorum_schema::{Value, json};
 
 use self::mocks::{MockApi, MockSource, id, object, owned};
@@ -100,7 +102,7 @@ fn names_resolve_as_in_kubectl_even_after_the_crd_is_deleted() {
     }
     assert_eq!(resolve(&source, "ns/shop").unwrap(), id(NAMESPACE));
     assert_eq!(resolve(&source, "events.events.k8s.io/e").unwrap(), id("core/events/shop/e"));
-    assert!(matches!(resolve(&source, "deploy.batch/web"), Err(Error::UnknownResource(_))));
+    assert_matches!(resolve(&source, "deploy.batch/web"), Err(Error::UnknownResource(_)));
     assert!(
         ["web", "/web", "pod/", "pod/a/b"]
             .iter()
@@ -108,7 +110,7 @@ fn names_resolve_as_in_kubectl_even_after_the_crd_is_deleted() {
     );
 
     source.put([crd("example.com.au")]);
-    assert!(matches!(resolve(&source, "db/orders"), Err(Error::AmbiguousResource { .. })));
+    assert_matches!(resolve(&source, "db/orders"), Err(Error::AmbiguousResource { .. }));
     assert_eq!(resolve(&source, "db.example.com/orders").unwrap(), id(DATABASE));
 }
 
@@ -228,7 +230,7 @@ fn terminating_object_returns_as_it_was_before_its_deletion() {
     assert_eq!(api.get(SETTINGS)["metadata"]["finalizers"], json!(["example.com/a"]));
 
     // Without the earlier version, the traces of the deletion are removed.
-    source.ranges = vec![source.revision()..=source.revision()];
+    source.ranges.push(source.revision()..=source.revision());
     assert!(select(&source.reader(), &id(NAMESPACE), None, false).unwrap().is_partial);
     let api = MockApi::default();
     recover(&source, &api, NAMESPACE);
@@ -329,7 +331,7 @@ fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
     assert!(selection.revision == known && selection.is_partial && selection.warnings[0].contains("gap"));
     let in_gap = select(&source.reader(), &id(NAMESPACE), Some(known + 1), false);
     assert!(matches!(in_gap, Err(Error::UnknownRevision { .. })), "the namespace's contents have changed");
-    assert!(matches!(source.reader().object_at(&id(SETTINGS), known + 1), Err(Error::UnknownRevision { .. })));
+    assert_matches!(source.reader().object_at(&id(SETTINGS), known + 1), Err(Error::UnknownRevision { .. }));
     assert!(source.reader().object_at(&id(DEPLOYMENT), known + 1).is_ok(), "it has not changed in the gap");
 }
 
@@ -338,9 +340,9 @@ fn errors_tell_a_missing_object_from_one_that_was_not_deleted_or_is_encrypted() 
     let mut source = shop();
     let error =
         |source: &MockSource, target, revision| select(&source.reader(), &id(target), revision, false).err().unwrap();
-    assert!(matches!(error(&source, "core/pods/shop/typo", None), Error::NoHistory(_)));
-    assert!(matches!(error(&source, SETTINGS, None), Error::NotDeleted(_)));
-    assert!(matches!(error(&source, SETTINGS, Some(1)), Error::Absent { .. }));
+    assert_matches!(error(&source, "core/pods/shop/typo", None), Error::NoHistory(_));
+    assert_matches!(error(&source, SETTINGS, None), Error::NotDeleted(_));
+    assert_matches!(error(&source, SETTINGS, Some(1)), Error::Absent { .. });
 
     source.write(PASSWORD, Some("k8s:enc:aescbc:v1:key:...".into()));
     source.delete(NAMESPACE);

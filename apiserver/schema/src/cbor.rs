@@ -239,6 +239,8 @@ fn syntax_error(text: &str) -> DecodeError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use crate::json;
     use proptest::prelude::*;
 
@@ -281,7 +283,7 @@ mod tests {
         assert_eq!(decode(b"\xd9\xd9\xf7\xd6\x42\x00\xff").unwrap(), "AP8=");
         assert_eq!(decode(b"\xd5\x42\x00\xff").unwrap(), "AP8");
         assert_eq!(decode(b"\xc1\x00").unwrap(), "1970-01-01T00:00:00Z");
-        assert!(matches!(decode(b"\xc1\x1b\x7f\xff\xff\xff\xff\xff\xff\xff"), Err(DecodeError::Syntax(_))));
+        assert_matches!(decode(b"\xc1\x1b\x7f\xff\xff\xff\xff\xff\xff\xff"), Err(DecodeError::Syntax(_)));
         assert_eq!(decode(b"\x62hi").unwrap(), "hi");
     }
 
@@ -299,7 +301,7 @@ mod tests {
         ];
 
         for body in rejected {
-            assert!(matches!(decode(body), Err(DecodeError::Syntax(_))), "{body:x?}");
+            assert_matches!(decode(body), Err(DecodeError::Syntax(_)), "{body:x?}");
         }
         let error = decode(&[0x81; 100_000]).map(drop).unwrap_err().to_string();
         assert!(error.contains("exceeded max depth"), "nested too deeply: {error}");

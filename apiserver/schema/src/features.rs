@@ -293,6 +293,8 @@ impl fmt::Debug for Features {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const V1_36: Release = Release::new(36);
@@ -307,10 +309,10 @@ mod tests {
             assert_eq!(release.to_string().parse(), Ok(release));
             assert!(release.tag().starts_with(&format!("v{release}.")));
         }
-        assert!(matches!("hpaScaleToZero".parse::<Gate>(), Err(UnknownGate(_))));
+        assert_matches!("hpaScaleToZero".parse::<Gate>(), Err(UnknownGate(_)));
 
         for text in ["1.33", "1.999", "2.36", "1.036", "1.+36", "36", ""] {
-            assert!(matches!(text.parse::<Release>(), Err(UnsupportedRelease(_))), "{text}");
+            assert_matches!(text.parse::<Release>(), Err(UnsupportedRelease(_)), "{text}");
         }
     }
 

@@ -35,7 +35,7 @@ pub fn validator(format: &str) -> Option<FormatValidator> {
         "creditcard" => is_credit_card,
         "ssn" => is_social_security_number,
         "hexcolor" => |text| {
-            let digits = text.strip_prefix('#').unwrap_or(text);
+            let digits = text.trim_prefix('#');
             matches!(digits.len(), 3 | 6) && is_hex(digits)
         },
         "rgbcolor" => is_rgb_color,
@@ -183,7 +183,7 @@ fn has_shape(text: &str, shape: &str) -> bool {
 }
 
 fn is_rgb_color(text: &str) -> bool {
-    let inner = text.strip_prefix("rgb(").and_then(|rest| rest.strip_suffix(')'));
+    let inner = text.strip_circumfix("rgb(", ')');
     let parts: Vec<&str> = inner.unwrap_or_default().split(',').map(str::trim_ascii).collect();
     parts.len() == 3
         && parts

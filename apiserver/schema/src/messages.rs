@@ -37,8 +37,7 @@ fn truncate(text: &str, bytes_max: usize) -> Cow<'_, str> {
     if text.len() <= bytes_max {
         return Cow::Borrowed(text);
     }
-    let end = (0..=bytes_max).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
-    Cow::Owned(format!("{}...", &text[..end]))
+    Cow::Owned(format!("{}...", &text[..text.floor_char_boundary(bytes_max)]))
 }
 
 /// Joins error messages like upstream's `utilerrors.Aggregate`: duplicates are dropped, and several are put in

@@ -69,7 +69,7 @@ pub fn validate_dns1123_subdomain_with_underscore(value: &str) -> Vec<String> {
     }
 
     let label = |part: &str| {
-        let part = part.strip_prefix('_').unwrap_or(part);
+        let part = part.trim_prefix('_');
         matches_ends_and_inner(part.as_bytes(), is_lower_alnum, |b| is_lower_alnum(b) || b == b'-' || b == b'_')
     };
     if !value.split('.').all(label) {
@@ -138,7 +138,7 @@ pub fn validate_fully_qualified_name(value: &str) -> Vec<String> {
 /// Validates a domain of at least two RFC 1123 labels, with an optional trailing dot. Returns the offending part and
 /// the error. The caller must report an empty value as required. Upstream: `IsFullyQualifiedDomainName`.
 pub fn validate_fully_qualified_domain_name(value: &str) -> Option<(&str, String)> {
-    let name = value.strip_suffix('.').unwrap_or(value);
+    let name = value.trim_suffix('.');
     let errors = validate_dns1123_subdomain(name);
     if !errors.is_empty() {
         return Some((name, errors.join(",")));

@@ -109,6 +109,8 @@ pub fn check(pattern: &str) -> Result<(), PatternError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -191,8 +193,8 @@ mod tests {
             assert_eq!(check(&pattern), Err(PatternError::TooLarge));
         }
         for pattern in ["(", "a{2,1}", r"(?=x)", r"\p{Vowel}", &nested(1000)] {
-            assert!(matches!(compile(pattern), Err(PatternError::Invalid(_))), "{pattern}");
+            assert_matches!(compile(pattern), Err(PatternError::Invalid(_)), "{pattern}");
         }
-        assert!(matches!(compile(r"((\pL{1000}){1000}){1000}"), Err(PatternError::TooLarge)));
+        assert_matches!(compile(r"((\pL{1000}){1000}){1000}"), Err(PatternError::TooLarge));
     }
 }

@@ -281,7 +281,7 @@ fn decode_message(
 fn decode_fields(
     bytes: &[u8],
     object: &Object,
-    path: &mut SmallVec<[u8; 4]>,
+    path: &mut SmallVec<u8, 4>,
     out: &mut Members,
     depth: usize,
     context: &mut Context<'_>,

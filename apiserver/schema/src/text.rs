@@ -25,7 +25,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).map(Cow::Owned),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes).map(Cow::Owned),
         _ => {
-            let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+            let bytes = bytes.trim_prefix(b"\xef\xbb\xbf");
             std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
                 let (before, rest) = bytes.split_at(error.valid_up_to());
                 let reason = match rest.first() {

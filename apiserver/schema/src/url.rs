@@ -137,9 +137,7 @@ impl Url {
         let pairs = self.query.iter().flat_map(|query| query.split('&'));
         pairs.filter(|pair| !pair.is_empty() && !pair.contains(';')).filter_map(|pair| {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let decode = |part: &str| {
-                percent_decode(&part.replace('+', " ")).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-            };
+            let decode = |part: &str| percent_decode(&part.replace('+', " ")).map(String::from_utf8_lossy_owned);
             Some((decode(key)?, decode(value)?))
         })
     }

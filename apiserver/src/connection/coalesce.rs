@@ -107,7 +107,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
             .flat_map(|buf| buf.chunks(COPY_BYTES_MAX))
             .take(COPIES_MAX)
             .map(IoSlice::new);
-        let pieces: SmallVec<[_; COPIES_MAX]> = pieces.collect();
+        let pieces: SmallVec<_, COPIES_MAX> = pieces.collect();
 
         let started = Instant::now();
         loop {

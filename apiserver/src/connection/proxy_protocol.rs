@@ -157,6 +157,8 @@ fn parse(bytes: &[u8]) -> Result<Option<Header>, Rejection> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use futures_util::FutureExt;
     use tokio::io::AsyncWriteExt;
     use tokio::net::TcpListener;
@@ -245,7 +247,7 @@ mod tests {
 
         for source in ["127.0.0.1", "localhost"] {
             let protocol = ProxyProtocol::new(&[unresolvable(), source.parse().unwrap()]);
-            assert!(matches!(protocol.check_source(sender).now_or_never(), Some(Ok(()))), "{source}");
+            assert_matches!(protocol.check_source(sender).now_or_never(), Some(Ok(())), "{source}");
         }
     }
 }

@@ -20,7 +20,7 @@ pub fn deadline(info: &RequestInfo<'_>, query: &Query<'_>, limit: Duration) -> R
         "" => limit,
         _ if info.is_long_running() => limit,
         // Negative durations are ignored, as in kube-apiserver.
-        text => match parse_duration(text.strip_prefix('-').unwrap_or(text)) {
+        text => match parse_duration(text.trim_prefix('-')) {
             Ok(duration) if duration.is_zero() || text.starts_with('-') => limit,
             Ok(duration) => duration.min(limit),
             Err(error) => {

@@ -57,7 +57,7 @@ pub struct ReceivedRequest {
     pub record: RequestRecord,
     pub warnings: Warnings,
     pub annotations: Annotations,
-    response_headers: Mutex<SmallVec<[(HeaderName, HeaderValue); 2]>>,
+    response_headers: Mutex<SmallVec<(HeaderName, HeaderValue), 2>>,
     terminated: AtomicBool,
     waits_for_backend: AtomicBool,
     may_have_committed: AtomicBool,

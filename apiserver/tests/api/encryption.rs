@@ -1,6 +1,8 @@
 //! Encryption at rest through the API: stored values are encrypted and responses are not, across key rotation and key
 //! loss.
 
+use std::assert_matches;
+
 use kuorum_apiserver_options::{Config, ServingOptions};
 use kuorum_apiserver_state::encryption;
 use kuorum_cache::Store;
@@ -195,7 +197,7 @@ async fn lost_key_is_an_internal_error_not_a_404() {
 #[tokio::test]
 async fn invalid_config_file_keeps_the_current_keys() {
     let s = start_encrypted(&key("one", A)).await;
-    assert!(matches!(s.transformer.reload(b"nonsense").await, Err(ReloadError::Invalid(_))));
+    assert_matches!(s.transformer.reload(b"nonsense").await, Err(ReloadError::Invalid(_)));
     s.server.post(SECRETS, &secret("s")).await.is(201);
     assert!(contains(&s.stored("secrets"), "k8s:enc:aesgcm:v1:one:"));
 

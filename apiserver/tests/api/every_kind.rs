@@ -1,5 +1,6 @@
 //! Runs every stored kind through its lifecycle in every format, and checks that each format matches JSON.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -143,7 +144,7 @@ impl Client {
     ) -> (Value, Vec<u8>) {
         let response = self.request(method, path, content_type, body).await;
         let body_text = String::from_utf8_lossy(&response.body);
-        assert!(matches!(response.code, 200 | 201), "{:?}: {method} {path}: {body_text}", self.format);
+        assert_matches!(response.code, 200 | 201, "{:?}: {method} {path}: {body_text}", self.format);
         (self.format.read(&response.body, sample.text("apiVersion"), sample.text("kind")), response.body)
     }
 
@@ -234,7 +235,7 @@ impl Client {
         assert_eq!(applied, self.get_json(&path, &api_version, &kind).await);
 
         let deleted = self.request("DELETE", &path, media_type, None).await;
-        assert!(matches!(deleted.code, 200 | 202), "{path}: {}", String::from_utf8_lossy(&deleted.body));
+        assert_matches!(deleted.code, 200 | 202, "{path}: {}", String::from_utf8_lossy(&deleted.body));
     }
 
     /// Checks that the object's PartialObjectMetadata matches its JSON form.

@@ -1,6 +1,8 @@
 //! Checks that the size and depth limits are consistent and that work is linear in the request size. With superlinear
 //! work, these inputs would take minutes or gigabytes.
 
+use std::assert_matches;
+
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::codec::{self, BUILT_IN_DEPTH_MAX, CUSTOM_DEPTH_MAX};
 use kuorum_schema::{Value, json};
@@ -154,7 +156,7 @@ async fn the_deepest_crd_is_served_and_published() {
         .call_with("PUT", crd, &[("content-type", protobuf)], Some(read.body))
         .await;
     // A controller may have written the status in between.
-    assert!(matches!(put.code, 200 | 409), "{}", String::from_utf8_lossy(&put.body));
+    assert_matches!(put.code, 200 | 409, "{}", String::from_utf8_lossy(&put.body));
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Serving options over TLS on loopback: cipher suites, SNI certificates, GOAWAY, headers, limits and graceful
 //! shutdown.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -185,7 +186,7 @@ async fn sni_selects_the_certificate() {
 
     for name in ["a.b.example.com", "example.org"] {
         let error = tls_error(connect(&pki, running.address, name, TLS12_AND_13, b"h2").await);
-        assert!(matches!(error, rustls::Error::InvalidCertificate(_)), "{name}: {error}");
+        assert_matches!(error, rustls::Error::InvalidCertificate(_), "{name}: {error}");
     }
     stop(running).await;
 

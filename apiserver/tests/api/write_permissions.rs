@@ -1,5 +1,7 @@
 //! Permissions that a write needs because of its content: claim status, owner references, policy parameters.
 
+use std::assert_matches;
+
 use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, json};
 
@@ -11,7 +13,7 @@ const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
 
 /// Returns the fields that a 422 response names, or none for a success.
 fn invalid_fields(response: &TestResponse) -> Vec<String> {
-    assert!(matches!(response.code, 200 | 201 | 422), "{}", response.message());
+    assert_matches!(response.code, 200 | 201 | 422, "{}", response.message());
     let causes = response.json()["details"]["causes"].as_array().cloned().unwrap_or_default();
     causes.iter().map(|cause| cause["field"].as_str().unwrap().to_owned()).collect()
 }

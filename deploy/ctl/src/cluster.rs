@@ -122,9 +122,7 @@ pub async fn hashkv(client: &Client, targets: Targets, revision: u64, out: Outpu
 
     check_failures(failures)?;
     // Hashes are comparable only at the same revision and compact revision.
-    let differ = responses.windows(2).any(|pair| {
-        let (_, a) = &pair[0];
-        let (_, b) = &pair[1];
+    let differ = responses.array_windows().any(|[(_, a), (_, b)]| {
         (a.revision, a.compact_revision) == (b.revision, b.compact_revision) && a.hash != b.hash
     });
     if differ {

@@ -280,6 +280,8 @@ fn print_version(args: &VersionArgs) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -375,6 +377,6 @@ mod tests {
         assert!(settings.contains("http://127.0.0.1:1") && settings.contains("require_certificate_roles: false"));
         assert_eq!(etcd.warnings.len(), 2);
         assert!(format!("{:?}", parsed("kuorum storage").command).contains("require_certificate_roles: true"));
-        assert!(matches!(parsed("kube-apiserver -v=2 --controllers -*").command, Command::Apiserver(_)));
+        assert_matches!(parsed("kube-apiserver -v=2 --controllers -*").command, Command::Apiserver(_));
     }
 }

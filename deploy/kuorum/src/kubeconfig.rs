@@ -66,7 +66,7 @@ fn parse_group(text: &str) -> Result<String, String> {
         return Ok(String::new());
     }
     if text.contains(',')
-        && let Some(quoted) = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
+        && let Some(quoted) = text.strip_circumfix('"', '"')
         && !quoted.contains('"')
     {
         return parse_name(quoted);

@@ -30,7 +30,7 @@ pub fn verify(names: &[Name], host: &str) -> Result<(), VerificationError> {
 
 /// A wildcard stands for exactly the first label.
 fn matches(pattern: &str, host: &str) -> bool {
-    let host = host.strip_suffix('.').unwrap_or(host);
+    let host = host.trim_suffix('.');
     match pattern.strip_prefix("*.") {
         Some(domain) => host.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain)),
         None => pattern.eq_ignore_ascii_case(host),
@@ -46,6 +46,7 @@ fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::net::Ipv4Addr;
 
     use super::*;
@@ -60,7 +61,7 @@ mod tests {
             assert!(verify(&names, host).is_ok(), "{host}");
         }
         for host in ["ns.svc", "a.hook.ns.svc", "local", "a.b.local", "xy.org", "10.0.0.2", "::1"] {
-            assert!(matches!(verify(&names, host), Err(VerificationError::WrongName(_))), "{host}");
+            assert_matches!(verify(&names, host), Err(VerificationError::WrongName(_)), "{host}");
         }
 
         let message = |names, host| verify(names, host).unwrap_err().to_string();

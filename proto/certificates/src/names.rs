@@ -137,7 +137,7 @@ fn is_within(name: &Name, base: &Name, subtrees: Subtrees) -> Option<bool> {
                 let matches_wildcard = base.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(parent));
                 Some(matches_wildcard || is_in_domain(parent, base)?)
             }
-            Some(parent) => is_in_domain(parent, base.strip_prefix('.').unwrap_or(base)),
+            Some(parent) => is_in_domain(parent, base.trim_prefix('.')),
             None => is_in_domain(name, base),
         },
         (Name::Email(name), Name::Email(base)) => {
@@ -182,7 +182,7 @@ fn host(uri: &str) -> Option<&str> {
 
 /// Whether `name` is `base` or a subdomain of it. If `base` starts with a dot, only subdomains match.
 fn is_in_domain(name: &str, base: &str) -> Option<bool> {
-    let name = name.strip_suffix('.').unwrap_or(name);
+    let name = name.trim_suffix('.');
     if name.split('.').any(str::is_empty) {
         return None;
     }

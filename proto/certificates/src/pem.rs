@@ -65,10 +65,7 @@ pub struct Block {
 
 /// Decodes a base64 `[]byte` field as text.
 pub fn decoded(base64: &str) -> String {
-    BASE64
-        .decode(base64)
-        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-        .unwrap_or_default()
+    BASE64.decode(base64).map(String::from_utf8_lossy_owned).unwrap_or_default()
 }
 
 /// Returns the PEM blocks in order, ignoring other text. An END line pairs with the nearest BEGIN line before it, so
@@ -92,7 +89,7 @@ pub fn blocks(text: &str) -> Vec<Block> {
 /// Decodes the block at the end of `text`. `trailer` is the rest of its END line.
 fn last_block(text: &str, trailer: &str) -> Option<Block> {
     let (before, block) = text.rsplit_once("-----BEGIN ")?;
-    let mut lines = block.split('\n').map(|line| line.strip_suffix('\r').unwrap_or(line)).peekable();
+    let mut lines = block.split('\n').map(|line| line.trim_suffix('\r')).peekable();
     let label = lines.next()?.trim_end_matches(BLANKS).strip_suffix("-----")?;
     let starts_line = before.is_empty() || before.ends_with('\n');
     if !starts_line || trailer.trim_end_matches(BLANKS).strip_suffix("-----")? != label {

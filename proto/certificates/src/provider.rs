@@ -88,6 +88,7 @@ impl ActiveKeyExchange for P521Exchange {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

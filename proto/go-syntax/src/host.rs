@@ -78,7 +78,7 @@ fn parse_address(text: &str) -> Option<IpAddr> {
 
 /// Like Go, this allows underscores, which Compose's service names have.
 fn dns_name(text: &str) -> Result<String, &'static str> {
-    let name = text.strip_suffix('.').unwrap_or(text);
+    let name = text.trim_suffix('.');
     if let Some(character) = name
         .chars()
         .find(|c| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_' | '.'))

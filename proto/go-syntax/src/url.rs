@@ -87,7 +87,7 @@ fn split_port(authority: &str) -> Result<(&str, Option<&str>), &'static str> {
         Some((host, port)) if !authority.ends_with(']') => (host, Some(port)),
         _ => (authority, None),
     };
-    let in_brackets = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let in_brackets = host.strip_circumfix('[', ']');
     let host = in_brackets.unwrap_or(host);
     if in_brackets.is_some() != host.contains(':') || host.contains(['[', ']']) {
         return Err("expected HOST:PORT, with brackets around an IPv6 address only");

@@ -161,6 +161,8 @@ impl LogWriter {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use bytes::Bytes;
     use futures_util::FutureExt;
 
@@ -254,7 +256,7 @@ mod tests {
         thread.join().await;
 
         let writes = disk.0.lock();
-        assert!(matches!(writes.ops.last(), Some(LogOp::SaveCommitted(saved)) if *saved == Some(id)));
+        assert_matches!(writes.ops.last(), Some(LogOp::SaveCommitted(saved)) if *saved == Some(id));
         assert_eq!(writes.syncs, 1);
     }
 }

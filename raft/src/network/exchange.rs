@@ -425,6 +425,8 @@ fn is_progress_report(response: &v1::AppendResponse) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -440,7 +442,7 @@ mod tests {
         check(Some(6), matched(6)).unwrap();
         check(Some(6), AppendResult::Conflict(id(4))).unwrap();
 
-        assert!(matches!(check(None, matched(5)), Err(StreamError::UnexpectedResponse)));
-        assert!(matches!(check(Some(6), AppendResult::Conflict(id(7))), Err(StreamError::UnexpectedResponse)));
+        assert_matches!(check(None, matched(5)), Err(StreamError::UnexpectedResponse));
+        assert_matches!(check(Some(6), AppendResult::Conflict(id(7))), Err(StreamError::UnexpectedResponse));
     }
 }

@@ -200,6 +200,8 @@ fn has_same_payload(stored: &LogEntry, sent: &Entry) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::ports;
 
@@ -238,10 +240,10 @@ mod tests {
         guard.record_commit(None);
         assert!(guard.check(&heartbeat(3, id(3, 2)), 0, &vote).is_ok());
         assert!(guard.check(&matching, 0, &vote).is_ok());
-        assert!(matches!(
+        assert_matches!(
             guard.check(&heartbeat(5, id(3, 2)), 0, &vote),
             Err(Rejection::Diverged(Diverged { index: 2 }))
-        ));
-        assert!(matches!(guard.check(&matching, 0, &vote), Err(Rejection::Diverged(Diverged { index: 2 }))));
+        );
+        assert_matches!(guard.check(&matching, 0, &vote), Err(Rejection::Diverged(Diverged { index: 2 })));
     }
 }

@@ -15,6 +15,7 @@ mod snapshots;
 mod storage;
 mod transfers;
 
+use std::assert_matches;
 use std::{collections::BTreeMap, time::Duration};
 
 use harness::Cluster;
@@ -111,14 +112,14 @@ async fn leadership_transfers_to_requested_member() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = cluster.followers().await.remove(0);
-    assert!(matches!(
+    assert_matches!(
         follower.node().transfer_leader(None, "a test has asked for it").await,
         Err(AdminError::NotLeader(Some(_)))
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         leader.node().transfer_leader(Some(77), "a test has asked for it").await,
         Err(AdminError::Rejected(_))
-    ));
+    );
 
     leader
         .node()
@@ -160,13 +161,13 @@ async fn learner_is_added_promoted_and_removed() {
     let member = cluster.member(joining).as_member();
     let leader = cluster.leader().await;
     leader.node().add_learner(id, member.clone()).await.unwrap();
-    assert!(matches!(leader.node().add_learner(id, member.clone()).await, Err(AdminError::Exists(_))));
+    assert_matches!(leader.node().add_learner(id, member.clone()).await, Err(AdminError::Exists(_)));
 
     cluster.converge().await;
     assert_eq!(cluster.member(joining).machine.commands().len(), 10);
 
     leader.node().promote(id).await.unwrap();
-    assert!(matches!(leader.node().promote(id).await, Err(AdminError::Exists(_))));
+    assert_matches!(leader.node().promote(id).await, Err(AdminError::Exists(_)));
     let voters = |status: &Status| status.membership.membership.voters.clone();
     until_true("four voters", async || voters(&leader.node().status().borrow())[0].len() == 4).await;
 
@@ -177,7 +178,7 @@ async fn learner_is_added_promoted_and_removed() {
 
     leader.node().remove(id).await.unwrap();
     until_true("its removal", async || known().is_none()).await;
-    assert!(matches!(leader.node().remove(id).await, Err(AdminError::NotAMember(_))));
+    assert_matches!(leader.node().remove(id).await, Err(AdminError::NotAMember(_)));
     cluster.stop().await;
 }
 
@@ -210,7 +211,7 @@ async fn without_a_majority_nothing_is_read_or_written() {
     }
 
     let alone = cluster.member(leader);
-    assert!(matches!(alone.node().read_index().await, Err(ReadError::NoLeader(_))));
+    assert_matches!(alone.node().read_index().await, Err(ReadError::NoLeader(_)));
 
     // The leader may accept proposals until its lease expires, but must not acknowledge any.
     let proposal = alone.node().propose("x".into()).await.unwrap();
@@ -230,7 +231,7 @@ async fn disk_failure_is_fatal_only_to_that_member() {
     let mut fatal = leader.node().fatal();
     let reason = fatal.wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(reason.contains("cannot write the raft log"), "{reason}");
-    assert!(matches!(proposal.await, Err(ProposeError::Stopped | ProposeError::OutcomeUnknown)));
+    assert_matches!(proposal.await, Err(ProposeError::Stopped | ProposeError::OutcomeUnknown));
 
     expected.extend(cluster.propose_many("b", 5).await);
     for member in cluster.running().filter(|member| member.node().fatal().borrow().is_none()) {
@@ -247,7 +248,7 @@ async fn state_machine_failure_is_fatal() {
         let leader = cluster.leader().await;
         leader.machine.fail_next_apply(fault);
         let proposal = leader.node().propose("unanswered".into()).await.unwrap();
-        assert!(matches!(proposal.await, Err(ProposeError::Stopped | ProposeError::OutcomeUnknown)), "{fault:?}");
+        assert_matches!(proposal.await, Err(ProposeError::Stopped | ProposeError::OutcomeUnknown), "{fault:?}");
 
         let mut fatal = leader.node().fatal();
         let reported = tokio::time::timeout(TIMEOUT, fatal.wait_for(Option::is_some));

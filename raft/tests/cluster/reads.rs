@@ -1,6 +1,7 @@
 //! Tests of the confirmation of leadership for reads. The election timeout is out of reach in all of them, so that no
 //! lease expires and only the voters' answers keep a read from being stale.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use kuorum_raft::ReadError;
@@ -38,7 +39,7 @@ async fn five_members_need_two_followers() {
     isolate(&cluster, 0, &[1, 2]);
     read(&cluster, 0).await;
     isolate(&cluster, 0, &[3]);
-    assert!(matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_))));
+    assert_matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_)));
     cluster.stop().await;
 }
 
@@ -51,7 +52,7 @@ async fn a_learner_confirms_nothing() {
     cluster.member(0).node().add_learner(id, member).await.unwrap();
     cluster.converge().await;
     isolate(&cluster, 0, &[1, 2]);
-    assert!(matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_))));
+    assert_matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_)));
     cluster.stop().await;
 }
 
@@ -75,7 +76,7 @@ async fn a_late_answer_does_not_confirm_a_later_read() {
     // That answer arrives during the next read, which reaches nobody.
     isolate(&cluster, 0, &[1, 2]);
     cluster.links.restore(1, 0);
-    assert!(matches!(leader.read_index().await, Err(ReadError::NoLeader(_))));
+    assert_matches!(leader.read_index().await, Err(ReadError::NoLeader(_)));
     cluster.stop().await;
 }
 
@@ -110,7 +111,7 @@ async fn voters_deny_a_deposed_leader() {
             .unwrap()
             .result
     };
-    assert!(matches!(ask().await, Some(Result::Matched(_))));
+    assert_matches!(ask().await, Some(Result::Matched(_)));
 
     old.node()
         .transfer_leader(Some(new.id), "a test has asked for it")
@@ -118,7 +119,7 @@ async fn voters_deny_a_deposed_leader() {
         .unwrap();
     cluster.propose_many("a", 1).await;
     cluster.converge().await;
-    assert!(matches!(ask().await, Some(Result::HigherVote(vote)) if vote.node_id == new.id));
+    assert_matches!(ask().await, Some(Result::HigherVote(vote)) if vote.node_id == new.id);
     cluster.stop().await;
 }
 
@@ -128,6 +129,6 @@ async fn a_stopped_member_confirms_nothing_on_its_open_stream() {
     isolate(&cluster, 0, &[2]);
     read(&cluster, 0).await;
     cluster.member(1).node().halt().await;
-    assert!(matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_))));
+    assert_matches!(cluster.member(0).node().read_index().await, Err(ReadError::NoLeader(_)));
     cluster.stop().await;
 }

@@ -1,5 +1,7 @@
 //! A majority that was reverted to old copies of its logs, beside a member that was not.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use kuorum_raft::ReadError;
 use kuorum_test_support::wait::{until_some, until_true};
@@ -71,7 +73,7 @@ async fn a_member_that_is_ahead_of_a_repeated_leader_serves_no_read() {
     cluster.restart(NEWER).await;
     let newer = cluster.member(NEWER).node();
     let read = newer.read_index().await;
-    assert!(matches!(read, Err(ReadError::Stopped)), "{read:?}");
+    assert_matches!(read, Err(ReadError::Stopped));
     until_true("a fatal error", async || newer.fatal().borrow().is_some()).await;
     cluster.stop().await;
 }

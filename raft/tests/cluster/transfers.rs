@@ -1,5 +1,7 @@
 //! Leadership transfers that cannot succeed or that a stall causes, and followers whose log has gone back.
 
+use std::assert_matches;
+
 use kuorum_raft::AdminError;
 use kuorum_test_support::wait::until_true;
 
@@ -27,10 +29,7 @@ async fn a_transfer_to_a_dead_member_is_rejected_without_an_election() {
         .node()
         .transfer_leader(Some(cluster.member(1).id), "a test has asked for it")
         .await;
-    assert!(
-        matches!(&result, Err(AdminError::Rejected(why)) if why.contains("member-1 does not respond")),
-        "{result:?}"
-    );
+    assert_matches!(&result, Err(AdminError::Rejected(why)) if why.contains("member-1 does not respond"));
 
     cluster
         .member(0)

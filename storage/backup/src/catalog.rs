@@ -73,8 +73,8 @@ impl Range {
     /// Returns the spans between consecutive moments.
     pub(crate) fn spans(&self) -> Vec<Segment> {
         self.moments()
-            .windows(2)
-            .map(|pair| Segment { start: pair[0], end: pair[1] })
+            .array_windows()
+            .map(|&[start, end]| Segment { start, end })
             .collect()
     }
 

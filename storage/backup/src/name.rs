@@ -73,7 +73,7 @@ pub struct Claim {
 
 impl Claim {
     pub fn parse(text: &str) -> Option<Self> {
-        let (number, nonce) = text.strip_prefix("writer-")?.strip_suffix(".json")?.split_once('-')?;
+        let (number, nonce) = text.strip_circumfix("writer-", ".json")?.split_once('-')?;
         let claim = Self {
             number: number.parse().ok()?,
             nonce: u64::from_str_radix(nonce, 16).ok()?,

@@ -345,13 +345,15 @@ fn restrict(root: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn open_checks_lock_identity_and_format() {
         let root = tempfile::tempdir().unwrap();
         let directory = DataDir::open(root.path()).unwrap();
-        assert!(matches!(DataDir::open(root.path()), Err(Error::InUse(_))));
+        assert_matches!(DataDir::open(root.path()), Err(Error::InUse(_)));
         assert_eq!(directory.identity().unwrap(), None);
 
         let identity = Identity::new("a", 1, 2);
@@ -366,26 +368,26 @@ mod tests {
         assert!(DataDir::open(root.path()).unwrap().identity().unwrap().is_some(), "as the first version wrote it");
 
         fs::remove_dir_all(root.path().join("raft-log")).unwrap();
-        assert!(matches!(DataDir::open(root.path()), Err(Error::Corrupt(_))), "votes are gone");
+        assert_matches!(DataDir::open(root.path()), Err(Error::Corrupt(_)), "votes are gone");
         fs::create_dir(root.path().join("raft-log")).unwrap();
         fs::write(root.path().join("FORMAT"), "kuorum-storage 5\n").unwrap();
         let error = DataDir::open(root.path()).unwrap_err();
-        assert!(matches!(error, Error::NewerFormat { found: 5, supported: 4 }), "{error}");
+        assert_matches!(error, Error::NewerFormat { found: 5, supported: 4 }, "{error}");
 
         fs::write(root.path().join("FORMAT"), "kuorum-storage 1\n").unwrap();
         let error = DataDir::open(root.path()).unwrap_err();
-        assert!(matches!(error, Error::OlderFormat { found: 1, supported: 2 }), "{error}");
+        assert_matches!(error, Error::OlderFormat { found: 1, supported: 2 }, "{error}");
         fs::write(root.path().join("FORMAT"), "something else").unwrap();
-        assert!(matches!(DataDir::open(root.path()), Err(Error::Corrupt(_))));
+        assert_matches!(DataDir::open(root.path()), Err(Error::Corrupt(_)));
         fs::remove_file(root.path().join("FORMAT")).unwrap();
-        assert!(matches!(DataDir::open(root.path()), Err(Error::Corrupt(_))));
+        assert_matches!(DataDir::open(root.path()), Err(Error::Corrupt(_)));
     }
 
     #[test]
     fn etcd_data_directory_is_rejected_unmodified() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("member/snap")).unwrap();
-        assert!(matches!(DataDir::open(dir.path()), Err(Error::EtcdDirectory(_))));
+        assert_matches!(DataDir::open(dir.path()), Err(Error::EtcdDirectory(_)));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 

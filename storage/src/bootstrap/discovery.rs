@@ -289,6 +289,8 @@ fn founders_by_name(founders: &[Founder]) -> Founders {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn founder(name: &str, directory_id: u64) -> Founder {
@@ -362,8 +364,8 @@ mod tests {
 
         let mut other = new("c", 3).unwrap();
         other.initial_cluster.pop();
-        assert!(matches!(decide(false, new("b", 2), Ok(other)), BootstrapDecision::Wait(_)));
-        assert!(matches!(decide(false, new("b", 2), Ok(MeetResponse::default())), BootstrapDecision::Wait(_)));
+        assert_matches!(decide(false, new("b", 2), Ok(other)), BootstrapDecision::Wait(_));
+        assert_matches!(decide(false, new("b", 2), Ok(MeetResponse::default())), BootstrapDecision::Wait(_));
     }
 
     #[test]
@@ -372,7 +374,7 @@ mod tests {
         let decide = |b| discovery.decide(&[("b".into(), b), ("c".into(), new("c", 3))]);
         let reason = reason(decide(unreachable()));
         assert!(reason.contains("--bootstrap-with-majority") && reason.ends_with("b: connection refused"), "{reason}");
-        assert!(matches!(decide(new("b", 2)), BootstrapDecision::New { .. }));
+        assert_matches!(decide(new("b", 2)), BootstrapDecision::New { .. });
     }
 
     #[test]
@@ -383,10 +385,7 @@ mod tests {
             reason(decide(new("a", 1), unreachable())),
             "a: is expected to bootstrap the cluster; c: connection refused"
         );
-        assert!(
-            matches!(decide(unreachable(), new("c", 3)), BootstrapDecision::New { .. }),
-            "the first one is missing"
-        );
+        assert_matches!(decide(unreachable(), new("c", 3)), BootstrapDecision::New { .. }, "the first one is missing");
     }
 
     #[test]

@@ -52,15 +52,17 @@ pub fn report_rejection(reason: &str) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn events_stop_before_the_quota_and_the_reserve_of_the_disk() {
         let mut room = EventRoom::new(10, 200, 100);
-        assert!(matches!(room.take(6), Ok(())));
-        assert!(matches!(room.take(6), Err(NoRoomForEvents::Quota)));
-        assert!(matches!(room.take(4), Ok(())));
+        assert_matches!(room.take(6), Ok(()));
+        assert_matches!(room.take(6), Err(NoRoomForEvents::Quota));
+        assert_matches!(room.take(4), Ok(()));
 
-        assert!(matches!(EventRoom::new(10, 199, 100).take(1), Err(NoRoomForEvents::Disk)));
+        assert_matches!(EventRoom::new(10, 199, 100).take(1), Err(NoRoomForEvents::Disk));
     }
 }

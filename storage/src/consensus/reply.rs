@@ -122,6 +122,7 @@ pub(super) fn send_replies(replies: Vec<(u64, Reply)>, outcome: Result<CommandRe
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
 
     use kuorum_proto::v1::KeyValue;
@@ -146,7 +147,7 @@ mod tests {
             TxnReply::NotLeader => None,
         };
         assert_eq!(next(), outcome);
-        assert!(matches!(next(), Some(Outcome::Rejected(rejected)) if rejected.code() == Code::Overloaded));
+        assert_matches!(next(), Some(Outcome::Rejected(rejected)) if rejected.code() == Code::Overloaded);
         assert_eq!(budget.available_permits(), 1500);
     }
 }

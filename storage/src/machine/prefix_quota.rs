@@ -206,6 +206,8 @@ impl Drop for Reservation {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kuorum_storage_testing::{compare, put};
 
     use super::*;
@@ -242,9 +244,9 @@ mod tests {
         let mut first = Reservation::new(quotas.clone());
         let mut second = Reservation::new(quotas);
         first.add(&txn(0, 8_500)).unwrap();
-        assert!(matches!(second.add(&txn(0, 500)), Err(Exceeded::Objects { .. })));
+        assert_matches!(second.add(&txn(0, 500)), Err(Exceeded::Objects { .. }));
         second.add(&txn(7, 500)).unwrap();
-        assert!(matches!(second.add(&txn(7, 1_000)), Err(Exceeded::Objects { .. })));
+        assert_matches!(second.add(&txn(7, 1_000)), Err(Exceeded::Objects { .. }));
         drop(first);
         second.add(&txn(0, 8_000)).unwrap();
     }

@@ -84,9 +84,7 @@ impl MvccState {
                 return Err(Error::bad_row("state", key::STATE));
             }
 
-            let mut numbers = row
-                .chunks_exact(8)
-                .map(|n| u64::from_le_bytes(n.try_into().unwrap_or_default()));
+            let mut numbers = row.as_chunks().0.iter().copied().map(u64::from_le_bytes);
             let mut next = || numbers.next().unwrap_or_default();
             state.revision = next();
             state.compact_revision = next();
@@ -127,8 +125,8 @@ impl MvccState {
             self.feature_level,
         ];
 
-        for (slot, number) in row.chunks_exact_mut(8).zip(numbers) {
-            slot.copy_from_slice(&number.to_le_bytes());
+        for (slot, number) in row.as_chunks_mut().0.iter_mut().zip(numbers) {
+            *slot = number.to_le_bytes();
         }
         row
     }

@@ -1,5 +1,7 @@
 //! Tests of single commands, and the fixture that applies them without Raft.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use kuorum_proto::release::BLOB_LEVEL;
 use kuorum_proto::v1::{self, Event, KeyValue, command, event, op, txn_result};
@@ -160,7 +162,7 @@ fn nothing_keeps_an_applied_log_entry_in_memory() {
     let CommandResult::Txns(txns) = &results[0] else {
         panic!("{results:?}")
     };
-    assert!(matches!(&txns[2].outcome, Some(txn_result::Outcome::Failed(failed)) if failed.current.is_some()));
+    assert_matches!(&txns[2].outcome, Some(txn_result::Outcome::Failed(failed)) if failed.current.is_some());
     assert_eq!(Vec::from_iter(fixture.events.iter().map(|revision| revision.events.capacity())), [3, 1, 1]);
 }
 
@@ -207,7 +209,7 @@ fn retry_returns_first_result_without_second_effect() {
     let CommandResult::Txns(results) = fixture.apply(0, vec![body]).remove(0) else {
         panic!()
     };
-    assert!(matches!(results[0].outcome, Some(txn_result::Outcome::Rejected(_))), "{results:?}");
+    assert_matches!(results[0].outcome, Some(txn_result::Outcome::Rejected(_)), "{results:?}");
 }
 
 #[test]
@@ -224,7 +226,7 @@ fn malformed_transactions_are_rejected_without_effect() {
 
     for (seq, ops) in bad.into_iter().enumerate() {
         let outcome = fixture.txn(txn(seq as u64, &[], ops));
-        assert!(matches!(outcome, txn_result::Outcome::Rejected(_)), "{outcome:?}");
+        assert_matches!(outcome, txn_result::Outcome::Rejected(_));
     }
     assert_eq!(
         fixture
@@ -268,7 +270,7 @@ fn nospace_alarm_blocks_only_puts() {
     };
     fixture.apply(0, vec![command::Body::Alarm(alarm(true))]);
     let outcome = fixture.txn(txn(2, &[], vec![put("c", "1", 0)]));
-    assert!(matches!(outcome, txn_result::Outcome::Rejected(r) if r.code() == txn_result::rejected::Code::NoSpace));
+    assert_matches!(outcome, txn_result::Outcome::Rejected(r) if r.code() == txn_result::rejected::Code::NoSpace);
 
     let used = fixture.state.used_bytes();
     assert_eq!(committed(fixture.txn(txn(3, &[], vec![delete("a")]))), 3);

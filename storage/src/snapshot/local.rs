@@ -234,6 +234,8 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kuorum_proto::v1::{self, command};
     use kuorum_raft::ports::{LogOp, Payload};
     use prost::Message;
@@ -299,9 +301,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let temporary = tempfile::tempdir().unwrap();
         let save = |log_use| LocalSnapshot::of_directory(root.path(), temporary.path(), log_use).map(count_keys);
-        assert!(matches!(save(LogUse::Replay), Err(Error::NotFound(_))));
+        assert_matches!(save(LogUse::Replay), Err(Error::NotFound(_)));
         let (directory, log, machine, store) = member(root.path());
-        assert!(matches!(save(LogUse::Replay), Err(Error::InUse(_))));
+        assert_matches!(save(LogUse::Replay), Err(Error::InUse(_)));
 
         let segment = directory.raft_log().join("0000000001.log");
         drop(machine);

@@ -1,5 +1,6 @@
 //! Snapshots that are built from records, and read back as records.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 
@@ -53,7 +54,7 @@ fn saved_records_are_read_back() {
 fn records_beyond_the_limits_are_rejected_by_key() {
     let large = Record { value: vec![0; 7 << 20].into(), ..record("/large", 5, 0) };
     for bad in [large, record("", 5, 0), record(&"k".repeat(5000), 5, 0), record("/unwritten", 0, 0)] {
-        assert!(matches!(Builder::check(&bad), Err(Error::Record { key, .. }) if bad.key.starts_with(key.as_bytes())));
+        assert_matches!(Builder::check(&bad), Err(Error::Record { key, .. }) if bad.key.starts_with(key.as_bytes()));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Crash recovery. A copy of a running store's files simulates a killed process, and truncating the copy simulates
 //! power loss.
 
+use std::assert_matches;
 use std::path::Path;
 
 use kuorum_proto::v1;
@@ -104,7 +105,7 @@ async fn directory_in_use_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let store = Embedded::start(directory.path()).await.unwrap();
     let error = Embedded::start(directory.path()).await.err().unwrap();
-    assert!(matches!(error, Error::Engine(crate::engine::Error::InUse(_))), "{error}");
+    assert_matches!(error, Error::Engine(crate::engine::Error::InUse(_)), "{error}");
     store.shutdown().await;
     Embedded::start(directory.path()).await.expect("free again").shutdown().await;
 }

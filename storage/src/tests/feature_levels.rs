@@ -1,5 +1,6 @@
 //! Feature levels: what a member refuses to apply, what the leader refuses to propose, and how the level rises.
 
+use std::assert_matches;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -300,7 +301,7 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
     let mut operator = ClusterClient::new(store.channel());
     let after_revision = client.commit(vec![], vec![put("/new", "")]).await.unwrap();
     let refused = propose(&store.member.node, raise_to(SUPPORTED_LEVEL + 1)).await;
-    assert!(matches!(refused, Err(ProposeError::FeatureLevel(_))), "{refused:?}");
+    assert_matches!(refused, Err(ProposeError::FeatureLevel(_)));
 
     let nameless = v1::MemberAddRequest {
         peer_urls: vec!["http://127.0.0.1:1".into()],

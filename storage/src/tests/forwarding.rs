@@ -1,5 +1,7 @@
 //! A follower forwards writes, and the leader treats them as if the front-end had sent them itself.
 
+use std::assert_matches;
+
 use futures_util::{StreamExt, stream};
 use kuorum_proto::forwarding::{FORWARD_KEY, REFUSED_KEY};
 use kuorum_proto::v1::forwarding_client::ForwardingClient;
@@ -68,7 +70,7 @@ async fn a_write_is_applied_once_through_any_member() {
         let refused = send(&follower, &request, false).await;
         assert_eq!(refused.not_leader.unwrap().client_urls, cluster.configs[&names[0]].listen_client_urls);
         let first = outcome(&follower, &request).await;
-        assert!(matches!(first, Outcome::Committed(_)), "{first:?}");
+        assert_matches!(first, Outcome::Committed(_));
         assert_eq!([outcome(&other, &request).await, outcome(&leader, &request).await], [first.clone(), first]);
     }
 }
@@ -78,7 +80,7 @@ async fn a_forwarded_stream_keeps_the_prefix_and_the_limits_of_its_tenant() {
     let (cluster, [leader, follower, _]) = start().await;
     let [direct, forwarded] = [&leader, &follower].map(|name| client(&cluster, name, CONFINED));
     let foreign = create(&forwarded, "/b/key");
-    assert!(matches!(outcome(&forwarded, &foreign).await, Outcome::Rejected(r) if r.message.contains("confined")));
+    assert_matches!(outcome(&forwarded, &foreign).await, Outcome::Rejected(r) if r.message.contains("confined"));
 
     let mut streams = Vec::new();
     while let Ok(stream) = open(&direct, &WriteRequest::default(), false).await {

@@ -1,6 +1,7 @@
 //! Sends malformed messages to every method of every service. The member must not panic, must return a definite status,
 //! and must keep serving.
 
+use std::assert_matches;
 use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -366,7 +367,7 @@ async fn oversized_messages_are_rejected() {
             .await
             .expect("the call ends with a status");
         // A stream without a good message ends as if it had none.
-        assert!(matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted | Code::Ok), "{path}: {status:?}");
+        assert_matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted | Code::Ok, "{path}: {status:?}");
     }
 
     fixture.assert_serving().await;

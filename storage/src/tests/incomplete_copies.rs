@@ -1,5 +1,6 @@
 //! No copy of the data reports success while it lacks something, although every checksum holds.
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -174,7 +175,7 @@ async fn a_stopped_directory_that_is_older_than_its_raft_snapshot_is_not_saved()
     copy_files(&earlier, &database(&cluster, "m1"));
     for log_use in [LogUse::Replay, LogUse::Skip] {
         let error = LocalSnapshot::of_directory(&data_dir, temporary.path(), log_use).err().unwrap();
-        assert!(matches!(&error, Error::Corrupt(problem) if problem.contains("is older than log entry")), "{error}");
+        assert_matches!(&error, Error::Corrupt(problem) if problem.contains("is older than log entry"), "{error}");
     }
 
     let (_, loss) = LocalSnapshot::salvage(&data_dir, temporary.path(), LogUse::Skip).unwrap();

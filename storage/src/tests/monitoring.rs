@@ -1,5 +1,6 @@
 //! A member's `/metrics` has the series that etcd's alerts use, and `/health` works for load balancers.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use kuorum_storage_testing::{Client, put};
@@ -146,7 +147,7 @@ async fn both_members_count_the_bytes_between_them() {
             .filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse().ok());
         let mut bytes: Vec<u64> = series.collect();
         bytes.sort_unstable();
-        assert!(matches!(bytes[..], [1..100_000, 100_000..=u64::MAX]), "{name} in\n{text}");
+        assert_matches!(bytes[..], [1..100_000, 100_000..=u64::MAX], "{name} in\n{text}");
     }
     cluster.shutdown().await;
 }

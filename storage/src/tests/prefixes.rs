@@ -1,5 +1,7 @@
 //! Clusters that share a store: confined certificates, and the `Prefixes` service.
 
+use std::assert_matches;
+
 use kuorum_proto::prefix::{INCOMPLETE_KEY, OWNS_NESTED_KEY, RESTORED_KEY};
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::inspect_client::InspectClient;
@@ -370,7 +372,7 @@ async fn nested_clusters_of_a_confined_certificate_belong_to_its_prefix() {
         .await
         .unwrap();
     let disowned = a.write(vec![], vec![delete(&format!("/a/{OWNS_NESTED_KEY}"))]).await.unwrap();
-    assert!(matches!(disowned, Outcome::Rejected(_)));
+    assert_matches!(disowned, Outcome::Rejected(_));
 
     let usage = async |prefix: &str, recursive| {
         let request = v1::UsageRequest { prefix: prefix.into(), limit: 1, recursive };

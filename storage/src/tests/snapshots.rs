@@ -1,5 +1,7 @@
 //! Membership changes, leadership transfer, and restoring a cluster from a snapshot.
 
+use std::assert_matches;
+
 use kuorum_proto::v1;
 use kuorum_storage_testing::{Client, put};
 
@@ -161,7 +163,7 @@ async fn snapshot_restores_into_new_cluster() {
         let mut copy = bytes.clone();
         copy[offset] ^= 0x20;
         std::fs::write(&damaged, &copy).unwrap();
-        assert!(matches!(snapshot::status(&damaged), Err(Error::Corrupt(_))), "byte {offset}");
+        assert_matches!(snapshot::status(&damaged), Err(Error::Corrupt(_)), "byte {offset}");
     }
 
     std::fs::write(&damaged, &bytes[..bytes.len() - 1]).unwrap();
@@ -171,7 +173,7 @@ async fn snapshot_restores_into_new_cluster() {
     let (mut restored, members) = cluster_to_restore().await;
     for options in members {
         snapshot::restore(&file, &options).unwrap();
-        assert!(matches!(snapshot::restore(&file, &options), Err(Error::Occupied(_))));
+        assert_matches!(snapshot::restore(&file, &options), Err(Error::Occupied(_)));
     }
     for name in restored.names() {
         restored.launch(&name).await;

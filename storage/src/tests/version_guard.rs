@@ -1,5 +1,7 @@
 //! Front-ends that do not read their cluster's Kubernetes version are served only while it has no guard key.
 
+use std::assert_matches;
+
 use kuorum_proto::prefix::VERSION_GUARD_KEY;
 use kuorum_proto::v1;
 use kuorum_proto::v1::cluster_client::ClusterClient;
@@ -16,7 +18,7 @@ async fn open(client: &Client, open: Open) -> Result<Streaming<v1::SessionRespon
     let first = v1::SessionRequest { request: Some(Request::Open(open)) };
     let requests = tokio_stream::once(first).chain(tokio_stream::pending());
     let mut responses = client.member(0).session(requests).await?.into_inner();
-    assert!(matches!(responses.message().await?.unwrap().response, Some(Response::Opened(_))));
+    assert_matches!(responses.message().await?.unwrap().response, Some(Response::Opened(_)));
     Ok(responses)
 }
 

@@ -40,7 +40,7 @@ pub fn restricted_prefix<'a>(organizations: impl Iterator<Item = &'a [u8]>) -> R
     let prefix: Prefix = text.parse().map_err(|_| Malformed)?;
 
     // Neither an empty variable in a template nor `..` may widen the prefix.
-    let is_literal = text.strip_prefix('/').unwrap_or(text) == prefix.as_str().trim_matches('/');
+    let is_literal = text.trim_prefix('/') == prefix.as_str().trim_matches('/');
     if is_literal && prefix.as_str() != "/" {
         Ok(Some(prefix))
     } else {

@@ -220,6 +220,8 @@ impl PendingOps {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -281,7 +283,7 @@ mod tests {
 
         for history in histories {
             let result = check::<Number>(&0, history.clone());
-            assert!(matches!(result, CheckResult::Linearizable), "{history:?}: {result:?}");
+            assert_matches!(result, CheckResult::Linearizable, "{history:?}: {result:?}");
         }
     }
 

@@ -2,6 +2,8 @@
 //! the target, and re-encoding the request for a proxy must not change its meaning.
 #![no_main]
 
+use std::assert_matches;
+
 use http::Request;
 use kuorum_apiserver_http::request::head::RequestHead;
 use kuorum_apiserver_http::request::info::RequestInfo;
@@ -53,7 +55,7 @@ fn run(input: &[u8]) {
         Target::Collection(selectors) => {
             assert!(!matches!(info.verb, Verb::Get | Verb::Delete) && asked.subresource.is_empty());
             if !asked.name.is_empty() {
-                assert!(matches!(info.verb, Verb::List | Verb::Watch));
+                assert_matches!(info.verb, Verb::List | Verb::Watch);
                 let selector = FieldSelector::parse(&selectors.fields).expect("the name came from this selector");
                 let mut required = selector
                     .terms()

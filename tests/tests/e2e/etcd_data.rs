@@ -1,5 +1,7 @@
 //! The crate `kuorum-etcd` against a real etcd: its files and its endpoint are read, and it serves a written snapshot.
 
+use std::assert_matches;
+
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
@@ -80,12 +82,12 @@ fn the_endpoint_the_snapshot_and_the_database_have_the_keys_that_etcd_serves() -
     etcd.save(&with_history)?;
     // This can remove the last row, a tombstone.
     compact(&etcd, expected.0)?;
-    assert!(matches!(live_before.records(b"").next(), Some(Err(Error::Compacted(_)))));
+    assert_matches!(live_before.records(b"").next(), Some(Err(Error::Compacted(_))));
     assert_reads(&connect(&runtime, &etcd)?, &expected)?;
 
     etcd.ctl(&["user", "add", "root:password"])?;
     etcd.save(&compacted)?;
-    assert!(matches!(snapshot::Reader::open(&etcd.database()), Err(Error::InUse)));
+    assert_matches!(snapshot::Reader::open(&etcd.database()), Err(Error::InUse));
     etcd.stop()?;
 
     let files = [(with_history, true, false), (compacted, true, true), (etcd.database(), false, true)];

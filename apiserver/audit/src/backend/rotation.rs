@@ -225,7 +225,7 @@ fn clean_up_backups(path: &Path, limits: RotationLimits, now: SystemTime) -> io:
             .map(|name| name.to_string_lossy().into_owned())
             .unwrap_or_default();
         let plain = name.strip_suffix(GZIP).unwrap_or(&name);
-        let stamp = plain.strip_prefix(&before).and_then(|rest| rest.strip_suffix(&after));
+        let stamp = plain.strip_circumfix(&before, &after);
         if let Some(stamp) = stamp.filter(|stamp| is_stamp(stamp)) {
             backups.push((stamp.to_owned(), path));
         }

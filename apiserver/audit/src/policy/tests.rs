@@ -1,5 +1,7 @@
 //! Tests of audit policy parsing and evaluation.
 
+use std::assert_matches;
+
 use kuorum_schema::request::{Attributes, User};
 
 use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
@@ -183,14 +185,15 @@ fn invalid_policies_are_rejected() {
         let message = parse(text).unwrap_err().to_string();
         assert!(message.contains(want), "{text}: {message}");
     }
-    assert!(
-        matches!(Policy::parse(b"kind: Policy\nrules: [{level: None}]"), Err(PolicyError::WrongKind { .. })),
+    assert_matches!(
+        Policy::parse(b"kind: Policy\nrules: [{level: None}]"),
+        Err(PolicyError::WrongKind { .. }),
         "no version"
     );
-    assert!(matches!(
+    assert_matches!(
         Policy::parse(b"kind: Policy\napiVersion: audit.k8s.io/v1beta1\nrules: [{level: None}]"),
         Err(PolicyError::WrongKind { .. })
-    ));
+    );
     assert!(Policy::parse(b"kind: Pod").unwrap_err().to_string().contains("no kind \"Pod\""));
 }
 

@@ -51,7 +51,7 @@ pub fn parse(text: &str) -> Result<Vec<Record>, CsvError> {
             match after.strip_prefix(',') {
                 Some(next) => rest = next,
                 None => {
-                    rest = after.strip_prefix('\n').unwrap_or(after);
+                    rest = after.trim_prefix('\n');
                     break;
                 }
             }

@@ -47,7 +47,7 @@ impl TokenChain {
         let (authenticated, dependencies) =
             Box::pin(self.run_authenticators(token, &self.audiences, &client.to_string()))
                 .await
-                .map_err(Errors::for_log)?;
+                .map_err(|errors| errors.for_log())?;
         let authenticated = Arc::new(authenticated);
         self.cache.put(token, authenticated.clone(), dependencies);
         Ok(authenticated)
@@ -59,7 +59,7 @@ impl TokenChain {
         let (authenticated, _) = self
             .run_authenticators(token, requested, reviewer)
             .await
-            .map_err(Errors::for_review)?;
+            .map_err(|errors| errors.for_review())?;
         Ok(authenticated)
     }
 
@@ -69,7 +69,7 @@ impl TokenChain {
         token: &str,
         requested: &[String],
         owner: &str,
-    ) -> Result<(Authenticated, ObjectDependencies), Errors> {
+    ) -> Result<(Authenticated, ObjectDependencies), Box<Errors>> {
         let now = unix_now();
         // Most authenticators are audience-agnostic: their tokens are valid only for the API audiences.
         let api_audiences: Vec<String> = requested.iter().filter(|a| self.audiences.contains(a)).cloned().collect();
@@ -99,7 +99,7 @@ impl TokenChain {
         {
             return Ok((authenticated, ObjectDependencies::default()));
         }
-        Err(errors)
+        Err(Box::new(errors))
     }
 
     /// Runs the audience-agnostic authenticators. OIDC runs after service accounts, because it may have to fetch keys

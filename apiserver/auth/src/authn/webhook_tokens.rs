@@ -165,6 +165,7 @@ fn parse_status(status: &TokenReviewStatus, requested: &[String], api_audiences:
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
     use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 

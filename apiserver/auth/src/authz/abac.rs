@@ -178,6 +178,8 @@ impl Authorizer for Abac {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kuorum_apiserver_testing::log::logged;
     use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
@@ -255,7 +257,7 @@ mod tests {
         {
             assert_eq!(Abac::parse(text).unwrap_err().0, line, "{text}");
         }
-        assert!(matches!(Abac::load(Path::new("/nonexistent")), Err(AbacError::Unreadable { .. })));
+        assert_matches!(Abac::load(Path::new("/nonexistent")), Err(AbacError::Unreadable { .. }));
     }
 
     #[test]

@@ -56,6 +56,8 @@ fn merge(all: &mut Denial, one: Denial) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::authz::builtin::{AlwaysAllow, AlwaysDeny, Masters};
     use crate::authz::{MaybeDecision, Reason};
@@ -86,9 +88,7 @@ mod tests {
 
         let chain = Chain::new(vec![Box::new(Masters), Box::new(AlwaysDeny)]);
         assert!(decide(&chain, &root).await.is_allowed());
-        assert!(
-            matches!(decide(&chain, &user).await, Decision::NoOpinion(r) if r.reason == "Everything is forbidden.")
-        );
+        assert_matches!(decide(&chain, &user).await, Decision::NoOpinion(r) if r.reason == "Everything is forbidden.");
 
         let fixed = |d: Decision| -> Box<dyn Authorizer> { Box::new(FixedAuthorizer(d)) };
         let failed = Denial {
@@ -112,7 +112,7 @@ mod tests {
         let chain = Chain::new(vec![fixed(Decision::NoOpinion(failed)), Box::new(AlwaysAllow)]);
         assert!(decide(&chain, &user).await.is_allowed());
         let chain = Chain::new(vec![fixed(Decision::Deny(Denial::new("no"))), Box::new(AlwaysAllow)]);
-        assert!(matches!(decide(&chain, &user).await, Decision::Deny(r) if r.reason == "no"));
+        assert_matches!(decide(&chain, &user).await, Decision::Deny(r) if r.reason == "no");
         let chain = Chain::new(vec![fixed(Decision::Allow(Reason::None)), Box::new(AlwaysDeny)]);
         assert!(decide(&chain, &user).await.is_allowed());
     }

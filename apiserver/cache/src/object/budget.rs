@@ -44,7 +44,7 @@ impl Budget {
 
         let limit = self.limit.load(Ordering::Relaxed).min(self.cap.load(Ordering::Relaxed));
         let add = |used: usize| Some(used + bytes).filter(|total| *total <= limit);
-        self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(Reservation { budget: self, bytes })
     }
 }

@@ -134,7 +134,7 @@ impl Template {
 }
 
 /// Returns the templates under `hash`, those first whose length is nearest to that of `document`.
-fn candidates(hash: u64, document: &Document) -> SmallVec<[Arc<Template>; TEMPLATES_PER_SHAPE]> {
+fn candidates(hash: u64, document: &Document) -> SmallVec<Arc<Template>, TEMPLATES_PER_SHAPE> {
     let mut candidates = SmallVec::new();
     if let Some(of_shape) = TEMPLATES.lock().get(&hash) {
         candidates.extend(of_shape.iter().filter_map(Weak::upgrade));

@@ -44,6 +44,8 @@ impl Contents {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::object::Field;
     use crate::observer::Change;
@@ -86,7 +88,7 @@ mod tests {
         assert_eq!(found, Violation::WrongIndex("node"));
 
         let found = violation_after(|resource| resource.shared.subtotal.set(1));
-        assert!(matches!(found, Violation::WrongAccount { account: "cached objects", .. }), "{found}");
+        assert_matches!(found, Violation::WrongAccount { account: "cached objects", .. }, "{found}");
     }
 
     #[test]

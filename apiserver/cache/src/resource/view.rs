@@ -59,10 +59,10 @@ impl View<'_> {
             return self.peek_key(name);
         }
 
-        let mut key = smallvec::SmallVec::<[u8; 128]>::with_capacity(namespace.len() + 1 + name.len());
-        key.extend_from_slice(namespace.as_bytes());
+        let mut key = smallvec::SmallVec::<u8, 128>::with_capacity(namespace.len() + 1 + name.len());
+        key.extend_from_slice_copy(namespace.as_bytes());
         key.push(b'/');
-        key.extend_from_slice(name.as_bytes());
+        key.extend_from_slice_copy(name.as_bytes());
         self.peek_key(std::str::from_utf8(&key).or_report_bug())
     }
 

@@ -219,8 +219,7 @@ impl Bucket {
     /// Evicts the events up to `revision`, which the ring has dropped.
     pub fn evict_through(&self, revision: u64) {
         let mut state = self.state.lock();
-        while state.events.front().is_some_and(|event| event.revision() <= revision) {
-            state.events.pop_front();
+        while state.events.pop_front_if(|event| event.revision() <= revision).is_some() {
             state.first += 1;
         }
 

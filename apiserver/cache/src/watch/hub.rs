@@ -283,7 +283,7 @@ impl Buckets {
             .filter(|before| Some(before.labels()) != event.after().map(|new| new.labels()));
         let versions = event.after().into_iter().chain(relabeled);
 
-        let mut hashes: SmallVec<[u64; 32]> = versions.flat_map(|object| label_hashes(object)).collect();
+        let mut hashes: SmallVec<u64, 32> = versions.flat_map(|object| label_hashes(object)).collect();
         hashes.sort_unstable();
         hashes.dedup();
         hashes.into_iter().filter_map(|hash| self.by_label.get(&hash))

@@ -1,5 +1,6 @@
 //! Reads, lists, watches and conflicts with encrypted values, including values that cannot be decrypted.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
@@ -175,9 +176,9 @@ async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
 
     // The key exists, so a create conflicts and an update reports the decryption error.
     let created = f.store.commit(Txn::create(key.clone(), packed("a")), deadline()).await.unwrap();
-    assert!(matches!(created, CommitOutcome::Conflict { index: 0, current: None, .. }), "{created:?}");
+    assert_matches!(created, CommitOutcome::Conflict { index: 0, current: None, .. });
     let raced = f.store.commit(Txn::update(key.clone(), 999, packed("a")), deadline()).await;
-    assert!(matches!(raced, Err(StoreError::Unreadable { .. })), "{raced:?}");
+    assert_matches!(raced, Err(StoreError::Unreadable { .. }));
 
     // Restore the encryption key.
     f.cipher.key.store(7, Ordering::SeqCst);
@@ -230,7 +231,7 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
         .watch(WatchStart::After(first - 1), Scope::default(), None, deadline())
         .await;
     let after = after.unwrap().chunk(&lines, limits).await;
-    assert!(matches!(after, Err(WatchError::Store(StoreError::Unreadable { .. }))));
+    assert_matches!(after, Err(WatchError::Store(StoreError::Unreadable { .. })));
 
     // The unreadable value can be deleted by its revision.
     f.commit(Txn::remove(key, second)).await;
@@ -247,7 +248,7 @@ async fn nothing_is_written_when_encryption_fails() {
         .store
         .commit(Txn::create(f.secrets.key("default", "a"), packed("a")), deadline())
         .await;
-    assert!(matches!(rejected, Err(StoreError::EncryptionFailed(_))), "{rejected:?}");
+    assert_matches!(rejected, Err(StoreError::EncryptionFailed(_)));
     assert!(f.store.memory_backend().unwrap().keys(SECRETS).is_empty());
 }
 

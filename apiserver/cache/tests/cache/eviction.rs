@@ -1,5 +1,6 @@
 //! What evicted bodies cost in reads of the store, and how the size of the heap decides about them.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -219,10 +220,10 @@ async fn only_objects_use_up_the_reserve() {
         fixture.store.check_growth(&fixture.things, growth)
     };
     assert_eq!([check_at(55).await, check_at(80).await], [Ok(()), Ok(())]);
-    assert!(matches!(check_at(85).await, Err(StoreError::HeapFull(_))));
+    assert_matches!(check_at(85).await, Err(StoreError::HeapFull(_)));
 
     fixture.put("more", MEMORY_BYTES / 10).await.unwrap();
-    assert!(matches!(check_at(80).await, Err(StoreError::NoMemory(_))));
+    assert_matches!(check_at(80).await, Err(StoreError::NoMemory(_)));
     assert_eq!(check_at(70).await, Ok(()));
 }
 
@@ -268,7 +269,7 @@ async fn a_front_end_closes_only_if_eviction_cannot_help_and_opens_with_a_margin
 
         assert!(fixture.things.view().is_err() && fixture.things.cached_bytes() == 0);
         assert!(list.eviction().is_pending());
-        assert!(matches!(watcher.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchError::Closed)));
+        assert_matches!(watcher.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchError::Closed));
         assert_eq!(fixture.things.count("").await, Ok(3000));
 
         let opens_at = |percent| {

@@ -1,6 +1,7 @@
 //! Tests a front-end under lost connections, leader changes, outages and compaction. No write is duplicated or lost,
 //! and no watch drops or repeats an event.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -166,13 +167,13 @@ async fn requests_fail_without_quorum_and_recover() {
     let create = |name: &str| Txn::create(resource.key("", name), packed(name));
     let rejected = store.commit(create("a"), short()).await;
     // The stream may have been open when it broke.
-    assert!(matches!(rejected, Err(StoreError::Unavailable(_) | StoreError::OutcomeUnknown(_))), "{rejected:?}");
-    assert!(matches!(store.commit(create("b"), short()).await, Err(StoreError::Unavailable(_))));
-    assert!(matches!(store.fence(short()).await, Err(StoreError::Unavailable(_))));
+    assert_matches!(rejected, Err(StoreError::Unavailable(_) | StoreError::OutcomeUnknown(_)));
+    assert_matches!(store.commit(create("b"), short()).await, Err(StoreError::Unavailable(_)));
+    assert_matches!(store.fence(short()).await, Err(StoreError::Unavailable(_)));
 
     // A rejected transaction is not applied later.
     cluster.set_down(&[]);
-    assert!(matches!(store.commit(create("c"), deadline()).await, Ok(CommitOutcome::Committed(_))));
+    assert_matches!(store.commit(create("c"), deadline()).await, Ok(CommitOutcome::Committed(_)));
     store.fence(deadline()).await.unwrap();
     assert!(resource.view().unwrap().get("", "b").is_none());
     assert!(resource.view().unwrap().get("", "c").is_some());
@@ -186,13 +187,13 @@ async fn lost_response_is_retried_or_reported_unknown() {
     cluster.drop_responses(true);
     let create = |name: &str| Txn::create(resource.key("", name), packed(name));
     let lost = store.commit(create("a"), Instant::now() + Duration::from_millis(300)).await;
-    assert!(matches!(lost, Err(StoreError::OutcomeUnknown(_))), "{lost:?}");
+    assert_matches!(lost, Err(StoreError::OutcomeUnknown(_)));
 
     let (retried, _) = tokio::join!(store.commit(create("b"), deadline()), async {
         wait::until_true("a retry", async || cluster.duplicate_count() > 0).await;
         cluster.drop_responses(false);
     });
-    assert!(matches!(retried, Ok(CommitOutcome::Committed(_))), "{retried:?}");
+    assert_matches!(retried, Ok(CommitOutcome::Committed(_)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,7 +223,7 @@ async fn compacted_events_cause_relist() {
     cluster.set_down(&[]);
 
     // The watcher missed events, so it expires.
-    assert!(matches!(end_of(&mut watcher).await, WatchError::Expired { .. }));
+    assert_matches!(end_of(&mut watcher).await, WatchError::Expired { .. });
     assert_eq!(store.fence(deadline()).await, Ok(last));
     assert_eq!(resource.view().unwrap().snapshot().len(), 6);
 
@@ -306,12 +307,12 @@ async fn a_lost_quorum_is_noticed_without_any_request() {
     cluster.set_down(&[0, 1, 2]);
     wait::until_true("the loss of the quorum", async || !store.available()).await;
     // Requests now fail without waiting for their deadline.
-    assert!(matches!(store.fence(deadline()).await, Err(StoreError::Unavailable(_))));
+    assert_matches!(store.fence(deadline()).await, Err(StoreError::Unavailable(_)));
 
     let rejected = store
         .commit(Txn::create("/registry/core/things/a", packed("a")), deadline())
         .await;
-    assert!(matches!(rejected, Err(StoreError::Unavailable(_))), "{rejected:?}");
+    assert_matches!(rejected, Err(StoreError::Unavailable(_)));
     cluster.set_down(&[]);
     wait::until_true("a fence", async || store.fence(deadline()).await.is_ok()).await;
     assert!(store.available());

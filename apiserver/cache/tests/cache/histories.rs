@@ -1,5 +1,6 @@
 //! Tests a front-end whose store is restored or goes back in time.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,7 +46,7 @@ async fn start() -> (Cluster, Store, Resource, Watcher) {
 
 async fn assert_expires(mut watcher: Watcher) {
     let next = tokio::time::timeout_at(deadline(), watcher.chunk(&JsonLines, ChunkLimits::default())).await;
-    assert!(matches!(next, Ok(Err(WatchError::Expired { .. } | WatchError::HistoryLost))));
+    assert_matches!(next, Ok(Err(WatchError::Expired { .. } | WatchError::HistoryLost)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -62,7 +63,7 @@ async fn nothing_of_the_old_history_outlives_a_restore() {
         cluster.restore(&[KEPT], 1000);
         cluster.set_down(&[]);
     });
-    assert!(matches!(outcome, Err(StoreError::Unavailable(_) | StoreError::OutcomeUnknown(_))), "{outcome:?}");
+    assert_matches!(outcome, Err(StoreError::Unavailable(_) | StoreError::OutcomeUnknown(_)));
 
     assert_expires(watcher).await;
     store

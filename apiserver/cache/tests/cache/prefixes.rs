@@ -1,5 +1,6 @@
 //! Tests a front-end whose keys have another prefix in the store, and whose cluster is restored by itself.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -65,7 +66,7 @@ async fn keys_are_mapped_in_both_directions() {
         .commit(Txn::create("/registry/core/things/loaded", object()), deadline())
         .await
         .unwrap();
-    assert!(matches!(conflict, CommitOutcome::Conflict { current: Some(current), .. } if current.key() == "loaded"));
+    assert_matches!(conflict, CommitOutcome::Conflict { current: Some(current), .. } if current.key() == "loaded");
 
     let late = register(&store, "lates");
     late.wait_loaded(deadline()).await.unwrap();
@@ -89,7 +90,7 @@ async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore()
     cluster.put(&format!("/t/a/{INCOMPLETE_KEY}"), Bytes::new());
     cluster.delete("/t/a/core/things/old");
     let next = timeout_at(deadline(), watcher.chunk(&JsonLines, ChunkLimits::default())).await;
-    assert!(matches!(next, Ok(Err(WatchError::HistoryLost))));
+    assert_matches!(next, Ok(Err(WatchError::HistoryLost)));
     assert!(!store.ready());
 
     let (starting, _) = start(&cluster);

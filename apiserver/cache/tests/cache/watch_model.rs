@@ -2,6 +2,7 @@
 //! stream must be complete, ordered and free of duplicates, and each snapshot must match the model, whenever the
 //! resource is evicted and returns.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -288,7 +289,7 @@ impl Fixture {
 
         self.model.revision = entries.last().map_or(self.model.revision, |last| last.0);
         let outcome = self.store.commit(txn, deadline()).await.unwrap();
-        assert!(matches!(outcome, CommitOutcome::Committed(at) if at == self.model.revision));
+        assert_matches!(outcome, CommitOutcome::Committed(at) if at == self.model.revision);
 
         for watcher in &mut self.watchers {
             let model = &self.model;

@@ -1,5 +1,6 @@
 //! Tests a front-end whose members are far away, behind slow links, or only partly reachable.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use kuorum_cache::watch::WatchStart;
@@ -69,7 +70,7 @@ async fn the_session_leaves_a_follower_for_as_long_as_it_cannot_forward() {
     cluster.set_not_forwarding(&[1]);
     let start = Instant::now();
     let written = put(&store).await;
-    assert!(matches!(written, Ok(CommitOutcome::Committed(revision)) if revision == before + 1), "{written:?}");
+    assert_matches!(written, Ok(CommitOutcome::Committed(revision)) if revision == before + 1);
     assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
     assert_eq!((cluster.session_member(), cluster.write_member()), (0, 0));
     assert_eq!(read(&mut watcher, 1).await, [("MODIFIED".to_owned(), "a".to_owned(), before + 1)]);
@@ -128,7 +129,7 @@ async fn a_front_end_that_reaches_no_member_is_unready_sooner_than_during_an_ele
         fault(&cluster);
         let start = Instant::now();
         let fenced = store.fence(start + Duration::from_millis(10)).await;
-        assert!(matches!(fenced, Err(StoreError::Unavailable(_))), "{fenced:?}");
+        assert_matches!(fenced, Err(StoreError::Unavailable(_)));
         wait::until_true("the store to be unavailable", async || !store.available()).await;
         assert_eq!(start.elapsed().as_secs(), seconds);
     }
@@ -177,7 +178,7 @@ async fn a_write_is_not_sent_to_members_that_refuse_it() {
         sleep(Duration::from_secs(3)).await;
         cluster.set_leader(2);
     });
-    assert!(matches!(written, Ok(CommitOutcome::Committed(_))), "{written:?}");
+    assert_matches!(written, Ok(CommitOutcome::Committed(_)));
     assert_eq!(cluster.refused_txn_count(), 0);
 }
 

@@ -147,7 +147,7 @@ fn sort_by<'a>(list: &List<'a>, keys: &List<'a>, budget: &Budget) -> EvalResult<
     let rounds = u64::from(keys.len().max(1).ilog2());
     keys.iter().try_for_each(|key| budget.spend_steps(rounds * key.read_steps()))?;
     let mut pairs: Vec<(Value<'a>, Value<'a>)> = keys.iter().zip(list.iter()).collect();
-    if pairs.windows(2).any(|pair| pair[0].0.type_name() != pair[1].0.type_name()) {
+    if pairs.array_windows().any(|[(a, _), (b, _)]| a.type_name() != b.type_name()) {
         return Err(Error::new("list elements must have the same type"));
     }
     if pairs.first().is_some_and(|(key, _)| key.compare(key).is_none()) {

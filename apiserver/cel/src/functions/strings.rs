@@ -139,8 +139,8 @@ fn index_of<'a>(function: &str, text: &str, part: &str, from: &[Value<'a>]) -> E
         let start = start.unwrap_or(0);
         text[start..].find(part).map(|at| start + at)
     } else {
-        let end = start.and_then(|start| (0..=start + part.len()).rfind(|end| text.is_char_boundary(*end)));
-        text[..end.unwrap_or(text.len())].rfind(part)
+        let end = start.map_or(text.len(), |start| text.floor_char_boundary(start + part.len()));
+        text[..end].rfind(part)
     };
     Ok(Value::Int(found.map_or(-1, |at| text[..at].chars().count() as i64)))
 }
@@ -173,5 +173,5 @@ fn split<'a>(text: &str, separator: &str, limit: usize) -> Value<'a> {
     }
     // Go splits into characters, without empty strings at the ends. The last part holds the remainder.
     let starts: Vec<usize> = text.char_indices().map(|(at, _)| at).take(limit).chain([text.len()]).collect();
-    Value::list(starts.windows(2).map(|part| Value::text(&text[part[0]..part[1]])))
+    Value::list(starts.array_windows().map(|&[start, end]| Value::text(&text[start..end])))
 }

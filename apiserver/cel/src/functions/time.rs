@@ -91,7 +91,7 @@ fn parse_fixed_offset(zone: &str) -> Option<i64> {
 
     let (sign, rest) = match zone.strip_prefix('-') {
         Some(rest) => (-1, rest),
-        None => (1, zone.strip_prefix('+').unwrap_or(zone)),
+        None => (1, zone.trim_prefix('+')),
     };
     let (hours, minutes) = rest.split_once(':')?;
     let hours: i64 = hours.parse().ok()?;

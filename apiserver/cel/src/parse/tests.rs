@@ -1,5 +1,7 @@
 //! Tests of the parser and its error messages.
 
+use std::assert_matches;
+
 use super::*;
 use crate::ast::{Expr, Literal};
 
@@ -59,8 +61,8 @@ fn operator_precedence() {
     }
 
     // A double negation cancels out.
-    assert!(matches!(root("!!a"), Expr::Ident(_)));
-    assert!(matches!(root("google.protobuf.Timestamp"), Expr::Ident(_)));
+    assert_matches!(root("!!a"), Expr::Ident(_));
+    assert_matches!(root("google.protobuf.Timestamp"), Expr::Ident(_));
 }
 
 #[test]

@@ -69,7 +69,7 @@ impl Version {
 
 /// Normalizes a version to three numbers without a `v` prefix or leading zeros.
 fn normalized(text: &str) -> Result<String, String> {
-    let text = text.strip_prefix('v').unwrap_or(text);
+    let text = text.trim_prefix('v');
     let mut parts: Vec<String> = text.splitn(3, '.').map(str::to_owned).collect();
     for part in parts.iter_mut().filter(|part| part.len() > 1) {
         let digits = part.trim_start_matches('0');

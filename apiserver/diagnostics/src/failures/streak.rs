@@ -153,7 +153,7 @@ impl Streak {
 
 /// Returns the start of a message without what it quotes, which differs from one request to the next.
 fn gist(message: &str) -> String {
-    let message = message.strip_prefix("Internal error occurred: ").unwrap_or(message);
+    let message = message.trim_prefix("Internal error occurred: ");
     let unquoted = Vec::from_iter(message.split('"').step_by(2)).join("\"…\"");
     unquoted.chars().take(GIST_CHARS_MAX).collect()
 }

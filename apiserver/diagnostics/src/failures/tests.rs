@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -83,7 +85,7 @@ async fn a_cause_is_named_within_a_minute_at_any_rate_and_is_gone_within_two_aft
         });
         let named_after = outage.await;
         assert!(named_after.is_some_and(|seconds| seconds <= 60), "seed {seed}: {named_after:?}");
-        assert!(matches!(front_end.subjects(Severity::Problem)[..], [only] if only.contains(word)), "seed {seed}");
+        assert_matches!(front_end.subjects(Severity::Problem)[..], [only] if only.contains(word), "seed {seed}");
 
         let repaired = front_end.run(100, |front_end| {
             others(front_end);

@@ -1,5 +1,6 @@
 //! Tests of the KMS v2 provider.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use kuorum_test_support::wait;
@@ -104,8 +105,9 @@ async fn one_seed_serves_many_writes_and_other_front_ends_decrypt_them() {
     let Fixture { plugin, config, _dir } = start().await;
     let key_tags = Arc::new(KeyTags::default());
     let kms = Kms::new(&config, key_tags.clone(), Default::default());
-    assert!(
-        matches!(kms.encrypt(b"value", b"key", &mut Vec::new()), Err(TransformError::NotPolled)),
+    assert_matches!(
+        kms.encrypt(b"value", b"key", &mut Vec::new()),
+        Err(TransformError::NotPolled),
         "encryption requires a seed"
     );
 
@@ -255,8 +257,9 @@ async fn invalid_envelopes_are_rejected_without_calling_the_plugin() {
     for garbage in [&b""[..], b"\xff\xff\xff", b"\x0a\x01x", b"\x0a\x01x\x12\x01k"] {
         let garbage = Bytes::from_static(garbage);
         prepare(&kms, &garbage).await;
-        assert!(
-            matches!(kms.decrypt(&garbage, b"key"), Err(TransformError::Envelope(_) | TransformError::Invalid(_))),
+        assert_matches!(
+            kms.decrypt(&garbage, b"key"),
+            Err(TransformError::Envelope(_) | TransformError::Invalid(_)),
             "{garbage:?}"
         );
     }
@@ -280,7 +283,7 @@ async fn a_reload_is_repeated_until_the_plugin_is_healthy() {
 
     fixture.plugin.broken.store(true, Ordering::SeqCst);
     let result = encryption.reload(&text).await;
-    assert!(matches!(result, Err(kuorum_platform::reloading::ReloadError::Transient(_))), "{result:?}");
+    assert_matches!(result, Err(kuorum_platform::reloading::ReloadError::Transient(_)));
 
     fixture.plugin.broken.store(false, Ordering::SeqCst);
     assert_eq!(encryption.reload(&text).await, Ok(()));

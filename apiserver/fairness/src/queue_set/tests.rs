@@ -1,5 +1,6 @@
 //! Tests of fair queuing within a priority level.
 
+use std::assert_matches;
 use std::collections::{HashMap, VecDeque};
 
 use proptest::prelude::*;
@@ -254,8 +255,8 @@ fn final_seats_linger_after_a_request() {
     // One timer covers several releases.
     let (third, _) = fixture.arrive(3, "a", Work { final_seats: 1, ..work }).unwrap();
     let (fourth, _) = fixture.arrive(4, "a", Work { final_seats: 1, ..work }).unwrap();
-    assert!(matches!(fixture.leave(third), Some((LeaveOutcome::Executed { release: Some(_), .. }, _))));
-    assert!(matches!(fixture.leave(fourth), Some((LeaveOutcome::Executed { release: None, .. }, _))));
+    assert_matches!(fixture.leave(third), Some((LeaveOutcome::Executed { release: Some(_), .. }, _)));
+    assert_matches!(fixture.leave(fourth), Some((LeaveOutcome::Executed { release: None, .. }, _)));
 
     fixture.assert_invariants();
     // Final seats beyond the level's limit are spread over a longer time, not rejected.
@@ -265,9 +266,7 @@ fn final_seats_linger_after_a_request() {
     fixture.leave(second);
     let (wide, state) = fixture.arrive(5, "a", Work { final_seats: 6, ..work }).unwrap();
     assert_eq!(state, RequestState::Executing);
-    assert!(
-        matches!(fixture.leave(wide), Some((LeaveOutcome::Executed { release: Some(until), .. }, _)) if until == fixture.now + 10 * MILLISECOND)
-    );
+    assert_matches!(fixture.leave(wide), Some((LeaveOutcome::Executed { release: Some(until), .. }, _)) if until == fixture.now + 10 * MILLISECOND);
     fixture.assert_invariants();
 }
 

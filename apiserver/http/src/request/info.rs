@@ -213,6 +213,8 @@ pub fn group_version(api_version: &str) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn info<'a>(method: Method, path: &'a str, query: &'a str) -> RequestInfo<'a> {
@@ -276,7 +278,7 @@ mod tests {
             "/api/v1//pods",
             "/apis//v1/pods",
         ] {
-            assert!(matches!(info(Method::GET, path, "").target, Target::Malformed { .. }), "{path}");
+            assert_matches!(info(Method::GET, path, "").target, Target::Malformed { .. }, "{path}");
         }
     }
 

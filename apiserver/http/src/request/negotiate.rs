@@ -198,10 +198,10 @@ pub struct Clause<'a> {
     kind: &'a str,
     subtype: &'a str,
     quality: f32,
-    params: SmallVec<[(&'a str, &'a str); 3]>,
+    params: SmallVec<(&'a str, &'a str), 3>,
 }
 
-type Clauses<'a> = SmallVec<[Clause<'a>; 4]>;
+type Clauses<'a> = SmallVec<Clause<'a>, 4>;
 
 /// The clauses of a header in the order in which they are tried.
 pub fn clauses(header: &str) -> Clauses<'_> {

@@ -47,8 +47,8 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
             '.' | '[' | ']' => Some(1),
             '\'' => rest
                 .as_bytes()
-                .windows(2)
-                .position(|pair| pair[0] != b'\\' && pair[1] == b'\'')
+                .array_windows()
+                .position(|&[before, byte]| before != b'\\' && byte == b'\'')
                 .map(|at| at + 2),
             _ => rest.find(['.', '[', ']']),
         };
@@ -59,7 +59,7 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
 }
 
 fn unquote(token: &str) -> Option<String> {
-    let mut chars = token.strip_prefix('\'')?.strip_suffix('\'')?.chars();
+    let mut chars = token.strip_circumfix('\'', '\'')?.chars();
     let mut name = String::new();
     while let Some(c) = chars.next() {
         name.push(match c {

@@ -327,7 +327,7 @@ fn validate_dns_config(spec: &PodSpec, features: Features, path: &Path, errors: 
     }
 
     for (i, search) in searches.iter().enumerate() {
-        let name = search.strip_suffix('.').unwrap_or(search);
+        let name = search.trim_suffix('.');
         if search != "." {
             let messages = names::validate_dns1123_subdomain_with_underscore(name);
             invalid_each(field.child(PodDNSConfig::SEARCHES).index(i), name, messages, errors);

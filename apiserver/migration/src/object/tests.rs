@@ -1,5 +1,7 @@
 //! Tests of the encodings, the read hooks and custom objects.
 
+use std::assert_matches;
+
 use kuorum_schema::json;
 use kuorum_schema::{catalog, cbor, protobuf};
 
@@ -91,9 +93,9 @@ fn errors_name_the_cause() {
         assert!(error.contains(cause) && !error.contains("hunter2"), "{error}");
     }
 
-    assert!(matches!(to_etcd(&Bytes::from_static(b"k8s:enc:aescbc:v1:")), Err(DecodeError::StoredFormat(_))));
-    assert!(matches!(to_etcd(&value::pack(b"{}", 1)), Err(DecodeError::UnknownFormat)));
-    assert!(matches!(to_etcd(&value::pack(b"{\"kind", 1)), Err(DecodeError::Malformed(_))));
+    assert_matches!(to_etcd(&Bytes::from_static(b"k8s:enc:aescbc:v1:")), Err(DecodeError::StoredFormat(_)));
+    assert_matches!(to_etcd(&value::pack(b"{}", 1)), Err(DecodeError::UnknownFormat));
+    assert_matches!(to_etcd(&value::pack(b"{\"kind", 1)), Err(DecodeError::Malformed(_)));
 }
 
 #[test]

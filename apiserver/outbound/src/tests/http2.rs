@@ -1,5 +1,6 @@
 //! Servers that limit the streams of an HTTP/2 connection.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
@@ -105,13 +106,13 @@ async fn after_a_goaway_with_an_error_only_unprocessed_requests_are_sent_again()
     assert_eq!(post_during_go_away(0).await.unwrap(), json!({}));
 
     let error = post_during_go_away(1).await.unwrap_err();
-    assert!(matches!(error, CallError::Transport(_)), "{error:?}");
+    assert_matches!(error, CallError::Transport(_));
 }
 
 #[test]
 fn only_an_error_from_the_server_allows_sending_again() {
     let error = CallError::from_connection_error(&h2::Error::from(h2::Reason::REFUSED_STREAM), &http::Uri::default());
-    assert!(matches!(error, CallError::Transport(_)), "{error:?}");
+    assert_matches!(error, CallError::Transport(_));
 }
 
 #[tokio::test]

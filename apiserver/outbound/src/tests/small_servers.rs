@@ -1,5 +1,6 @@
 //! Tests against servers that write their responses by hand and then drop the connection.
 
+use std::assert_matches;
 use std::io::Write;
 
 use kuorum_platform::backoff::RetryPolicy;
@@ -151,10 +152,7 @@ async fn retry_after_and_backoff_share_one_limit() {
             ..RetryPolicy::default()
         };
         let result = server.client.review("user", &json!({}), TIMEOUT, backoff).await;
-        assert!(
-            matches!(result, Err(kuorum_schema::request::GuardError::Failed(CallError::Status { .. }))),
-            "{result:?}"
-        );
+        assert_matches!(result, Err(kuorum_schema::request::GuardError::Failed(CallError::Status { .. })));
         assert_eq!(server.request_lines().len(), requests);
     }
 }

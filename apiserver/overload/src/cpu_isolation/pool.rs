@@ -122,6 +122,7 @@ impl Drop for Slot {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -1,5 +1,6 @@
 //! Executor tests. They run on a single-threaded runtime, whose thread acts as the only worker.
 
+use std::assert_matches;
 use std::sync::mpsc;
 use std::thread;
 
@@ -97,7 +98,7 @@ async fn a_loop_moves_to_the_pool_and_stops_when_its_client_leaves() {
 
     has_moved.await.unwrap();
     client.abort();
-    assert!(matches!(dropped.await, Err(tokio::sync::oneshot::error::RecvError { .. })));
+    assert_matches!(dropped.await, Err(tokio::sync::oneshot::error::RecvError { .. }));
 }
 
 #[tokio::test]
@@ -109,7 +110,7 @@ async fn a_loop_stops_at_its_deadline() {
     };
     let limited = tokio::time::timeout(5 * POOL_SLICE, endless);
     let outcome = request(executor(), "a", limited).await;
-    assert!(matches!(outcome, Err(tokio::time::error::Elapsed { .. })));
+    assert_matches!(outcome, Err(tokio::time::error::Elapsed { .. }));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Deletions that are unfinished when a recovery begins, and the data that their end would delete.
 
+use std::assert_matches;
+
 use kuorum_schema::{Value, json};
 
 use super::mocks::{MockApi, MockSource, id, object, owned};
@@ -55,7 +57,7 @@ fn volume_that_cannot_be_read_or_patched_counts_as_endangered() {
     api.forbid("persistentvolumes");
     let plan = plan_now(&source, &api, CLAIM);
     assert!(plan.endangered[0].warning().contains("was not checked"));
-    assert!(matches!(plan.endangered[0].retain(&api), Err(Error::NotRetained { .. })));
+    assert_matches!(plan.endangered[0].retain(&api), Err(Error::NotRetained { .. }));
 }
 
 #[test]

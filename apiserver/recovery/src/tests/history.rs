@@ -1,5 +1,7 @@
 //! Reads histories in which some versions are unreadable, or unusual.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use kuorum_cache::value::pack;
 use kuorum_schema::codec::CUSTOM_DEPTH_MAX;
@@ -54,10 +56,10 @@ fn only_the_chosen_version_must_be_readable() {
             .map(|version| (operation(None, version), version.unreadable.is_some()));
         assert_eq!(Vec::from_iter(listed), [("create", false), ("update", true), ("update", false), ("delete", false)]);
         assert!(versions[1].readable().is_none());
-        assert!(matches!(
+        assert_matches!(
             source.reader().object_at(&id(SETTINGS), unreadable),
             Err(Error::Unreadable { .. } | Error::NoKeys { .. })
-        ));
+        );
     }
 }
 
@@ -127,7 +129,7 @@ fn namespace_and_crd_under_a_retired_key_are_taken_from_their_next_version() {
 fn object_that_was_reencrypted_while_terminating_is_recovered() {
     let mut source = shop();
     let api = MockApi::default();
-    source.ranges = vec![source.revision() + 1..=source.revision() + 3];
+    source.ranges.push(source.revision() + 1..=source.revision() + 3);
     source.write(SETTINGS, Some(RETIRED.into()));
     source.terminate(SETTINGS);
     source.delete(SETTINGS);

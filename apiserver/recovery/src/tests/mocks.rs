@@ -130,11 +130,8 @@ fn merge(object: &mut Value, patch: &Value) {
 
 impl Source for MockSource {
     fn ranges(&self) -> Result<Vec<RangeInclusive<u64>>> {
-        Ok(if self.ranges.is_empty() {
-            vec![0..=self.revision()]
-        } else {
-            self.ranges.clone()
-        })
+        let all = 0..=self.revision();
+        Ok(if self.ranges.is_empty() { vec![all] } else { self.ranges.clone() })
     }
 
     fn state(&self, revision: u64, keys: &Keys, visit: Visit<'_>) -> Result<()> {

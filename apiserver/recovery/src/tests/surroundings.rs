@@ -1,5 +1,7 @@
 //! What a plan says about the cluster around the recovered objects.
 
+use std::assert_matches;
+
 use kuorum_schema::json;
 
 use super::mocks::{MockApi, id, object};
@@ -17,7 +19,7 @@ fn history_of_another_cluster_is_an_error() {
     source.delete(SETTINGS);
     let selection = select(&source.reader(), &id(SETTINGS), None, false).unwrap();
     api.insert(system, json!({}));
-    assert!(matches!(check_cluster(&source.reader(), &selection, &api), Err(Error::OtherCluster(_))));
+    assert_matches!(check_cluster(&source.reader(), &selection, &api), Err(Error::OtherCluster(_)));
 
     api.insert(system, source.get(system));
     check_cluster(&source.reader(), &selection, &api).unwrap();
@@ -35,7 +37,7 @@ fn plan_names_the_cluster_scoped_objects_that_are_gone_too() {
     keys.iter().for_each(|key| source.delete(key));
     api.insert(&keys[1], json!({}));
     let warnings = plan(&source, &api, NAMESPACE, Some(revision), false).warnings;
-    assert!(matches!(&warnings[..], [warning] if warning.contains("/release was deleted too")), "{warnings:?}");
+    assert_matches!(&warnings[..], [warning] if warning.contains("/release was deleted too"), "{warnings:?}");
 }
 
 #[test]

@@ -108,7 +108,7 @@ enum PathSegment<'s, 't> {
 
 struct Decoder<'s, 't> {
     reader: Reader<'t>,
-    path: SmallVec<[PathSegment<'s, 't>; 16]>,
+    path: SmallVec<PathSegment<'s, 't>, 16>,
     depth: usize,
     depth_max: usize,
     strict_errors: Vec<StrictError>,
@@ -190,7 +190,7 @@ impl<'s, 't> Decoder<'s, 't> {
 
         self.enter_container()?;
         let lenient = std::mem::replace(&mut self.lenient, object.custom);
-        let mut seen: SmallVec<[u64; 2]> = SmallVec::from_elem(0, object.fields.len().div_ceil(64));
+        let mut seen: SmallVec<u64, 2> = std::iter::repeat_n(0, object.fields.len().div_ceil(64)).collect();
         let mut members = Members::for_fields(object.fields.len());
         let mut empty = Members::default();
         let mut pruned = Vec::new();

@@ -272,8 +272,8 @@ pub(crate) fn is_omitted_when_unset(field: &Field) -> bool {
 }
 
 /// Returns the values of the known fields, indexed by field position.
-fn by_position<'v>(members: &'v Map, object: &Object) -> SmallVec<[Option<&'v Value>; 64]> {
-    let mut values = SmallVec::from_elem(None, object.fields.len());
+fn by_position<'v>(members: &'v Map, object: &Object) -> SmallVec<Option<&'v Value>, 64> {
+    let mut values: SmallVec<_, _> = std::iter::repeat_n(None, object.fields.len()).collect();
     for (key, value) in members {
         if let Some(at) = object.position(key) {
             values[at] = Some(value);

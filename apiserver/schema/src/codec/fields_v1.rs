@@ -78,7 +78,7 @@ pub(crate) fn sort_by_element<'t>(
 /// Sorts the items of a list that is keyed by name, the most common kind, without parsing their keys.
 fn sorted_by_name<'t>(nodes: impl Iterator<Item = (&'t str, &'t Value)>) -> Option<Vec<(&'t str, &'t Value)>> {
     let name = |key: &'t str| {
-        let name = key.strip_prefix(r#"k:{"name":""#)?.strip_suffix(r#""}"#)?;
+        let name = key.strip_circumfix(r#"k:{"name":""#, r#""}"#)?;
         name.bytes()
             .all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\')
             .then_some(name)

@@ -1,5 +1,7 @@
 //! Schemaless JSON output that matches Go's `encoding/json` in escapes, floats and indentation.
 
+use core::fmt::NumBuffer;
+
 use crate::json_text::skip::plain_prefix_len;
 use crate::{Number, Value};
 
@@ -60,9 +62,9 @@ pub(crate) fn print_with(value: &Value, out: &mut Vec<u8>, special: &impl Fn(&Va
 
 pub(crate) fn print_number(number: &Number, out: &mut Vec<u8>) {
     if let Some(integer) = number.as_i64() {
-        out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+        out.extend_from_slice(integer.format_into(&mut NumBuffer::new()).as_bytes());
     } else if let Some(integer) = number.as_u64() {
-        out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+        out.extend_from_slice(integer.format_into(&mut NumBuffer::new()).as_bytes());
     } else {
         print_float(number.as_f64().unwrap_or_default(), out);
     }

@@ -16,8 +16,9 @@ pub(crate) fn keep_text(value: Value, sent: &[u8]) -> Value {
         return value;
     }
 
-    let mut source = Source::printed(String::from_utf8_lossy(&json).into_owned());
-    source.removed_bytes = sent.len().saturating_sub(json.len()) as u32;
+    let removed_bytes = sent.len().saturating_sub(json.len()) as u32;
+    let mut source = Source::printed(String::from_utf8_lossy_owned(json));
+    source.removed_bytes = removed_bytes;
     value.with_source(source)
 }
 

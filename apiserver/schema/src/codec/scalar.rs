@@ -113,7 +113,7 @@ pub(super) fn canonicalize_micro_time(text: Cow<'_, str>) -> Result<Option<Strin
 
 /// `resource.Quantity` from the raw JSON value, a string or a number.
 pub(crate) fn canonicalize_quantity(raw: &str) -> Result<String, String> {
-    let inner = raw.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(raw);
+    let inner = raw.strip_circumfix('"', '"').unwrap_or(raw);
     let inner = inner.trim();
     if is_canonical(inner) {
         return Ok(inner.to_owned());

@@ -94,7 +94,7 @@ impl Printer {
     }
 
     fn print_fields(&mut self, object: &Object, position: FieldPosition, members: &Map) {
-        let mut fields = SmallVec::<[(&Key, TypeUse<'_>, &Value); 16]>::new();
+        let mut fields = SmallVec::<(&Key, TypeUse<'_>, &Value), 16>::new();
         let is_decoded = self.form == Form::Decoded;
         for (name, value) in members
             .iter()

@@ -175,7 +175,7 @@ pub(super) fn item_key(relation: Relation<'_>, item: &Value) -> Result<String, I
 
 fn keyed_item(list: &List, members: &Map) -> Result<String, ItemKeyError> {
     let names = list.map_keys();
-    let mut fields: smallvec::SmallVec<[(&str, &Value); 4]> = names
+    let mut fields: smallvec::SmallVec<(&str, &Value), 4> = names
         .iter()
         .filter_map(|name| Some((&**name, key_value(list, members, name)?)))
         .collect();

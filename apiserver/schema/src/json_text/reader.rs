@@ -235,7 +235,7 @@ impl<'t> Reader<'t> {
     /// Skips a whole value without recursion. `depth` is the number of enclosing containers.
     pub(crate) fn skip(&mut self, depth: usize) -> Result<(), NotJson> {
         // The closing bytes of the containers that are open.
-        let mut open: SmallVec<[u8; 16]> = SmallVec::new();
+        let mut open: SmallVec<u8, 16> = SmallVec::new();
         loop {
             let mut opened = false;
             match self.peek() {

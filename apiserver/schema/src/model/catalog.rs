@@ -123,7 +123,7 @@ impl Catalog {
         }
 
         starts.push(text.len());
-        let sources: Vec<&'static str> = starts.windows(2).map(|span| &text[span[0]..span[1]]).collect();
+        let sources: Vec<&'static str> = starts.array_windows().map(|&[start, end]| &text[start..end]).collect();
         let mut catalog = Catalog {
             built: sources.iter().map(|_| OnceLock::new()).collect(),
             sources,

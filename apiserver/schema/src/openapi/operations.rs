@@ -184,7 +184,7 @@ pub(super) fn group_title(group: &str) -> String {
         return "Core".to_owned();
     }
     let mut out = String::new();
-    let short = group.strip_suffix(".k8s.io").unwrap_or(group);
+    let short = group.trim_suffix(".k8s.io");
     short.split(['.', '-']).for_each(|part| capitalize(part, &mut out));
     out
 }

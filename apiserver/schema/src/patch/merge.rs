@@ -116,6 +116,8 @@ fn without_nulls(value: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::json;
     use proptest::prelude::*;
@@ -164,10 +166,10 @@ mod tests {
             error("[]"),
             "error decoding patch: json: cannot unmarshal array into Go value of type map[string]interface {}"
         );
-        assert!(matches!(
+        assert_matches!(
             MergePatch::decode(("{\"a\":".repeat(5000) + "1" + &"}".repeat(5000)).as_bytes()),
             Err(PatchError::BadRequest(_))
-        ));
+        );
     }
 
     #[test]

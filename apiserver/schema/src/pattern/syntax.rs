@@ -71,7 +71,7 @@ fn repetition(text: &str) -> Result<Option<(u32, &str)>, SyntaxError<'_>> {
     if least > most || most > REPEAT_MAX {
         return Err(SyntaxError("invalid repeat count", consumed(text, rest)));
     }
-    Ok(Some((most, rest.strip_prefix('?').unwrap_or(rest))))
+    Ok(Some((most, rest.trim_prefix('?'))))
 }
 
 /// The explicit bounds of a repetition.

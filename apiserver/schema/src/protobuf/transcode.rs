@@ -40,7 +40,7 @@ impl Parser<'_> {
         // JSON has the fields in the order of the Go type. They are encoded in that order, and then copied into the
         // order of their numbers.
         let start = out.len();
-        let mut encoded = SmallVec::<[Range<u32>; 48]>::from_elem(0..0, object.fields.len());
+        let mut encoded: SmallVec<Range<u32>, 48> = std::iter::repeat_n(0..0, object.fields.len()).collect();
         self.for_each_field(object, depth, |parser, position| {
             let field_start = out.len() as u32;
             parser.transcode_field(&object.fields[position], depth + 1, out)?;

@@ -1,5 +1,7 @@
 //! Tests of quantity parsing, formatting and arithmetic.
 
+use std::assert_matches;
+
 use super::*;
 use proptest::prelude::*;
 
@@ -124,7 +126,7 @@ fn invalid_quantities_are_rejected() {
     let parse_error = |text: &str| Quantity::parse(text).unwrap_err();
     for text in ["", "a", "1 ", " 1", "1.1.1", "1+1", "1x", "--1", "1Kib", "é", "1e", "0x10"] {
         let error = parse_error(text);
-        assert!(matches!(error, QuantityError::Format | QuantityError::Suffix), "{text}: {error}");
+        assert_matches!(error, QuantityError::Format | QuantityError::Suffix, "{text}: {error}");
     }
     assert_eq!(parse_error("1x"), QuantityError::Format);
     assert_eq!(parse_error("1i"), QuantityError::Suffix);

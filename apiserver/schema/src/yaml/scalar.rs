@@ -63,7 +63,7 @@ pub(super) fn resolve(text: &str, plain: bool, tag: Option<&str>) -> Result<Scal
             let bytes = STANDARD
                 .decode(text)
                 .map_err(|_| "!!binary value contains invalid base64 data".to_owned())?;
-            Ok(Scalar::Text(String::from_utf8_lossy(&bytes).into_owned()))
+            Ok(Scalar::Text(String::from_utf8_lossy_owned(bytes)))
         }
         (CoreTag::Float, Scalar::Int(int)) => Ok(Scalar::Float(int as f64)),
         (CoreTag::Float, Scalar::Uint(int)) => Ok(Scalar::Float(int as f64)),

@@ -99,7 +99,7 @@ impl Query {
         let mut page = Page { revision, items, holds, next: None, remaining: None };
         if let Some(rest) = rest {
             let key = rest.after.key();
-            page.next = Some(ContinueToken::after(key.strip_prefix(&prefix).unwrap_or(key), Some(revision)));
+            page.next = Some(ContinueToken::after(key.trim_prefix(&prefix), Some(revision)));
             if self.selection.everything {
                 page.remaining = rest.count;
             }

@@ -292,5 +292,5 @@ pub async fn read_error_body(request: &Request, mut body: Incoming) -> String {
     }
 
     text.truncate(BYTES_MAX);
-    String::from_utf8_lossy(&text).into_owned()
+    String::from_utf8_lossy_owned(text)
 }

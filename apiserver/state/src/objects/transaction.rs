@@ -56,7 +56,7 @@ impl From<ApiError> for AttemptError {
 pub struct Transaction {
     txn: Txn,
     /// One reason for each precondition in `txn`.
-    reasons: SmallVec<[PreconditionReason; 8]>,
+    reasons: SmallVec<PreconditionReason, 8>,
     charge: Option<Arc<StatusCharge>>,
     locks: Vec<KeyLockGuard>,
     waits_for_caches: bool,
@@ -205,6 +205,8 @@ fn committed_revision(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kuorum_cache_testing::InMemory;
 
     use super::*;
@@ -224,6 +226,6 @@ mod tests {
 
         let charges = ChargeQueues::default();
         let outcome = transaction.commit_to(&store, &charges, deadline, &Span::NONE).await;
-        assert!(matches!(outcome, Err(AttemptError::Conflict { reason: PreconditionReason::Crd, .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(AttemptError::Conflict { reason: PreconditionReason::Crd, .. }));
     }
 }

@@ -50,9 +50,8 @@ fn in_api_version(kind: &Kind, object: &Object) -> Option<Variant> {
     let document = object.document();
     let json = &document.text()[..object.json_len()];
     let version = stored::member(json, "apiVersion")?.trim_matches('"');
-    // `version` is a slice of `json`, so the difference of their addresses is its offset.
-    let start = version.as_ptr().addr() - json.as_ptr().addr();
-    let parts = [&json[..start], &kind.api_version, &json[start + version.len()..]];
+    let range = json.substr_range(version)?;
+    let parts = [&json[..range.start], &kind.api_version, &json[range.end..]];
     (version != kind.api_version).then(|| Arc::new(parts.concat().into()))
 }
 

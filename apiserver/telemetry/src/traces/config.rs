@@ -84,7 +84,7 @@ impl Collector {
             return Some(Collector::Unix(format!("@{name}")));
         }
 
-        let address: Authority = target.strip_prefix("dns://").unwrap_or(target).trim_matches('/').parse().ok()?;
+        let address: Authority = target.trim_prefix("dns://").trim_matches('/').parse().ok()?;
         let port = if address.as_str() == address.host() {
             DEFAULT_PORT
         } else {

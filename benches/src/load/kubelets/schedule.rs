@@ -64,7 +64,7 @@ impl Schedule {
     {
         // The offset keeps the rare requests away from the boundaries of phases.
         let mut ticks = interval_at((Instant::now() + interval / 5).into(), interval);
-        for n in 0.. {
+        for n in 0..u64::MAX {
             ticks.tick().await;
             tokio::spawn(send(self.clone(), n));
         }

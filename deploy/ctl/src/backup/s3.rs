@@ -30,7 +30,7 @@ const RETRIES_MAX: usize = 4;
 /// Returns the location at `url`. Without credentials it fails, where `object_store` would ask the cloud's metadata
 /// service for those of the machine.
 pub fn locate(url: &str, env: impl Fn(&str) -> Option<String>) -> Result<Location> {
-    let path = url.strip_prefix(SCHEME).unwrap_or(url);
+    let path = url.trim_prefix(SCHEME);
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     let is_plain = bucket
         .bytes()

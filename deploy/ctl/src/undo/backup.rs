@@ -79,8 +79,11 @@ impl Source for BackupSource {
     }
 
     fn is_restored_after(&self, revision: u64) -> bool {
-        let mut neighbors = self.ranges.windows(2).filter(|pair| pair[0].last.revision == revision);
-        neighbors.any(|pair| pair[0].identity.history != pair[1].identity.history)
+        let mut neighbors = self
+            .ranges
+            .array_windows()
+            .filter(|[earlier, _]| earlier.last.revision == revision);
+        neighbors.any(|[earlier, later]| earlier.identity.history != later.identity.history)
     }
 
     fn changes(&self, range: &RangeInclusive<u64>, keys: &Keys, visit: Visit<'_>) -> Result<()> {

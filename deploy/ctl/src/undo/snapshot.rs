@@ -51,7 +51,8 @@ impl SnapshotSource {
 impl Source for SnapshotSource {
     fn ranges(&self) -> Result<Vec<RangeInclusive<u64>>> {
         let info = self.contents.info();
-        Ok(vec![info.compact_revision.max(1)..=info.revision])
+        let retained = info.compact_revision.max(1)..=info.revision;
+        Ok(vec![retained])
     }
 
     fn state(&self, revision: u64, keys: &Keys, visit: Visit<'_>) -> Result<()> {

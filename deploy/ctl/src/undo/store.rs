@@ -156,7 +156,8 @@ impl Source for StoreSource {
         let call = async |channel| ClusterClient::new(channel).status(StatusRequest::default()).await;
         let status = self.runtime.block_on(self.call(&call))?;
         // An empty store is at revision 1, and a request for 0 means the newest.
-        Ok(vec![status.compact_revision.max(1)..=status.revision])
+        let retained = status.compact_revision.max(1)..=status.revision;
+        Ok(vec![retained])
     }
 
     fn state(&self, revision: u64, keys: &Keys, visit: Visit<'_>) -> Result<()> {

@@ -110,7 +110,7 @@ fn path_in(dir: &Path) -> PathBuf {
 fn read_text(dir: &Path) -> Result<String> {
     let path = path_in(dir);
     match fs::read(&path) {
-        Ok(content) => Ok(String::from_utf8_lossy(&content).into_owned()),
+        Ok(content) => Ok(String::from_utf8_lossy_owned(content)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
         Err(error) => Err(error).with_context(|| format!("read {}", path.display())),
     }

@@ -34,8 +34,8 @@ impl Backup {
 
     pub fn has_several_clusters(&self) -> bool {
         self.ranges
-            .windows(2)
-            .any(|pair| pair[0].identity.cluster != pair[1].identity.cluster)
+            .array_windows()
+            .any(|[a, b]| a.identity.cluster != b.identity.cluster)
     }
 
     /// Returns the ranges that form one past with `chosen`, in order. Revisions repeat after a rollback, and in a copy.
@@ -65,7 +65,7 @@ impl Backup {
 
 /// Fails unless the ranges that have `when` are parts of one history.
 pub(super) fn require_one_history(when: When, found: &[&Range]) -> Result<()> {
-    if found.windows(2).all(|pair| pair[0].is_continued_by(pair[1])) {
+    if found.array_windows().all(|[earlier, later]| earlier.is_continued_by(later)) {
         Ok(())
     } else {
         Err(ambiguous(when, found))

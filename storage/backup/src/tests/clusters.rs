@@ -1,5 +1,6 @@
 //! A location belongs to one cluster and one writer, and a reader never chooses among several.
 
+use std::assert_matches;
 use std::path::Path;
 use std::process::Command;
 
@@ -58,7 +59,7 @@ async fn another_cluster_is_refused_whether_it_is_new_or_restored() {
     let restored = copy_of(&other).await;
     for foreign in [other, restored, Fixture::start().await] {
         let error = Fixture { location: own.location.clone(), ..foreign }.refusal(options()).await;
-        assert!(matches!(error, Error::OtherCluster { .. }), "{error}");
+        assert_matches!(error, Error::OtherCluster { .. }, "{error}");
         assert_eq!(own.files().await, before);
     }
 }
@@ -151,7 +152,7 @@ async fn a_copy_does_not_get_the_location_when_the_writer_of_its_original_pauses
 
     let before = original.files().await;
     let error = copy.refusal(options()).await;
-    assert!(matches!(error, Error::Copy { .. }), "{error}");
+    assert_matches!(error, Error::Copy { .. }, "{error}");
     assert_eq!(original.files().await, before);
 
     // Once it has replaced the original, it needs no flag to start again.
@@ -182,7 +183,7 @@ async fn a_second_writer_is_refused_unless_it_takes_over() {
         let error = original
             .refusal(Options { retention: Duration::from_secs(2), ..options() })
             .await;
-        assert!(matches!(error, Error::OtherWriter { .. }), "{error}");
+        assert_matches!(error, Error::OtherWriter { .. }, "{error}");
         refused.send(()).unwrap();
     };
     tokio::join!(first, others);

@@ -1,5 +1,7 @@
 //! Damaged, truncated and missing files are found, and never restore as other data.
 
+use std::assert_matches;
+
 use kuorum_proto::v1::CompactRequest;
 
 use super::*;
@@ -97,7 +99,7 @@ async fn verify_finds_a_lost_change_and_a_lost_segment() {
     assert!(problems(&backup).await[0].contains("is missing"));
     assert_eq!(backup.ranges()[1].gap.as_deref(), Some("segments are missing"));
     assert_eq!(backup.ranges()[0].unreachable, Some(backup.ranges()[1].first));
-    assert!(matches!(backup.resolve(When::Revision(first_change)).await, Err(Error::Outside { .. })));
+    assert_matches!(backup.resolve(When::Revision(first_change)).await, Err(Error::Outside { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,7 +134,7 @@ async fn the_last_range_names_the_changes_that_it_does_not_reach() {
         .await
         .unwrap();
     let error = fixture.open().await.ranges()[0].check_complete().unwrap_err();
-    assert!(matches!(error, Error::CutShort { last, unreachable } if last.revision == lost - 1 && unreachable == end));
+    assert_matches!(error, Error::CutShort { last, unreachable } if last.revision == lost - 1 && unreachable == end);
 
     // A new chain whose base is missing.
     let (fixture, _) = two_bases().await;

@@ -1,5 +1,6 @@
 //! A location that fails: the writer goes on if it can, and never looks current if it cannot.
 
+use std::assert_matches;
 use std::fmt;
 use std::sync::Mutex;
 
@@ -125,7 +126,7 @@ async fn the_lag_grows_while_segments_are_written_without_a_base_or_a_listing() 
 async fn a_backup_that_cannot_start_is_known_to_the_leader() {
     let (fixture, location) = Faulty::fixture().await;
     location.inject(|_, _| fail_if(true));
-    assert!(matches!(fixture.refusal(options()).await, Error::Io { .. }));
+    assert_matches!(fixture.refusal(options()).await, Error::Io { .. });
     assert_eq!(fixture.status().await.backups[0].name, "test");
 }
 
@@ -166,5 +167,5 @@ async fn a_backup_whose_credentials_expire_gives_up() {
         });
     };
     let (error, ()) = tokio::join!(fixture.refusal(options()), expire);
-    assert!(matches!(error, Error::Denied { .. }), "{error}");
+    assert_matches!(error, Error::Denied { .. }, "{error}");
 }

@@ -1,5 +1,7 @@
 //! The leader's times: in the store, and as moments of a backup.
 
+use std::assert_matches;
+
 use kuorum_proto::v1::backup_client::BackupClient;
 use kuorum_proto::v1::{Change, ChangeBatch, HistoryRequest, Position, RevisionAtRequest};
 use kuorum_storage_testing::put_with_ttl;
@@ -108,7 +110,7 @@ async fn an_ambiguous_time_names_its_candidates_before_and_after_a_merge() {
         assert!(message.contains("clock") && message.lines().skip(1).eq(expected), "{message}");
 
         let error = backup.resolve(When::Time(900_000)).await.unwrap_err();
-        assert!(matches!(error, Error::Outside { .. }), "{error}");
+        assert_matches!(error, Error::Outside { .. }, "{error}");
         assert!(
             error
                 .to_string()
@@ -143,5 +145,5 @@ async fn the_base_of_an_empty_store_has_a_time() {
 
     let backup = Backup::open(location).await.unwrap();
     assert_eq!(backup.resolve(When::Time(100_000)).await.unwrap().moment, base);
-    assert!(matches!(backup.resolve(When::Time(99_999)).await, Err(Error::Outside { .. })));
+    assert_matches!(backup.resolve(When::Time(99_999)).await, Err(Error::Outside { .. }));
 }

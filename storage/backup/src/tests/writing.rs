@@ -1,5 +1,6 @@
 //! What a writer leaves through crashes, gaps and retention.
 
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt;
 
 use kuorum_proto::v1::{CompactRequest, HistoryRequest};
@@ -200,7 +201,7 @@ async fn compaction_and_a_restore_start_new_ranges() {
 
     let backup = fixture.open().await;
     let outside = backup.resolve(When::Revision(missed)).await;
-    assert!(matches!(outside, Err(Error::Outside { nearest, .. }) if nearest.revision == kept), "{outside:?}");
+    assert_matches!(outside, Err(Error::Outside { nearest, .. }) if nearest.revision == kept);
 
     fixture.restore(When::Latest, "restored").await.unwrap();
     let fixture = fixture.switch_to("restored", |_| ()).await;
@@ -245,7 +246,7 @@ async fn reuse_a_revision(is_in_base: bool) {
     assert_eq!(fixture.put("/other").await, lost);
     assert_eq!(gap(&fixture).await, "the store has gone back in time");
     assert_eq!(fixture.status().await.history, history, "a reader must not begin a new history");
-    assert!(matches!(fixture.open().await.resolve(When::Revision(lost)).await, Err(Error::Ambiguous { .. })));
+    assert_matches!(fixture.open().await.resolve(When::Revision(lost)).await, Err(Error::Ambiguous { .. }));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -151,6 +151,8 @@ fn read_uint<const N: usize>(bytes: &[u8], offset: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kuorum_raft::ports::{LogEntry, LogId, Payload};
 
     use super::*;
@@ -169,7 +171,7 @@ mod tests {
         let read_back = read(&record.clone().into(), 5).unwrap();
         assert_eq!((read_back.length, read_back.ends), (record.len(), Some(8)));
         assert_eq!(durable_before(&[&[1, 2, 3], &record[..]].concat(), 5), Some(7));
-        assert!(matches!(read_back.content, RecordContent::Op(LogOp::Append(entries)) if entries == [entry]));
+        assert_matches!(read_back.content, RecordContent::Op(LogOp::Append(entries)) if entries == [entry]);
         assert!(read(&record.clone().into(), 6).is_none(), "of another file");
 
         for bit in 0..record.len() * 8 {

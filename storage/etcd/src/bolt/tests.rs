@@ -1,5 +1,6 @@
 //! Round trips through the writer and the reader, and files with specific damage.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::{Cursor, Write};
 
@@ -136,7 +137,7 @@ fn a_page_count_beyond_the_file_is_refused() {
     let mut bytes = write(&sample(3), PAGE);
     let huge = Meta { page_count: u64::MAX, transaction: 2, ..meta(&bytes) };
     overwrite(&mut bytes, 0, &huge.encode(0));
-    assert!(matches!(read(&bytes), Err(Error::Truncated { .. })));
+    assert_matches!(read(&bytes), Err(Error::Truncated { .. }));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Reads from a mock that follows etcd, or one of the generations of kine. The end-to-end tests use a real etcd.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -63,7 +64,7 @@ impl Mock {
         }
 
         keys.retain(|stored| stored.key.starts_with(&directory));
-        let start = start.strip_suffix(b"\0").unwrap_or(start);
+        let start = start.trim_suffix(b"\0");
         if self.dialect == Dialect::KineV0_9 {
             keys.sort_by_key(|stored| stored.mod_revision);
             keys.drain(..keys.iter().position(|stored| stored.key == start).map_or(0, |index| index + 1));
@@ -274,7 +275,7 @@ fn a_compaction_ends_the_records() {
     let mut records = fixture.reader.records(b"");
     assert!(records.next().unwrap().is_ok());
     fixture.inject(|_| Err(Status::out_of_range("etcdserver: mvcc: required revision has been compacted")));
-    assert!(matches!(records.find(Result::is_err), Some(Err(Error::Compacted(5000)))));
+    assert_matches!(records.find(Result::is_err), Some(Err(Error::Compacted(5000))));
     assert!(records.next().is_none());
 }
 
@@ -288,6 +289,6 @@ fn wrong_paging_neither_loses_keys_nor_loops() {
     for fault in faults {
         let fixture = Fixture::new(Dialect::Etcd, pods());
         fixture.inject(move |page| Ok(fault(page)));
-        assert!(matches!(fixture.records(""), Err(Error::Inconsistent(_))));
+        assert_matches!(fixture.records(""), Err(Error::Inconsistent(_)));
     }
 }

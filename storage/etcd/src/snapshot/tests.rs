@@ -1,5 +1,6 @@
 //! Round trips, histories as etcd writes them, and damaged files. The end-to-end tests use a real etcd.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -176,7 +177,7 @@ fn authentication_is_reported() {
 fn malformed_rows_are_refused() {
     let (key, value) = put(2, "a", 0);
     for row in [(key[..16].to_vec(), value), (key.clone(), vec![0xff]), (key, put(3, "a", 0).1), put(2, "", 0)] {
-        assert!(matches!(open(&database(&[(KEY_BUCKET, vec![row])])), Err(Error::Damaged(_))));
+        assert_matches!(open(&database(&[(KEY_BUCKET, vec![row])])), Err(Error::Damaged(_)));
     }
 }
 
@@ -185,7 +186,7 @@ fn other_files_are_told_apart() {
     assert!(is_etcd_file(file(&sample()).path()).unwrap());
     for bytes in [&b""[..], b"short", &[0; 8192]] {
         assert!(!is_etcd_file(file(bytes).path()).unwrap());
-        assert!(matches!(open(bytes), Err(Error::NotEtcd(_))));
+        assert_matches!(open(bytes), Err(Error::NotEtcd(_)));
     }
 
     let mut other = Vec::new();
@@ -203,7 +204,7 @@ fn a_truncated_snapshot_is_refused_unless_it_lost_exactly_its_hash() {
     {
         assert!(is_refused(&bytes[..length]), "{length} bytes");
     }
-    assert!(matches!(open(&bytes[..bytes.len() - 1]), Err(Error::Truncated { .. })));
+    assert_matches!(open(&bytes[..bytes.len() - 1]), Err(Error::Truncated { .. }));
 
     // The database of a restored etcd is just that, and later grows by preallocated pages.
     bytes.truncate(database_length);
@@ -243,12 +244,12 @@ fn a_changed_byte_in_a_database_is_refused_or_loses_no_key() {
 fn a_file_that_is_in_use_or_changes_is_refused() {
     let file = file(&sample());
     file.as_file().lock().unwrap();
-    assert!(matches!(Reader::open(file.path()), Err(Error::InUse)));
+    assert_matches!(Reader::open(file.path()), Err(Error::InUse));
     file.as_file().unlock().unwrap();
 
     let reader = Reader::open(file.path()).unwrap();
     file.as_file().write_all_at(b"overwritten", 2 * 4096 + 1000).unwrap();
-    assert!(matches!(reader.records(b"").last(), Some(Err(Error::Changed))));
+    assert_matches!(reader.records(b"").last(), Some(Err(Error::Changed)));
 }
 
 #[test]
@@ -278,7 +279,7 @@ fn keys_with_similar_ttls_share_leases() {
 fn records_that_etcd_cannot_store_are_rejected() {
     for (record, revision) in [(record("", 2), 2), (record("a", 0), 2), (record("a", 3), 2), (record("a", 2), 1 << 63)]
     {
-        assert!(matches!(snapshot(&[record], revision), Err(Error::Unrepresentable(_))));
+        assert_matches!(snapshot(&[record], revision), Err(Error::Unrepresentable(_)));
     }
 }
 
@@ -291,8 +292,8 @@ fn a_snapshot_is_private_and_replaces_nothing() {
     assert!(!path.exists());
 
     first.finish(5).unwrap();
-    assert!(matches!(second.finish(6), Err(Error::Exists)));
-    assert!(matches!(Writer::create(&path), Err(Error::Exists)));
+    assert_matches!(second.finish(6), Err(Error::Exists));
+    assert_matches!(Writer::create(&path), Err(Error::Exists));
 
     assert_eq!(Reader::open(&path).unwrap().revision(), 5);
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);

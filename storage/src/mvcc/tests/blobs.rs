@@ -1,5 +1,7 @@
 //! What the model does not show of large values.
 
+use std::assert_matches;
+
 use super::*;
 use crate::engine::Batch;
 
@@ -65,5 +67,5 @@ fn a_missing_blob_is_corruption() {
     let mut batch = Batch::default();
     batch.delete(&key::blob(b"a", 4));
     fixture.engine.write(batch).unwrap();
-    assert!(matches!(fixture.range(4), Err(Error::Engine(crate::engine::Error::Corrupt(_)))));
+    assert_matches!(fixture.range(4), Err(Error::Engine(crate::engine::Error::Corrupt(_))));
 }

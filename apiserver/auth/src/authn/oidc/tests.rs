@@ -1,5 +1,6 @@
 //! Tests of the OIDC authenticator and its configuration.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use kuorum_apiserver_testing::https::{MockResponses, TestServer};
@@ -309,7 +310,7 @@ async fn discovery_verifies_the_issuer() {
     issuer.server.responses.set("/.well-known/openid-configuration", 200, document);
 
     let oidc = Oidc::new(issuer.flags().spec().unwrap()).unwrap();
-    assert!(matches!(oidc.authenticate(&issuer.token(|_| {}), 0).await, Err(AuthnError::Undecided(_))));
+    assert_matches!(oidc.authenticate(&issuer.token(|_| {}), 0).await, Err(AuthnError::Undecided(_)));
     assert!(
         oidc.provider
             .discover()
@@ -322,7 +323,7 @@ async fn discovery_verifies_the_issuer() {
 
     // The issuer's certificate is not trusted without its CA.
     let untrusted = Oidc::new(Flags { certificate_authority: None, ..issuer.flags() }.spec().unwrap()).unwrap();
-    assert!(matches!(untrusted.provider.discover().await, Err(super::provider::ProviderError::Fetch { .. })));
+    assert_matches!(untrusted.provider.discover().await, Err(super::provider::ProviderError::Fetch { .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of the RBAC authorizer.
 
+use std::assert_matches;
+
 use kuorum_schema::json;
 use kuorum_schema::request::user::AUTHENTICATED;
 
@@ -149,8 +151,8 @@ fn missing_roles_are_reported_but_do_not_block() {
     rbac.put(Kind::ClusterRole, "", "only-cluster", &role(get_rules(&["secrets"])));
     rbac.put(Kind::RoleBinding, "a", "d", &binding("Role", "only-cluster", everyone()));
     assert!(!allowed(&rbac, &u, "a", "secrets"));
-    assert!(matches!(rbac.role_rules("Role", "only-cluster", "a"), Err(RoleMissing { .. })));
-    assert!(matches!(rbac.role_rules("Role", "only-cluster", ""), Err(RoleMissing { .. })));
+    assert_matches!(rbac.role_rules("Role", "only-cluster", "a"), Err(RoleMissing { .. }));
+    assert_matches!(rbac.role_rules("Role", "only-cluster", ""), Err(RoleMissing { .. }));
     assert_eq!(rbac.role_rules("ClusterRole", "only-cluster", "a").unwrap().len(), 1);
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the authorization webhook.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use http_body_util::{BodyExt, Full};
@@ -124,7 +125,7 @@ async fn the_review_has_all_attributes_and_decisions_are_cached() {
     // A different request is not served from the cache.
     hook.respond_with(json!({"allowed": false, "denied": true, "reason": "no"}));
     let path = Attributes::for_path(&user, "get", "/metrics");
-    assert!(matches!(authorize(&webhook, &path).await, Decision::Deny(r) if r.reason == "no" && r.error.is_none()));
+    assert_matches!(authorize(&webhook, &path).await, Decision::Deny(r) if r.reason == "no" && r.error.is_none());
     assert_eq!(hook.requests.lock()[1]["spec"]["nonResourceAttributes"], json!({"path": "/metrics", "verb": "get"}));
 
     let long = "x".repeat(CONTROLLED_BYTES_MAX);
@@ -160,19 +161,19 @@ async fn failures_follow_the_policy() {
     let user = user();
     let attributes = Attributes::for_resource(&user, "get", "", "pods");
     let lenient = hook.webhook(Settings::default(), &[]);
-    assert!(matches!(authorize(&lenient, &attributes).await, Decision::NoOpinion(r) if r.error.is_some()));
+    assert_matches!(authorize(&lenient, &attributes).await, Decision::NoOpinion(r) if r.error.is_some());
     let strict = hook.webhook(Settings { failure_policy: FailurePolicy::Deny, ..Settings::default() }, &[]);
-    assert!(matches!(authorize(&strict, &attributes).await, Decision::Deny(r) if r.error.is_some()));
+    assert_matches!(authorize(&strict, &attributes).await, Decision::Deny(r) if r.error.is_some());
 
     hook.respond_with(json!({"denied": "true"}));
-    assert!(matches!(authorize(&strict, &attributes).await, Decision::Deny(r) if r.error.is_some()));
+    assert_matches!(authorize(&strict, &attributes).await, Decision::Deny(r) if r.error.is_some());
     // A failure is not cached, and a response that both allows and denies is an error.
     hook.respond_with(json!({"allowed": true}));
     assert!(authorize(&strict, &attributes).await.is_allowed());
 
     hook.respond_with(json!({"allowed": true, "denied": true}));
     let other = Attributes { name: "x", ..attributes };
-    assert!(matches!(authorize(&lenient, &other).await, Decision::Deny(r) if r.error.is_some()));
+    assert_matches!(authorize(&lenient, &other).await, Decision::Deny(r) if r.error.is_some());
 }
 
 #[tokio::test]
@@ -193,10 +194,10 @@ async fn match_conditions_select_requests() {
     ];
     let webhook = hook.webhook(Settings::default(), &conditions);
     assert!(authorize(&webhook, &in_namespace("a")).await.is_allowed());
-    assert!(matches!(authorize(&webhook, &in_namespace("b")).await, Decision::NoOpinion(r) if r == Denial::default()));
+    assert_matches!(authorize(&webhook, &in_namespace("b")).await, Decision::NoOpinion(r) if r == Denial::default());
 
     let path = Attributes::for_path(&user, "get", "/x");
-    assert!(matches!(authorize(&webhook, &path).await, Decision::NoOpinion(r) if r == Denial::default()));
+    assert_matches!(authorize(&webhook, &path).await, Decision::NoOpinion(r) if r == Denial::default());
     assert_eq!(hook.request_count(), 1);
 
     // A condition that cannot be evaluated is a failure, unless another one is false.
@@ -204,13 +205,13 @@ async fn match_conditions_select_requests() {
         Settings { failure_policy: FailurePolicy::Deny, ..Settings::default() },
         &["request.nonResourceAttributes.path == 'a'"],
     );
-    assert!(matches!(authorize(&failing, &in_namespace("a")).await, Decision::Deny(r) if r.error.is_some()));
+    assert_matches!(authorize(&failing, &in_namespace("a")).await, Decision::Deny(r) if r.error.is_some());
 
     let both = hook.webhook(
         Settings { failure_policy: FailurePolicy::Deny, ..Settings::default() },
         &["request.nonResourceAttributes.path == 'a'", "request.user == 'bob'"],
     );
-    assert!(matches!(authorize(&both, &in_namespace("a")).await, Decision::NoOpinion(r) if r == Denial::default()));
+    assert_matches!(authorize(&both, &in_namespace("a")).await, Decision::NoOpinion(r) if r == Denial::default());
 }
 
 #[tokio::test]
@@ -225,7 +226,7 @@ async fn a_minimal_server_is_understood() {
     let webhook =
         Webhook::new("mock".to_owned(), client, Settings { version: "v1", ..Settings::default() }, Vec::new());
     let decision = authorize(&webhook, &Attributes::for_path(&user(), "get", "/metrics")).await;
-    assert!(matches!(decision, Decision::Allow(reason) if reason.to_string() == "fine"));
+    assert_matches!(decision, Decision::Allow(reason) if reason.to_string() == "fine");
     assert_eq!(server.responses.requests()[0].body["spec"]["user"], "alice");
 }
 

@@ -270,7 +270,7 @@ fn url_path_error(path: &str) -> Option<&'static str> {
         _ if !path.starts_with('/') => Some("must start with slash"),
         _ if path.contains(' ') => Some("must not contain white-space"),
         _ if path.contains("//") => Some("must not contain double slash"),
-        _ if path.strip_suffix("/*").unwrap_or(path).contains('*') => Some("wildcard can only do suffix matching"),
+        _ if path.trim_suffix("/*").contains('*') => Some("wildcard can only do suffix matching"),
         _ => None,
     }
 }

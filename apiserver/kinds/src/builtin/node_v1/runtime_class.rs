@@ -84,6 +84,8 @@ fn validate_update(new: &RuntimeClass, old: &RuntimeClass) -> Errors {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use kuorum_schema::json;
 
     use super::*;
@@ -95,7 +97,7 @@ mod tests {
             (json!({"handler": "a.b"}), "Invalid value: \"a.b\": must not contain dots"),
         ] {
             let errors = validate(RuntimeClass::of(&class));
-            assert!(matches!(&errors[..], [error] if error.message.starts_with(message)), "{errors:?}");
+            assert_matches!(&errors[..], [error] if error.message.starts_with(message), "{errors:?}");
         }
     }
 }

@@ -74,9 +74,9 @@ fn validate_valid_values(
     errors: &mut Errors,
 ) {
     let candidates: Vec<Quantity> = list.iter().filter_map(quantity).collect();
-    for (i, pair) in candidates.windows(2).enumerate() {
-        if pair[0] > pair[1] {
-            errors.push(invalid(path.index(i + 1), &pair[1], "values must be sorted in ascending order"));
+    for (i, [previous, value]) in candidates.array_windows().enumerate() {
+        if previous > value {
+            errors.push(invalid(path.index(i + 1), value, "values must be sorted in ascending order"));
         }
     }
 

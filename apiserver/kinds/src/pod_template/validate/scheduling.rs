@@ -333,7 +333,7 @@ pub fn validate_tolerations(list: Items<&Toleration>, comparisons: Comparisons, 
 
 /// Requires a 64-bit integer without a plus sign or leading zeros.
 fn validate_compared_value(value: &str, path: Path, errors: &mut Errors) {
-    let digits = value.strip_prefix('-').unwrap_or(value);
+    let digits = value.trim_prefix('-');
     let is_canonical =
         value == "0" || (matches!(digits.as_bytes(), [b'1'..=b'9', ..]) && digits.bytes().all(|b| b.is_ascii_digit()));
     if !is_canonical {

@@ -1,5 +1,7 @@
 //! Lazy reading must be indistinguishable from the decoder, for every kind.
 
+use std::assert_matches;
+
 use super::*;
 use crate::bug;
 use crate::codec::{self, decode_json, decode_modified, decode_update, encode_stored};
@@ -131,7 +133,7 @@ fn a_moved_part_is_decoded_as_its_new_type() {
     assert_eq!(decoded.strict_errors, [r#"unknown field "status.a""#]);
 
     patched["spec"]["nodeSelector"] = patched["metadata"].clone();
-    assert!(matches!(decode_modified(&patched, &schema, &old), Err(DecodeError::Type(_))));
+    assert_matches!(decode_modified(&patched, &schema, &old), Err(DecodeError::Type(_)));
 }
 
 #[test]
@@ -161,7 +163,7 @@ fn text_with_unknown_fields_or_null_items_has_the_message_of_its_value() {
 fn damaged_or_deep_text_does_not_panic() {
     let (json, schema) = pod();
     for len in 0..json.len() {
-        assert!(matches!(decode(&json[..len], &schema), Err(DecodeError::Syntax(_))));
+        assert_matches!(decode(&json[..len], &schema), Err(DecodeError::Syntax(_)));
         for replacement in ["\"", "\\", "]", "{", "é"] {
             let damaged = [&json[..len], replacement, &json[len + 1..]].concat();
             let _ = bug::expect(|| parse(&damaged).map(|value| value.to_string()));

@@ -1,5 +1,7 @@
 //! Managers that wrote in other API versions.
 
+use std::assert_matches;
+
 use super::*;
 
 /// A kind whose v2 has `spec.size` where v1 has `spec.replicas`.
@@ -96,6 +98,6 @@ fn a_custom_resource_resets_fields_of_other_versions_only_on_status() {
         };
         let error = other.apply(Some(&live), &thing(version, "b"), "two", false).err();
         assert_eq!(error.is_some(), conflicts, "{version}");
-        assert!(matches!(error, None | Some(crate::fields::ApplyError::Conflicts(_))), "{version}: {error:?}");
+        assert_matches!(error, None | Some(crate::fields::ApplyError::Conflicts(_)), "{version}: {error:?}");
     }
 }

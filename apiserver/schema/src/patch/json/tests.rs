@@ -1,5 +1,7 @@
 //! Tests of JSON Patch.
 
+use std::assert_matches;
+
 use super::*;
 use crate::json;
 use proptest::prelude::*;
@@ -12,11 +14,11 @@ fn check(doc: &str, patch: &str) -> Result<Value, PatchError> {
 fn patches_of_webhooks_skip_the_checks_of_requests() {
     let mut add = json!({"op": "add", "path": "/a", "value": 1});
     let too_long = json!(vec![add.clone(); OPERATIONS_MAX + 1]).to_string();
-    assert!(matches!(JsonPatch::decode(too_long.as_bytes()), Err(PatchError::TooLarge(_))));
+    assert_matches!(JsonPatch::decode(too_long.as_bytes()), Err(PatchError::TooLarge(_)));
 
     add["from"] = json!({});
     let mistyped = json!([add]).to_string();
-    assert!(matches!(JsonPatch::decode(mistyped.as_bytes()), Err(PatchError::BadRequest(_))));
+    assert_matches!(JsonPatch::decode(mistyped.as_bytes()), Err(PatchError::BadRequest(_)));
 
     for patch in [too_long, mistyped] {
         assert_eq!(JsonPatch::decode_from_webhook(patch.as_bytes()).unwrap().apply(json!({})), Ok(json!({"a": 1})));
@@ -112,8 +114,9 @@ fn invalid_operations_are_unprocessable() {
         ("{}", r#"[{"path":"/a"}]"#),
         ("{}", "[null]"),
     ] {
-        assert!(
-            matches!(check(doc, patch), Err(PatchError::Unprocessable(_) | PatchError::TestFailed(_))),
+        assert_matches!(
+            check(doc, patch),
+            Err(PatchError::Unprocessable(_) | PatchError::TestFailed(_)),
             "{doc} {patch}"
         );
     }

@@ -1,5 +1,7 @@
 //! Tests of strategic merge patch.
 
+use std::assert_matches;
+
 use super::*;
 use crate::catalog::catalog;
 use crate::json;
@@ -260,10 +262,10 @@ fn malformed_patches() {
     let patch = StrategicPatch::decode(br#"{"data":{"k":"1","k":"2"},"nothing":1}"#).unwrap();
     assert_eq!(patch.strict_errors, [r#"duplicate field "data.k""#]);
     assert_eq!(patch.to_go_string(&Value::Null, &deployment()), "map[data:map[k:2] nothing:1]");
-    assert!(matches!(
+    assert_matches!(
         StrategicPatch::decode(("{\"a\":".repeat(300) + "1" + &"}".repeat(300)).as_bytes()),
         Err(PatchError::BadRequest(_))
-    ));
+    );
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of label selector parsing and matching.
 
+use std::assert_matches;
+
 use super::*;
 use proptest::prelude::*;
 
@@ -170,7 +172,7 @@ fn label_selectors_in_json() {
     );
 
     for bad in ["[]", r#"{"matchLabels":[]}"#, r#"{"matchLabels":{"a":1}}"#, r#"{"matchExpressions":{}}"#] {
-        assert!(matches!(parse(bad), Err(SelectorError::InvalidStructure(_))), "{bad}");
+        assert_matches!(parse(bad), Err(SelectorError::InvalidStructure(_)), "{bad}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the decision between immediate and graceful deletion.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use kuorum_kinds::registry::Registry;
@@ -53,7 +54,7 @@ fn grace_period_of_a_scheduled_pod_can_only_shrink() {
     };
     assert_eq!(shorter["metadata"]["deletionTimestamp"].as_str().unwrap_or_default(), timestamp(NOW + 5));
     assert_eq!(shorter["metadata"]["generation"].as_i64(), Some(2));
-    assert!(matches!(decide(&pods, &shorter, &with_grace(0), NOW), DeleteDecision::Remove(Some(_))));
+    assert_matches!(decide(&pods, &shorter, &with_grace(0), NOW), DeleteDecision::Remove(Some(_)));
 
     // The deletion timestamp is never moved into the past.
     let DeleteDecision::Mark(late) = decide(&pods, &marked, &with_grace(5), NOW + 20) else {
@@ -66,10 +67,10 @@ fn grace_period_of_a_scheduled_pod_can_only_shrink() {
 #[test]
 fn unscheduled_pod_is_removed_immediately_unless_it_has_finalizers() {
     let pods = kind("", "v1", "pods");
-    assert!(matches!(decide(&pods, &pod("", 30), &DeleteOptions::default(), NOW), DeleteDecision::Remove(Some(_))));
+    assert_matches!(decide(&pods, &pod("", 30), &DeleteOptions::default(), NOW), DeleteDecision::Remove(Some(_)));
     let mut held = pod("", 30);
     held["metadata"]["finalizers"] = json!(["example.com/f"]);
-    assert!(matches!(decide(&pods, &held, &DeleteOptions::default(), NOW), DeleteDecision::Mark(_)));
+    assert_matches!(decide(&pods, &held, &DeleteOptions::default(), NOW), DeleteDecision::Mark(_));
 }
 
 #[test]
@@ -96,7 +97,7 @@ fn policies_become_finalizers() {
     assert_eq!(finalizers(&waiting, None), json!(["foregroundDeletion"]));
     assert_eq!(finalizers(&waiting, Some(PropagationPolicy::Background)), Value::Null);
     let jobs = kind("batch", "v1", "jobs");
-    assert!(matches!(decide(&jobs, &object, &DeleteOptions::default(), NOW), DeleteDecision::Mark(_)));
+    assert_matches!(decide(&jobs, &object, &DeleteOptions::default(), NOW), DeleteDecision::Mark(_));
 }
 
 #[test]

@@ -123,7 +123,7 @@ fn validate_type_specific_fields(service: &Service, kind: &str, errors: &mut Err
         }
 
         let name = spec.external_name();
-        let name = name.strip_suffix('.').unwrap_or(name);
+        let name = name.trim_suffix('.');
         if name.is_empty() {
             errors.push(FieldError::required(Path::SPEC.child(ServiceSpec::EXTERNAL_NAME), ""));
         } else {
