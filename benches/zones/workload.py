@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
+from http import HTTPStatus
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -120,10 +121,10 @@ class Informer(Reflector):
             self.seen.watches[-1] = opened, time.monotonic()
 
     def recover(self, failure: RequestFailed) -> None:
-        was_watching = not self.must_list
-        super().recover(failure)
-        if was_watching and self.must_list:
+        """Counts before the backoff, which can outlast the measurement."""
+        if not self.must_list and failure.response.status != HTTPStatus.TOO_MANY_REQUESTS:
             self.seen.relists += 1
+        super().recover(failure)
 
 
 class Candidate:
