@@ -1,6 +1,9 @@
 //! Strings as Go's `%q` prints them, for messages that must match upstream's.
 
 use std::fmt::Write;
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 /// Quotes a string as Go's `%q` does, escaping non-printable characters.
 pub fn quote(text: &str) -> String {
@@ -36,11 +39,11 @@ pub fn quote_list(texts: &[String]) -> String {
     format!("[{}]", quoted.join(" "))
 }
 
-/// Uses Rust's `escape_debug` to detect printable characters. The leading letter keeps combining marks from being
-/// escaped.
+/// Go prints letters, marks, numbers, punctuation and symbols. What Rust's `Debug` prints changes between its releases.
 fn is_printable(c: char) -> bool {
-    let text: String = ['a', c].into_iter().collect();
-    text.escape_debug().nth(1) == Some(c)
+    static PRINTABLE: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"[\pL\pM\pN\pP\pS]").expect("the pattern is valid"));
+    PRINTABLE.is_match(c.encode_utf8(&mut [0; 4]))
 }
 
 #[cfg(test)]
