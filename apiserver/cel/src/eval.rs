@@ -147,6 +147,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         result
     }
 
+    /// Each level of an expression has this frame. The cases with many locals are therefore not inlined into it.
     fn eval_node(&mut self, node: &'a Node) -> EvalResult<'a> {
         match &node.expr {
             Expr::Literal(literal) => Ok(self::literal(literal)),
@@ -247,6 +248,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         variable.or_else(|| functions::type_value(name).map(Ok))
     }
 
+    #[inline(never)]
     fn eval_list(&mut self, items: &'a [ListItem]) -> EvalResult<'a> {
         self.spend(LIST_COST)?;
         self.budget.spend_steps(items.len() as u64 * ITEM_STEPS)?;
@@ -257,6 +259,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         Ok(Value::list(built))
     }
 
+    #[inline(never)]
     fn eval_map(&mut self, entries: &'a [MapEntry]) -> EvalResult<'a> {
         self.spend(MAP_COST)?;
         let mut built = Entries::default();
@@ -267,6 +270,7 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         Ok(Value::Map(Map::Built(built.into())))
     }
 
+    #[inline(never)]
     fn eval_message(&mut self, message: &'a Struct) -> EvalResult<'a> {
         self.spend(STRUCT_COST)?;
         let mut built = Entries::default();

@@ -16,6 +16,10 @@ const STORAGE_CORES_PER_WORKER: usize = 4;
 /// competes with many large responses waits milliseconds for each socket operation.
 const EVENT_INTERVAL: u32 = 7;
 
+/// The tests show that the deepest documents and CEL expressions fit half of this. The rest is a margin, because frames
+/// differ between compilers and architectures. Unoptimized code needs more. Only the pages in use take memory.
+const STACK_BYTES: usize = if cfg!(debug_assertions) { 16 << 20 } else { 4 << 20 };
+
 /// The default limit on the cores of a development or test server, of which one machine may run dozens.
 const TEST_SERVER_CORES_MAX: usize = 4;
 
@@ -33,6 +37,7 @@ pub fn front_end() -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder
         .worker_threads(cores::count().max(WORKERS_MIN))
+        .thread_stack_size(STACK_BYTES)
         .event_interval(EVENT_INTERVAL);
     builder
 }

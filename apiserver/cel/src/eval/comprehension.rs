@@ -20,6 +20,7 @@ enum Addition<'a> {
 }
 
 impl<'a> Evaluator<'a, '_> {
+    #[inline(never)]
     pub(super) fn eval_comprehension(&mut self, comprehension: &'a Comprehension) -> EvalResult<'a> {
         if comprehension.is_binding() {
             let value = self.eval(&comprehension.init);

@@ -119,7 +119,7 @@ fn device_selector_patterns_are_size_limited() {
     }
 }
 
-/// Runs on the test thread, which has the 2 MiB of stack that the server's threads have.
+/// Runs on the test thread, which has half the stack of a front-end's threads.
 #[test]
 fn the_deepest_expressions_fit_the_stack() {
     let schema = Schema::from_openapi(&json!({"type": "boolean"}), SchemaLevel::Value).unwrap();
