@@ -223,6 +223,6 @@ mod tests {
         assert_eq!(profile.sample[0].location_id, [2, 1]);
         let addresses: Vec<_> = profile.location.iter().map(|location| location.address as usize).collect();
         assert_eq!(addresses, [code, code + 1]);
-        assert_eq!(profile.string_table[profile.function[0].name as usize], "kuorum::profiles::symbols::Symbols::of");
+        assert_eq!(profile.string_table[profile.function[0].name as usize], "<kuorum::profiles::symbols::Symbols>::of");
     }
 }
