@@ -49,7 +49,7 @@ pub(super) async fn run(
             biased;
             Some(url) = requests.next() => drop(asked.remove(&url)),
             _ = ticks.tick() => {
-                // The writes may go through the session's member, and only fences make the session leave it.
+                // A write stream that hangs records no failure, so only a fence makes the session leave its member.
                 if writer.silence() >= SILENCE && fences.silence().is_zero() {
                     fences.probe();
                 }
