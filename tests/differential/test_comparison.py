@@ -2,7 +2,10 @@
 
 import time
 import unittest
+from http.client import RemoteDisconnected
+from unittest import mock
 
+from ..support.testbed import Client
 from .compare import compare, group, worst_aspect
 from .documents import Json, compact
 from .intended import Intended, classify
@@ -15,6 +18,13 @@ TODAY = time.strftime("%F", time.gmtime())
 
 def accepted(**body: Json) -> Response:
     return Response(200, compact(body).encode())
+
+
+def unanswered() -> Response:
+    """Returns what the client makes of a server that closes the connection, as kube-apiserver does when it panics."""
+    with mock.patch.object(Client, "begin") as begin:
+        begin.return_value.getresponse.side_effect = RemoteDisconnected("closed")
+        return Server("https://127.0.0.1", "token").get("/")
 
 
 def rejected(*fields: str, message: str = "m") -> Response:
@@ -85,5 +95,5 @@ class Comparison(unittest.TestCase):
 
     def test_a_listed_difference_is_no_agreement(self) -> None:
         report = Report()
-        report.count(exchange([Response(0, b"RemoteDisconnected")], rejected("a")), [])
+        report.count(exchange([unanswered()], rejected("a")), [])
         self.assertEqual((report.differing[ALL], report.unlisted[ALL]), (1, 0))
