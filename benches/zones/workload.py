@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
-from http import HTTPStatus
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -120,11 +119,9 @@ class Informer(Reflector):
         finally:
             self.seen.watches[-1] = opened, time.monotonic()
 
-    def recover(self, failure: RequestFailed) -> None:
-        """Counts before the backoff, which can outlast the measurement."""
-        if not self.must_list and failure.response.status != HTTPStatus.TOO_MANY_REQUESTS:
-            self.seen.relists += 1
-        super().recover(failure)
+    def abandon_watch(self) -> None:
+        self.seen.relists += 1
+        super().abandon_watch()
 
 
 class Candidate:

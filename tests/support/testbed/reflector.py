@@ -50,9 +50,13 @@ class Reflector(ABC):
             self.version = ""
             return
 
-        if status != HTTPStatus.TOO_MANY_REQUESTS:
-            self.must_list = True
+        if not self.must_list and status != HTTPStatus.TOO_MANY_REQUESTS:
+            self.abandon_watch()
         self._back_off()
+
+    def abandon_watch(self) -> None:
+        """Makes the next attempt a list."""
+        self.must_list = True
 
     def start(self) -> None:
         """Runs in a thread. Its failure interrupts the main one, which would wait for its work until a timeout."""
