@@ -92,8 +92,8 @@ def draw_plan(seed: int, *, is_quick: bool, limit_mib: int | None) -> Plan:
     watches = [Watch(each, rng.randrange(len(limits_mib))) for each in rng.sample(populations, 2)]
     # By the seed's number too, so that every kind gets its turn.
     bulk = BULK_KINDS[seed // 2 % len(BULK_KINDS)]
-    # Only controllers finish the deletion of these.
-    has_controllers = rng.random() < 0.6 or bulk.plural in ("namespaces", "persistentvolumeclaims")
+    # Only controllers finish the deletion of these. A Job's adds the finalizer `orphan` by default.
+    has_controllers = rng.random() < 0.6 or bulk.plural in ("namespaces", "persistentvolumeclaims", "jobs")
     history = History(rng, QUICK if is_quick else FULL, limits_mib, populations)
     drawn = (
         [history.runaway(bulk, has_controllers=has_controllers), *history.aftermath()] if seed % 2 else history.draw()
