@@ -173,8 +173,11 @@ async fn a_write_that_fails_in_the_store_leaves_its_room_to_another() {
     backend(&server).hold_events();
     create(&server, "a").await.is(201);
     create(&server, "b").await.is(201);
-    // The cache shows neither object, nor their charges.
-    let (existing, new) = tokio::join!(create(&server, "a"), create(&server, "c"));
+    // The cache shows neither object, nor their charges. The clock advances only once the first request waits.
+    let (existing, new) = tokio::join!(create(&server, "a"), async {
+        sleep(Duration::from_millis(1)).await;
+        create(&server, "c").await
+    });
     assert_eq!((existing.code, new.code, used(&server, "configmaps").await), (409, 201, 3));
 }
 
