@@ -7,7 +7,6 @@ use crate::status::ApiError;
 /// A decoded query string. Most requests have none, which costs no allocation.
 #[derive(Clone, Debug, Default)]
 pub struct Query<'a> {
-    // Not a SmallVec: that would be invariant in 'a.
     pairs: Vec<(Cow<'a, str>, Cow<'a, str>)>,
 }
 
