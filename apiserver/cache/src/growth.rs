@@ -113,7 +113,12 @@ impl StoreInner {
         }
         // Essential writes may use the reserve, but the rest of the heap is for requests and deletions.
         if memory_room.free == 0 {
-            return Err(no_memory());
+            // Writes can outrun an eviction. Clients retry a 429, but would give up after a 507.
+            return Err(if self.is_about_to_shrink(resource) {
+                StoreError::HeapFull("this front-end's memory is full until it has evicted objects")
+            } else {
+                no_memory()
+            });
         }
         if growth.is_essential {
             return Ok(());

@@ -409,7 +409,8 @@ impl Store {
     /// Checks that memory and the store's quota have room for a write to `resource`.
     ///
     /// # Errors
-    /// [`StoreError::Refused`] if what is left is for others, and [`StoreError::NoMemory`] if nothing is left.
+    /// [`StoreError::Refused`] if what is left is for others, [`StoreError::NoMemory`] if nothing is left, and
+    /// [`StoreError::HeapFull`] if the shortage will pass.
     pub fn check_growth(&self, resource: &Resource, growth: Growth<'_>) -> Result<(), StoreError> {
         self.inner.check_growth(resource, growth)
     }

@@ -228,6 +228,27 @@ async fn only_objects_use_up_the_reserve() {
 }
 
 #[tokio::test]
+async fn a_write_that_outruns_the_eviction_may_be_retried() {
+    let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
+    fixture.set_heap(50).await;
+    fixture.put("large", MEMORY_BYTES / 2).await.unwrap();
+    fixture.heap.store(MEMORY_BYTES * 80 / 100, Ordering::Relaxed);
+    fixture.store.measure_heap();
+
+    let growth = Growth {
+        namespace: "",
+        is_create: true,
+        stored_bytes: 100,
+        is_essential: false,
+    };
+    assert_matches!(fixture.store.check_growth(&fixture.things, growth), Err(StoreError::HeapFull(_)));
+
+    fixture.store.evict_until_there_is_room().await;
+    fixture.set_heap(50).await;
+    assert_eq!(fixture.store.check_growth(&fixture.things, growth), Ok(()));
+}
+
+#[tokio::test]
 async fn the_largest_is_refused_even_if_it_takes_many_times_its_estimate() {
     let fixture = Fixture::new(CachePolicy::Always).await;
     fixture.set_heap(63).await;

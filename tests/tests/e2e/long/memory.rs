@@ -73,7 +73,7 @@ fn a_front_end_that_is_full_of_small_objects_starts_again() -> Result<()> {
 
     // The label stays in memory when the body is evicted, so that fewer objects suffice.
     let object = json!({"metadata": {"generateName": "small-", "labels": {"a": "x".repeat(63), "b": "y".repeat(63)}}});
-    // Writes that outrun the eviction get 507 too, but the front-end is full only once the eviction has not sufficed.
+    // The front-end is full only once the eviction has not sufficed.
     let log = cluster.log("apiserver-1");
     let is_full = || std::fs::read_to_string(&log).map(|text| text.contains("dropping cached protobuf"));
     let mut sent = 0;
