@@ -182,6 +182,13 @@ async fn only_a_running_front_end_at_another_address_can_take_clients() {
     server.app.shutdown.cancel();
     registration.await.unwrap();
     assert!(!bootstrap::is_another_ready(&server.app, 6444).await);
+
+    // An import from etcd brings along the Leases of kube-apiservers that no longer run.
+    let labels = json!({"apiserver.kubernetes.io/identity": "kube-apiserver"});
+    let imported = json!({"metadata": {"name": "apiserver-imported", "labels": labels}});
+    let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+    server.post(leases, &imported).await.is(201);
+    assert!(!bootstrap::is_another_ready(&server.app, 6444).await);
 }
 
 fn client_hello(pki: &Pki) -> Vec<u8> {

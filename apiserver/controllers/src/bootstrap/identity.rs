@@ -106,14 +106,14 @@ pub async fn is_another_ready(app: &Arc<App>, port: u16) -> bool {
         .any(|lease| lease.metadata().name() != own && is_ready(app, lease))
 }
 
-/// Whether a Lease is that of a ready front-end. Earlier releases do not state their readiness.
+/// Whether a Lease is that of a ready front-end. One that kube-apiserver has left behind states no readiness.
 fn is_ready(app: &App, lease: &Lease) -> bool {
     silence(app, lease) <= SILENCE_MAX
         && lease
             .metadata()
             .annotations()
             .get(READINESS_ANNOTATION)
-            .is_none_or(|readiness| readiness == "ready")
+            .is_some_and(|readiness| readiness == "ready")
 }
 
 fn silence(app: &App, lease: &Lease) -> Duration {
