@@ -24,8 +24,8 @@ impl Libraries {
 }
 
 impl Default for Libraries {
-    /// Upstream's default for the latest release. It also holds while an earlier one is served, because kuorum has
-    /// always accepted these functions.
+    /// Upstream's default for the latest release. It also holds while an earlier one is served, because upstream's
+    /// rule protects a downgrade, and only a restore lowers a cluster's version.
     fn default() -> Libraries {
         Libraries(Release::LATEST.previous())
     }
