@@ -17,6 +17,7 @@ use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_options::Config;
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
+use kuorum_schema::json;
 use kuorum_test_support::wait;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
