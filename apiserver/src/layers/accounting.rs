@@ -11,8 +11,10 @@ use kuorum_apiserver_http::request::negotiate::asks_for_metadata;
 use kuorum_apiserver_state::app::health;
 use kuorum_apiserver_state::context::ReceivedRequest;
 use kuorum_auth::authn::CREDENTIAL_ID;
+use kuorum_auth::authz::node::{NodeIdentity, node_identity};
 use kuorum_diagnostics::{Account, Failure, GIVEN_UP, KeyParts, RequestCost, Target};
 use kuorum_schema::Verb;
+use kuorum_schema::request::user::User;
 use kuorum_schema::request::{Cause, Dependency};
 
 use super::traces::without_rest;
@@ -88,6 +90,12 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
             timeout("the request has timed out").or_else(|| Some(failure.clone()))
         }
         (_, Some((Cause::Denied(_), message))) if is_anonymous => Some((Cause::ANONYMOUS, message.clone())),
+        (_, Some((cause, message)))
+            if *cause == Cause::AUTHORIZATION
+                && let Some(user) = record.user.get() =>
+        {
+            Some((denial(user, request.info()), message.clone()))
+        }
         (_, Some(failure)) => Some(failure.clone()),
         (Some(StatusCode::NOT_FOUND), None)
             if matches!(request.info().verb, Verb::List | Verb::Watch) && !is_anonymous =>
@@ -101,6 +109,17 @@ fn cause(request: &ReceivedRequest, code: Option<StatusCode>, duration: Duration
             Some((Cause::Unforeseen, code.canonical_reason().unwrap_or_default().to_owned()))
         }
         (Some(_), None) => None,
+    }
+}
+
+/// A kubelet gets a Pod before each update of its status, and goes on after a forced deletion until the containers have
+/// ended. The Node authorizer then responds with 403. A kubelet that lacks permissions is denied its other requests too.
+fn denial(user: &User, info: &RequestInfo<'_>) -> Cause {
+    let gets_pod = info.verb == Verb::Get && (info.group, info.resource, info.subresource()) == ("", "pods", "");
+    if gets_pod && matches!(node_identity(user), NodeIdentity::Node(_)) {
+        Cause::Ordinary("kubelets ask for Pods that are gone, or on another node")
+    } else {
+        Cause::AUTHORIZATION
     }
 }
 
@@ -172,9 +191,29 @@ pub fn target(request: &ReceivedRequest) -> Target<'_> {
 
 #[cfg(test)]
 mod tests {
+    use http::Method;
     use http::header::ACCEPT;
+    use kuorum_apiserver_http::request::info::request_info;
+    use kuorum_apiserver_http::request::query::Query;
+    use kuorum_auth::authz::node::NODES;
 
     use super::*;
+
+    #[test]
+    fn only_the_denial_of_a_kubelets_get_of_a_pod_is_ordinary() {
+        let kubelet = User::new("system:node:n", &[NODES.to_owned()]);
+        let is_ordinary = |user: &User, method: Method, rest: &str| {
+            let path = format!("/api/v1/namespaces/shop/{rest}");
+            denial(user, &request_info(&method, &path, &Query::parse(""))) != Cause::AUTHORIZATION
+        };
+        assert!(is_ordinary(&kubelet, Method::GET, "pods/p"));
+
+        assert!(!is_ordinary(&User::new("system:node:n", &[]), Method::GET, "pods/p"));
+        assert!(!is_ordinary(&kubelet, Method::DELETE, "pods/p"));
+        for rest in ["pods", "pods/p/log", "secrets/s"] {
+            assert!(!is_ordinary(&kubelet, Method::GET, rest), "{rest}");
+        }
+    }
 
     #[test]
     fn only_a_client_that_reads_whole_objects_needs_their_api() {
