@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use kuorum_cache::watch::{ChunkLimits, JsonLines, Scope, WatchStart, Watcher};
-use kuorum_cache::{Resource, ResourceSpec, Store, Txn, value};
+use kuorum_cache::{Namespaces, Resource, ResourceSpec, Store, Txn, value};
 use kuorum_cache_testing::InMemory;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
@@ -58,7 +58,12 @@ fn list(c: &mut Criterion) {
     group.throughput(Throughput::Elements(5_000));
     group.bench_function("walk 5,000 objects", |b| {
         b.iter(|| {
-            let mut walk = fixture.resource.view().unwrap().snapshot().cursor("bench", "");
+            let mut walk = fixture
+                .resource
+                .view()
+                .unwrap()
+                .snapshot()
+                .cursor(Namespaces::Only("bench"), "");
             let mut bytes = 0;
             while let Some(object) = walk.next_object() {
                 bytes += object.json_len();

@@ -10,7 +10,7 @@ use kuorum_apiserver_state::loopback::SkipAdmission;
 use kuorum_apiserver_state::objects::store_error;
 use kuorum_apiserver_state::objects::transaction::Transaction;
 use kuorum_apiserver_telemetry::traces::Span;
-use kuorum_cache::Resource;
+use kuorum_cache::{Namespaces, Resource};
 use kuorum_schema::Value;
 use kuorum_schema::request::Cause;
 
@@ -80,7 +80,7 @@ impl Chain {
         let mut resources = resources.filter(|resource| !(descriptor.configures_admission && holds_webhooks(resource)));
         resources.try_for_each(|resource| {
             resource.view()?;
-            resource.check_all_readable("").map_err(store_error)
+            resource.check_all_readable(Namespaces::All).map_err(store_error)
         })
     }
 

@@ -9,7 +9,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::app::classes::Defaults;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::{fence, store_error};
-use kuorum_cache::Resource;
+use kuorum_cache::{Namespaces, Resource};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
@@ -50,8 +50,8 @@ impl Lister {
         namespace: &str,
     ) -> Result<Vec<T>, ApiError> {
         let resource = self.resource(request)?;
-        resource.check_all_readable(namespace).map_err(store_error)?;
-        let mut cursor = resource.view()?.snapshot().cursor(namespace, "");
+        resource.check_all_readable(Namespaces::Only(namespace)).map_err(store_error)?;
+        let mut cursor = resource.view()?.snapshot().cursor(Namespaces::Only(namespace), "");
         let mut objects = Vec::with_capacity(cursor.remaining());
         while let Some(object) = cursor.next_object() {
             objects.push(parse(&object.json(), object.name())?);
@@ -65,7 +65,9 @@ impl Lister {
         request: &ResourceRequest<'_>,
         defaults: &Defaults,
     ) -> Result<Vec<T>, ApiError> {
-        self.resource(request)?.check_all_readable("").map_err(store_error)?;
+        self.resource(request)?
+            .check_all_readable(Namespaces::All)
+            .map_err(store_error)?;
         let candidates = defaults.candidates()?;
         candidates.iter().map(|object| parse(&object.json(), object.name())).collect()
     }

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 use crate::context::RANGE_BYTES_MAX;
+use crate::namespaces::Namespaces;
 use crate::object::Object;
 use crate::observer::Change;
 use crate::past_objects::BATCH_TIMEOUT;
@@ -123,7 +124,7 @@ impl Resource {
     /// Each step takes its own snapshot, so that the memory of the earlier ones is freed.
     fn next_step(&self, start: &str, is_due: impl Fn(&Object) -> bool) -> Option<Step> {
         let snapshot = self.view().ok()?.snapshot();
-        let mut cursor = snapshot.cursor("", start);
+        let mut cursor = snapshot.cursor(Namespaces::All, start);
         let objects = cursor.next_batch(RANGE_BYTES_MAX, is_due);
         let next_key = cursor.next_object().map(|object| object.key().to_owned());
         Some(Step { snapshot, objects, next_key })

@@ -4,6 +4,7 @@ use futures_util::{FutureExt, stream};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::namespaces::Namespaces;
 use crate::past_objects::{BATCH_TIMEOUT, PastRange};
 use crate::resource::Resource;
 use crate::snapshot::{Snapshot, SnapshotCursor, SnapshotError};
@@ -94,7 +95,7 @@ fn in_batches(revision: u64, batches: Batches) -> Initial {
 }
 
 fn no_objects(revision: u64) -> SnapshotCursor {
-    Snapshot::from_sorted(Vec::new(), revision).cursor("", "")
+    Snapshot::from_sorted(Vec::new(), revision).cursor(Namespaces::All, "")
 }
 
 fn watch_error(error: SnapshotError) -> WatchError {

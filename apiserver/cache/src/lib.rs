@@ -15,8 +15,8 @@
 //! A module imports only modules that come before it in this list:
 //!
 //! 1. Data: `reserve`, `error`, `invariants`, `key`, `value`, `resource_metrics`, `slow_path`, `transform`, `object`,
-//!    `memory`, `occupancy`, `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`,
-//!    `shared_reads`, `negotiation`, `own_writes`, `unloads`.
+//!    `namespaces`, `memory`, `occupancy`, `observer`, `txn`, `object_tree`, `node_index`, `snapshot`, `pinned`,
+//!    `policy`, `shared_reads`, `negotiation`, `own_writes`, `unloads`.
 //! 2. One resource: `context`, `watch`, `resource`, `uncached`, `past_objects`, `bodies`, `read_through`, `unreadable`,
 //!    `eviction`, `compaction`, `replay`, `initial_events`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `pressure`, `growth`, `apply`, `backend`.
@@ -36,6 +36,7 @@ mod invariants;
 mod key;
 pub mod kubernetes_version;
 mod memory;
+mod namespaces;
 mod negotiation;
 mod node_index;
 mod object;
@@ -75,6 +76,7 @@ pub use kuorum_proto::Prefix;
 pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
 pub use memory::{DataSize, MemoryShares, MemoryUsage};
+pub use namespaces::Namespaces;
 pub use object::{
     Field, LabelSummary, Labels, Message, Object, Piece, RetainedSource, Source, Variant, limit_encodings,
     resume_encodings, suspend_encodings,

@@ -8,6 +8,7 @@ use kuorum_proto::v1;
 use tokio::time::Instant;
 
 use crate::error::StoreError;
+use crate::namespaces::Namespaces;
 use crate::object::Object;
 use crate::past_objects::BATCH_TIMEOUT;
 use crate::resource::{DecodedValue, Resource};
@@ -114,17 +115,16 @@ impl Resource {
         })
     }
 
-    /// Passes the objects of `namespace`, or of all if it is empty, from the key `start` on to `visit`, until it
-    /// breaks. They are those of one revision, which is current after a fence, and may lack their
-    /// [bodies](Object::has_body).
+    /// Passes the objects of `namespaces` from the key `start` on to `visit`, until it breaks. They are those of one
+    /// revision, which is current after a fence, and may lack their [bodies](Object::has_body).
     pub async fn for_each(
         &self,
-        namespace: &str,
+        namespaces: Namespaces<'_>,
         start: &str,
         mut visit: impl FnMut(&Arc<Object>) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
         let mut visit_all = |objects: Snapshot| {
-            let mut cursor = objects.cursor(namespace, start);
+            let mut cursor = objects.cursor(namespaces, start);
             while let Some(object) = cursor.next_object() {
                 visit(object)?;
             }
@@ -135,7 +135,7 @@ impl Resource {
             return Ok(());
         }
 
-        let mut range = self.range_at(self.current_revision(), &Scope::of_namespace(namespace), start);
+        let mut range = self.range_at(self.current_revision(), &Scope::of(namespaces), start);
         let mut count = FIRST_BATCH_OBJECTS;
         loop {
             let batch = range.next_batch(count, Instant::now() + BATCH_TIMEOUT).await;
@@ -151,7 +151,7 @@ impl Resource {
     /// Returns the first `limit` objects of [`Resource::for_each`] for which `is_wanted` holds.
     pub async fn find(
         &self,
-        namespace: &str,
+        namespaces: Namespaces<'_>,
         start: &str,
         limit: usize,
         is_wanted: impl Fn(&Object) -> bool,
@@ -167,22 +167,22 @@ impl Resource {
                 ControlFlow::Break(())
             }
         };
-        self.for_each(namespace, start, collect).await?;
+        self.for_each(namespaces, start, collect).await?;
         Ok(found)
     }
 
-    /// Returns the objects of `namespace` whose metadata `is_wanted` accepts, with their bodies.
+    /// Returns the objects of `namespaces` whose metadata `is_wanted` accepts, with their bodies.
     pub async fn read_all(
         &self,
-        namespace: &str,
+        namespaces: Namespaces<'_>,
         is_wanted: impl Fn(&Object) -> bool,
         deadline: Instant,
     ) -> Result<Vec<Arc<Object>>, StoreError> {
         let Some(snapshot) = self.cached_snapshot() else {
-            return self.find_in_store(namespace, is_wanted, deadline).await.map_err(transient);
+            return self.find_in_store(namespaces, is_wanted, deadline).await.map_err(transient);
         };
 
-        let mut cursor = snapshot.cursor(namespace, "");
+        let mut cursor = snapshot.cursor(namespaces, "");
         let mut wanted = Vec::new();
         while let Some(object) = cursor.next_object() {
             if is_wanted(object) {
@@ -196,11 +196,11 @@ impl Resource {
 
     async fn find_in_store(
         &self,
-        namespace: &str,
+        namespaces: Namespaces<'_>,
         is_wanted: impl Fn(&Object) -> bool,
         deadline: Instant,
     ) -> Result<Vec<Arc<Object>>, SnapshotError> {
-        let mut range = self.range_at(self.current_revision(), &Scope::of_namespace(namespace), "");
+        let mut range = self.range_at(self.current_revision(), &Scope::of(namespaces), "");
         let mut wanted = Vec::new();
         let mut bytes = 0;
         while let Some(batch) = range.next_batch(usize::MAX, deadline).await? {
@@ -222,10 +222,10 @@ impl Resource {
         }
     }
 
-    /// Counts the objects of `namespace`, or of all if it is empty.
-    pub async fn count(&self, namespace: &str) -> Result<usize, StoreError> {
+    /// Counts the objects of `namespaces`.
+    pub async fn count(&self, namespaces: Namespaces<'_>) -> Result<usize, StoreError> {
         if let Some(snapshot) = self.cached_snapshot() {
-            return Ok(snapshot.cursor(namespace, "").remaining());
+            return Ok(snapshot.cursor(namespaces, "").remaining());
         }
 
         let mut count = 0;
@@ -233,13 +233,13 @@ impl Resource {
             count += 1;
             ControlFlow::Continue(())
         };
-        self.for_each(namespace, "", add).await?;
+        self.for_each(namespaces, "", add).await?;
         Ok(count)
     }
 
-    /// Returns whether `namespace`, or any if it is empty, has an object.
-    pub async fn has_objects(&self, namespace: &str) -> Result<bool, StoreError> {
-        Ok(!self.find(namespace, "", 1, |_| true).await?.is_empty())
+    /// Returns whether there is an object in `namespaces`.
+    pub async fn has_objects(&self, namespaces: Namespaces<'_>) -> Result<bool, StoreError> {
+        Ok(!self.find(namespaces, "", 1, |_| true).await?.is_empty())
     }
 
     async fn read_from_store(

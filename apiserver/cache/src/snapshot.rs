@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::error::StoreError;
 use crate::invariants::{Violation, check_account, check_not_newer, debit};
+use crate::namespaces::Namespaces;
 use crate::object::Object;
 use crate::object_tree::ObjectTree;
 
@@ -132,17 +133,17 @@ impl Snapshot {
         self.state.objects.iter()
     }
 
-    /// Returns a cursor over the objects of `namespace` (all namespaces if empty) whose key is not less than `start`.
-    pub fn cursor(&self, namespace: &str, start: &str) -> SnapshotCursor {
-        self.cursor_in(&self.state.objects, namespace, start)
+    /// Returns a cursor over the objects of `namespaces` whose key is not less than `start`.
+    pub fn cursor(&self, namespaces: Namespaces<'_>, start: &str) -> SnapshotCursor {
+        self.cursor_in(&self.state.objects, namespaces, start)
     }
 
     /// Like [`Snapshot::cursor`], over a subset of the snapshot's objects.
-    pub(crate) fn cursor_in(&self, objects: &ObjectTree, namespace: &str, start: &str) -> SnapshotCursor {
-        let (first, end) = match namespace {
-            "" => (0, objects.len()),
+    pub(crate) fn cursor_in(&self, objects: &ObjectTree, namespaces: Namespaces<'_>, start: &str) -> SnapshotCursor {
+        let (first, end) = match namespaces {
+            Namespaces::All => (0, objects.len()),
             // '0' is the character after '/'.
-            _ => (objects.rank(&format!("{namespace}/")), objects.rank(&format!("{namespace}0"))),
+            Namespaces::Only(name) => (objects.rank(&format!("{name}/")), objects.rank(&format!("{name}0"))),
         };
         self.cursor_for_ranks(objects, first.max(objects.rank(start))..end)
     }
@@ -247,7 +248,7 @@ impl SnapshotCursor {
             bytes_max = bytes_max.checked_sub(object.json_len())?;
             objects.push(object.clone());
         }
-        Some(Snapshot::from_sorted(objects, self.snapshot.revision).cursor("", ""))
+        Some(Snapshot::from_sorted(objects, self.snapshot.revision).cursor(Namespaces::All, ""))
     }
 
     pub fn snapshot(&self) -> &Snapshot {

@@ -9,12 +9,14 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::error::StoreError;
+use crate::namespaces::Namespaces;
 use crate::object::Object;
 use crate::observer::Change;
 use crate::past_objects::BATCH_TIMEOUT;
 use crate::resource::Resource;
 use crate::snapshot::ResourceState;
 use crate::transform::Unreadable;
+use crate::watch::Scope;
 
 impl Resource {
     /// Checks that an object's stored value is readable.
@@ -28,25 +30,35 @@ impl Resource {
         }
     }
 
-    /// Like [`Resource::check_readable`], for all keys of a namespace, or of all namespaces if it is empty.
+    /// Like [`Resource::check_readable`], for all keys in `namespaces`.
     ///
     /// # Errors
     /// [`StoreError::Unreadable`] for the first unreadable value.
-    pub fn check_all_readable(&self, namespace: &str) -> Result<(), StoreError> {
+    pub fn check_all_readable(&self, namespaces: Namespaces<'_>) -> Result<(), StoreError> {
         let set = self.shared.unreadable.current.read();
         if set.is_empty() {
             return Ok(());
         }
 
-        let prefix = if namespace.is_empty() {
-            String::new()
-        } else {
-            format!("{namespace}/")
-        };
+        let prefix = namespaces.key_prefix();
         let mut from = set.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         match from.next() {
             Some((key, unreadable)) if key.starts_with(&prefix) => Err(unreadable.error(&self.spec().prefix)),
             _ => Ok(()),
+        }
+    }
+
+    /// Like [`Resource::check_readable`], for all keys that `scope` may select.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`] for the first unreadable value.
+    pub fn check_scope_readable(&self, scope: &Scope) -> Result<(), StoreError> {
+        let Some(key) = scope.key(self.spec().namespaced) else {
+            return self.check_all_readable(scope.namespaces());
+        };
+        match self.shared.unreadable.current.read().get(&*key) {
+            Some(unreadable) => Err(unreadable.error(&self.spec().prefix)),
+            None => Ok(()),
         }
     }
 

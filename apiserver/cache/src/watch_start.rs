@@ -70,11 +70,9 @@ impl Resource {
     }
 
     fn check_start(&self, start: WatchStart, scope: &Scope) -> Result<(), WatchError> {
-        let namespace = scope.namespace.as_deref().unwrap_or("");
-        match (start, &scope.name) {
-            (WatchStart::State, Some(name)) => self.check_readable(namespace, name)?,
-            (WatchStart::State, None) => self.check_all_readable(namespace)?,
-            (WatchStart::After(requested), _) => {
+        match start {
+            WatchStart::State => self.check_scope_readable(scope)?,
+            WatchStart::After(requested) => {
                 // A compacted revision can still be served if the ring has all events since.
                 let oldest = self.compact_revision();
                 if requested < oldest && requested < self.shared.hub.recent(|recent| recent.horizon()) {
@@ -91,9 +89,8 @@ impl Resource {
             return snapshot.cursor_for_key(&key);
         }
 
-        let namespace = scope.namespace.as_deref().unwrap_or("");
         view.node_cursor(snapshot, scope, "")
-            .unwrap_or_else(|| snapshot.cursor(namespace, ""))
+            .unwrap_or_else(|| snapshot.cursor(scope.namespaces(), ""))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::custom;
-use kuorum_cache::{NotLoaded, Object, Resource};
+use kuorum_cache::{Namespaces, NotLoaded, Object, Resource};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use tokio::time::{Duration, Instant};
@@ -27,31 +27,31 @@ pub async fn catch_up(app: &App) -> Result<(), ControllerError> {
     Ok(custom::catch_up(app, deadline()).await?)
 }
 
-/// Returns the objects of a resource that is always cached, in `namespace` or, if that is empty, in all.
+/// Returns the objects of a resource that is always cached.
 pub fn objects_in(
     resource: &Resource,
-    namespace: &str,
+    namespaces: Namespaces<'_>,
 ) -> Result<impl Iterator<Item = Arc<Object>> + use<>, NotLoaded> {
-    let mut cursor = resource.view()?.snapshot().cursor(namespace, "");
+    let mut cursor = resource.view()?.snapshot().cursor(namespaces, "");
     Ok(std::iter::from_fn(move || cursor.next_object().cloned()))
 }
 
 /// Like [`objects_in`], for a watch that only chooses keys. Without the objects there are none, because the controller
 /// then pauses, and begins again with a resync.
-pub fn objects_to_queue(resource: &Resource, namespace: &str) -> impl Iterator<Item = Arc<Object>> + use<> {
-    objects_in(resource, namespace).into_iter().flatten()
+pub fn objects_to_queue(resource: &Resource, namespaces: Namespaces<'_>) -> impl Iterator<Item = Arc<Object>> + use<> {
+    objects_in(resource, namespaces).into_iter().flatten()
 }
 
 /// Like [`Resource::find`] for one object, but lets the other controllers run meanwhile. The objects that `is_wanted`
 /// sees are therefore not of one revision.
 pub async fn find_first(
     resource: &Resource,
-    namespace: &str,
+    namespaces: Namespaces<'_>,
     start: &str,
     mut is_wanted: impl FnMut(&Object) -> bool,
 ) -> Result<Option<Arc<Object>>, ControllerError> {
     // The first object is often the wanted one, and the resource may have to be read from the store.
-    let mut page = resource.find(namespace, start, 1, |_| true).await?;
+    let mut page = resource.find(namespaces, start, 1, |_| true).await?;
     while let Some(last) = page.last() {
         let rest = format!("{}\0", last.key());
         if let Some(found) = page.into_iter().find(|object| is_wanted(object)) {
@@ -59,22 +59,22 @@ pub async fn find_first(
         }
 
         checkpoint().await;
-        page = resource.find(namespace, &rest, PAGE_OBJECTS, |_| true).await?;
+        page = resource.find(namespaces, &rest, PAGE_OBJECTS, |_| true).await?;
     }
     Ok(None)
 }
 
-/// Passes each object of `namespace` to `visit`, in the way of [`find_first`].
+/// Passes each object of `namespaces` to `visit`, in the way of [`find_first`].
 pub async fn for_each(
     resource: &Resource,
-    namespace: &str,
+    namespaces: Namespaces<'_>,
     mut visit: impl FnMut(&Object),
 ) -> Result<(), ControllerError> {
     let never_wanted = |object: &Object| {
         visit(object);
         false
     };
-    find_first(resource, namespace, "", never_wanted).await.map(drop)
+    find_first(resource, namespaces, "", never_wanted).await.map(drop)
 }
 
 /// Returns an object of a resource that is always cached. One that cannot be decrypted is an error, since it exists.
@@ -113,9 +113,18 @@ mod tests {
         for_each(&things, "b", |object| seen.push(object.key().to_owned()))
             .await
             .unwrap();
-        assert_eq!(seen, Vec::from_iter(objects_in(&things, "b").unwrap().map(|object| object.key().to_owned())));
+        assert_eq!(
+            seen,
+            Vec::from_iter(
+                objects_in(&things, Namespaces::Only("b"))
+                    .unwrap()
+                    .map(|object| object.key().to_owned())
+            )
+        );
 
-        let found = find_first(&things, "", "b/2", |object| object.name() == "1").await.unwrap();
+        let found = find_first(&things, Namespaces::All, "b/2", |object| object.name() == "1")
+            .await
+            .unwrap();
         assert_eq!(found.unwrap().key(), "c/1");
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
-use kuorum_cache::{NotLoaded, Object, Observer, Resource, Snapshot};
+use kuorum_cache::{Namespaces, NotLoaded, Object, Observer, Resource, Snapshot, SnapshotCursor};
 use parking_lot::Mutex;
 
 /// A feed may hold this many changes, or as many as there were objects at its start. Beyond that, to start again is
@@ -25,7 +25,7 @@ pub struct Feed(Option<Arc<Mutex<Pending>>>);
 pub struct Update {
     /// Whether these are all objects, so that the reader must forget what it has derived.
     pub is_complete: bool,
-    namespace: String,
+    all: Option<SnapshotCursor>,
     keys: HashSet<Box<str>>,
     snapshot: Snapshot,
 }
@@ -36,7 +36,7 @@ struct Pending {
     changes_max: usize,
 }
 
-/// By namespace. The empty one stands for all.
+/// By the prefix of the keys that they follow.
 #[derive(Default)]
 struct Feeds(Mutex<HashMap<String, Vec<Weak<Mutex<Pending>>>>>);
 
@@ -52,18 +52,18 @@ impl Changes {
         &self.resource
     }
 
-    /// Returns what has happened in `namespace` since the last call with this feed, at least up to the last fence. A
+    /// Returns what has happened in `namespaces` since the last call with this feed, at least up to the last fence. A
     /// reader that does not apply the whole update must drop the feed.
-    pub fn read(&self, namespace: &str, feed: &mut Feed) -> Result<Update, NotLoaded> {
+    pub fn read(&self, namespaces: Namespaces<'_>, feed: &mut Feed) -> Result<Update, NotLoaded> {
         let view = self.resource.view()?;
         let keys = feed
             .0
             .as_ref()
             .and_then(|pending| pending.lock().changed.as_mut().map(std::mem::take));
         if keys.is_none() {
-            let changes_max = view.snapshot().cursor(namespace, "").remaining().max(CHANGES_MIN);
+            let changes_max = view.snapshot().cursor(namespaces, "").remaining().max(CHANGES_MIN);
             let pending = Arc::new(Mutex::new(Pending { changed: Some(HashSet::new()), changes_max }));
-            self.feeds.add(namespace, &pending);
+            self.feeds.add(namespaces, &pending);
             feed.0 = Some(pending);
         }
 
@@ -71,7 +71,7 @@ impl Changes {
         let snapshot = self.resource.view().inspect_err(|_| feed.0 = None)?.snapshot();
         Ok(Update {
             is_complete: keys.is_none(),
-            namespace: namespace.to_owned(),
+            all: keys.is_none().then(|| snapshot.cursor(namespaces, "")),
             keys: keys.unwrap_or_default(),
             snapshot,
         })
@@ -86,8 +86,7 @@ impl Update {
 
     /// Returns the keys, each with its object unless that is gone.
     pub fn objects(self) -> impl Iterator<Item = (Box<str>, Option<Arc<Object>>)> {
-        let Update { is_complete, namespace, keys, snapshot } = self;
-        let mut cursor = is_complete.then(|| snapshot.cursor(&namespace, ""));
+        let Update { all: mut cursor, keys, snapshot, .. } = self;
         let all = std::iter::from_fn(move || cursor.as_mut()?.next_object().cloned());
         let changed = keys.into_iter().map(move |key| {
             let object = snapshot.get(&key).cloned();
@@ -98,7 +97,7 @@ impl Update {
 }
 
 impl Feeds {
-    fn add(&self, namespace: &str, pending: &Arc<Mutex<Pending>>) {
+    fn add(&self, namespaces: Namespaces<'_>, pending: &Arc<Mutex<Pending>>) {
         let mut feeds = self.0.lock();
         // This is as rare as the map's own growth, and keeps namespaces that are gone from adding up.
         if feeds.len() == feeds.capacity() {
@@ -106,7 +105,7 @@ impl Feeds {
             let remaining = feeds.len();
             feeds.reserve(remaining);
         }
-        let feeds = feeds.entry(namespace.to_owned()).or_default();
+        let feeds = feeds.entry(namespaces.key_prefix()).or_default();
         feeds.retain(|feed| feed.strong_count() > 0);
         feeds.push(Arc::downgrade(pending));
     }
@@ -132,9 +131,9 @@ impl Observer for Feeds {
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         let Some(object) = after.or(before) else { return };
         let feeds = self.0.lock();
-        let following = [object.namespace(), ""]
+        let following = [object.key().trim_suffix(object.name()), ""]
             .into_iter()
-            .filter_map(|namespace| feeds.get(namespace));
+            .filter_map(|prefix| feeds.get(prefix));
         for feed in following.flatten().filter_map(Weak::upgrade) {
             let Pending { changed, changes_max } = &mut *feed.lock();
             changed.take_if(|changed| changed.len() >= *changes_max);
@@ -179,7 +178,7 @@ mod tests {
                 things.reload();
             }
 
-            let update = changes.read("a", &mut feed).unwrap();
+            let update = changes.read(Namespaces::Only("a"), &mut feed).unwrap();
             assert_eq!(update.is_complete, round == 0 || is_burst || is_reloaded, "round {round}");
             if update.is_complete {
                 known.clear();
@@ -188,7 +187,7 @@ mod tests {
                 known.remove(&key);
                 known.extend(object.map(|object| (key, object.revision())));
             }
-            let actual = caches::objects_in(&things, "a")
+            let actual = caches::objects_in(&things, Namespaces::Only("a"))
                 .unwrap()
                 .map(|object| (object.key().into(), object.revision()));
             assert_eq!(known, BTreeMap::from_iter(actual), "round {round}");

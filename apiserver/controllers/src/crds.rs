@@ -13,7 +13,7 @@ use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::clock::now;
 use kuorum_apiserver_state::custom::is_built_in;
 use kuorum_apiserver_state::loopback::{Client, Precondition};
-use kuorum_cache::{Expect, Object, Resource, Txn};
+use kuorum_cache::{Expect, Namespaces, Object, Resource, Txn};
 use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
@@ -124,7 +124,7 @@ impl CrdController {
         }
 
         caches::catch_up(&self.app).await?;
-        match self.app.resource(&kind)?.find("", "", 1, |_| true).await?.pop() {
+        match self.app.resource(&kind)?.find(Namespaces::All, "", 1, |_| true).await?.pop() {
             Some(remaining) => Ok(Action::Poll(format!("waits for the finalizers of {}", remaining.key()))),
             None => self.remove_finalizer(crd).await,
         }
@@ -182,7 +182,8 @@ impl CrdController {
         let mut result = Ok(());
         let mut start = String::new();
 
-        while let Some(first) = caches::find_first(&objects, "", &start, |object| !waits_for_finalizers(object)).await?
+        while let Some(first) =
+            caches::find_first(&objects, Namespaces::All, &start, |object| !waits_for_finalizers(object)).await?
         {
             let path = requests::collection_path(kind, first.namespace());
             // A failure in one namespace does not keep the objects of the others.
@@ -200,7 +201,7 @@ impl CrdController {
     /// Without a served version there is no API path, and no client can remove finalizers.
     async fn delete_in_store(&self, objects: &Resource, crd: &Precondition) -> Result<(), ControllerError> {
         let mut start = String::new();
-        while let Some(object) = objects.find("", &start, 1, |_| true).await?.pop() {
+        while let Some(object) = objects.find(Namespaces::All, &start, 1, |_| true).await?.pop() {
             let txn = Txn::remove(objects.key(object.namespace(), object.name()), object.revision())
                 .expect(crd.key.clone(), Expect::ModRevision(crd.revision));
             self.app.store.commit(txn, caches::deadline()).await?;

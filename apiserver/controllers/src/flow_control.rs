@@ -15,7 +15,7 @@ use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::clock;
 use kuorum_apiserver_state::loopback::Client;
-use kuorum_cache::{NotLoaded, Resource};
+use kuorum_cache::{Namespaces, NotLoaded, Resource};
 use kuorum_fairness::bootstrap::{self, BootstrapObject};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
 use kuorum_kinds::metadata::object_meta;
@@ -94,7 +94,7 @@ fn changes_spec(change: Change<'_>) -> bool {
 
 /// Returns the keys of the schemas that reference a priority level.
 fn schemas_of(schemas: &Resource, level: &str) -> Vec<String> {
-    let all = caches::objects_to_queue(schemas, "").map(|schema| schema.value());
+    let all = caches::objects_to_queue(schemas, Namespaces::All).map(|schema| schema.value());
     let referencing = all.filter(|schema| conditions::level_of(schema) == level);
     referencing
         .map(|schema| format!("{SCHEMAS}/{}", object_meta(&schema).name()))
@@ -195,7 +195,9 @@ fn bootstrap_objects(plural: &str) -> &'static [BootstrapObject] {
 }
 
 fn list(resource: &Resource) -> Result<Vec<Value>, NotLoaded> {
-    Ok(caches::objects_in(resource, "")?.map(|object| object.value()).collect())
+    Ok(caches::objects_in(resource, Namespaces::All)?
+        .map(|object| object.value())
+        .collect())
 }
 
 /// Parses the objects, skipping invalid ones. Validation normally prevents those from being stored.

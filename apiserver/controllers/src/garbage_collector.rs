@@ -20,6 +20,7 @@ use std::time::Duration;
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::loopback::Client;
+use kuorum_cache::Namespaces;
 use kuorum_kinds::metadata::object_meta;
 
 use crate::context::{Built, Context};
@@ -92,7 +93,7 @@ impl Controller for GarbageCollector {
         let kinds = Vec::from_iter(self.app.kinds.load().registry.stored().cloned());
         for kind in kinds {
             let Ok(resource) = self.app.resource(&kind) else { continue };
-            for object in caches::objects_to_queue(&resource, "") {
+            for object in caches::objects_to_queue(&resource, Namespaces::All) {
                 if finalizing::is_finalizing(&object) {
                     self.graph.finalizing.add(&kind.storage_prefix, &object);
                 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::loopback::{Client, Precondition};
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::{Namespaces, Object, Resource};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
@@ -72,7 +72,7 @@ fn watch_contents(app: &App, queue: Queue, namespaces: Resource) {
             let remaining = store
                 .resource(&prefix)?
                 .view()
-                .map(|view| view.snapshot().cursor(namespace.name(), "").remaining());
+                .map(|view| view.snapshot().cursor(Namespaces::Only(namespace.name()), "").remaining());
             // Of uncached Events, any may have been the last.
             (remaining.unwrap_or(0) == 0).then(|| namespace.name().to_owned())
         });
@@ -186,7 +186,7 @@ impl NamespaceController {
         for (kind, resource) in occupied {
             let record =
                 |object: &Object| remaining.add(kind.descriptor.plural, kind.descriptor.group, &object.partial());
-            caches::for_each(&resource, name, record).await?;
+            caches::for_each(&resource, Namespaces::Only(name), record).await?;
         }
         Ok(remaining)
     }
@@ -214,12 +214,13 @@ async fn delete_all(
     namespace: &str,
 ) -> Result<bool, ControllerError> {
     // An object that cannot be decrypted still exists, and would reappear in a new namespace of the same name.
-    resource.check_all_readable(namespace)?;
-    if !resource.has_objects(namespace).await? {
+    resource.check_all_readable(Namespaces::Only(namespace))?;
+    if !resource.has_objects(Namespaces::Only(namespace)).await? {
         return Ok(false);
     }
 
-    let undeleted = caches::find_first(resource, namespace, "", |object| needs_delete(&object.partial())).await?;
+    let undeleted =
+        caches::find_first(resource, Namespaces::Only(namespace), "", |object| needs_delete(&object.partial())).await?;
     if undeleted.is_some() {
         // Some kinds default to orphaning their dependents, which would have to wait for the garbage collector.
         let path = requests::collection_path(kind, namespace);

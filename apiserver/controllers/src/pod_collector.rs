@@ -12,7 +12,7 @@ use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::loopback::Client;
 use kuorum_apiserver_state::objects::conditions::set_condition;
 use kuorum_cache::watch::Scope;
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::{Namespaces, Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::core_v1::{Node, Pod, PodCondition};
 use kuorum_schema::api::meta_v1::DeleteOptions;
@@ -228,7 +228,7 @@ impl PodCollector {
         if let Some(phase) = self.pods.field_index("status.phase")
             && self.pods.view().is_ok_and(|pods| pods.snapshot().len() > FINISHED_PODS_MAX)
         {
-            for pod in caches::objects_to_queue(&self.pods, "") {
+            for pod in caches::objects_to_queue(&self.pods, Namespaces::All) {
                 if FINISHED_PHASES.contains(&pod.field(phase)) {
                     finished.extend(FinishedPod::new(pod.key(), Pod::of(&pod.value())));
                 }

@@ -18,7 +18,7 @@ use kuorum_apiserver_http::request::query::escape_segment;
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::loopback::Client;
-use kuorum_cache::{Object, Resource, SlowPath};
+use kuorum_cache::{Namespaces, Object, Resource, SlowPath};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::api::core_v1::{Pod, ResourceQuota, ResourceQuotaStatus};
 use kuorum_schema::object;
@@ -106,7 +106,7 @@ fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>) -> Optio
         return None;
     }
 
-    let keys: Vec<_> = caches::objects_to_queue(quotas, before.namespace())
+    let keys: Vec<_> = caches::objects_to_queue(quotas, Namespaces::Only(before.namespace()))
         .map(|quota| quota.key().to_owned())
         .collect();
 
@@ -147,7 +147,7 @@ impl Controller for ResourceQuotaController {
                 // A quota whose deletion was missed gives up its tallies in this way.
                 self.tallies.lock().keys().for_each(|key| queue.add(key));
 
-                for quota in caches::objects_to_queue(&self.quotas, "") {
+                for quota in caches::objects_to_queue(&self.quotas, Namespaces::All) {
                     self.recounts.request_one(quota.key());
                     checkpoint().await;
                 }
@@ -243,7 +243,7 @@ impl ResourceQuotaController {
             let resource = self.app.resource(kind)?;
             let only_objects = tracked.iter().all(|name| **name == count_name(descriptor));
             if scopes.is_empty() && (evaluator == Evaluator::Objects || only_objects) {
-                let count = i64::try_from(resource.count(namespace).await?).unwrap_or(i64::MAX);
+                let count = i64::try_from(resource.count(Namespaces::Only(namespace)).await?).unwrap_or(i64::MAX);
                 for name in tracked {
                     used.insert(name.clone(), Quantity::from_i64(count, Format::DecimalSi));
                 }

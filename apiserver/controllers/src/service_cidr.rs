@@ -13,7 +13,7 @@ use kuorum_apiserver_options::ranges::IpRange;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::clock::now;
 use kuorum_apiserver_state::loopback::{Client, LoopbackError};
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::{Namespaces, Object, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations::MANAGED_BY;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::meta_v1::{Condition, ObjectMeta};
@@ -91,7 +91,7 @@ pub fn build(context: &Context) -> Built {
 }
 
 fn terminating(cidrs: &Resource) -> Vec<String> {
-    caches::objects_to_queue(cidrs, "")
+    caches::objects_to_queue(cidrs, Namespaces::All)
         .filter(|cidr| cidr.deleting())
         .map(|cidr| cidr.name().to_owned())
         .collect()
@@ -128,7 +128,7 @@ impl ServiceCidrController {
     async fn release(&self, path: &str, cidr: &Value) -> Outcome {
         caches::catch_up(&self.app).await?;
         // An address that cannot be decrypted might be in the range.
-        self.addresses.check_all_readable("")?;
+        self.addresses.check_all_readable(Namespaces::All)?;
 
         if self.is_in_use(object_meta(cidr).name(), cidr).await? {
             self.set_readiness(cidr, IN_USE).await?;
@@ -143,7 +143,7 @@ impl ServiceCidrController {
 
     /// Whether a Service has an address that no other ServiceCIDR covers.
     async fn is_in_use(&self, name: &str, cidr: &Value) -> Result<bool, ControllerError> {
-        let others: Vec<Value> = caches::objects_in(&self.cidrs, "")?
+        let others: Vec<Value> = caches::objects_in(&self.cidrs, Namespaces::All)?
             .filter(|other| other.name() != name && !other.deleting())
             .map(|other| other.value())
             .collect();
@@ -164,9 +164,9 @@ impl ServiceCidrController {
             object.labels().get(label) == Some(allocator) && object.name().parse().is_ok_and(is_exclusive)
         };
 
-        let mut blocker = caches::find_first(&self.addresses, "", &previous, blocks).await?;
+        let mut blocker = caches::find_first(&self.addresses, Namespaces::All, &previous, blocks).await?;
         if blocker.is_none() && !previous.is_empty() {
-            blocker = caches::find_first(&self.addresses, "", "", blocks).await?;
+            blocker = caches::find_first(&self.addresses, Namespaces::All, "", blocks).await?;
         }
         let Some(blocker) = blocker else { return Ok(false) };
         self.blockers.lock().insert(name.to_owned(), blocker.name().to_owned());

@@ -9,7 +9,7 @@ use kuorum_apiserver_options::ranges::{IpRange, PortRange};
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::loopback::Client;
-use kuorum_cache::Resource;
+use kuorum_cache::{Namespaces, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
@@ -70,8 +70,8 @@ impl Controller for RangeCheck {
             }
         }
 
-        let services = caches::objects_in(&self.services, "")?;
-        let cidrs: Vec<IpRange> = caches::objects_in(&self.cidrs, "")?
+        let services = caches::objects_in(&self.services, Namespaces::All)?;
+        let cidrs: Vec<IpRange> = caches::objects_in(&self.cidrs, Namespaces::All)?
             .flat_map(|cidr| ranges(&cidr.value()))
             .collect();
         for object in services {

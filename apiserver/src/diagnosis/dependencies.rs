@@ -1,6 +1,7 @@
 //! Finds what is broken even if no request has needed it yet.
 
 use kuorum_apiserver_state::app::{App, health};
+use kuorum_cache::Namespaces;
 use kuorum_diagnostics::problem_of;
 use kuorum_platform::problems::{Kind, Problem, Severity};
 use kuorum_schema::request::{Cause, Dependency};
@@ -9,7 +10,7 @@ use kuorum_schema::request::{Cause, Dependency};
 pub fn data(app: &App) -> Vec<Problem> {
     let served = app.kinds.load();
     let resources = served.registry.stored().filter_map(|kind| app.resource(kind).ok());
-    let unreadable = resources.filter_map(|resource| resource.check_all_readable("").err());
+    let unreadable = resources.filter_map(|resource| resource.check_all_readable(Namespaces::All).err());
     let unreadable = unreadable.map(|error| problem_of(&error.cause(), error).naming_clients());
 
     let no_leader = "no leader answers it, so it refuses writes and consistent reads";

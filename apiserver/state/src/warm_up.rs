@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::{Namespaces, Object, Resource};
 use kuorum_kinds::kind::Kind;
 use tokio::time::Instant;
 
@@ -48,7 +48,7 @@ async fn warm_up(kind: &Arc<Kind>, resource: &Resource) {
 
 /// Returns the key at which the next batch begins. Each takes its own snapshot, so that no old version stays in memory.
 fn prepare_batch(kind: &Arc<Kind>, resource: &Resource, start: &str) -> Option<String> {
-    let mut cursor = resource.view().ok()?.snapshot().cursor("", start);
+    let mut cursor = resource.view().ok()?.snapshot().cursor(Namespaces::All, start);
     let mut bytes = 0;
     loop {
         let object = cursor.next_object()?;

@@ -63,6 +63,7 @@ mod release_1_35;
 mod reports;
 mod response_memory;
 mod restarts;
+mod selectors;
 mod services;
 mod serving;
 mod shortage;

@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_options::Config;
 use kuorum_apiserver_state::loopback::Client;
-use kuorum_cache::{MemoryShares, Resource};
+use kuorum_cache::{MemoryShares, Namespaces, Resource};
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 use tokio::time::{Duration, sleep};
@@ -205,8 +205,12 @@ async fn an_administrator_deletes_the_objects_of_any_unloaded_resource() {
         resource.unload();
         server.delete(&collection).await.is(200);
         load_again(&server, &resource).await;
-        let namespace = if resource.spec().namespaced { "default" } else { "" };
-        assert_eq!(resource.count(namespace).await, Ok(0), "{name}");
+        let namespaces = if resource.spec().namespaced {
+            Namespaces::Only("default")
+        } else {
+            Namespaces::All
+        };
+        assert_eq!(resource.count(namespaces).await, Ok(0), "{name}");
     }
 }
 

@@ -11,7 +11,7 @@ use kuorum_auth::authz::RuleList;
 use kuorum_auth::authz::config::{self, AuthorizerState, Mode};
 use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReferences};
 use kuorum_auth::authz::rbac::{GROUP, Kind, Rbac};
-use kuorum_cache::{Object, Observer, Resource};
+use kuorum_cache::{Namespaces, Object, Observer, Resource};
 use kuorum_platform::reloading::{Contents, ReloadError, WatchedFiles};
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::PodCertificateRequest;
@@ -145,11 +145,12 @@ impl Authorization {
     /// Whether an RBAC object cannot be decrypted that could grant a permission in `namespace`, or outside of all.
     pub fn has_unreadable_source(&self, namespace: &str) -> bool {
         self.rbac_sources.iter().any(|source| {
-            if source.spec().namespaced {
-                !namespace.is_empty() && source.check_all_readable(namespace).is_err()
+            let granting = if source.spec().namespaced {
+                Namespaces::Only(namespace)
             } else {
-                source.check_all_readable("").is_err()
-            }
+                Namespaces::All
+            };
+            source.check_all_readable(granting).is_err()
         })
     }
 }

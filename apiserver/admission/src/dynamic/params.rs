@@ -10,7 +10,7 @@ use kuorum_apiserver_state::backends::webhook::format_gvk;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::ObjectStorage;
 use kuorum_apiserver_state::{conversion, custom};
-use kuorum_cache::{Object, Resource, StoreError};
+use kuorum_cache::{Namespaces, Object, Resource, StoreError};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
@@ -185,13 +185,18 @@ impl ParamRef {
             return Ok(object.into_iter().collect());
         }
 
-        resource.check_all_readable(namespace).map_err(unreadable)?;
+        let namespaces = if resource.spec().namespaced {
+            Namespaces::Only(namespace)
+        } else {
+            Namespaces::All
+        };
+        resource.check_all_readable(namespaces).map_err(unreadable)?;
         let selector = self.selector.as_ref().map_err(String::clone)?;
         // A conversion webhook may change the labels, so the stored ones rule no object out.
         let has_webhook = kind.conversion_webhook().is_some();
         let is_candidate = |object: &Object| has_webhook || selector.matches(&object.labels());
         Ok(resource
-            .read_all(namespace, is_candidate, review.request.deadline)
+            .read_all(namespaces, is_candidate, review.request.deadline)
             .await
             .map_err(unreadable)?)
     }

@@ -11,6 +11,7 @@ pub mod policy;
 use std::collections::HashMap;
 
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_cache::Namespaces;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_kinds::pod_template::container_list;
@@ -131,7 +132,7 @@ impl PodSecurity {
         }
 
         let (_, pods) = review.request.app.resource_named("", "v1", "pods")?;
-        let pods = pods.view()?.snapshot().cursor(name, "");
+        let pods = pods.view()?.snapshot().cursor(Namespaces::Only(name), "");
         let release = review.request.app.features().release();
         for warning in
             existing_pods::warnings(pods, name, policy.enforce, release, &self.exemptions.runtime_classes).await

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::objects::charge::StatusCharge;
 use kuorum_apiserver_state::objects::transaction::Transaction;
+use kuorum_cache::Namespaces;
 use kuorum_kinds::descriptor::Scope as KindScope;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1;
@@ -82,8 +83,8 @@ impl Plugin for ResourceQuota {
             .is_ok_and(|(_, quotas)| {
                 quotas
                     .view()
-                    .is_ok_and(|view| view.snapshot().cursor(review.namespace, "").remaining() == 0)
-                    && quotas.check_all_readable(review.namespace).is_ok()
+                    .is_ok_and(|view| view.snapshot().cursor(Namespaces::Only(review.namespace), "").remaining() == 0)
+                    && quotas.check_all_readable(Namespaces::Only(review.namespace)).is_ok()
             });
         if has_no_quotas && self.limited.is_empty() {
             return None;

@@ -87,6 +87,6 @@ impl View<'_> {
         if !Arc::ptr_eq(&snapshot.state, &self.contents.state.load()) {
             return None;
         }
-        Some(snapshot.cursor_in(&objects, scope.namespace.as_deref().unwrap_or(""), start))
+        Some(snapshot.cursor_in(&objects, scope.namespaces(), start))
     }
 }

@@ -22,15 +22,15 @@ pub(crate) enum BucketKey {
     /// `<namespace>/<name>` or `<name>`.
     Object(Box<str>),
     Field(usize, Box<str>),
-    /// The objects with one label in a namespace, or in all if it is empty.
+    /// The objects with one label in a namespace, or in all.
     Label {
-        namespace: Box<str>,
+        namespace: Option<Box<str>>,
         hash: u64,
     },
 }
 
 /// A collision only gives a watcher an event that its filter rejects.
-pub(super) fn label_hash(namespace: &str, key: &str, value: &str) -> u64 {
+pub(super) fn label_hash(namespace: Option<&str>, key: &str, value: &str) -> u64 {
     namespace_hash(namespace) ^ bare_label_hash(key, value)
 }
 
@@ -39,13 +39,13 @@ pub(super) fn bare_label_hash(key: &str, value: &str) -> u64 {
     xxh3_64_with_seed(value.as_bytes(), xxh3_64_with_seed(key.as_bytes(), 0))
 }
 
-pub(super) fn namespace_hash(namespace: &str) -> u64 {
-    xxh3_64_with_seed(namespace.as_bytes(), 0)
+pub(super) fn namespace_hash(namespace: Option<&str>) -> u64 {
+    namespace.map_or(0, |namespace| xxh3_64_with_seed(namespace.as_bytes(), 0))
 }
 
 /// Returns the hashes of all label buckets that an object belongs to.
 pub(super) fn label_hashes(object: &Object) -> impl Iterator<Item = u64> {
-    let namespaces = ["", object.namespace()];
+    let namespaces = [None, Some(object.namespace())];
     object
         .labels()
         .iter()

@@ -141,7 +141,7 @@ impl EventIndex {
     pub fn next_run(&self, bucket: &BucketKey, range: Revisions) -> Revisions {
         let wanted = indexed_text(bucket, self.node_field).map(|(column, text)| (column, hash(text)));
         let label = match bucket {
-            BucketKey::Label { namespace, hash } => label_bits(hash ^ namespace_hash(namespace)),
+            BucketKey::Label { namespace, hash } => label_bits(hash ^ namespace_hash(namespace.as_deref())),
             _ => 0,
         };
         let first = self.entries.partition_point(|entry| entry.revision <= range.after);
@@ -180,7 +180,7 @@ pub(super) fn indexed_text(bucket: &BucketKey, node_field: Option<usize>) -> Opt
         BucketKey::Object(key) => Some((Column::Key, key)),
         BucketKey::Namespace(namespace) => Some((Column::Namespace, namespace)),
         BucketKey::Field(field, node) if Some(*field) == node_field => Some((Column::Node, node)),
-        BucketKey::Label { namespace, .. } if !namespace.is_empty() => Some((Column::Namespace, namespace)),
+        BucketKey::Label { namespace: Some(namespace), .. } => Some((Column::Namespace, namespace)),
         BucketKey::Field(..) | BucketKey::Label { .. } | BucketKey::All => None,
     }
 }
@@ -266,17 +266,17 @@ mod tests {
             index.push(&Event::new(revision, labeled(revision, apps[0]), labeled(revision, apps[1])));
         }
 
-        let app = |namespace: &str, value: &str| BucketKey::Label {
-            namespace: namespace.into(),
+        let app = |namespace: Option<&str>, value: &str| BucketKey::Label {
+            namespace: namespace.map(Box::from),
             hash: label_hash(namespace, "app", value),
         };
-        assert_eq!(run(&index, &app("n", "web"), 0, 5), (1, 4));
-        assert_eq!(run(&index, &app("", "web"), 0, 5), (1, 4));
-        assert_eq!(run(&index, &app("other", "web"), 0, 5), (5, 5));
-        assert_eq!(run(&index, &app("n", "cache"), 0, 5), (5, 5));
+        assert_eq!(run(&index, &app(Some("n"), "web"), 0, 5), (1, 4));
+        assert_eq!(run(&index, &app(None, "web"), 0, 5), (1, 4));
+        assert_eq!(run(&index, &app(Some("other"), "web"), 0, 5), (5, 5));
+        assert_eq!(run(&index, &app(Some("n"), "cache"), 0, 5), (5, 5));
 
         index.push_unreadable(6);
-        assert_eq!(run(&index, &app("n", "cache"), 0, 6), (5, 6));
+        assert_eq!(run(&index, &app(Some("n"), "cache"), 0, 6), (5, 6));
     }
 
     #[test]

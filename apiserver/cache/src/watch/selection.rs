@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::bucket::{BucketKey, label_hash};
 use super::event::Inspects;
+use crate::namespaces::Namespaces;
 use crate::object::Object;
 
 /// The indexable part of a watch's selection. The default selects all objects.
@@ -16,12 +17,15 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// Selects the objects of `namespace`, or all if it is empty.
-    pub fn of_namespace(namespace: &str) -> Self {
-        Scope {
-            namespace: (!namespace.is_empty()).then(|| namespace.to_owned()),
-            ..Scope::default()
+    pub fn of(namespaces: Namespaces<'_>) -> Self {
+        match namespaces {
+            Namespaces::All => Scope::default(),
+            Namespaces::Only(name) => Scope { namespace: Some(name.to_owned()), ..Scope::default() },
         }
+    }
+
+    pub fn namespaces(&self) -> Namespaces<'_> {
+        self.namespace.as_deref().map_or(Namespaces::All, Namespaces::Only)
     }
 
     /// Returns the object's key, if the scope has only one.
@@ -108,10 +112,9 @@ impl Selection {
 
         let namespace = self.scope.namespace.as_deref();
         if let Some((key, value)) = self.filter.as_ref().and_then(|filter| filter.required_label.as_deref()) {
-            let namespace = namespace.unwrap_or_default();
             return BucketKey::Label {
                 hash: label_hash(namespace, key, value),
-                namespace: namespace.into(),
+                namespace: namespace.map(Box::from),
             };
         }
         namespace.map_or(BucketKey::All, |namespace| BucketKey::Namespace(namespace.into()))

@@ -15,6 +15,7 @@ use super::cursor::{EventCursor, Next, WatchSource};
 use super::event::{Batch, ChunkLimits, Event, EventType, whole_revisions};
 use super::hub::Subscription;
 use super::{Selection, WatchError};
+use crate::namespaces::Namespaces;
 use crate::object::Object;
 use crate::pinned::{Eviction, Pinned};
 use crate::snapshot::{Snapshot, SnapshotCursor};
@@ -164,7 +165,7 @@ impl Watcher {
             && let Some(batches) = &mut self.later_batches
         {
             match ready!(batches.poll_next_unpin(cx)) {
-                Some(batch) => self.initial = Some(batch?.cursor("", "")),
+                Some(batch) => self.initial = Some(batch?.cursor(Namespaces::All, "")),
                 None => self.later_batches = None,
             }
         }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_cache::watch::{Scope, WatchError, WatchStart};
 use kuorum_cache::{
-    CachePolicy, CommitOutcome, Evictable, Expect, KeyTag, Resource, ResourceSpec, SnapshotError, Store, StoreError,
-    TransformerError, Txn, ValueTransformer, value,
+    CachePolicy, CommitOutcome, Evictable, Expect, KeyTag, Namespaces, Resource, ResourceSpec, SnapshotError, Store,
+    StoreError, TransformerError, Txn, ValueTransformer, value,
 };
 use kuorum_cache_testing::InMemory;
 use kuorum_test_support::wait;
@@ -125,7 +125,7 @@ async fn encrypted_values_are_read_transparently() {
     assert!(!f.secrets.is_stale(&object));
 
     f.secrets.check_readable("default", "a").unwrap();
-    f.secrets.check_all_readable("").unwrap();
+    f.secrets.check_all_readable(Namespaces::All).unwrap();
 
     // An old revision is read from the store and decrypted.
     let key = f.secrets.key("default", "a");
@@ -161,10 +161,10 @@ async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
     assert!(f.secrets.view().unwrap().get("default", "a").is_some());
     let fresh = reload(&f);
     assert_eq!(unreadable(fresh.check_readable("default", "a")), DECRYPT_ERROR);
-    assert_eq!(unreadable(fresh.check_all_readable("")), DECRYPT_ERROR);
-    assert_eq!(unreadable(fresh.check_all_readable("default")), DECRYPT_ERROR);
+    assert_eq!(unreadable(fresh.check_all_readable(Namespaces::All)), DECRYPT_ERROR);
+    assert_eq!(unreadable(fresh.check_all_readable(Namespaces::Only("default"))), DECRYPT_ERROR);
 
-    fresh.check_all_readable("other").unwrap();
+    fresh.check_all_readable(Namespaces::Only("other")).unwrap();
     fresh.check_readable("default", "b").unwrap();
     assert_eq!(fresh.unreadable("default", "a").unwrap().revision, first);
     assert!(fresh.view().unwrap().get("default", "a").is_none());
@@ -183,7 +183,7 @@ async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
     // Restore the encryption key.
     f.cipher.key.store(7, Ordering::SeqCst);
     f.store.retry_unreadable();
-    fresh.check_all_readable("").unwrap();
+    fresh.check_all_readable(Namespaces::All).unwrap();
     assert_eq!(fresh.view().unwrap().get("default", "a").unwrap().revision(), first);
 }
 
@@ -235,7 +235,7 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
 
     // The unreadable value can be deleted by its revision.
     f.commit(Txn::remove(key, second)).await;
-    f.secrets.check_all_readable("").unwrap();
+    f.secrets.check_all_readable(Namespaces::All).unwrap();
     assert!(f.secrets.snapshot_in_memory(second).unwrap().is_none());
     let past = f.secrets.snapshot_at(second, deadline()).await;
     assert!(matches!(past, Err(SnapshotError::Store(StoreError::Unreadable { .. }))), "{:?}", past.err());
@@ -266,10 +266,10 @@ async fn an_unreadable_value_among_evicted_bodies_fails_alone_until_its_key_retu
         .register_with(f.secrets.spec().clone(), CachePolicy::Never(Evictable::Bodies));
 
     assert_eq!(unreadable(secrets.check_readable("default", "a")), DECRYPT_ERROR);
-    assert_eq!(secrets.read_all("", |_| true, deadline()).await.unwrap().len(), 3);
+    assert_eq!(secrets.read_all(Namespaces::All, |_| true, deadline()).await.unwrap().len(), 3);
 
     f.cipher.key.store(7, Ordering::SeqCst);
     f.store.retry_unreadable();
-    wait::until_true("the repair", async || secrets.check_all_readable("").is_ok()).await;
-    assert_eq!(secrets.read_all("", |_| true, deadline()).await.unwrap().len(), 4);
+    wait::until_true("the repair", async || secrets.check_all_readable(Namespaces::All).is_ok()).await;
+    assert_eq!(secrets.read_all(Namespaces::All, |_| true, deadline()).await.unwrap().len(), 4);
 }

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::future::join_all;
 use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{
-    CachePolicy, Evictable, Growth, MemoryShares, Object, Resource, ResourceSpec, Store, StoreError, Txn, value,
+    CachePolicy, Evictable, Growth, MemoryShares, Namespaces, Object, Resource, ResourceSpec, Store, StoreError, Txn,
+    value,
 };
 use kuorum_cache_testing::{InMemory, PastReads};
 use tokio::time::{Duration, Instant};
@@ -109,12 +110,12 @@ async fn next_events(watcher: &mut Watcher) -> String {
 #[tokio::test]
 async fn only_wanted_bodies_are_read_and_adjacent_ones_together() {
     let fixture = Fixture::new(CachePolicy::Never(Evictable::Bodies)).await;
-    assert_eq!(fixture.things.count("").await, Ok(100));
+    assert_eq!(fixture.things.count(Namespaces::All).await, Ok(100));
     assert!(fixture.things.read("", "absent", deadline()).await.unwrap().is_none());
     assert_eq!(fixture.reads().requests, 0);
 
     let is_wanted = |object: &Object| object.labels().get("n").unwrap().starts_with(['1', '7']);
-    for objects in join_all((0..5).map(|_| fixture.things.read_all("", is_wanted, deadline()))).await {
+    for objects in join_all((0..5).map(|_| fixture.things.read_all(Namespaces::All, is_wanted, deadline()))).await {
         assert_eq!(objects.unwrap().iter().filter(|object| object.has_body()).count(), 20);
     }
 
@@ -270,7 +271,7 @@ async fn a_resource_that_can_leave_entirely_is_never_refused() {
     assert_eq!(fixture.accepted(), [true, true]);
     fixture.put("more", 0).await.unwrap();
     assert_eq!(fixture.things.cached_bytes(), 0);
-    assert_eq!(fixture.things.count("").await, Ok(101));
+    assert_eq!(fixture.things.count(Namespaces::All).await, Ok(101));
 }
 
 #[tokio::test(start_paused = true)]
@@ -291,7 +292,7 @@ async fn a_front_end_closes_only_if_eviction_cannot_help_and_opens_with_a_margin
         assert!(fixture.things.view().is_err() && fixture.things.cached_bytes() == 0);
         assert!(list.eviction().is_pending());
         assert_matches!(watcher.chunk(&JsonLines, ChunkLimits::default()).await, Err(WatchError::Closed));
-        assert_eq!(fixture.things.count("").await, Ok(3000));
+        assert_eq!(fixture.things.count(Namespaces::All).await, Ok(3000));
 
         let opens_at = |percent| {
             fixture.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);

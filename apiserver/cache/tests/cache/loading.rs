@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
 use kuorum_cache::{
-    CachePolicy, Config, Evictable, MemoryShares, Object, Observer, Resource, ResourceSpec, Store, value,
+    CachePolicy, Config, Evictable, MemoryShares, Namespaces, Object, Observer, Resource, ResourceSpec, Store, value,
 };
 use kuorum_test_support::wait;
 use parking_lot::Mutex;
@@ -238,7 +238,7 @@ async fn a_resource_that_does_not_fit_is_read_from_the_store_and_returns_once_it
         sleep(Duration::from_secs(60)).await;
         assert!(secrets.is_unloaded() && store.is_closed());
         assert!(cluster.range_count(SECRETS) <= 13);
-        assert_eq!(secrets.count("").await, Ok(400));
+        assert_eq!(secrets.count(Namespaces::All).await, Ok(400));
 
         delete_secrets(&cluster, 2..400);
         assert_eq!(loaded_names(&secrets).await, ["000", "001"]);

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use kuorum_apiserver_state::app::App;
-use kuorum_cache::Object;
+use kuorum_cache::{Namespaces, Object};
 use parking_lot::Mutex;
 
 use super::item::GcMetadata;
@@ -61,7 +61,7 @@ impl Finalizing {
         caches::catch_up(app).await?;
         let mut next = None;
         if let Some(resource) = app.store.resource(prefix) {
-            let mut cursor = resource.view()?.snapshot().cursor("", &start);
+            let mut cursor = resource.view()?.snapshot().cursor(Namespaces::All, &start);
             let mut batch = std::iter::from_fn(|| cursor.next_object().cloned()).take(SCANNED_MAX);
             for object in batch.by_ref().filter(|object| is_finalizing(object)).take(BACKLOG_MAX) {
                 self.queue.add(&[prefix, object.key()].concat());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_state::loopback::Client;
 use kuorum_apiserver_state::objects::conditions::set_condition;
-use kuorum_cache::Resource;
+use kuorum_cache::{Namespaces, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::core_v1::{PersistentVolumeClaim, PersistentVolumeClaimCondition};
 use kuorum_schema::features::Gate;
@@ -36,7 +36,11 @@ pub fn build(context: &Context, service_account: &str) -> Built {
     queue.watch(&claims, |change| change.key());
     let all_claims = claims.clone();
     queue.watch_related(&context.resource("", "pods")?, move |change| match change.object() {
-        Some(pod) if caches::objects_to_queue(&all_claims, pod.namespace()).next().is_some() => {
+        Some(pod)
+            if caches::objects_to_queue(&all_claims, Namespaces::Only(pod.namespace()))
+                .next()
+                .is_some() =>
+        {
             changed_keys(change, needed_claims)
         }
         _ => Vec::new(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_state::index::controller_uid;
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::{Namespaces, Object, Resource};
 use kuorum_platform::ttl_cache::TtlCache;
 
 use super::uses::{Use, UsesFn};
@@ -70,14 +70,15 @@ impl Users {
         }
 
         let namespace = object.namespace();
+        let namespaces = Namespaces::referring_to(object);
         for source in &self.sources {
             // An object that cannot be decrypted might be a user.
-            source.changes.resource().check_all_readable(namespace)?;
+            source.changes.resource().check_all_readable(namespaces)?;
 
             let index = source.indexes.get(namespace).unwrap_or_default();
             source.indexes.put(namespace.to_owned(), index.clone(), INDEX_TTL);
             let mut index = index.lock().await;
-            self.update(&mut index, source, namespace).await?;
+            self.update(&mut index, source, namespaces).await?;
 
             let mut candidates = index.users.get(object.key()).into_iter().flatten();
             if let Some(user) = candidates.find(|user| index.uses.get(*user).into_iter().flatten().any(is_match)) {
@@ -87,10 +88,15 @@ impl Users {
         Ok(None)
     }
 
-    async fn update(&self, index: &mut Index, source: &Source, namespace: &str) -> Result<(), ControllerError> {
+    async fn update(
+        &self,
+        index: &mut Index,
+        source: &Source,
+        namespaces: Namespaces<'_>,
+    ) -> Result<(), ControllerError> {
         // If this future is dropped, the feed goes with it, and the next attempt starts again.
         let mut feed = std::mem::take(&mut index.feed);
-        let update = source.changes.read(namespace, &mut feed)?;
+        let update = source.changes.read(namespaces, &mut feed)?;
         if update.is_complete {
             *index = Index::default();
         }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kuorum_cache::Resource;
+use kuorum_cache::{Namespaces, Resource};
 use kuorum_schema::quantity::{Format, Quantity};
 use parking_lot::Mutex;
 
@@ -27,9 +27,9 @@ impl Recounts {
         Recounts { queue, quotas, keys: Mutex::default() }
     }
 
-    /// Has the quotas of `namespace` recounted, or all quotas if it is empty.
-    pub fn request(&self, namespace: &str) {
-        for quota in caches::objects_to_queue(&self.quotas, namespace) {
+    /// Has the quotas of `namespaces` recounted.
+    pub fn request(&self, namespaces: Namespaces<'_>) {
+        for quota in caches::objects_to_queue(&self.quotas, namespaces) {
             self.request_one(quota.key());
         }
     }
@@ -57,16 +57,15 @@ impl Listener for Recounts {
 
         match (before, after) {
             // A server without quota admission has not charged for the object.
-            (None, _) => {
-                caches::objects_to_queue(&self.quotas, namespace).for_each(|quota| self.queue.add(quota.key()))
-            }
-            (_, None) => self.request(namespace),
+            (None, _) => caches::objects_to_queue(&self.quotas, Namespaces::Only(namespace))
+                .for_each(|quota| self.queue.add(quota.key())),
+            (_, None) => self.request(Namespaces::Only(namespace)),
             _ => {}
         }
     }
 
     fn listed(&self) {
-        self.request("");
+        self.request(Namespaces::All);
     }
 }
 

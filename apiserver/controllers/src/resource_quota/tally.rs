@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kuorum_apiserver_admission::resource_list::{self, ResourceList};
 use kuorum_apiserver_overload::cpu_isolation::checkpoint;
-use kuorum_cache::{NotLoaded, Object};
+use kuorum_cache::{Namespaces, NotLoaded, Object};
 
 use crate::changes::{Changes, Feed};
 
@@ -56,7 +56,7 @@ impl Tally {
         now: i64,
         calculate: impl Fn(&Object) -> Usage,
     ) -> Result<ResourceList, NotLoaded> {
-        let mut update = changes.read(namespace, &mut self.feed)?;
+        let mut update = changes.read(Namespaces::Only(namespace), &mut self.feed)?;
         if update.is_complete {
             (self.objects, self.groups, self.expiries) = Default::default();
         }
@@ -166,7 +166,7 @@ mod tests {
             };
 
             let mut expected = ResourceList::new();
-            for object in caches::objects_in(&things, "a").unwrap() {
+            for object in caches::objects_in(&things, Namespaces::Only("a")).unwrap() {
                 resource_list::add(&mut expected, &calculate(&object).amounts);
             }
             tally = tally.under_rules(factor.to_string());

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use kuorum_cache::{Object, Observer, Resource};
+use kuorum_cache::{Namespaces, Object, Observer, Resource};
 
 use super::queue::Queue;
 
@@ -65,7 +65,7 @@ impl Queue {
         resource.add_event_handler(Arc::new(Watch { queue: self.clone(), handler: handler.clone(), resyncs: true }));
         self.on_resync(Arc::new(move |queue, start| {
             // Without the objects the controller pauses, and begins again with a resync.
-            let mut cursor = resource.view().ok()?.snapshot().cursor("", start);
+            let mut cursor = resource.view().ok()?.snapshot().cursor(Namespaces::All, start);
             for _ in 0..STEP_OBJECTS {
                 handler(queue, Change { before: None, after: Some(cursor.next_object()?) });
             }

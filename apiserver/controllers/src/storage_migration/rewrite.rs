@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::loopback::Client;
-use kuorum_cache::{Object, Resource, StoreError};
+use kuorum_cache::{Namespaces, Object, Resource, StoreError};
 use kuorum_encryption::IDENTITY;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::json;
@@ -90,10 +90,10 @@ impl Progress {
                     }
             };
 
-            let batch = resource.find("", &self.done_until, BATCH_SIZE, is_next).await?;
+            let batch = resource.find(Namespaces::All, &self.done_until, BATCH_SIZE, is_next).await?;
             let Some(last) = batch.last() else {
                 // Snapshots omit the objects that cannot be decrypted.
-                resource.check_all_readable("")?;
+                resource.check_all_readable(Namespaces::All)?;
                 if self.is_second_pass {
                     return Ok(true);
                 }
@@ -124,7 +124,7 @@ impl Progress {
             progress.remaining += usize::from(is_due(object));
             ControlFlow::Continue(())
         };
-        resource.for_each("", "", count).await?;
+        resource.for_each(Namespaces::All, "", count).await?;
         Ok(progress)
     }
 }

@@ -11,7 +11,7 @@ use kuorum_apiserver_state::app::identity_leases::{SILENCE_MAX, is_identity};
 use kuorum_apiserver_state::clock::unix_now;
 use kuorum_apiserver_state::context::Request;
 use kuorum_apiserver_telemetry::monitoring;
-use kuorum_cache::MemberState;
+use kuorum_cache::{MemberState, Namespaces};
 use kuorum_certificates::expiry::is_due;
 use kuorum_diagnostics::{Dimension, Window, alarms_and_errors, backup_problem};
 use kuorum_discovery::git_version;
@@ -183,7 +183,10 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Vec<FrontEnd>, ApiEr
     let can_renew = app.store.available() && !alarms.any(|alarm| alarm.ends_with(":NOSPACE"));
     // The page must also show that the Leases are unloaded, and then lists no front-end.
     let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases")?;
-    let Ok(mut cursor) = leases.view().map(|view| view.snapshot().cursor("kube-system", "")) else {
+    let Ok(mut cursor) = leases
+        .view()
+        .map(|view| view.snapshot().cursor(Namespaces::Only("kube-system"), ""))
+    else {
         return Ok(Vec::new());
     };
     let in_kube_system = std::iter::from_fn(|| cursor.next_object().cloned());

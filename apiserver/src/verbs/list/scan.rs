@@ -7,7 +7,7 @@ use kuorum_apiserver_overload::cpu_isolation;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::conversion;
 use kuorum_apiserver_state::objects::version::snapshot_error;
-use kuorum_cache::{Object, Resource, Snapshot, SnapshotCursor, UNPINNED_BYTES_MAX};
+use kuorum_cache::{Namespaces, Object, Resource, Snapshot, SnapshotCursor, UNPINNED_BYTES_MAX};
 
 use super::items::Items;
 use super::streamed;
@@ -56,7 +56,7 @@ impl Scan<'_> {
         let snapshot = match revision {
             // The cache omits a value that it cannot decrypt. A read of the store waits for the encryption key if that
             // is on its way, and otherwise reports the error.
-            _ if self.has_unreadable() => None,
+            _ if resource.check_scope_readable(&selection.scope).is_err() => None,
             None => resource.view().ok().map(|view| view.snapshot()),
             Some(revision) => match resource.snapshot_in_memory(revision).map_err(snapshot_error)? {
                 // A whole past revision is read into a snapshot, which concurrent lists share.
@@ -88,20 +88,6 @@ impl Scan<'_> {
     /// Whether the objects may be too large to hold all at once.
     fn reads_in_pages(&self) -> bool {
         self.resource.is_evicted() || self.resource.awaits_eviction() || self.holds.is_for_later_page()
-    }
-
-    /// Whether the cache omits an object that may be selected, which would suggest that it does not exist.
-    fn has_unreadable(&self) -> bool {
-        let resource = self.resource;
-        let scope = &self.selection.scope;
-        let namespace = scope.namespace.as_deref().unwrap_or("");
-        let readable = match &scope.name {
-            Some(name) if !namespace.is_empty() || !resource.spec().namespaced => {
-                resource.check_readable(namespace, name)
-            }
-            _ => resource.check_all_readable(namespace),
-        };
-        readable.is_err()
     }
 
     async fn in_snapshot(&mut self, snapshot: Snapshot) -> Result<Scanned, ApiError> {
@@ -174,7 +160,7 @@ impl Scan<'_> {
             .and_then(|view| view.node_cursor(snapshot, scope, &self.start))
         {
             Some(on_node) if on_node.remaining() < self.limit => on_node,
-            _ => snapshot.cursor(scope.namespace.as_deref().unwrap_or(""), &self.start),
+            _ => snapshot.cursor(scope.namespaces(), &self.start),
         }
     }
 
@@ -214,7 +200,7 @@ impl Scan<'_> {
             let batch = range.next_batch(missing.saturating_add(rejected + 1), request.deadline).await;
             let Some(batch) = batch.map_err(snapshot_error)? else { break };
 
-            let selected = select(request, selection, batch.cursor("", ""), missing, usize::MAX).await?;
+            let selected = select(request, selection, batch.cursor(Namespaces::All, ""), missing, usize::MAX).await?;
             rejected += selected.scanned - selected.objects.len();
             bytes += selected
                 .objects

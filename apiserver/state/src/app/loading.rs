@@ -4,7 +4,7 @@ use kuorum_apiserver_access::auth::User;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::priority::Priority;
 use kuorum_auth::authz::node::NODES;
-use kuorum_cache::Resource;
+use kuorum_cache::{Namespaces, Resource};
 use kuorum_schema::request::{Cause, Undecided};
 use tokio::time::{Duration, Instant};
 
@@ -96,7 +96,7 @@ impl App {
     pub fn check_apis_readable(&self) -> Result<(), Undecided> {
         let mut definitions = API_DEFINITIONS.iter().filter_map(|prefix| self.store.resource(prefix));
         definitions
-            .try_for_each(|resource| resource.check_all_readable(""))
+            .try_for_each(|resource| resource.check_all_readable(Namespaces::All))
             .map_err(|error| error.into_undecided())
     }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use kuorum_cache::kubernetes_version::{ClusterVersion, obstacles, stored_value};
 use kuorum_cache::{
-    CommitOutcome, Expect, Object, Observer, Resource, ResourceSpec, StoreError, Txn, VERSION_GUARD_KEY,
+    CommitOutcome, Expect, Namespaces, Object, Observer, Resource, ResourceSpec, StoreError, Txn, VERSION_GUARD_KEY,
 };
 use kuorum_schema::features::{Release, UnsupportedRelease};
 use tokio::sync::Notify;
@@ -226,7 +226,11 @@ impl VersionKey<'_> {
     async fn read_or_create(&self, initial: Release) -> Result<(ClusterVersion, Expect), ReleaseError> {
         // A front-end whose Namespaces do not fit must still start.
         let written = match self.app.store.resource(NAMESPACES) {
-            Some(namespaces) => namespaces.find("", "", 1, |_| true).await?.pop().map(|first| first.revision()),
+            Some(namespaces) => namespaces
+                .find(Namespaces::All, "", 1, |_| true)
+                .await?
+                .pop()
+                .map(|first| first.revision()),
             None => None,
         };
         match written {

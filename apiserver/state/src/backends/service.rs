@@ -1,5 +1,6 @@
 //! Resolves a Service reference to an address.
 
+use kuorum_cache::Namespaces;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::ServiceReference;
 use kuorum_schema::api::core_v1::Service;
@@ -44,7 +45,7 @@ impl ServiceRef {
             .try_for_each(|resource| resource.view().map(drop))?;
         services
             .map_or(Ok(()), |services| services.check_readable(&self.namespace, &self.name))
-            .and(slices.map_or(Ok(()), |slices| slices.check_all_readable(&self.namespace)))
+            .and(slices.map_or(Ok(()), |slices| slices.check_all_readable(Namespaces::Only(&self.namespace))))
             .map_err(|error| error.into_undecided())
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuorum_apiserver_http::status::ApiError;
-use kuorum_cache::{CommitOutcome, NotLoaded, Object, Resource, StoreError, Txn};
+use kuorum_cache::{CommitOutcome, Namespaces, NotLoaded, Object, Resource, StoreError, Txn};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 
@@ -110,7 +110,7 @@ impl StatusCharge {
     fn objects(&self) -> Result<Vec<Arc<Object>>, NotLoaded> {
         let view = self.resource.view()?;
         let Some(Subset { names, find }) = &self.subset else {
-            let mut cursor = view.snapshot().cursor(self.namespace(), "");
+            let mut cursor = view.snapshot().cursor(Namespaces::Only(self.namespace()), "");
             return Ok(std::iter::from_fn(|| cursor.next_object().cloned()).collect());
         };
 
@@ -134,7 +134,9 @@ impl NamespaceCharge for StatusCharge {
 
     fn read(&self) -> Result<SharedObjects, ApiError> {
         // An object that cannot be decrypted might apply to the write.
-        self.resource.check_all_readable(self.namespace()).map_err(store_error)?;
+        self.resource
+            .check_all_readable(Namespaces::Only(self.namespace()))
+            .map_err(store_error)?;
         let mut shared = SharedObjects::default();
         for object in &self.objects()? {
             let value = object.value();

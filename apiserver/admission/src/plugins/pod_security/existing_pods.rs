@@ -124,6 +124,7 @@ fn is_exempt(pod: &Object, classes: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_cache::Namespaces;
     use kuorum_cache_testing::LoneResource;
     use kuorum_schema::json;
 
@@ -148,7 +149,7 @@ mod tests {
             (vm, 1, later, "a", 4),
             (vm, 9, Instant::now(), "a", 5),
         ] {
-            let all = pods.view().unwrap().snapshot().cursor("n", "");
+            let all = pods.view().unwrap().snapshot().cursor(Namespaces::Only("n"), "");
             let sample = sample(all, exempt, pods_max, deadline).await;
             assert_eq!(String::from_iter(sample.pods.iter().map(|pod| pod.name())), names);
             assert_eq!(sample.total, total, "{names}");

@@ -9,7 +9,7 @@ use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_state::app::classes::extended_resource_name;
 use kuorum_apiserver_state::index::Index;
 use kuorum_apiserver_state::objects::store_error;
-use kuorum_cache::Snapshot;
+use kuorum_cache::{Namespaces, Snapshot};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Pod;
@@ -43,7 +43,7 @@ impl Devices {
 
         let resource = |group, plural| app.resource_named(group, "v1", plural).map(|(_, resource)| resource);
         let classes = resource("resource.k8s.io", "deviceclasses")?;
-        classes.check_all_readable("").map_err(store_error)?;
+        classes.check_all_readable(Namespaces::All).map_err(store_error)?;
 
         let classes = Some((classes.view()?.snapshot(), app.classes.devices.clone()));
         let pods = resource("", "pods")?.view()?.snapshot();
