@@ -188,6 +188,9 @@ impl<'a> Draft<'a> {
             return set_managed_fields(&mut self.object, managed_fields);
         }
 
+        // A Pod that is created as terminating would pass every quota. Upstream closes that for a PUT or an apply only
+        // from 1.37, and never for what admission adds.
+        self.drop_server_fields();
         let meta = object_meta_mut(&mut self.object);
         meta.uid_mut().set(new_uid());
         meta.creation_timestamp_mut().set(time.as_str());
@@ -278,7 +281,7 @@ impl<'a> Draft<'a> {
         review
     }
 
-    /// Upstream: `WipeObjectMetaSystemFields`, which a PUT or an apply that creates the object does not call.
+    /// Upstream: `WipeObjectMetaSystemFields`.
     fn drop_server_fields(&mut self) {
         let Some(meta) = PartialObjectMetadata::of_mut(&mut self.object).metadata_mut().existing() else {
             return;

@@ -1,8 +1,9 @@
 //! Quota usage: pod-level resources, scope changes, and devices under their extended resource names.
 
+use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
-use crate::harness::{Controllers, MERGE, Server};
+use crate::harness::{Controllers, MERGE, Server, TestResponse, emulating};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
@@ -32,6 +33,19 @@ async fn used(server: &Server, resource: &str) -> Value {
 
 fn pod(name: &str, limits: Value) -> Value {
     json!({"metadata": {"name": name}, "spec": {"containers": [{"name": "c", "image": "i", "resources": {"limits": limits}}]}})
+}
+
+fn terminating(mut object: Value) -> Value {
+    object["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z".into();
+    object["metadata"]["deletionGracePeriodSeconds"] = 30.into();
+    object
+}
+
+async fn apply(server: &Server, collection: &str, kind: &str, mut object: Value) -> TestResponse {
+    object["apiVersion"] = "v1".into();
+    object["kind"] = kind.into();
+    let path = format!("{collection}/{}?fieldManager=test", object["metadata"]["name"].as_str().unwrap());
+    server.patch(&path, "application/apply-patch+yaml", &object).await
 }
 
 fn claim(name: &str, count: u32) -> Value {
@@ -71,6 +85,49 @@ async fn a_pod_that_enters_a_scope_is_charged() {
     server.patch(&format!("{PODS}/a"), MERGE, &deadline(30)).await.is(200);
     let denied = server.patch(&format!("{PODS}/b"), MERGE, &deadline(60)).await.is(403).message();
     assert!(denied.ends_with("exceeded quota: q, requested: pods=1, used: pods=1, limited: pods=1"), "{denied}");
+}
+
+#[tokio::test]
+async fn a_pod_cannot_choose_the_scope_of_its_qos_class() {
+    let (server, _controllers) = with_quota(json!({"hard": {"requests.cpu": "1"}, "scopes": ["NotBestEffort"]})).await;
+    let mut large = pod("large", json!({"cpu": "64"}));
+    large["status"] = json!({"qosClass": "BestEffort"});
+    assert!(server.post(PODS, &large).await.is(403).message().contains("exceeded quota"));
+    assert!(
+        apply(&server, PODS, "Pod", large)
+            .await
+            .is(403)
+            .message()
+            .contains("exceeded quota")
+    );
+}
+
+#[tokio::test]
+async fn a_pod_that_is_applied_as_terminating_is_charged() {
+    let (server, _controllers) = with_quota(json!({"hard": {"pods": "1"}})).await;
+    apply(&server, PODS, "Pod", terminating(pod("a", json!({})))).await.is(201);
+    let denied = apply(&server, PODS, "Pod", terminating(pod("b", json!({})))).await.is(403);
+    assert!(denied.message().contains("exceeded quota"));
+}
+
+#[tokio::test]
+async fn no_verb_of_any_release_creates_an_object_as_terminating() {
+    const ENDPOINTS: &str = "/api/v1/namespaces/default/endpoints";
+    for release in Release::all() {
+        let server = Server::with_config(emulating(release)).await;
+        let object =
+            |name| terminating(json!({"metadata": {"name": name, "selfLink": "/a", "finalizers": ["a.io/b"]}}));
+        for created in [
+            server.post(ENDPOINTS, &object("posted")).await,
+            server.put(&format!("{ENDPOINTS}/put"), &object("put")).await,
+            apply(&server, ENDPOINTS, "Endpoints", object("applied")).await,
+        ] {
+            let metadata = &created.is(201).json()["metadata"];
+            for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
+                assert!(metadata[field].is_null(), "{release}: {metadata}");
+            }
+        }
+    }
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use super::{DEPLOYMENTS, deployment, start};
 use crate::harness::{CONFIG_MAPS, MERGE, config_map};
 
 #[tokio::test]
-async fn only_a_post_wipes_the_grace_period() {
+async fn a_create_wipes_the_grace_period() {
     let server = start().await;
     let mut object = config_map("a");
     object["metadata"] = json!({"name": "a", "deletionGracePeriodSeconds": 5, "resourceVersion": "1"});
@@ -15,7 +15,8 @@ async fn only_a_post_wipes_the_grace_period() {
     assert_eq!(posted["metadata"]["resourceVersion"], "1");
 
     let applied = server.apply(&format!("{CONFIG_MAPS}/a"), "tool", &object).await.is(201).json();
-    assert_eq!(applied["metadata"]["deletionGracePeriodSeconds"], 5);
+    // kube-apiserver keeps it until 1.37.
+    assert!(applied["metadata"]["deletionGracePeriodSeconds"].is_null());
     assert_ne!(applied["metadata"]["resourceVersion"], "1");
     object["metadata"] = json!({"name": "b", "resourceVersion": "x"});
     server.apply(&format!("{CONFIG_MAPS}/b"), "tool", &object).await.is(500);

@@ -110,10 +110,10 @@ fn a_disabled_image_volume_takes_its_mounts_with_it() {
 }
 
 #[test]
-fn a_new_pod_keeps_only_the_qos_class_of_its_status() {
+fn a_new_pod_keeps_nothing_of_its_status() {
     let sent = merged(pod(json!({})), &json!({"status": {"qosClass": "Burstable", "phase": "Running", "reason": "r"}}));
     let status = &create(&sent, Features::default()).unwrap()["status"];
-    assert_eq!(*status, json!({"qosClass": "Burstable", "phase": "Pending"}));
+    assert_eq!(*status, json!({"qosClass": "BestEffort", "phase": "Pending"}));
 }
 
 #[test]

@@ -24,9 +24,10 @@ pub fn create(pod: &mut Pod, context: &Context) {
         resources::complete_pod_level(pod.spec_mut().or_insert());
     }
 
+    // Quota scopes and kubelets trust the class, so the request's own is ignored, although upstream kept it before 1.37.
     let mut status = object!(PodStatus {
         PHASE: "Pending",
-        QOS_CLASS: resources::reported_qos_class(pod, features)
+        QOS_CLASS: resources::qos_class(pod, features)
     });
 
     if !pod.spec().scheduling_gates().is_empty() {
