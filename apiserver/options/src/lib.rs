@@ -80,9 +80,9 @@ pub struct Config {
     /// Host name to use in URLs for clients outside the cluster.
     #[arg(long, default_value = "", help_heading = "Serving")]
     pub external_hostname: String,
-    /// Kubernetes release that /version reports, such as v1.34.3, or an image with that tag. For kubeadm's upgrades.
-    /// The API that is served stays the same, except that a cluster below 1.36 is raised with it, up to 1.36. A release
-    /// that is newer than any that kuorum implements is not reported.
+    /// Kubernetes release of kubeadm's control plane, such as v1.34.3, or an image with that tag. A new cluster starts
+    /// at it, and an older one is raised to it for good, or the front-end does not start. --emulated-version overrides
+    /// that, and then only /version reports this release.
     #[arg(long, value_name = "VERSION", help_heading = "Serving")]
     pub reported_version: Option<reported_version::ReportedVersion>,
 
@@ -377,6 +377,7 @@ impl Config {
         self.metrics.validate()?;
         self.gates()?;
         self.apis()?;
+        self.check_reported_version()?;
         self.check_conflicts()
     }
 }

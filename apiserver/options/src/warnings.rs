@@ -18,6 +18,7 @@ impl Config {
         warnings.extend(self.gates().unwrap_or_default().warnings(features.release()));
         warnings.extend(self.apis().unwrap_or_default().warnings(features));
         warnings.extend(self.min_compatibility(features.release()).err());
+        warnings.extend(self.skew_warning(features.release()));
 
         // The deployments always set this flag, and the gate must still be able to turn it off.
         if self.is_given("requestheader-uid-headers") && self.authentication.uid_headers(features).is_empty() {

@@ -62,9 +62,9 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
     let features = request.app.features();
     let release = features.release();
     let min_compatibility = features.min_compatibility().unwrap_or(release.previous());
-    let (minor, git_version) = match request.app.config.reported_version {
-        Some(reported) if !reported.is_too_new() => (reported.minor, reported.git_version()),
-        _ => (release.minor().into(), git_version(release)),
+    let (minor, git_version) = match request.app.config.version_to_report(release) {
+        Some(reported) => (reported.minor, reported.git_version()),
+        None => (release.minor().into(), git_version(release)),
     };
 
     let body = json!({

@@ -292,14 +292,6 @@ impl App {
             tracing::warn!("{warning}");
         }
 
-        if let Some(reported) = self.config.reported_version.filter(|reported| reported.is_too_new()) {
-            tracing::warn!(
-                "--reported-version is ignored: kuorum implements Kubernetes up to {}, not 1.{}; upgrade kuorum",
-                Release::LATEST,
-                reported.minor
-            );
-        }
-
         tracing::info!(%release, "serving Kubernetes");
         self.authorization.set_features(features);
         if let Some(auditor) = self.auditor.get() {

@@ -41,6 +41,25 @@ async fn minor(server: &Server) -> Value {
     server.get("/version").await.is(200).json()["minor"].clone()
 }
 
+async fn git_version(server: &Server) -> String {
+    let version = server.get("/version").await.is(200).json();
+    version["gitVersion"].as_str().unwrap().to_owned()
+}
+
+/// Returns the flags that kubeadm's patch passes for an image with this tag.
+fn under_kubeadm(tag: &str) -> Config {
+    let reported_version = Some(format!("registry.k8s.io/kube-apiserver:{tag}").parse().unwrap());
+    Config { reported_version, ..without_service_accounts() }
+}
+
+async fn assert_serves_and_reports(server: &Server, release: Release) {
+    let version = server.get("/version").await.is(200).json();
+    assert_eq!(server.app.features().release(), release);
+    assert_eq!(version["minor"], release.minor().to_string().as_str());
+    assert_eq!(version["emulationMinor"], version["minor"]);
+    assert!(git_version(server).await.starts_with(&format!("v{release}.")), "{version}");
+}
+
 async fn commit(store: &Store, txn: Txn) {
     store.commit(txn, Instant::now() + TIMEOUT).await.unwrap();
 }
@@ -130,27 +149,69 @@ async fn an_imported_cluster_serves_the_inferred_release_unless_the_flag_correct
 }
 
 #[tokio::test]
-async fn a_cluster_follows_the_upgrades_of_kubeadm_up_to_the_baseline() {
-    let first = Server::with_config(emulating(V1_34)).await;
-    for (reported, served) in [("v1.36.0", V1_34), ("v1.35.1", V1_35), ("v1.36.0", V1_36), ("v1.37.0", V1_36)] {
-        let config = Config {
-            reported_version: reported.parse().ok(),
-            ..without_service_accounts()
-        };
-        assert_eq!(join(&first, config).await.app.features().release(), served, "{reported}");
+async fn a_new_cluster_starts_at_the_release_of_kubeadm() {
+    for (tag, release) in [("v1.33.9", V1_34), ("v1.34.3", V1_34), ("v1.37.3", V1_37)] {
+        assert_serves_and_reports(&Server::with_config(under_kubeadm(tag)).await, release).await;
     }
 }
 
 #[tokio::test]
-async fn a_release_that_is_not_implemented_is_not_reported() {
-    let latest = Release::LATEST.minor();
-    for (given, reported) in [(latest - 1, latest - 1), (latest, latest), (latest + 1, latest)] {
-        let reported_version = format!("kube-apiserver:v1.{given}.0").parse().ok();
-        let server = Server::with_config(Config { reported_version, ..without_service_accounts() }).await;
-        let version = server.get("/version").await.is(200).json();
-        assert_eq!(version["minor"], reported.to_string().as_str());
-        assert!(version["gitVersion"].as_str().unwrap().starts_with(&format!("v1.{reported}.")), "{version}");
+async fn a_cluster_follows_each_upgrade_of_kubeadm() {
+    let first = Server::with_config(under_kubeadm("v1.34.3")).await;
+    for (tag, release) in [("v1.35.1", V1_35), ("v1.36.2", V1_36), ("v1.37.3", V1_37)] {
+        let upgraded = join(&first, under_kubeadm(tag)).await;
+        assert_serves_and_reports(&upgraded, release).await;
+        assert!(git_version(&upgraded).await.starts_with(&format!("{tag}+")));
     }
+
+    let joined = join(&first, under_kubeadm("v1.37.3")).await;
+    for api in [
+        "resource.k8s.io/v1/devicetaintrules",
+        "certificates.k8s.io/v1/clustertrustbundles",
+        "certificates.k8s.io/v1/podcertificaterequests",
+        "storagemigration.k8s.io/v1/storageversionmigrations",
+    ] {
+        joined.get(&format!("/apis/{api}")).await.is(200);
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_is_not_upgraded_yet_or_is_rolled_back_keeps_serving() {
+    let running = Server::with_config(under_kubeadm("v1.36.2")).await;
+    join(&running, under_kubeadm("v1.37.3")).await;
+    assert_serves_and_reports(&running, V1_36).await;
+
+    for tag in ["v1.36.2", "v1.34.3"] {
+        assert_serves_and_reports(&join(&running, under_kubeadm(tag)).await, V1_37).await;
+    }
+}
+
+#[tokio::test]
+async fn a_front_end_that_cannot_follow_kubeadm_names_the_flag_with_which_it_starts() {
+    let first = Server::with_config(under_kubeadm("v1.34.3")).await;
+    let reason = exit_reason(&Server::on_store(under_kubeadm("v1.36.2"), first.store.clone())).await;
+    assert!(reason.contains("raise it to 1.35 first") && reason.ends_with("--emulated-version=1.34"), "{reason}");
+
+    let pinned = join(&first, Config { emulated_version: Some(V1_34), ..under_kubeadm("v1.36.2") }).await;
+    assert_eq!(pinned.app.features().release(), V1_34);
+    assert!(git_version(&pinned).await.starts_with("v1.36.2+"));
+}
+
+#[tokio::test]
+async fn kubeadm_sees_its_own_release_if_the_later_one_of_the_cluster_is_emulated() {
+    let server = Server::with_config(Config { emulated_version: Some(V1_37), ..under_kubeadm("v1.34.3") }).await;
+    assert_eq!(server.app.features().release(), V1_37);
+    assert!(git_version(&server).await.starts_with("v1.34.3+"));
+}
+
+#[tokio::test]
+async fn a_restored_cluster_gets_the_release_of_the_manifests() {
+    let first = Server::with_config(under_kubeadm("v1.37.3")).await;
+    commit(&first.store, Txn::new().delete(VERSION_KEY)).await;
+    assert!(exit_reason(&first).await.contains("now holds a cluster of Kubernetes 1.36"));
+
+    assert_serves_and_reports(&join(&first, under_kubeadm("v1.36.2")).await, V1_36).await;
+    assert_serves_and_reports(&join(&first, under_kubeadm("v1.37.3")).await, V1_37).await;
 }
 
 #[tokio::test]

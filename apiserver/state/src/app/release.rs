@@ -1,7 +1,7 @@
 //! The release of Kubernetes that the cluster serves, which is a key in the store.
 //!
-//! An import or the first front-end of a new cluster writes the key, and `kuorum ctl` or a higher `--emulated-version`
-//! raises it. A restore lowers it, and the flag does not undo that.
+//! An import or the first front-end of a new cluster writes the key, and `kuorum ctl`, a higher `--emulated-version` or a
+//! higher `--reported-version` raises it. A restore lowers it, and `--emulated-version` does not undo that.
 //!
 //! A front-end serves the release that it found at its start. That stays safe after a raise to a release
 //! that it knows, because a disabled field is kept in objects that already have it. Builds of kuorum
@@ -25,7 +25,7 @@ use crate::app::epoch_key;
 const PREFIX: &str = "/registry/kuorum/cluster/";
 const NAME: &str = "version";
 const KEY: &str = "/registry/kuorum/cluster/version";
-/// Written by a front-end that has seen a restore lower the release, and deleted by `kuorum ctl` with the next raise.
+/// Written by a front-end that has seen a restore lower the release, and deleted with the next raise.
 const ROLLBACK_NAME: &str = "rollback";
 const ROLLBACK_KEY: &str = "/registry/kuorum/cluster/rollback";
 
@@ -49,6 +49,11 @@ pub enum ReleaseError {
     Lower { cluster: Release, requested: Release },
     #[error("--emulated-version: cannot raise the cluster from Kubernetes {cluster} to {requested}: {obstacles}")]
     Raise { cluster: Release, requested: Release, obstacles: String },
+    #[error(
+        "--reported-version: cannot raise the cluster from Kubernetes {cluster} to {reported}, which a scheduler and a \
+         controller manager of {reported} need: {obstacles}. Remove the cause, or start with --emulated-version={cluster}"
+    )]
+    Behind { cluster: Release, reported: Release, obstacles: String },
     #[error(
         "--emulated-version: a restore has rolled the cluster back to Kubernetes {cluster}, and the flag does not raise it \
          to {requested} again; remove the flag, or run `kuorum ctl kubernetes-version raise {requested}`"
@@ -114,33 +119,21 @@ impl VersionKey<'_> {
 
     /// Returns the release to serve, after changing the cluster's to the one that the flags ask for.
     async fn join(&self) -> Result<Release, ReleaseError> {
-        let flag = self.app.config.emulated_version;
+        let emulated = self.app.config.emulated_version;
+        let reported = self.app.config.reported_version.map(|reported| reported.release());
+        let initial = emulated.or(reported).unwrap_or(Release::LATEST);
         loop {
-            let (cluster, unchanged) = self.read_or_create(flag.unwrap_or(Release::LATEST)).await?;
-            let requested = flag.unwrap_or_else(|| cluster.release.max(self.reported_release()));
-            if requested == cluster.release {
-                return Ok(requested);
-            }
-            if requested < cluster.release {
-                self.lower(cluster, unchanged, requested).await?;
-                continue;
-            }
-
-            match self.raise(cluster, unchanged, requested).await {
-                Err(error @ (ReleaseError::Raise { .. } | ReleaseError::RolledBack { .. })) if flag.is_none() => {
-                    tracing::warn!(%error, "the cluster's Kubernetes version stays below --reported-version");
-                    return Ok(cluster.release);
+            let (cluster, unchanged) = self.read_or_create(initial).await?;
+            match (emulated, reported) {
+                (Some(emulated), _) if emulated < cluster.release => self.lower(cluster, unchanged, emulated).await?,
+                (Some(emulated), _) if emulated > cluster.release => self.emulate(cluster, unchanged, emulated).await?,
+                (None, Some(reported)) if reported > cluster.release => {
+                    self.follow_kubeadm(cluster, unchanged, reported).await?;
                 }
-                result => result?,
+                // kubeadm may be behind the cluster: it upgrades one node at a time, and rolls a failed upgrade back.
+                _ => return Ok(cluster.release),
             }
         }
-    }
-
-    /// Returns the release that kubeadm's other components need. Up to the baseline, `kubeadm upgrade` takes no step
-    /// of the operator's.
-    fn reported_release(&self) -> Release {
-        let reported = self.app.config.reported_version;
-        reported.map_or(Release::OLDEST, |reported| Release::nearest(reported.minor).min(Release::BASELINE))
     }
 
     /// Corrects a release that an import has inferred: any imported cluster may be started at the baseline.
@@ -154,28 +147,50 @@ impl VersionKey<'_> {
         Ok(())
     }
 
-    async fn raise(&self, from: ClusterVersion, unchanged: Expect, requested: Release) -> Result<(), ReleaseError> {
+    /// Raises the cluster to `--emulated-version`, unless a restore has lowered it and the flag was only forgotten.
+    async fn emulate(&self, from: ClusterVersion, unchanged: Expect, requested: Release) -> Result<(), ReleaseError> {
         let cluster = from.release;
         if self.key(ROLLBACK_NAME)?.is_some() {
             return Err(ReleaseError::RolledBack { cluster, requested });
         }
 
         let refusal = |obstacles| ReleaseError::Raise { cluster, requested, obstacles };
-        if let Some(warning) = from.check_step(requested).map_err(refusal)? {
+        self.check_raise(from, requested).await.map_err(refusal)?;
+        let txn = epoch_key::bump().expect(KEY, unchanged).expect(ROLLBACK_KEY, Expect::Absent);
+        Ok(self.raise(txn, cluster, requested).await?)
+    }
+
+    /// Raises the cluster to `--reported-version`. The other components need that after a restore too.
+    async fn follow_kubeadm(
+        &self,
+        from: ClusterVersion,
+        unchanged: Expect,
+        reported: Release,
+    ) -> Result<(), ReleaseError> {
+        let cluster = from.release;
+        let refusal = |obstacles| ReleaseError::Behind { cluster, reported, obstacles };
+        self.check_raise(from, reported).await.map_err(refusal)?;
+        let txn = epoch_key::bump().expect(KEY, unchanged).delete(ROLLBACK_KEY);
+        Ok(self.raise(txn, cluster, reported).await?)
+    }
+
+    /// Fails with what stands in the way of a raise.
+    async fn check_raise(&self, from: ClusterVersion, requested: Release) -> Result<(), String> {
+        if let Some(warning) = from.check_step(requested)? {
             tracing::warn!("{warning}");
         }
 
         let members = self.app.store.members().await;
-        let obstacles = obstacles(&members, self.app.config.etcd_prefix.as_str(), cluster, requested);
-        if !obstacles.is_empty() {
-            return Err(refusal(obstacles.join("; ")));
-        }
+        let obstacles = obstacles(&members, self.app.config.etcd_prefix.as_str(), from.release, requested);
+        if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; ")) }
+    }
 
+    /// Commits the raise with `txn`, which has its preconditions and begins a new admission epoch.
+    async fn raise(&self, txn: Txn, from: Release, to: Release) -> Result<(), StoreError> {
         // An old front-end that was cut off is refused its session, but not its transactions. It never learns the new
         // epoch, so those fail too, except an attempt whose fence preceded the raise.
-        let txn = epoch_key::bump().expect(KEY, unchanged).expect(ROLLBACK_KEY, Expect::Absent);
-        if self.write(txn, requested).await? {
-            tracing::info!(from = %cluster, to = %requested, "raised the cluster's Kubernetes version");
+        if self.write(txn, to).await? {
+            tracing::info!(%from, %to, "raised the cluster's Kubernetes version");
         }
         Ok(())
     }
