@@ -140,7 +140,6 @@ x-apiserver: &apiserver
     - /settings/flags.yaml
     - allow-privileged=true
     - controllers=*
-    - enable-admission-plugins=NodeRestriction
     - --
   command: ["apiserver", "--config=/settings/flags.yaml"]
   healthcheck:

@@ -36,7 +36,7 @@ impl Chain {
         let plugins = match &config.admission_control {
             Some(names) => registry::listed_plugins(names, &settings)?,
             None => registry::enabled_plugins(
-                &config.enable_admission_plugins,
+                &config.added_admission_plugins(),
                 &config.disable_admission_plugins,
                 &settings,
             )?,

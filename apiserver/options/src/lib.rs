@@ -124,7 +124,8 @@ pub struct Config {
     #[arg(long, value_delimiter = ',', help_heading = "Service account tokens")]
     pub api_audiences: Vec<String>,
 
-    /// Admission plugins to enable in addition to the default ones.
+    /// Admission plugins to enable in addition to the default ones. Those include NodeRestriction, unless
+    /// --authorization-mode or --authorization-config is set.
     #[arg(long, value_delimiter = ',', help_heading = "Admission")]
     pub enable_admission_plugins: Vec<String>,
     /// Admission plugins to disable.
@@ -292,6 +293,20 @@ impl Config {
         self.anonymous_auth && !self.authorization_mode.iter().any(|mode| mode == "AlwaysAllow")
     }
 
+    /// Returns the admission plugins to enable beyond kube-apiserver's default ones. The Node authorizer lets a kubelet
+    /// write every Node and Pod, and leaves the rest to NodeRestriction, so the default authorizers come with it.
+    pub fn added_admission_plugins(&self) -> Vec<String> {
+        let restriction = "NodeRestriction".to_owned();
+        let has_default_authorizers =
+            self.authorization_mode.is_empty() && self.authorization.authorization_config.is_none();
+
+        let mut plugins = self.enable_admission_plugins.clone();
+        if has_default_authorizers && !self.disable_admission_plugins.contains(&restriction) {
+            plugins.push(restriction);
+        }
+        plugins
+    }
+
     /// Whether a flag was given, which its value does not tell if it is the default.
     pub fn is_given(&self, flag: &str) -> bool {
         self.observability.process.given_flags.contains(flag)
@@ -397,6 +412,22 @@ mod tests {
     struct Cli {
         #[command(flatten)]
         config: Config,
+    }
+
+    #[test]
+    fn node_restriction_comes_with_the_default_authorizers() {
+        for (flags, expected) in [
+            ("", "NodeRestriction"),
+            ("--enable-admission-plugins=AlwaysPullImages", "AlwaysPullImages,NodeRestriction"),
+            ("--disable-admission-plugins=Priority", "NodeRestriction"),
+            ("--disable-admission-plugins=Priority,NodeRestriction", ""),
+            ("--authorization-mode=Node,RBAC", ""),
+            ("--authorization-config=file", ""),
+            ("--authorization-mode=RBAC --enable-admission-plugins=NodeRestriction", "NodeRestriction"),
+        ] {
+            let cli = Cli::try_parse_from(["kuorum"].into_iter().chain(flags.split_whitespace())).unwrap();
+            assert_eq!(cli.config.added_admission_plugins().join(","), expected, "{flags}");
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
 use crate::authentication::with_tokens;
-use crate::harness::{MERGE, Server, TestResponse};
+use crate::harness::{MERGE, Server, TestResponse, without_service_accounts};
 
 const DEFAULT: &str = "/api/v1/namespaces/default";
 
@@ -151,4 +151,20 @@ async fn mirror_pod_cannot_reference_api_objects() {
     create_mirror_pod(&uid, json!([{"name": "h", "hostPath": {"path": "/"}}]))
         .await
         .is(201);
+}
+
+#[tokio::test]
+async fn with_the_default_authorizers_a_kubelet_leaves_other_nodes_alone() {
+    for (modes, code) in [(&[][..], 403), (&["Node", "RBAC"], 200)] {
+        let authorization_mode = modes.iter().map(|mode| (*mode).to_owned()).collect();
+        let server = Server::with_config(Config { authorization_mode, ..without_service_accounts() }).await;
+        server.post("/api/v1/nodes", &json!({"metadata": {"name": "n2"}})).await.is(201);
+        create_pod(&server, "other", "n2", json!([])).await;
+
+        let cordon = json!({"spec": {"unschedulable": true}});
+        as_kubelet(&server, "PATCH", "/api/v1/nodes/n2", Some(&cordon)).await.is(code);
+        as_kubelet(&server, "DELETE", &format!("{DEFAULT}/pods/other"), None)
+            .await
+            .is(code);
+    }
 }

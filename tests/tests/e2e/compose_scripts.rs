@@ -286,7 +286,7 @@ fn flags_yaml_replaces_the_defaults_of_compose_and_a_variable_replaces_both() ->
     fs::remove_file(machine.path("bin/kuorum"))?;
     symlink("/usr/bin/env", machine.path("bin/kuorum"))?;
     let program = paths::repository().join("deploy/docker/with-defaults");
-    let defaults = "allow-privileged=true 'controllers=*' enable-admission-plugins=NodeRestriction";
+    let defaults = "allow-privileged=true 'controllers=*'";
     let line = format!("sh {} flags.yaml {defaults} --", program.display());
 
     for (flags, variable, expected) in [
@@ -304,9 +304,18 @@ fn flags_yaml_replaces_the_defaults_of_compose_and_a_variable_replaces_both() ->
         }
     }
 
-    for (plugins, starts) in [("AlwaysPullImages", false), ("[AlwaysPullImages, NodeRestriction]", true)] {
-        machine.write("flags.yaml", &format!("enable-admission-plugins: {plugins}"))?;
-        ensure!(machine.0.command(&line).output()?.status.success() == starts, "{plugins}");
+    for (flags, expected) in [
+        ("authorization-mode: Node,RBAC", "KUORUM_ENABLE_ADMISSION_PLUGINS=NodeRestriction"),
+        ("authorization-config: a\nenable-admission-plugins: AlwaysPullImages", "add NodeRestriction there"),
+        ("authorization-config: a\nenable-admission-plugins: [AlwaysPullImages, NodeRestriction]", ""),
+        ("enable-admission-plugins: AlwaysPullImages", ""),
+        ("disable-admission-plugins: NodeRestriction", ""),
+    ] {
+        machine.write("flags.yaml", flags)?;
+        let output = machine.0.command(&line).output()?;
+        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+        let is_left_to_kuorum = output.status.success() && !printed.contains("NodeRestriction");
+        ensure!(printed.contains(expected) && is_left_to_kuorum == expected.is_empty(), "{flags}: {printed}");
     }
     Ok(())
 }

@@ -34,7 +34,7 @@ pub fn differences(server: &Server) -> Result<Vec<Difference>> {
     let mut add = |flag, consequence| found.push(Difference { flag, consequence });
 
     if !has("authorization-mode") && !has("authorization-config") {
-        add("--authorization-mode=AlwaysAllow", "authorizes with Node,RBAC");
+        add("--authorization-mode=AlwaysAllow", "authorizes with Node,RBAC, and enables NodeRestriction");
     }
     if !has("cert-dir") && !has("tls-cert-file") {
         add("--cert-dir=/var/run/kubernetes", "has no serving certificate, and does not start");
