@@ -2,4 +2,6 @@
 
 pub mod linearizability;
 pub mod register;
+pub mod selector;
 pub mod timeline;
+pub mod views;
