@@ -4,7 +4,7 @@
 //! - [`linearizability`], [`register`], [`timeline`]: the correctness models and their checkers, without I/O.
 //! - [`load`]: workers that use the cluster and record the responses. [`progress`]: checks while a fault lasts.
 //! - [`faults`], [`inject`], [`membership`], [`disasters`], [`disks`], [`power`]: the fault plan and its injection.
-//! - [`cluster`], [`network`], [`relay`], [`clock`], [`sandbox`]: the processes, their virtual hosts and their cleanup.
+//! - [`cluster`], [`network`], [`relay`], [`clock`], [`keys`], [`sandbox`]: the processes, their hosts and their cleanup.
 //! - [`backup`]: a continuous backup that runs throughout, and whose restores must match the model.
 //! - [`defects`]: deliberate bugs, each of which the checks must detect.
 //! - [`upgrade`]: an upgrade and a rollback under the same workload and checks.
@@ -19,6 +19,7 @@ pub mod disks;
 pub mod failover;
 pub mod faults;
 pub mod inject;
+pub mod keys;
 pub mod kinds;
 pub mod load;
 pub mod membership;
@@ -47,7 +48,7 @@ use cluster::{Cluster, ClusterSize};
 use disasters::IdleCluster;
 use faults::{Fault, FaultPlan, FaultStep, PlanLimits};
 use inject::{Injector, RECOVERY_TIMEOUT};
-use load::{Contents, Load, LoadSize};
+use load::{Contents, Load, LoadSize, Workload};
 use recorder::{Counter, Recorder};
 
 use crate::paths;
@@ -69,6 +70,8 @@ pub struct Settings {
     pub cluster_size: ClusterSize,
     /// The size of the workload.
     pub load_size: LoadSize,
+    /// What runs beside the registers.
+    pub workloads: Vec<Workload>,
     /// The maximum duration of a fault.
     pub hold_max: Duration,
     /// The duration of the faults under which progress is checked.
@@ -241,8 +244,10 @@ fn run_plan(
     };
 
     let start = |epoch| {
-        let load =
+        let mut load =
             runtime.block_on(Load::start(api.clone(), recorder.clone(), settings.load_size, epoch, settings.seed))?;
+        let seed = settings.seed.rotate_left(20) + u64::from(epoch);
+        load.add_workloads(runtime, &settings.workloads, &cluster.surroundings(), seed);
         match cluster.feature_level().context("no member reports its feature level")? {
             ..REVISION_PER_CHANGE_LEVEL => Ok(load),
             _ => runtime.block_on(load.watch_transactions(settings.seed)),
@@ -300,14 +305,15 @@ fn run_step(injector: &Injector, step: &FaultStep) -> Result<()> {
 /// Waits for the cluster to recover on its own after the last fault, then runs the final checks.
 fn finish(cluster: &Cluster, recorder: &Recorder, runtime: &tokio::runtime::Runtime, load: Load) -> Result<Contents> {
     recorder.set_think_time(Duration::from_millis(5));
-    let elapsed = cluster.converge(RECOVERY_TIMEOUT);
-    match elapsed {
-        Ok(elapsed) => {
-            recorder.log(format!("the cluster recovered {:.1} s after the last fault", elapsed.as_secs_f64()))
+    cluster.keys.while_complete(|| {
+        match cluster.converge(RECOVERY_TIMEOUT) {
+            Ok(elapsed) => {
+                recorder.log(format!("the cluster recovered {:.1} s after the last fault", elapsed.as_secs_f64()))
+            }
+            Err(error) => recorder.report_violation(format!("{error:#}")),
         }
-        Err(error) => recorder.report_violation(format!("{error:#}")),
-    }
-    runtime.block_on(load.finish())
+        runtime.block_on(load.finish())
+    })
 }
 
 /// Starts a watchdog that terminates the process, and with it all its children, if the run hangs.

@@ -5,10 +5,10 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use clap::Parser;
 use clap::builder::PossibleValuesParser;
+use clap::{Parser, ValueEnum};
 use kuorum_tests::torture::cluster::ClusterSize;
-use kuorum_tests::torture::load::LoadSize;
+use kuorum_tests::torture::load::{LoadSize, Workload};
 use kuorum_tests::torture::recorder::Recorder;
 use kuorum_tests::torture::{Settings, defects, faults, report, run, upgrade, with_sandbox};
 
@@ -45,6 +45,9 @@ struct Arguments {
     /// Clients that write and read, each with one request at a time
     #[arg(long, env = "WORKERS", default_value_t = 24)]
     workers: usize,
+    /// What runs beside the registers; by default all, or none with --mixed-with
+    #[arg(long, env = "WORKLOADS", value_delimiter = ',', conflicts_with_all = ["defects", "defect", "upgrade_from"])]
+    workloads: Vec<Workload>,
     /// Maximum duration of a fault, in seconds
     #[arg(long, env = "HOLD", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=600))]
     hold: u64,
@@ -112,6 +115,7 @@ fn torture(arguments: &Arguments, seed: u64) -> Result<()> {
         disk: arguments.disk.clone(),
         cluster_size: ClusterSize { members, front_ends: arguments.front_ends },
         load_size: LoadSize { workers: arguments.workers, watchers: 4 },
+        workloads: workloads(arguments),
         hold_max: Duration::from_secs(arguments.hold),
         lasting: Duration::from_secs(arguments.lasting),
         previous: arguments.mixed_with.clone(),
@@ -135,6 +139,14 @@ fn report_run(arguments: &Arguments, seed: u64, recorder: &Recorder) -> Result<(
     }
     ensure!(recorder.violations().is_empty(), "{} violations, with seed {seed}", recorder.violations().len());
     Ok(())
+}
+
+/// The previous release need not pass workloads that are newer than it.
+fn workloads(arguments: &Arguments) -> Vec<Workload> {
+    if arguments.workloads.is_empty() && arguments.mixed_with.is_none() {
+        return Workload::value_variants().to_vec();
+    }
+    arguments.workloads.clone()
 }
 
 /// Returns the fault kinds to skip.

@@ -13,7 +13,8 @@ use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
 use super::clock::Clocks;
-use super::load::EVENT_TTL;
+use super::keys::KeyFiles;
+use super::load::{EVENT_TTL, Surroundings};
 use super::lock;
 use super::network::{Host, LOAD_BALANCER, Network, SUITE};
 use super::recorder::Recorder;
@@ -67,6 +68,8 @@ pub struct Cluster {
     pub hung_disks: Result<HungDisks>,
     /// The reason why the disks cannot lose power, if they cannot.
     pub power_loss: Result<()>,
+    /// The front-ends' encryption keys.
+    pub keys: Arc<KeyFiles>,
     nodes: Mutex<BTreeMap<String, Node>>,
     load_balancer: Mutex<Option<Process>>,
     /// The current cluster token. A restored cluster gets a new one.
@@ -86,6 +89,10 @@ pub struct Cluster {
 pub fn host_of(name: &str) -> Host {
     let number: u8 = name.rsplit('-').next().and_then(|number| number.parse().ok()).unwrap_or(0);
     Host(if name.starts_with("storage") { 10 + number } else { 50 + number })
+}
+
+fn key_file(dir: &Path, front_end: &str) -> PathBuf {
+    dir.join(format!("{front_end}-keys.json"))
 }
 
 impl Cluster {
@@ -137,6 +144,7 @@ impl Cluster {
             power_loss: members
                 .iter()
                 .try_for_each(|name| power::create_disk(&dir.join(name), DISK_MEGABYTES)),
+            keys: Arc::new(KeyFiles::create(front_ends.iter().map(|name| key_file(&dir, name)).collect())?),
             nodes: Mutex::new(members.iter().chain(&front_ends).map(node).collect()),
             load_balancer: Mutex::default(),
             token: Mutex::new("torture".to_owned()),
@@ -325,6 +333,7 @@ impl Cluster {
         // Long enough for two health checks by the load balancer.
         command.arg("--shutdown-delay-duration=1500ms");
         command.args(["--controllers=*", "--enable-admission-plugins=NodeRestriction"]);
+        command.arg("--encryption-provider-config-automatic-reload");
 
         for (flag, file) in [
             ("--storage-cafile", store.join("ca.crt")),
@@ -335,6 +344,7 @@ impl Cluster {
             ("--tls-private-key-file", pki.join("apiserver.key")),
             ("--service-account-key-file", pki.join("sa.pub")),
             ("--service-account-signing-key-file", pki.join("sa.key")),
+            ("--encryption-provider-config", key_file(&self.dir, name)),
         ] {
             command.arg(flag).arg(file);
         }
@@ -392,6 +402,14 @@ impl Cluster {
     /// Returns the certificate directory.
     pub fn pki(&self) -> PathBuf {
         self.dir.join("pki")
+    }
+
+    /// Returns what workloads need besides the API.
+    pub fn surroundings(&self) -> Surroundings {
+        Surroundings {
+            keys: self.keys.clone(),
+            webhook_address: self.network.address(SUITE),
+        }
     }
 
     /// A member's disk.

@@ -158,7 +158,7 @@ impl Injector {
                 outage.run(DOWN_MIN, || cluster.stop(name))?;
                 cluster.start_node(name)
             }),
-            Fault::RollingRestart => self.rolling_restart(fault),
+            Fault::RollingRestart => self.cluster.keys.while_complete(|| self.rolling_restart(fault)),
             Fault::Partition(target) => self.with_target(fault, target, hold, |name| {
                 let rules = [self.drop_inbound(name), self.drop_outbound(name)].concat();
                 outage.run(hold, || cluster.network.add_rules(&rules))?;

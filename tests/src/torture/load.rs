@@ -3,10 +3,12 @@
 mod checker;
 mod evictions;
 mod expiry;
+mod extra;
 mod leases;
 mod lists;
 mod registers;
 mod services;
+mod stream;
 mod watchers;
 
 use std::collections::BTreeMap;
@@ -27,6 +29,7 @@ use super::timeline::WatchLog;
 use watchers::Watcher;
 
 pub use expiry::TTL as EVENT_TTL;
+pub use extra::{Surroundings, Workload};
 
 /// The number of leader election candidates.
 const CANDIDATES: usize = 3;
@@ -39,7 +42,7 @@ const TRANSACTION_WATCHERS: usize = 2;
 pub struct LoadSize {
     /// The number of register workers, each with one request in flight.
     pub workers: usize,
-    /// The number of register watchers. Services get half as many.
+    /// The number of register watchers. Services get half as many, and each collection an informer besides.
     pub watchers: usize,
 }
 
@@ -55,6 +58,7 @@ pub struct Load {
     checker: std::thread::JoinHandle<checker::Written>,
     stop: watch::Sender<bool>,
     workers: Vec<JoinHandle<()>>,
+    extra_workloads: Vec<JoinHandle<()>>,
     until: watch::Sender<Option<u64>>,
     register_watchers: Vec<JoinHandle<WatchLog>>,
     service_until: watch::Sender<Option<u64>>,
@@ -146,6 +150,7 @@ impl Load {
             checker,
             stop,
             workers,
+            extra_workloads: Vec::new(),
             until,
             register_watchers,
             service_until,
@@ -164,6 +169,21 @@ impl Load {
         let quotas = Watched::start(&self.api, &self.recorder, &mut seed).await?;
         self.transactions = Some((quotas, Watched::start(&self.api, &self.recorder, &mut seed).await?));
         Ok(self)
+    }
+
+    /// Adds workloads that have objects of their own. `seed` must differ from that of the cluster's earlier loads.
+    pub fn add_workloads(
+        &mut self,
+        runtime: &tokio::runtime::Runtime,
+        workloads: &[Workload],
+        surroundings: &Surroundings,
+        seed: u64,
+    ) {
+        for workload in workloads {
+            let stop = self.stop.subscribe();
+            let running = workload.run(self.api.clone(), self.recorder.clone(), surroundings.clone(), seed, stop);
+            self.extra_workloads.push(runtime.spawn(running));
+        }
     }
 
     /// Returns the observations of the registers, which are complete after [`Load::finish`].
@@ -224,6 +244,10 @@ impl Load {
         services::check_no_leaks(&self.api, &self.services).await?;
         expiry::check_expired(&self.api, &self.recorder, &self.events).await?;
 
+        for workload in self.extra_workloads {
+            workload.await.context("a workload panicked")?;
+        }
+
         let written = tokio::task::spawn_blocking(|| self.checker.join())
             .await?
             .ok()
@@ -244,11 +268,15 @@ fn spawn_watchers<K: Kind>(
 ) -> Vec<JoinHandle<WatchLog>> {
     let from = observations.last_revision();
     let collection = K::PATH.rsplit('/').next().unwrap_or_default();
-    let watcher = |id: usize| {
-        let name = format!("watcher {} of {collection}", id + 1);
-        Watcher::new(api.clone(), observations.clone(), name, from, seed()).run(ending.clone())
-    };
-    (0..number).map(watcher).map(tokio::spawn).collect()
+    let mut watcher =
+        |name: &str| Watcher::new(api.clone(), observations.clone(), format!("{name} of {collection}"), from, seed());
+
+    let mut watchers: Vec<_> = (1..=number).map(|id| watcher(&format!("watcher {id}"))).collect();
+    watchers.push(watcher("the informer").into_informer());
+    watchers
+        .into_iter()
+        .map(|watcher| tokio::spawn(watcher.run(ending.clone())))
+        .collect()
 }
 
 /// Waits for the watchers to reach the end of the collection's timeline.

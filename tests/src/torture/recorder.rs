@@ -23,6 +23,14 @@ pub enum Counter {
     Lists,
     /// Watch events that were checked.
     Events,
+    /// Watches whose initial events were compared with the state at their bookmark.
+    InitialEvents,
+    /// Results of lists, watches and writes that were compared under their selectors.
+    Views,
+    /// CRDs that were deleted under watchers.
+    ResourceEnds,
+    /// Pods that were admitted or rejected right after their namespace's first LimitRange.
+    Guards,
     /// Watches that resumed on another server.
     Resumed,
     /// Watches and lists that got 410 Gone.

@@ -38,6 +38,14 @@ pub fn summary(seed: u64, recorder: &Recorder) -> String {
         count(Counter::Expired)
     );
 
+    text += &format!(
+        "also checked: {} starts with initial events, {} views under selectors, {} ends of a CRD, {} new guards\n",
+        count(Counter::InitialEvents),
+        count(Counter::Views),
+        count(Counter::ResourceEnds),
+        count(Counter::Guards)
+    );
+
     if count(Counter::Restores) > 0 {
         text += &format!("restores of the backup: {} checked\n", count(Counter::Restores));
     }

@@ -1,24 +1,22 @@
 //! Watchers that follow a whole collection and resume on another server whenever their stream times out or breaks.
+//! Informers often start over with initial events instead.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use anyhow::{Result, ensure};
 use http::Method;
-use http_body_util::BodyExt;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 
-use super::super::api::{Api, SendOutcome, Status};
-use super::super::kinds::{Event, Kind, Metadata};
-use super::super::observations::{Observations, parse_list};
+use super::super::api::{Api, SendOutcome};
+use super::super::kinds::Kind;
+use super::super::observations::{Observations, items, parse_list};
 use super::super::recorder::Counter;
-use super::super::timeline::{Change, WatchLog};
+use super::super::timeline::{Change, ListResult, WatchLog};
+use super::stream::{EventStream, INITIAL_EVENTS, InitialEvents, Refusal, WatchEvent};
 
-/// A stream that is idle for this long is abandoned, because its server may have died without closing it.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
-const BACKOFF: Duration = Duration::from_millis(50);
 /// The range of `timeoutSeconds`. Shorter watches resume more often.
 const TIMEOUT_SECONDS: std::ops::Range<u32> = 3..15;
 /// A watcher drops its stream after one event in this many, wherever that is in a transaction.
@@ -32,7 +30,19 @@ pub struct Watcher<K: Kind> {
     observations: Arc<Observations<K>>,
     log: WatchLog,
     last: u64,
+    starts: &'static [Start],
     rng: StdRng,
+}
+
+/// How a stream starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Start {
+    /// With the events after the watcher's last revision.
+    Resume,
+    /// With initial events that are not older than that revision.
+    NotOlder,
+    /// With initial events that have every acknowledged write.
+    Fresh,
 }
 
 /// The reason why a watch stream ended.
@@ -56,7 +66,16 @@ impl<K: Kind> Watcher<K> {
             observations,
             log,
             last: from,
+            starts: &[Start::Resume],
             rng: StdRng::seed_from_u64(seed),
+        }
+    }
+
+    /// Makes the watcher start over with initial events at times. It then skips changes, which others must observe.
+    pub fn into_informer(self) -> Self {
+        Self {
+            starts: &[Start::Resume, Start::NotOlder, Start::Fresh],
+            ..self
         }
     }
 
@@ -83,112 +102,93 @@ impl<K: Kind> Watcher<K> {
             }
 
             match self.stream(server, &until).await {
-                StreamEnd::Closed => self.observations.recorder.increment(Counter::Resumed),
-                StreamEnd::Expired => self.relist(server).await,
+                Ok(StreamEnd::Closed) => self.observations.recorder.increment(Counter::Resumed),
+                Ok(StreamEnd::Expired) => self.relist(server).await,
+                Err(violation) => self.report(&format!("{violation:#}")),
             }
             server = (server + 1) % self.api.server_count();
         }
     }
 
-    /// Reads one watch stream, starting at the last revision.
-    async fn stream(&mut self, server: usize, until: &watch::Receiver<Option<u64>>) -> StreamEnd {
+    fn report(&self, violation: &str) {
+        let name = &self.log.source;
+        self.observations.recorder.report_violation(format!("{name}: {violation}"));
+    }
+
+    /// Reads one watch stream. Fails for a violation after which the stream is of no use.
+    async fn stream(&mut self, server: usize, until: &watch::Receiver<Option<u64>>) -> Result<StreamEnd> {
         let seconds = if until.borrow().is_some() {
             TIMEOUT_SECONDS.start
         } else {
             self.rng.random_range(TIMEOUT_SECONDS)
         };
 
-        let path = K::PATH;
         let last = self.last;
-        let path =
-            format!("{path}?watch=true&allowWatchBookmarks=true&resourceVersion={last}&timeoutSeconds={seconds}");
-        let Ok(response) = self.api.open(server, Method::GET, &path, Bytes::new()).await else {
-            tokio::time::sleep(BACKOFF).await;
-            return StreamEnd::Closed;
+        let start = self.starts[self.rng.random_range(0..self.starts.len())];
+        let (query, floor) = match start {
+            Start::Resume => (format!("resourceVersion={last}"), last),
+            Start::NotOlder => (format!("{INITIAL_EVENTS}&resourceVersion={last}"), last),
+            Start::Fresh => (INITIAL_EVENTS.to_owned(), last.max(self.observations.recorder.newest_revision())),
+        };
+        let path = format!("{}?{query}&timeoutSeconds={seconds}", K::PATH);
+        let mut stream = match EventStream::open(&self.api, server, &path).await {
+            Ok(stream) => stream,
+            Err(Refusal::Status(410)) => return Ok(StreamEnd::Expired),
+            Err(_) => return Ok(StreamEnd::Closed),
         };
 
-        let code = response.status().as_u16();
-        if code != 200 {
-            tokio::time::sleep(BACKOFF).await;
-            return if code == 410 { StreamEnd::Expired } else { StreamEnd::Closed };
-        }
-
-        let mut body = response.into_body();
-        let mut rest = BytesMut::new();
-        while let Ok(Some(Ok(frame))) = tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await {
-            let Ok(data) = frame.into_data() else { continue };
-            rest.extend_from_slice(&data);
-            while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
-                let line = rest.split_to(end + 1);
-                if let Some(end_reason) = self.handle_event(&line) {
-                    return end_reason;
-                }
-            }
-
-            if until.borrow().is_some_and(|end| self.last >= end) {
-                break;
+        if start != Start::Resume {
+            match stream.initial_events().await? {
+                Some(initial) => self.start_over(initial, floor)?,
+                None => return Ok(StreamEnd::Closed),
             }
         }
-        StreamEnd::Closed
+        self.follow(stream, until).await
     }
 
-    /// Handles one event. Returns the reason if the stream should be closed.
-    fn handle_event(&mut self, line: &[u8]) -> Option<StreamEnd> {
-        let report = |detail: String| {
-            self.observations
-                .recorder
-                .report_violation(format!("{}: {detail}", self.log.source))
-        };
-        let event: Event<'_> = match serde_json::from_slice(line) {
-            Ok(event) => event,
-            Err(error) => {
-                report(format!("malformed event: {error}"));
-                return Some(StreamEnd::Closed);
-            }
-        };
+    /// Continues from initial events, which must be the state at their bookmark, and not older than `floor`.
+    fn start_over(&mut self, InitialEvents { revision, objects }: InitialEvents<K>, floor: u64) -> Result<()> {
+        ensure!(revision >= floor, "the initial events are of revision {revision}, and {floor} had been seen");
+        self.observations.recorder.increment(Counter::InitialEvents);
+        let source = format!("the initial events of {}", self.log.source);
+        self.continue_from(ListResult { source, revision, items: items(&objects) });
+        Ok(())
+    }
 
-        let change = match event.kind {
-            "ADDED" => Change::Added,
-            "MODIFIED" => Change::Modified,
-            "DELETED" => Change::Deleted,
-            "BOOKMARK" => {
-                let revision = revision_of(event.object.get());
-                if revision < self.last {
-                    report(format!("a bookmark of {revision} after {}", self.last));
+    async fn follow(&mut self, mut stream: EventStream, until: &watch::Receiver<Option<u64>>) -> Result<StreamEnd> {
+        while until.borrow().is_none_or(|end| self.last < end) {
+            match stream.next::<K>().await? {
+                Some(WatchEvent::Changed(change, object)) => {
+                    self.observe(change, &object);
+                    if self.rng.random_ratio(1, EVENTS_PER_BREAK) {
+                        break;
+                    }
                 }
-                self.advance_to(revision);
-                return None;
+                Some(WatchEvent::Bookmark { revision, .. }) => {
+                    if revision < self.last {
+                        self.report(&format!("a bookmark of {revision} after {}", self.last));
+                    }
+                    self.advance_to(revision);
+                }
+                Some(WatchEvent::Failed(410)) => return Ok(StreamEnd::Expired),
+                Some(WatchEvent::Failed(_)) | None => break,
             }
-            _ => {
-                let status: Status = serde_json::from_str(event.object.get()).unwrap_or_default();
-                return Some(if status.code == 410 {
-                    StreamEnd::Expired
-                } else {
-                    StreamEnd::Closed
-                });
-            }
-        };
+        }
+        Ok(StreamEnd::Closed)
+    }
 
-        let object: K = match serde_json::from_str(event.object.get()) {
-            Ok(object) => object,
-            Err(error) => {
-                report(format!("an event without an object: {error}"));
-                return Some(StreamEnd::Closed);
-            }
-        };
+    fn observe(&mut self, change: Change, object: &K) {
         let revision = object.metadata().revision();
         if revision <= self.last {
-            report(format!("{} at {revision} came after {}", object.metadata().name, self.last));
-            return None;
+            return self.report(&format!("{} at {revision} came after {}", object.metadata().name, self.last));
         }
 
         if object.value().is_some() {
             self.observations.recorder.increment(Counter::Events);
             self.log.revisions.push(revision);
-            self.observations.observe(&object, Some(change));
+            self.observations.observe(object, Some(change));
         }
         self.advance_to(revision);
-        self.rng.random_ratio(1, EVENTS_PER_BREAK).then_some(StreamEnd::Closed)
     }
 
     fn advance_to(&mut self, revision: u64) {
@@ -209,23 +209,14 @@ impl<K: Kind> Watcher<K> {
         }
 
         match parse_list::<K>(&format!("the list of {} after a 410", self.log.source), &response) {
-            Ok(list) => {
-                self.last = list.revision;
-                self.log.spans.push((list.revision, list.revision));
-                self.observations.record_list(list);
-            }
-            Err(error) => self
-                .observations
-                .recorder
-                .report_violation(format!("malformed list: {error:#}")),
+            Ok(list) => self.continue_from(list),
+            Err(error) => self.report(&format!("malformed list: {error:#}")),
         }
     }
-}
 
-fn revision_of(object: &str) -> u64 {
-    #[derive(serde::Deserialize)]
-    struct Bookmark {
-        metadata: Metadata,
+    fn continue_from(&mut self, list: ListResult<K::Value>) {
+        self.last = list.revision;
+        self.log.spans.push((list.revision, list.revision));
+        self.observations.record_list(list);
     }
-    serde_json::from_str::<Bookmark>(object).map_or(0, |bookmark| bookmark.metadata.revision())
 }
