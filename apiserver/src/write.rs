@@ -110,12 +110,15 @@ impl<'a> Write<'a> {
 
     pub async fn run(&self, decode: &Decode<'_>) -> Result<WriteResult, ApiError> {
         let objects = ObjectStorage::new(self.request)?;
-        let observed = match self.intent {
+        let mut observed = match self.intent {
             WriteIntent::Create => Observed::for_create(&objects),
             WriteIntent::Update | WriteIntent::CreateOrUpdate => {
                 Observed::cached(&objects, objects.namespace(), self.request.info.name())
             }
         };
+        if self.options.dry_run {
+            observed = Box::pin(observed.for_dry_run()).await?;
+        }
         retry(observed, |observed| self.attempt(&objects, observed, decode)).await
     }
 
@@ -146,6 +149,7 @@ impl<'a> Write<'a> {
         let mut transaction = observed.transaction(draft.key());
         draft.allocate_addresses(&mut transaction).await?;
         draft.prepare();
+        draft.refresh_namespace_label().await?;
         draft.validate()?;
         draft.authorize_creation().await?;
         draft.run_validating_admission().await?;

@@ -1,7 +1,7 @@
 //! Lets plugins read other objects from the cache, decoding only the fields that they need.
 //!
 //! Reads do not wait for the store and can be stale. [`check_with_fresh_retry`] compensates by repeating a failed check
-//! once the cache is up to date. An object that cannot be decrypted is an error; it is never treated as absent.
+//! once the cache is up to date, and [`check_with_namespace`] by waiting for a new namespace. An object that cannot be decrypted is an error; it is never treated as absent.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,11 @@ use kuorum_apiserver_state::app::classes::Defaults;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::{fence, store_error};
 use kuorum_cache::{Namespaces, Resource};
+use kuorum_kinds::descriptor::Scope;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
-use super::AdmissionFuture;
+use super::{AdmissionFuture, Operation, Review, reject};
 
 /// Reads a built-in resource, identified by group, version and plural, from the cache.
 #[derive(Clone, Copy, Debug)]
@@ -88,6 +89,31 @@ pub fn check_with_fresh_retry<'a>(
         fence(request.app, request.deadline).await?;
         check()
     }))
+}
+
+/// Runs `check`, which reads the request's Namespace. If the cache lacks that, a fence comes first, where upstream falls
+/// back to a live lookup. Only a create can need it, because a cache that has an object has seen its namespace.
+pub fn check_with_namespace<'a>(
+    review: &'a Review<'_>,
+    check: impl FnOnce() -> Result<(), ApiError> + Send + 'a,
+) -> Option<AdmissionFuture<'a>> {
+    if review.operation != Operation::Create || !is_namespace_missing(review) {
+        return check().err().map(reject);
+    }
+    Some(Box::pin(async move {
+        fence(review.request.app, review.request.deadline).await?;
+        check()
+    }))
+}
+
+/// Whether the request is namespaced and its namespace is not in the cache.
+pub fn is_namespace_missing(review: &Review<'_>) -> bool {
+    if review.namespace.is_empty() || review.kind.descriptor.scope != Scope::Namespaced {
+        return false;
+    }
+    let namespaces = review.request.app.resource_named("", "v1", "namespaces");
+    !namespaces
+        .is_ok_and(|(_, namespaces)| namespaces.view().is_ok_and(|view| view.get("", review.namespace).is_some()))
 }
 
 /// The `metadata` fields that plugins read.

@@ -81,7 +81,7 @@ const PLUGINS: &[(&str, Entry)] = &[
     ("NamespaceLifecycle", On(plain!(NamespaceLifecycle))),
     ("NamespaceExists", Off(plain!(NamespaceExists))),
     ("LimitPodHardAntiAffinityTopology", Off(plain!(LimitPodHardAntiAffinityTopology))),
-    ("LimitRanger", On(plain!(LimitRanger))),
+    ("LimitRanger", On(plain!(LimitRanger::new()))),
     ("ServiceAccount", On(plain!(ServiceAccount))),
     ("NodeRestriction", Off(plain!(NodeRestriction))),
     ("TaintNodesByCondition", On(plain!(TaintNodesByCondition))),

@@ -65,7 +65,11 @@ pub async fn delete_one(
         request.warnings.add(warning);
     }
 
-    retry(Observed::cached(objects, namespace, name), |observed| async move {
+    let mut observed = Observed::cached(objects, namespace, name);
+    if options.dry_run {
+        observed = Box::pin(observed.for_dry_run()).await?;
+    }
+    retry(observed, |observed| async move {
         let current = &observed.existing().await?;
         check_preconditions(request.kind, name, current, options)?;
         let decision = decide(request.kind, &current.value, options, unix_now());

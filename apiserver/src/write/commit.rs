@@ -221,14 +221,11 @@ impl<'a> Draft<'a> {
         Ok(transaction)
     }
 
-    /// For dry runs and no-op updates: checks, after a fence, what a commit would have checked. Returns the revision to
-    /// report, or 0 for none.
+    /// For dry runs and no-op updates: checks what a commit would have checked. Returns the revision to report, or 0 for
+    /// none.
     async fn check_without_commit(&self, observed: &Observed<'_>) -> Result<u64, AttemptError> {
-        if self.old.is_some() {
-            observed.confirm().await?;
-        } else {
-            self.objects.fence().await?;
-            observed.check_epoch().await?;
+        observed.confirm().await?;
+        if self.old.is_none() {
             let current = self.objects.get(self.name()).await?;
             if current.is_some() {
                 return Err(AttemptError::Conflict { reason: PreconditionReason::Object, current });

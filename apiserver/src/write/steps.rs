@@ -202,6 +202,22 @@ impl<'a> Draft<'a> {
         request.kind.prepare_create(&mut self.object, &context);
     }
 
+    /// Runs a fence if the object needs the namespace's label, because upstream reads that from storage.
+    pub async fn refresh_namespace_label(&self) -> Result<(), ApiError> {
+        let hooks = &self.write.request.kind.descriptor.hooks;
+        let (Some(_), Some(validate)) = (hooks.namespace_label, hooks.validate_first) else {
+            return Ok(());
+        };
+
+        let time = now();
+        let unlabeled = Context { namespace_permits: false, ..self.context(&time) };
+        let needs_label = !validate(&self.object, self.old_value(), &unlabeled).is_empty();
+        if needs_label {
+            Box::pin(self.objects.fence()).await?;
+        }
+        Ok(())
+    }
+
     /// Runs the kind's validation and adds its warnings.
     pub fn validate(&self) -> Result<(), ApiError> {
         let request = self.write.request;

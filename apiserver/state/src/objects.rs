@@ -5,6 +5,7 @@ pub mod conditions;
 pub mod decode;
 pub mod epoch;
 mod growth;
+mod guard_inputs;
 pub mod identity;
 pub mod managed_fields;
 pub mod retry;

@@ -1,8 +1,13 @@
 //! The LimitRanger plugin applies the defaults of a namespace's LimitRanges to containers, and enforces their bounds on
 //! pods, containers and PersistentVolumeClaims.
 
+use std::time::Duration;
+
+use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::objects::fence;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_kinds::pod_template::container_list_mut;
+use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{LimitRange, LimitRangeItem, PersistentVolumeClaim, Pod, PodSpec};
 use kuorum_schema::quantity::Quantity;
@@ -10,15 +15,44 @@ use kuorum_schema::value::Name;
 
 use crate::lister::{Lister, check_with_fresh_retry};
 use crate::resource_list::{self, LIMITS, REQUESTS, ResourceList};
-use crate::{AdmissionFuture, Operation, Plugin, Review, aggregate, reject};
+use crate::{AdmissionFuture, Operation, Plugin, Review, aggregate};
 
-pub struct LimitRanger;
+pub struct LimitRanger {
+    /// The namespaces that a fence has recently shown to have no LimitRange.
+    unlimited: TtlCache<String, ()>,
+}
 
 const LIMIT_RANGES: Lister = Lister("", "v1", "limitranges");
 /// The pod annotation that lists the defaulted values.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 /// The largest value that can be expressed in milli-units without overflow.
 const MILLI_VALUE_MAX: i64 = i64::MAX / 1000;
+
+/// As long as upstream remembers a live lookup, and for as many namespaces.
+const UNLIMITED_TTL: Duration = Duration::from_secs(30);
+const UNLIMITED_NAMESPACES_MAX: usize = 10_000;
+
+impl LimitRanger {
+    pub fn new() -> Self {
+        LimitRanger { unlimited: TtlCache::new(UNLIMITED_NAMESPACES_MAX) }
+    }
+
+    /// Returns the namespace's LimitRanges. Its first one may not have reached the cache, so a fence confirms that there
+    /// is none. Upstream: `GetLimitRanges`.
+    async fn limit_ranges(&self, review: &Review<'_>) -> Result<Vec<Value>, ApiError> {
+        let cached = LIMIT_RANGES.list_in(review.request, review.namespace)?;
+        if !cached.is_empty() || self.unlimited.get(review.namespace).is_some() {
+            return Ok(cached);
+        }
+
+        Box::pin(fence(review.request.app, review.request.deadline)).await?;
+        let current = LIMIT_RANGES.list_in(review.request, review.namespace)?;
+        if current.is_empty() {
+            self.unlimited.put(review.namespace.to_owned(), (), UNLIMITED_TTL);
+        }
+        Ok(current)
+    }
+}
 
 impl Plugin for LimitRanger {
     fn name(&self) -> &'static str {
@@ -31,22 +65,27 @@ impl Plugin for LimitRanger {
         object: Option<&'a mut Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        if !review.is_kind("", "Pod") || !is_limited(review, old) {
+        if !is_limited(review, old) {
             return None;
         }
 
-        let pod = Pod::of_mut(object?);
-        match LIMIT_RANGES.list_in::<Value>(review.request, review.namespace) {
-            Ok(ranges) => {
-                ranges.iter().for_each(|range| set_defaults(pod, LimitRange::of(range)));
-                // Pod-level requests follow from those of the containers. kube-apiserver sets them on reading.
-                if !ranges.is_empty() && pod.spec().resources().is_object() {
-                    review.kind.default(pod);
-                }
-                None
+        let object = object?;
+        let review: &'a Review<'_> = review;
+        Some(Box::pin(async move {
+            // A claim has no defaults, but its validation relies on this lookup too.
+            let ranges = self.limit_ranges(review).await?;
+            if ranges.is_empty() || !review.is_kind("", "Pod") {
+                return Ok(());
             }
-            Err(error) => Some(reject(error)),
-        }
+
+            let pod = Pod::of_mut(object);
+            ranges.iter().for_each(|range| set_defaults(pod, LimitRange::of(range)));
+            // Pod-level requests follow from those of the containers. kube-apiserver sets them on reading.
+            if pod.spec().resources().is_object() {
+                review.kind.default(pod);
+            }
+            Ok(())
+        }))
     }
 
     fn validate<'a>(

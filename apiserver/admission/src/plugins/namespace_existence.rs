@@ -4,11 +4,11 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::loopback::Client;
 use kuorum_apiserver_state::objects::fence;
-use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::{Value, object};
 
+use crate::lister::is_namespace_missing;
 use crate::{AdmissionFuture, Operation, Plugin, Review};
 
 /// Rejects writes to a missing namespace.
@@ -73,14 +73,4 @@ async fn create_namespace(request: &ResourceRequest<'_>, name: &str) -> Result<(
         Err(error) if error.code == 409 => Ok(()),
         Err(error) => Err(ApiError::internal(&error).with_advice(error.advice)),
     }
-}
-
-/// Whether the request is namespaced and its namespace is not in the cache.
-fn is_namespace_missing(review: &Review<'_>) -> bool {
-    if review.namespace.is_empty() || review.kind.descriptor.scope != Scope::Namespaced {
-        return false;
-    }
-    let namespaces = review.request.app.resource_named("", "v1", "namespaces");
-    !namespaces
-        .is_ok_and(|(_, namespaces)| namespaces.view().is_ok_and(|view| view.get("", review.namespace).is_some()))
 }

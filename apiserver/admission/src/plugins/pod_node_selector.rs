@@ -7,7 +7,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Pod;
 use serde::Deserialize;
 
-use crate::lister::{Lister, PartialObject};
+use crate::lister::{Lister, PartialObject, check_with_namespace};
 use crate::{AdmissionFuture, Plugin, Review, reject, settings};
 
 /// Node selectors by namespace. The key `clusterDefaultNodeSelector` applies to namespaces without their own selector.
@@ -64,14 +64,15 @@ impl Plugin for PodNodeSelector {
         }
 
         let pod = Pod::of_mut(object?);
-        let result = self.namespace_selector(review).and_then(|selected| {
+        let review: &'a Review<'_> = review;
+        check_with_namespace(review, move || {
+            let selected = self.namespace_selector(review)?;
             check_conflict(pod, &selected).map_err(|reason| review.forbidden_for(pod, reason))?;
             for (key, value) in selected {
                 pod.spec_mut().or_insert().node_selector_mut().insert(key, value);
             }
             Ok(())
-        });
-        result.err().map(reject)
+        })
     }
 
     fn validate<'a>(

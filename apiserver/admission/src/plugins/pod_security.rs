@@ -22,7 +22,8 @@ use kuorum_schema::value::name::{JOB_TEMPLATE, SPEC, TEMPLATE};
 
 use self::config::Exemptions;
 use self::policy::{EnforceChange, LabelError, LevelVersion, PREFIX, Pod, Policy, evaluate};
-use crate::{AdmissionFuture, Operation, Plugin, Review, reject};
+use crate::lister::check_with_namespace;
+use crate::{AdmissionFuture, Operation, Plugin, Review};
 
 const EXEMPTIONS_METRIC: &str = "pod_security_exemptions_total";
 
@@ -87,18 +88,17 @@ impl Plugin for PodSecurity {
             return Some(Box::pin(self.validate_namespace(review, object?, old)));
         }
 
-        let result = if review.is_kind("", "Pod") {
-            self.validate_pod(review, object?, old)
-        } else if review.subresource.is_empty() {
-            let descriptor = &review.kind.descriptor;
-            let (.., path) = TEMPLATES
-                .iter()
-                .find(|(group, kind, _)| (*group, *kind) == (descriptor.group, descriptor.kind))?;
-            self.validate_pod_template(review, path.iter().fold(object?, |parent, field| &parent[field]))
-        } else {
-            Ok(())
-        };
-        result.err().map(reject)
+        let object = object?;
+        if review.is_kind("", "Pod") {
+            return check_with_namespace(review, move || self.validate_pod(review, object, old));
+        }
+        if !review.subresource.is_empty() {
+            return None;
+        }
+
+        let (.., path) = TEMPLATES.iter().find(|(group, kind, _)| review.is_kind(group, kind))?;
+        let template = path.iter().fold(object, |parent, field| &parent[field]);
+        check_with_namespace(review, move || self.validate_pod_template(review, template))
     }
 }
 

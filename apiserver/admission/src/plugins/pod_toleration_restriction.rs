@@ -12,7 +12,7 @@ use kuorum_schema::features::Features;
 use kuorum_schema::{Value, object};
 use serde::Deserialize;
 
-use crate::lister::{Lister, PartialObject};
+use crate::lister::{Lister, PartialObject, check_with_namespace};
 use crate::tolerations::{implies, merge};
 use crate::{AdmissionFuture, Operation, Plugin, Review, reject, settings};
 
@@ -102,17 +102,18 @@ impl Plugin for PodTolerationRestriction {
         }
 
         let pod = Pod::of_mut(object?);
-        let mut added = Vec::new();
-        if review.operation == Operation::Create {
-            match namespace_tolerations(review, DEFAULT_ANNOTATION) {
-                Ok(from_namespace) => added = from_namespace.unwrap_or_else(|| self.default.clone()),
-                Err(error) => return Some(reject(error)),
-            }
-        }
+        let review: &'a Review<'_> = review;
+        check_with_namespace(review, move || {
+            let added = if review.operation == Operation::Create {
+                namespace_tolerations(review, DEFAULT_ANNOTATION)?.unwrap_or_else(|| self.default.clone())
+            } else {
+                Vec::new()
+            };
 
-        add_tolerations(pod, added, review.request.app.features());
-        // As in kube-apiserver, the pod is rejected before later plugins and webhooks see it.
-        self.check_allowed(review, pod).err().map(reject)
+            add_tolerations(pod, added, review.request.app.features());
+            // As in kube-apiserver, the pod is rejected before later plugins and webhooks see it.
+            self.check_allowed(review, pod)
+        })
     }
 
     fn validate<'a>(

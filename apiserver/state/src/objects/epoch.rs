@@ -50,8 +50,6 @@ impl AdmissionEpoch {
 
         if kind.descriptor.configures_admission {
             transaction.add(PreconditionReason::Admission, bump());
-            // Otherwise the next write on this front-end would conflict and call its webhooks twice.
-            transaction.wait_for_caches();
         }
     }
 

@@ -21,7 +21,7 @@
 //! |---|---|---|
 //! | `Initial` | the cache has never seen a configuration change | checks it only if the object needs a fence |
 //! | `Revision` | the cache has seen one | fences, and conflicts if the epoch has changed |
-//! | `Fenced` | the previous attempt has conflicted on the epoch | accepts it |
+//! | `Fenced` | it is a dry run, or the previous attempt has conflicted on the epoch | accepts it |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +32,7 @@ use kuorum_diagnostics::steps::Step;
 use kuorum_schema::request::Limit;
 
 use super::epoch::AdmissionEpoch;
+use super::guard_inputs::is_read_by_guards;
 use super::transaction::{AttemptError, PreconditionReason, Transaction};
 use super::{CurrentObject, ObjectStorage};
 use crate::app::key_locks::{HOLD_TIME_MAX, KeyLockGuard};
@@ -110,7 +111,12 @@ impl<'a> Observed<'a> {
         Ok(Observed { object, certainty: Certainty::Confirmed, ..self.clone() })
     }
 
-    /// Confirms a result that was reached without a commit, such as a rejection or a dry run. Fails with a conflict
+    /// Begins a dry run with a fence. No commit will check what it reads, so all of that must be current.
+    pub async fn for_dry_run(&self) -> Result<Self, ApiError> {
+        Ok(Observed { epoch: AdmissionEpoch::Fenced, ..self.refreshed().await? })
+    }
+
+    /// Confirms a result that was reached without a commit, such as a rejection or a no-op. Fails with a conflict
     /// if the object or the admission epoch turns out to be outdated. The module's tables show when each is checked.
     pub async fn confirm(&self) -> Result<(), AttemptError> {
         let is_confirmed = self.certainty == Certainty::Confirmed;
@@ -128,7 +134,7 @@ impl<'a> Observed<'a> {
     }
 
     /// Fails with a conflict if the attempt may have used outdated webhooks or policies. Must be called after a fence.
-    pub async fn check_epoch(&self) -> Result<(), AttemptError> {
+    async fn check_epoch(&self) -> Result<(), AttemptError> {
         if self.epoch == AdmissionEpoch::Fenced || self.epoch == AdmissionEpoch::current(self.objects.request).await? {
             return Ok(());
         }
@@ -138,7 +144,11 @@ impl<'a> Observed<'a> {
     /// Starts a transaction that only commits if the observed state is still current.
     pub fn transaction(&self, key: String) -> Transaction {
         let mut transaction = Transaction::for_object(key, self.revision());
-        self.epoch.add_to(self.objects.request.kind, &mut transaction);
+        let kind = self.objects.request.kind;
+        self.epoch.add_to(kind, &mut transaction);
+        if is_read_by_guards(kind) {
+            transaction.wait_for_caches();
+        }
         if let Some(lock) = &self.lock {
             // The next writer starts from the cache, so the lock is held until the cache has this write.
             transaction.hold_lock(lock.clone());
@@ -248,6 +258,7 @@ where
     F: Future<Output = Result<T, AttemptError>>,
 {
     let mut last_conflict = PreconditionReason::Object;
+    let mut is_fenced = observed.epoch == AdmissionEpoch::Fenced;
     let mut attempts = 0;
     if observed.certainty == Certainty::Unread {
         observed = observed.refreshed().await?;
@@ -256,12 +267,13 @@ where
     observed.await_own_write().await;
     observed.yield_to_queue().await;
     while attempts < ATTEMPTS_MAX {
-        observed.epoch = match last_conflict {
-            // `recover` has just fenced, so this one attempt need not compare the epoch. A later one must, because a
-            // raise of the Kubernetes version changes the epoch too. A front-end that has missed the raise could
-            // otherwise get an object of the new version from a conflict, and overwrite it.
-            PreconditionReason::Admission => AdmissionEpoch::Fenced,
-            _ => AdmissionEpoch::current(observed.objects.request).await?,
+        // An attempt that follows a fence need not compare the epoch. A later one must, because a raise of the
+        // Kubernetes version changes the epoch too. A front-end that has missed the raise could otherwise get an object
+        // of the new version from a conflict, and overwrite it.
+        observed.epoch = if is_fenced {
+            AdmissionEpoch::Fenced
+        } else {
+            AdmissionEpoch::current(observed.objects.request).await?
         };
 
         let failure = match attempt(observed.clone()).await {
@@ -293,6 +305,7 @@ where
         tracing::debug!(key = observed.key(), precondition = ?reason, attempts, "a write has conflicted; retrying");
         let _step = Step::Conflicts.begin();
         last_conflict = reason;
+        is_fenced = reason == PreconditionReason::Admission;
         observed = observed.recover(reason, current).await?;
     }
 

@@ -1,6 +1,7 @@
 //! The transaction of one write. Each precondition carries a reason, which is reported when it fails.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use kuorum_apiserver_http::status::ApiError;
@@ -16,6 +17,9 @@ use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLockGuard;
 use crate::context::ResourceRequest;
 use crate::loopback::Loopback;
+
+/// How long a committed write waits for its event. If the caches lag by more, the client should still learn of its success.
+const CACHES_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The purpose of a precondition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +99,7 @@ impl Transaction {
         self.locks.push(lock);
     }
 
-    /// Makes the commit wait until this front-end's caches reflect it.
+    /// Makes the commit wait, within a bound, until this front-end's caches reflect it.
     pub fn wait_for_caches(&mut self) {
         self.waits_for_caches = true;
     }
@@ -155,7 +159,8 @@ impl Transaction {
 
             let revision = committed_revision(outcome, &reasons, span)?;
             if waits_for_caches {
-                store.wait_for_revision(revision, deadline).await;
+                let until = deadline.min(tokio::time::Instant::now() + CACHES_WAIT_MAX);
+                store.wait_for_revision(revision, until).await;
             }
 
             // The response need not wait for the caches, but the next writer of the object must.
@@ -210,7 +215,6 @@ mod tests {
     use kuorum_cache_testing::InMemory;
 
     use super::*;
-    use std::time::Duration;
 
     #[tokio::test]
     async fn a_conflict_names_the_reason_of_its_precondition() {
