@@ -22,6 +22,7 @@ pub(crate) const COMPONENT: &str = "ipallocator-repair-controller";
 
 struct AddressRepair {
     app: Arc<App>,
+    client: Client,
     services: Resource,
     addresses: Resource,
 }
@@ -40,15 +41,17 @@ pub async fn run(app: Arc<App>) {
 
     let cleanup_queue = Queue::new("stale-ipaddresses");
     cleanup_queue.watch(&addresses, |change| change.key());
+    let client = Client::new(app.clone());
     let cleanup = stale::Cleanup {
         app: app.clone(),
+        client: client.clone(),
         services: services.clone(),
         addresses: addresses.clone(),
         repairs: queue.clone(),
     };
 
     let cleanup = Runner::new(cleanup_queue, cleanup);
-    let repair = Runner::new(queue, AddressRepair { app: app.clone(), services, addresses });
+    let repair = Runner::new(queue, AddressRepair { app: app.clone(), client, services, addresses });
     tokio::join!(repair.run(&app), cleanup.run(&app));
 }
 
@@ -75,7 +78,7 @@ impl Controller for AddressRepair {
         };
         let service = object.value();
 
-        let client = Client::new(self.app.clone()).requiring(Precondition::unchanged(&self.services, &object));
+        let client = self.client.clone().requiring(Precondition::unchanged(&self.services, &object));
         for address in self.missing_addresses(&object)? {
             client
                 .post(PATH, &allocations::ip_address_object(address, allocations::parent_ref(&service)))

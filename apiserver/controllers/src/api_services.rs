@@ -21,6 +21,8 @@ use kuorum_schema::{Value, object};
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 use crate::{ControllerError, caches, requests};
 
+/// The requests that upstream's controller sends at a time.
+const UPSTREAM_WORKERS: usize = 5;
 const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 /// Marks an APIService as managed by the server, either continuously (`true`) or only at startup (`onstart`).
 const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
@@ -103,7 +105,11 @@ pub async fn run(app: Arc<App>) {
     let queue = Queue::new("autoregister");
     queue.watch(&services, |change| change.key());
 
-    let controller = ApiServices { app: app.clone(), client: Client::new(app.clone()), services };
+    let controller = ApiServices {
+        app: app.clone(),
+        client: Client::new(app.clone()).with_workers(UPSTREAM_WORKERS),
+        services,
+    };
     Runner::new(queue, controller).run(&app).await;
 }
 

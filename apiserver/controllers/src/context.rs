@@ -29,9 +29,26 @@ impl Context {
     /// Returns a client for a service account in `kube-system`. Its writes fail once another front-end leads.
     pub fn client(&self, service_account: &str) -> Client {
         self.client_as(controller_user(service_account))
+            .with_workers(upstream_workers(service_account))
     }
 
     pub fn client_as(&self, user: User) -> Client {
         Client::acting_as(self.app.clone(), user).in_term(self.term.clone())
+    }
+}
+
+/// Returns how many requests kube-controller-manager's controller sends at a time by default.
+fn upstream_workers(service_account: &str) -> usize {
+    match service_account {
+        // Upstream's pod collector has only the limit of 20 requests a second.
+        "generic-garbage-collector" | "pod-garbage-collector" => 20,
+        "namespace-controller" => 10,
+        "clusterrole-aggregation-controller"
+        | "resourcequota-controller"
+        | "service-cidrs-controller"
+        | "ttl-after-finished-controller"
+        | "validatingadmissionpolicy-status-controller" => 5,
+        // That includes the storage migrator, whose upstream counterpart rewrites a resource one object at a time.
+        _ => 1,
     }
 }

@@ -26,6 +26,8 @@ use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 use crate::{ControllerError, caches, requests};
 use names::{NameIndex, SyncState};
 
+/// The requests that upstream's controller sends at a time.
+const UPSTREAM_WORKERS: usize = 5;
 const PATH: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// The status transitions of a new CRD: API approval, accepted names and `Established`.
 const STEPS_MAX: usize = 3;
@@ -49,7 +51,7 @@ pub async fn run(app: Arc<App>) {
 
     let controller = CrdController {
         app: app.clone(),
-        client: Client::new(app.clone()),
+        client: Client::new(app.clone()).with_workers(UPSTREAM_WORKERS),
         crds,
         names,
     };

@@ -24,12 +24,15 @@ use super::api_services::{Availability, update_availability};
 use crate::ControllerError;
 use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
 
+/// The requests that upstream's controller sends at a time.
+const UPSTREAM_WORKERS: usize = 5;
 /// Attempts per check, so that a single failing replica does not make the APIService unavailable.
 const ATTEMPTS: usize = 5;
 const INTERVAL: Duration = Duration::from_secs(30);
 
 struct AvailabilityController {
     app: Arc<App>,
+    client: Client,
     api_services: Resource,
     /// The names of the APIServices that have passed their last check.
     available: Mutex<HashSet<String>>,
@@ -59,7 +62,12 @@ pub async fn run(app: Arc<App>) {
         });
     }
 
-    let controller = AvailabilityController { app: app.clone(), api_services, available: Mutex::default() };
+    let controller = AvailabilityController {
+        app: app.clone(),
+        client: Client::new(app.clone()).with_workers(UPSTREAM_WORKERS),
+        api_services,
+        available: Mutex::default(),
+    };
     Runner::new(queue, controller).run(&app).await;
 }
 
@@ -153,7 +161,7 @@ impl AvailabilityController {
         let object = object
             .filter(|object| object[APIService::SPEC] == extension.spec)
             .ok_or(ControllerError::Modified)?;
-        Ok(update_availability(&Client::new(self.app.clone()), object, availability).await?)
+        Ok(update_availability(&self.client, object, availability).await?)
     }
 }
 

@@ -24,6 +24,8 @@ use crate::context::{Built, Context};
 use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
 use crate::{ControllerError, caches, requests};
 
+/// The requests that upstream's controller sends at a time.
+const UPSTREAM_WORKERS: usize = 5;
 const SECRET_TYPE: &str = "kubernetes.io/service-account-token";
 
 struct TokenController {
@@ -64,6 +66,7 @@ pub fn build(context: &Context) -> Built {
         name: "system:kube-controller-manager".to_owned(),
         ..User::loopback()
     });
+    let client = client.with_workers(UPSTREAM_WORKERS);
     let ca = CaFile::load(&app)?;
     Ok(vec![Runner::new(queue, TokenController { app, client, secrets, accounts, ca })])
 }

@@ -179,15 +179,10 @@ pub struct Config {
     /// Timeout for requests other than long-running ones, such as watch and exec.
     #[arg(long, value_name = "DURATION", default_value = "1m0s", value_parser = parse_duration, help_heading = "Request limits")]
     pub request_timeout: Duration,
-    /// Most objects that one request for a collection deletes at a time.
-    #[arg(
-        long,
-        value_name = "N",
-        default_value_t = 32,
-        allow_negative_numbers = true,
-        help_heading = "Request limits"
-    )]
-    pub delete_collection_workers: i64,
+    /// Most objects that one request for a collection deletes at a time. Defaults to 32, or to 1 for objects whose
+    /// deletion calls a webhook.
+    #[arg(long, value_name = "N", allow_negative_numbers = true, help_heading = "Request limits")]
+    pub delete_collection_workers: Option<i64>,
     /// Minimum duration in seconds of a watch that sets no timeout; it ends after up to twice this time. 0 means one
     /// day.
     #[arg(long, default_value_t = 1800, help_heading = "Request limits")]

@@ -116,6 +116,12 @@ pub(crate) fn list(api: &dyn Api, resource: &str, visit: impl FnMut(&Value)) -> 
     list_in(api, &ObjectId::new(resource, "", ""), "v1", visit)
 }
 
+/// Like [`list`], and returns the code of the last response.
+pub(crate) fn try_list(api: &dyn Api, resource: &str, visit: impl FnMut(&Value)) -> Result<StatusCode> {
+    let location = Location::new(&ObjectId::new(resource, "", ""), "v1");
+    pages(&location, PAGE_SIZE, |path| api.call(Method::GET, path, None), visit)
+}
+
 /// Like [`list`], for the resource and the namespace of `scope`.
 pub(crate) fn list_in(api: &dyn Api, scope: &ObjectId, version: &str, visit: impl FnMut(&Value)) -> Result<()> {
     pages(&Location::new(scope, version), PAGE_SIZE, |path| api.call(Method::GET, path, None), visit).map(drop)

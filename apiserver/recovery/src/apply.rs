@@ -3,6 +3,7 @@
 
 mod admission;
 mod finish;
+mod webhook_turns;
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PersistentVolume, Service};
 
+use self::webhook_turns::WebhookTurns;
 use crate::api::{Api, Location, Response, concurrently};
 use crate::error::Result;
 use crate::manifest::{self, Uids};
@@ -70,7 +72,9 @@ impl Plan {
         uids.extend(existing.map(|(old, new)| (old.to_owned(), new.to_owned())));
 
         for steps in self.steps.chunk_by(|a, b| a.place.wave == b.place.wave) {
-            let wave = Wave::new(api, self.options, &uids, &failed);
+            // An earlier wave may have recovered webhooks.
+            let api = WebhookTurns::new(api);
+            let wave = Wave::new(&api, self.options, &uids, &failed);
             let mut results = concurrently(steps, |step| wave.take(step, Addresses::Keep));
             // Only now may a Service get a new address, which could otherwise be the former one of the next Service.
             for (step, result) in steps.iter().zip(&mut results) {
@@ -90,7 +94,8 @@ impl Plan {
             }
         }
 
-        let wave = Wave::new(api, self.options, &uids, &failed);
+        let api = WebhookTurns::new(api);
+        let wave = Wave::new(&api, self.options, &uids, &failed);
         let pending = self.steps.iter().zip(&mut outcomes).filter(|(step, outcome)| {
             let was_written = matches!(outcome.action, Action::Create | Action::Overwrite | Action::Patch);
             step.finishes_last() && outcome.uid.is_some() && (was_written || step.is_unfinished)

@@ -71,5 +71,6 @@ async fn authenticate(request: &Arc<ReceivedRequest>) -> Result<Request, ApiErro
         received: request.clone(),
         user: caller.user.clone(),
         deadline,
+        collection_worker: None,
     })
 }

@@ -72,7 +72,9 @@ pub async fn delete_one(
     retry(observed, |observed| async move {
         let current = &observed.existing().await?;
         check_preconditions(request.kind, name, current, options)?;
-        let decision = decide(request.kind, &current.value, options, unix_now());
+        let decide_at = |time| decide(request.kind, &current.value, options, time);
+        let decided_at = unix_now();
+        let mut decision = decide_at(decided_at);
 
         // Admission sees the effective grace period, except in a deletecollection.
         let grace_period_seconds = if request.info.verb == Verb::DeleteCollection {
@@ -83,6 +85,11 @@ pub async fn delete_one(
         let options = &DeleteOptions { grace_period_seconds, ..options.clone() };
         if decision != DeleteDecision::Pending {
             run_admission(request, admission, &current.value, options).await?;
+        }
+        // A grace period begins after admission, which may have waited for a worker and for webhooks.
+        let admitted_at = unix_now();
+        if admitted_at != decided_at {
+            decision = decide_at(admitted_at);
         }
 
         let transaction = observed.transaction(objects.key_in(namespace, name));

@@ -10,10 +10,11 @@ use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_overload::cpu_isolation;
-use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_apiserver_state::context::{Request, ResourceRequest};
 use kuorum_apiserver_state::loopback::Loopback;
 use kuorum_apiserver_state::objects::ObjectStorage;
 use kuorum_apiserver_state::response::api_response;
+use kuorum_apiserver_state::workers::Workers;
 use kuorum_cache::Object;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
@@ -23,6 +24,9 @@ use super::list::token::ContinueToken;
 use super::list::{Page, Query, response};
 use super::{delete, list};
 
+/// The defaults of `--delete-collection-workers`. Upstream's is 1 for all objects.
+const WORKERS_DEFAULT: usize = 32;
+const WEBHOOK_WORKERS_DEFAULT: usize = 1;
 /// One more object is deleted at a time after each so many. A small collection thus goes in the order of its names, and
 /// stops at the first error, as under kube-apiserver's default.
 const OBJECTS_PER_WORKER: usize = 8;
@@ -54,8 +58,12 @@ pub async fn delete_collection(
     }
 
     let is_continued = !list_options.continue_token.is_empty();
+    let configured = request.app.config.delete_collection_workers;
+    let workers = configured.map(|count| usize::try_from(count).unwrap_or(1));
     let mut deletion = Deletion {
         objects: &objects,
+        workers: workers.unwrap_or(WORKERS_DEFAULT),
+        webhook_workers: Workers::new(workers.unwrap_or(WEBHOOK_WORKERS_DEFAULT)),
         admission,
         options: &options,
         is_continued,
@@ -98,6 +106,8 @@ async fn later_page(request: &ResourceRequest<'_>, query: &Query, token: Continu
 
 struct Deletion<'a> {
     objects: &'a ObjectStorage<'a>,
+    workers: usize,
+    webhook_workers: Workers,
     admission: &'a Chain,
     options: &'a DeleteOptions,
     /// Whether the client deletes in pages, and this is not the first. It then gets all workers from the start.
@@ -120,8 +130,12 @@ impl Deletion<'_> {
                 running.push(self.delete(object).map(move |outcome| (outcome, bytes)));
             }
 
-            // After an error, the others are awaited, so that none is deleted after the response.
+            // After an error, the others are awaited, so that none is deleted after the response. Those that have yet
+            // to call a webhook give up.
             let Some((of_object, bytes)) = running.next().await else { break };
+            if of_object.is_err() {
+                self.webhook_workers.stop();
+            }
             outcome = outcome.and(of_object);
             running_bytes -= bytes;
             deleted += 1;
@@ -135,8 +149,7 @@ impl Deletion<'_> {
     /// Whether another deletion may begin beside the `running` ones. With it, their objects would have these `bytes`.
     fn has_room(&self, deleted: usize, running: usize, bytes: usize) -> bool {
         let app = self.objects.request.app;
-        let has_worker = (running as i64) < app.config.delete_collection_workers
-            && (self.is_continued || running <= deleted / OBJECTS_PER_WORKER);
+        let has_worker = running < self.workers && (self.is_continued || running <= deleted / OBJECTS_PER_WORKER);
         let pool_quarter = || app.store.memory_shares().pool_quarter(app.store.memory_usage().heap);
         running == 0 || (has_worker && bytes * DECODED_FACTOR <= pool_quarter())
     }
@@ -148,9 +161,14 @@ impl Deletion<'_> {
             options.uid = Some(object_meta(&object.value()).uid().to_owned());
         }
 
+        let collection_worker = Some(self.webhook_workers.claim());
+        let base = Request { collection_worker, ..self.objects.request.base.clone() };
+        let request = ResourceRequest { base: &base, ..*self.objects.request };
+        let objects = self.objects.for_copy(&request);
+
         // A dry run, or an object that is being deleted already, does not wait for the store.
         cpu_isolation::checkpoint().await;
-        match delete::delete_one(self.objects, self.admission, object.namespace(), object.name(), &options).await {
+        match delete::delete_one(&objects, self.admission, object.namespace(), object.name(), &options).await {
             Ok(_) => Ok(()),
             // The object was deleted concurrently.
             Err(error) if error.code() == StatusCode::NOT_FOUND => Ok(()),

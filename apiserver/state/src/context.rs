@@ -42,6 +42,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::app::App;
 use crate::request_record::RequestRecord;
+use crate::workers::WorkerClaim;
 
 /// A request before authentication, with the warnings, annotations and headers that layers collect for it.
 pub struct ReceivedRequest {
@@ -178,6 +179,8 @@ pub struct Request {
     pub received: Arc<ReceivedRequest>,
     pub user: Arc<User>,
     pub deadline: Instant,
+    /// Set in the copy that deletes one object of a collection.
+    pub collection_worker: Option<Arc<WorkerClaim>>,
 }
 
 impl Request {
@@ -264,6 +267,20 @@ impl Request {
                 1,
             )
         })
+    }
+
+    /// Must precede each call of a webhook, and the measurement of its latency. It waits only if the server itself runs
+    /// this work beside others: see [`workers`](crate::workers).
+    pub async fn take_workers(&self) -> Result<(), Undecided> {
+        if let Some(claim) = &self.collection_worker {
+            let taken = Box::pin(timeout_at(self.deadline, claim.take())).await;
+            taken.unwrap_or(Err(Undecided::Deadline))?;
+        }
+        // A controller's request gives up early, because a call that began near the deadline would be wasted.
+        if let Some(claim) = self.parts().extensions.get::<Arc<WorkerClaim>>() {
+            Box::pin(claim.take_by(queue_deadline(self.deadline))).await?;
+        }
+        Ok(())
     }
 
     /// Runs the authorizers for this request, or for a further permission that it needs or asks about.

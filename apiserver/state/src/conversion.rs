@@ -149,6 +149,8 @@ pub async fn convert_all(
     while missing.len() > 0 {
         let webhook = review::webhook_for(kind);
         request.release_seats();
+        // Other requests must not wait for the lock while its holder waits for a worker.
+        request.take_workers().await?;
 
         // Many watchers receive an event at once. One calls the webhook, and the others find the cached result.
         let lock = tokio::time::timeout_at(deadline, webhook.lock.lock()).await;

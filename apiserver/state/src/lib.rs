@@ -7,6 +7,7 @@ pub mod clock;
 pub mod index;
 pub mod last_change;
 pub mod tasks;
+pub mod workers;
 
 // Components of the server state
 pub mod audit_setup;

@@ -17,6 +17,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::Status;
 
 use crate::app::App;
+use crate::workers::{WorkerClaim, Workers};
 
 /// A non-2xx response to a loopback request.
 #[derive(Debug, thiserror::Error)]
@@ -90,6 +91,7 @@ pub struct Client {
     extensions: Extensions,
     term: Term,
     preconditions: Vec<Precondition>,
+    workers: Workers,
 }
 
 impl Client {
@@ -105,7 +107,21 @@ impl Client {
             extensions: Extensions::new(),
             term: Term::default(),
             preconditions: Vec::new(),
+            workers: Workers::new(1),
         }
+    }
+
+    /// Lets `count` requests of this client and its clones call webhooks at a time, instead of one.
+    pub fn with_workers(self, count: usize) -> Self {
+        Client { workers: Workers::new(count), ..self }
+    }
+
+    /// Runs a write to an extension API server on one of the workers, because that server may call webhooks too.
+    pub async fn on_worker<T>(&self, write: impl Future<Output = T>) -> T {
+        let claim = self.workers.claim();
+        // A client's workers are never stopped.
+        let _ = claim.take().await;
+        write.await
     }
 
     /// Lets a write take effect only in the term in which it was sent.
@@ -160,6 +176,24 @@ impl Client {
         content_type: &'static str,
         body: Option<&Value>,
     ) -> Result<Value, LoopbackError> {
+        let claim = self.workers.claim();
+        let send = || self.send_once(method.clone(), path, content_type, body, claim.clone());
+        match send().await {
+            // The rest of the wait for a worker is outside of a request, where no deadline runs.
+            Err(error) if claim.has_given_up() => claim.take().await.map_err(|_| error)?,
+            response => return response,
+        }
+        send().await
+    }
+
+    async fn send_once(
+        &self,
+        method: Method,
+        path: &str,
+        content_type: &'static str,
+        body: Option<&Value>,
+        claim: Arc<WorkerClaim>,
+    ) -> Result<Value, LoopbackError> {
         let error = |code: u16, message: String| LoopbackError {
             method: method.clone(),
             path: path.to_owned(),
@@ -176,6 +210,7 @@ impl Client {
             .header(http::header::CONTENT_TYPE, content_type)
             .header(http::header::USER_AGENT, format!("kube-apiserver/{}", self.app.features().release().tag()))
             .extension(Loopback { preconditions })
+            .extension(claim)
             .body(Payload::from(payload))
             .map_err(|e| error(400, e.to_string()))?;
         request.extensions_mut().extend(self.extensions.clone());

@@ -82,6 +82,15 @@ impl<'a> ObjectStorage<'a> {
         })
     }
 
+    /// Returns the same storage for a copy of the request.
+    pub fn for_copy<'c>(&self, request: &'c ResourceRequest<'c>) -> ObjectStorage<'c> {
+        ObjectStorage {
+            request,
+            resource: self.resource.clone(),
+            stored: self.stored.clone(),
+        }
+    }
+
     /// Whether the requested version is the storage version.
     pub fn is_storage_version(&self) -> bool {
         Arc::ptr_eq(&self.stored, self.request.kind)

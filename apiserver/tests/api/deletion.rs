@@ -220,7 +220,7 @@ async fn pvc_is_protected_while_a_pod_uses_it() {
 #[tokio::test(start_paused = true)]
 async fn a_collection_is_deleted_in_as_many_rounds_as_its_workers_need() {
     const COMMIT: Duration = Duration::from_millis(10);
-    for (delete_collection_workers, expected_rounds) in [(1, 600..610), (32, 30..60)] {
+    for (delete_collection_workers, expected_rounds) in [(Some(1), 600..610), (None, 30..60)] {
         let server = Server::with_config(Config { delete_collection_workers, ..Config::default() }).await;
         for number in 0..600 {
             server.post(CONFIG_MAPS, &config_map(&format!("c{number}"))).await.is(201);
@@ -230,7 +230,7 @@ async fn a_collection_is_deleted_in_as_many_rounds_as_its_workers_need() {
         let started = Instant::now();
         server.delete(CONFIG_MAPS).await.is(200);
         let rounds = started.elapsed().as_millis() / COMMIT.as_millis();
-        assert!(expected_rounds.contains(&rounds), "{rounds} rounds with {delete_collection_workers} workers");
+        assert!(expected_rounds.contains(&rounds), "{rounds} rounds with {delete_collection_workers:?} workers");
         assert_eq!(server.get(CONFIG_MAPS).await.json()["items"], json!([]));
     }
 }

@@ -83,6 +83,7 @@ mod unverifiable_credentials;
 mod versions;
 mod watch_compression;
 mod webhook_calls;
+mod webhook_concurrency;
 mod workloads;
 mod write_permissions;
 mod zpages;

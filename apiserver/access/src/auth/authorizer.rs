@@ -40,6 +40,8 @@ pub struct Authorization {
     features: Arc<OnceLock<Features>>,
     /// The non-webhook modes, which cannot change after startup.
     static_modes: Vec<&'static str>,
+    /// Whether there is a webhook, or a configuration file that could gain one.
+    pub may_call_webhook: bool,
     file: WatchedFiles,
     pub metrics: AuthorizationMetrics,
 }
@@ -68,6 +70,7 @@ impl Authorization {
             rbac_sources: Vec::new(),
             features,
             static_modes: static_modes(&modes),
+            may_call_webhook: path.is_some() || modes.iter().any(|mode| mode.name() == "Webhook"),
             file,
             metrics: Default::default(),
         })

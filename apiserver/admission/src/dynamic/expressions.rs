@@ -168,6 +168,9 @@ async fn authorize(review: &Review<'_>, check: &AuthorizationCheck) -> Result<De
         },
     };
 
+    if review.request.app.authorization.may_call_webhook {
+        review.request.base.take_workers().await?;
+    }
     Ok(match review.request.base.authorize(&attributes).await? {
         authorizer::Decision::Allow(reason) => Decision { allowed: true, reason: reason.to_string(), error: None },
         authorizer::Decision::Deny(denial) | authorizer::Decision::NoOpinion(denial) => {

@@ -212,6 +212,7 @@ impl Hook {
     /// Calls the webhook, applies its failure policy and records metrics.
     pub async fn invoke(&self, review: &Review<'_>, versioned: &VersionedRequest) -> Result<WebhookOutcome, ApiError> {
         let name = &self.name;
+        review.request.base.take_workers().await?;
         let started = Instant::now();
         if review.dry_run && !self.supports_dry_run {
             return Err(ApiError::bad_request(format!("admission webhook {name:?} does not support dry run")));

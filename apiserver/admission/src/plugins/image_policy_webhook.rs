@@ -142,6 +142,7 @@ impl ImagePolicyWebhook {
             "apiVersion": "imagepolicy.k8s.io/v1alpha1", "kind": "ImageReview",
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"allowed": false},
         });
+        review.request.base.take_workers().await?;
         let _step = Step::Call(Dependency::ImagePolicyWebhook).begin();
         self.client
             .review(&review.user.name, &image_review, TIMEOUT, self.backoff)

@@ -21,6 +21,7 @@ use crate::{caches, requests};
 
 pub struct Cleanup {
     pub app: Arc<App>,
+    pub client: Client,
     pub services: Resource,
     pub addresses: Resource,
     /// The queue of the Services whose IPAddresses may be missing.
@@ -45,8 +46,7 @@ impl Controller for Cleanup {
             return Ok(Action::Done);
         };
 
-        let client = Client::new(self.app.clone());
-        requests::delete(&client, &format!("{PATH}/{}", escape_segment(name)), &address).await?;
+        requests::delete(&self.client, &format!("{PATH}/{}", escape_segment(name)), &address).await?;
         tracing::warn!("{message}");
 
         // The deleted IPAddress may have stood in the place of another Service's. One resync serves many deletions.
@@ -54,7 +54,7 @@ impl Controller for Cleanup {
         self.repairs.request_resync();
 
         let warning = Warning { component: COMPONENT, reason, message: &message };
-        warning.record(&client, &address).await;
+        warning.record(&self.client, &address).await;
         Ok(Action::Done)
     }
 }

@@ -231,10 +231,8 @@ impl GarbageCollector {
             Source::Extension(resource) => {
                 let user = &self.extensions.user;
                 let name = (item.namespace(), item.name());
-                resource
-                    .call(&self.app, user, method, name, Some(body))
-                    .await
-                    .map_err(ControllerError::Extension)
+                let write = resource.call(&self.app, user, method, name, Some(body));
+                self.client.on_worker(write).await.map_err(ControllerError::Extension)
             }
         }
     }

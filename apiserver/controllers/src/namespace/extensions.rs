@@ -65,10 +65,8 @@ impl NamespaceController {
 
         self.confirm(namespace).await?;
         for (name, options) in deletions {
-            match resource
-                .call(&self.app, &user, Method::DELETE, (namespace.name(), &name), Some(&options))
-                .await
-            {
+            let deletion = resource.call(&self.app, &user, Method::DELETE, (namespace.name(), &name), Some(&options));
+            match self.client.on_worker(deletion).await {
                 Err(error) if !error.is_not_served() => return Err(error.into()),
                 _ => {}
             }

@@ -2,7 +2,7 @@
 //!
 //! - Keys start in the order in which they were added. Adding a key that has not started yet changes nothing.
 //! - A key never runs twice at a time. If it is added while it runs, it runs again afterwards.
-//! - An attempt that is slow gives up its worker and goes on, so that a webhook that hangs holds up no other key.
+//! - An attempt that is slow gives up its worker and goes on, so that a key that hangs holds up no other.
 //! - The outcome of a key's latest attempt decides when it runs again, unless it is added before then.
 
 use std::collections::{BTreeMap, VecDeque};

@@ -73,6 +73,7 @@ pub async fn convert(
 ) -> Result<Vec<Value>, GuardError<ConversionError>> {
     let Some(first) = objects.first() else { return Ok(objects) };
     request.release_seats();
+    request.take_workers().await?;
     let started = Instant::now();
     let conversion = match webhook_for(to).call(request, to, &objects, deadline).await {
         Ok(converted) => validate_all(to, &objects, converted)
