@@ -5,6 +5,7 @@
 
 mod commit;
 mod permissions;
+pub mod removal;
 mod steps;
 
 use bytes::Bytes;

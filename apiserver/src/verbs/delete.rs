@@ -20,7 +20,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::{Value, Verb};
 
-use crate::services;
+use crate::write::removal::{is_store_full, remove};
 use decision::{DeleteDecision, decide};
 use options::DeleteOptions;
 
@@ -155,13 +155,13 @@ impl DeleteAttempt<'_> {
                 let json = objects.response_json(&current.value, &encoded, revision).await;
                 Some(json.map_err(AttemptError::Final)?)
             }
-            // Watchers see a pod terminating before it is deleted, even with a grace period of zero.
             DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked)) => {
                 let encoded = objects.encode_update(&marked, &current.object, None).await?;
-                let mut revision = self.update(&encoded, transaction).await?;
-                if !still_exists && !self.options.dry_run {
-                    revision = self.delete_marked(&marked, revision).await?;
-                }
+                let revision = if still_exists || self.options.dry_run {
+                    self.update(&encoded, transaction).await?
+                } else {
+                    self.mark_and_delete(&marked, &encoded, transaction).await?
+                };
 
                 let json = objects.response_json(&marked, &encoded, revision).await;
                 Some(json.map_err(AttemptError::Final)?)
@@ -184,9 +184,29 @@ impl DeleteAttempt<'_> {
         transaction.commit(self.objects.request).await
     }
 
-    /// Deletes the pod that this attempt has marked at `revision`. Webhooks and policies admit that as another
-    /// deletion.
-    async fn delete_marked(&self, marked: &Value, revision: u64) -> Result<u64, AttemptError> {
+    /// Watchers see a pod terminating before it is deleted, even with a grace period of zero. A full store takes no
+    /// mark, and deletions are what makes room in it, so the pod then goes without one.
+    async fn mark_and_delete(
+        &self,
+        marked: &Value,
+        encoded: &EncodedObject,
+        transaction: Transaction,
+    ) -> Result<u64, AttemptError> {
+        match self.update(encoded, transaction.clone()).await {
+            Err(error) if is_store_full(&error) => {
+                self.admit_marked(marked, self.current.object.revision()).await?;
+                self.delete_key(transaction).await
+            }
+            outcome => {
+                let revision = outcome?;
+                self.admit_marked(marked, revision).await.map_err(AttemptError::Final)?;
+                self.ensure_deleted(revision).await
+            }
+        }
+    }
+
+    /// Webhooks and policies admit the removal of a marked pod as another deletion.
+    async fn admit_marked(&self, marked: &Value, revision: u64) -> Result<(), ApiError> {
         // The built-in plugins have admitted this deletion already, and the mark does not change their decision.
         let is_matched = |admission: &&Chain| {
             let review = Review::new(self.objects.request, Operation::Delete, false);
@@ -195,11 +215,9 @@ impl DeleteAttempt<'_> {
         if let Some(admission) = self.admission.filter(is_matched) {
             let mut marked = marked.clone();
             object_meta_mut(&mut marked).resource_version_mut().set(revision.to_string());
-            run_admission(self.objects.request, admission, &marked, self.options)
-                .await
-                .map_err(AttemptError::Final)?;
+            run_admission(self.objects.request, admission, &marked, self.options).await?;
         }
-        self.ensure_deleted(revision).await
+        Ok(())
     }
 
     /// Deletes the pod that was marked at `revision`, unless another client, such as its kubelet, does so first. A new
@@ -221,11 +239,10 @@ impl DeleteAttempt<'_> {
 
     /// Returns the revision of the deletion.
     async fn delete_key(&self, transaction: Transaction) -> Result<u64, AttemptError> {
-        let request = self.objects.request;
         if self.options.dry_run {
             return self.confirmed_revision().await;
         }
-        services::release_and_delete(request, self.key(), &self.current.value, transaction).await
+        remove(self.objects, self.current, transaction).await
     }
 
     async fn confirmed_revision(&self) -> Result<u64, AttemptError> {

@@ -19,7 +19,7 @@ use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::value::name::{SPEC, STATUS};
 use kuorum_schema::{Value, codec};
 
-use super::{Draft, WriteIntent, WriteResult, empty_metadata_maps};
+use super::{Draft, WriteIntent, WriteResult, empty_metadata_maps, removal};
 use crate::services;
 
 /// How often one attempt builds its transaction again.
@@ -52,10 +52,9 @@ impl<'a> Draft<'a> {
         old: &CurrentObject,
         transaction: Transaction,
     ) -> Result<WriteResult, AttemptError> {
-        let request = self.write.request;
         let encoded = self.objects.encode(&self.object).await?;
         if !self.write.options.dry_run {
-            services::release_and_delete(request, self.key(), &old.value, transaction).await?;
+            removal::remove(self.objects, old, transaction).await?;
         }
         self.to_result(&encoded, old.object.revision()).await
     }

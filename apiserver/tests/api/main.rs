@@ -40,6 +40,7 @@ mod eviction;
 mod extension_discovery;
 mod fairness;
 mod formats;
+mod full_store;
 mod garbage_collection;
 mod gate_table;
 mod limits;

@@ -71,6 +71,7 @@ struct MemoryData {
     /// The events that are kept from the caches.
     held_events: Option<Vec<v1::Event>>,
     shares_revisions: bool,
+    is_full: bool,
     past_reads: PastReads,
     reads_in_flight: usize,
     is_unavailable: bool,
@@ -104,6 +105,11 @@ impl MemoryBackend {
     /// Acts like a member with this much left of its quota.
     pub fn set_quota(&self, room: Room) {
         self.caches.set_quota(room).expect(STORE_IS_ALIVE);
+    }
+
+    /// Refuses all puts from now on, as a store does under the alarm NOSPACE.
+    pub fn raise_no_space(&self) {
+        self.data.lock().is_full = true;
     }
 
     /// Acts like a member with this `--max-request-bytes`.
@@ -208,6 +214,10 @@ impl MemoryBackend {
         let (compares, ops) = txn.into_parts();
         if compares.len().max(ops.len()) > kuorum_proto::codec::TXN_OPS_MAX {
             return Err(StoreError::TooLarge("too many operations in one transaction".to_owned()));
+        }
+
+        if data.is_full && ops.iter().any(|op| matches!(op.op, Some(v1::op::Op::Put(_)))) {
+            return Err(StoreError::NoSpace("database space exceeded".to_owned()));
         }
 
         for (index, compare) in compares.iter().enumerate() {
