@@ -43,6 +43,7 @@ mod formats;
 mod full_store;
 mod garbage_collection;
 mod gate_table;
+mod held_behind;
 mod limits;
 mod loading;
 mod machinery_changes;
