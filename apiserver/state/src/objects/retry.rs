@@ -228,6 +228,11 @@ impl<'a> Observed<'a> {
 
     /// Prepares the next attempt after a precondition has failed on a key that now holds `current`.
     async fn recover(mut self, reason: PreconditionReason, current: Option<Arc<Object>>) -> Result<Self, ApiError> {
+        // The cache may still show an object that the store no longer has, and each attempt on that would conflict.
+        if current.is_none() && self.namespaced_name.is_some() {
+            return self.refreshed().await;
+        }
+
         match reason {
             PreconditionReason::Object => {
                 // The conflict has brought the current object, so no fence is needed.
