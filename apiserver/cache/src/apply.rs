@@ -13,6 +13,7 @@ use crate::key::resource_prefix;
 use crate::observer::Change;
 use crate::resource::{Contents, DecodedValue, Resource};
 use crate::snapshot::ResourceState;
+use crate::transform::Resolved;
 
 impl StoreInner {
     /// Applies whole transactions in revision order. Only one task may call this.
@@ -28,6 +29,7 @@ impl StoreInner {
             }
         }
 
+        let _applying = self.applying.lock();
         for (_, events) in by_resource {
             if let Some(resource) = events.first().and_then(|event| self.resource_for_key(&event.key)) {
                 resource.receive(&events);
@@ -81,19 +83,26 @@ impl Resource {
         let mut state = ResourceState::clone(&current);
         let mut changes = Vec::with_capacity(events.len());
 
-        // A change whose value is unreadable cannot be delivered. Watchers would miss it, so their watches must end.
+        // A change cannot be delivered if its new or its previous value is unreadable.
         let mut has_gap = false;
+        let mut resolved = Resolved::new();
         // A load reads at the member's revision, which can be ahead of the session. It then has some events already.
         let new = events.iter().filter(|event| event.revision > current.changed);
         let decoding = Decoding::start(self, new.map(|&event| event.clone()).collect());
         for (event, value) in decoding.events() {
             state.changed = event.revision;
 
-            let name = self.relative_key(&event.key);
+            let Some(name) = self.relative_key(&event.key) else { continue };
+            if (has_gap || current.omits_values) && contents.unreadable.get(name).is_some() {
+                resolved.insert(name.into());
+                has_gap = true;
+            }
+
             let after = match value {
                 Some(DecodedValue::Object(object)) => Some(object),
                 Some(DecodedValue::Unreadable(unreadable)) => {
-                    self.shared.unreadable.insert(*unreadable);
+                    contents.unreadable.insert(*unreadable);
+                    resolved.remove(name);
                     has_gap = true;
                     None
                 }
@@ -101,17 +110,12 @@ impl Resource {
                 None => None,
             };
 
-            let is_readable = after.is_some() || event.kind() == v1::event::Kind::Delete;
-            if is_readable && let Some(name) = name {
-                self.shared.unreadable.remove(name);
-            }
-
             // Watchers need the body even if the cache does not keep it, so the change then carries the whole object.
             let whole = if self.drops_bodies() { after.clone() } else { None };
             let after = after.map(|object| self.kept_part(object));
             let before = match &after {
                 Some(object) => state.insert(object.clone()),
-                None => name.and_then(|name| state.remove(name)),
+                None => state.remove(name),
             };
 
             if before.is_some() || after.is_some() {
@@ -120,7 +124,7 @@ impl Resource {
         }
 
         if has_gap {
-            self.publish_gap(contents, state, &changes);
+            self.publish_gap(contents, state, &changes, &resolved);
         } else {
             self.publish(contents, state, changes);
         }

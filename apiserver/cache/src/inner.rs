@@ -21,6 +21,8 @@ use crate::txn::CommitOutcome;
 pub(crate) struct StoreInner {
     pub context: Arc<Context>,
     pub resources: RwLock<HashMap<String, Resource>>,
+    /// Held while a batch of events is applied, which reaches the resources in no particular order.
+    pub applying: Mutex<()>,
     /// Factories for event handlers of every resource. Locked while a resource is added, so that it gets each once.
     pub handler_factories: Mutex<Vec<HandlerFactory>>,
     /// Signaled when a resource needs to be loaded separately.

@@ -1,7 +1,6 @@
 //! The objects of a resource at a past revision: from memory if possible, and otherwise from the store in batches.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -20,7 +19,7 @@ const BATCH_OBJECTS_MAX: usize = 512;
 pub(crate) const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Resource {
-    /// Returns all objects at `revision` if that needs no read of the store.
+    /// Returns the objects at `revision` if that needs no read of the store. See also [`Resource::is_complete`].
     pub fn snapshot_in_memory(&self, revision: u64) -> Result<Option<Snapshot>, SnapshotError> {
         Ok(self.existing_snapshot(revision)?.or_else(|| self.rewind(revision)))
     }
@@ -31,7 +30,10 @@ impl Resource {
             .await
             .map_err(|_| StoreError::Deadline)?;
 
-        if let Some(snapshot) = self.existing_snapshot(revision)? {
+        if let Some(snapshot) = self
+            .existing_snapshot(revision)?
+            .filter(|snapshot| !snapshot.state.omits_values)
+        {
             return Ok(snapshot);
         }
 
@@ -91,7 +93,7 @@ impl Resource {
     fn rewind(&self, revision: u64) -> Option<Snapshot> {
         // The state and the events are taken under the hub's lock, so that they belong together.
         let (mut state, events) = self.shared.hub.recent(|recent| {
-            if revision < recent.horizon() || self.shared.had_unreadable.load(Ordering::Relaxed) {
+            if revision < recent.horizon() {
                 return None;
             }
 

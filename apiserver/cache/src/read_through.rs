@@ -52,16 +52,15 @@ impl Resource {
 
     fn look_up_metadata(&self, namespace: &str, name: &str) -> Lookup {
         let Ok(view) = self.view() else { return Lookup::Unknown };
-        match view.peek(namespace, name) {
-            Some(object) => Lookup::Found(object),
-            // The key that decrypts the value may be on its way from a KMS plugin. An unload forgets such values.
-            None if self.unreadable(namespace, name).is_some() || !self.is_loaded() => Lookup::Unknown,
-            // The value may have been repaired between the two reads above.
-            None => view.peek(namespace, name).map_or(Lookup::Absent, Lookup::Found),
+        match view.try_peek(namespace, name) {
+            Ok(Some(object)) => Lookup::Found(object),
+            Ok(None) => Lookup::Absent,
+            // The key that decrypts the value may be on its way from a KMS plugin.
+            Err(_) => Lookup::Unknown,
         }
     }
 
-    /// Returns the current version of an object. Linearizable after a fence.
+    /// Returns the current version of an object. Linearizable after a fence. An unreadable one is an error.
     pub async fn read(
         &self,
         namespace: &str,
@@ -69,16 +68,23 @@ impl Resource {
         deadline: Instant,
     ) -> Result<Option<Arc<Object>>, StoreError> {
         match self.read_metadata(namespace, name, deadline).await? {
-            Some(evicted) if !evicted.has_body() => Box::pin(self.read_body(evicted.key(), deadline)).await,
+            Some(evicted) if !evicted.has_body() => Box::pin(self.read_body(&evicted, deadline)).await,
             found => Ok(found),
         }
     }
 
-    async fn read_body(&self, key: &str, deadline: Instant) -> Result<Option<Arc<Object>>, StoreError> {
+    async fn read_body(&self, evicted: &Object, deadline: Instant) -> Result<Option<Arc<Object>>, StoreError> {
         // The object is looked up again in a snapshot, whose revision is one at which the store has that version.
         let snapshot = self.view()?.snapshot();
-        let object = Vec::from_iter(snapshot.get(key).cloned());
-        Ok(self.load_bodies(&snapshot, object, deadline).await.map_err(transient)?.pop())
+        let Some(object) = snapshot.get(evicted.key()).cloned() else {
+            // It has just been deleted, or replaced by a value that cannot be read.
+            return self.read_object_from_store(evicted.namespace(), evicted.name(), deadline).await;
+        };
+        Ok(self
+            .load_bodies(&snapshot, vec![object], deadline)
+            .await
+            .map_err(transient)?
+            .pop())
     }
 
     /// Like [`Resource::read`], but the object may lack its [body](Object::has_body).
@@ -91,14 +97,7 @@ impl Resource {
         match self.look_up_metadata(namespace, name) {
             Lookup::Found(object) => Ok(Some(object)),
             Lookup::Absent => Ok(None),
-            Lookup::Unknown => match Box::pin(self.read_from_store(namespace, name, deadline)).await? {
-                Some(DecodedValue::Object(object)) => Ok(Some(object)),
-                // A cached resource knows its unreadable values, and the caller learns of them from `check_readable`.
-                Some(DecodedValue::Unreadable(value)) if self.contents().is_none() => {
-                    Err(value.error(&self.spec().prefix))
-                }
-                _ => Ok(None),
-            },
+            Lookup::Unknown => Box::pin(self.read_object_from_store(namespace, name, deadline)).await,
         }
     }
 
@@ -240,6 +239,19 @@ impl Resource {
     /// Returns whether there is an object in `namespaces`.
     pub async fn has_objects(&self, namespaces: Namespaces<'_>) -> Result<bool, StoreError> {
         Ok(!self.find(namespaces, "", 1, |_| true).await?.is_empty())
+    }
+
+    async fn read_object_from_store(
+        &self,
+        namespace: &str,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<Option<Arc<Object>>, StoreError> {
+        match self.read_from_store(namespace, name, deadline).await? {
+            Some(DecodedValue::Object(object)) => Ok(Some(object)),
+            Some(DecodedValue::Unreadable(value)) => Err(value.error(&self.spec().prefix)),
+            Some(DecodedValue::Foreign) | None => Ok(None),
+        }
     }
 
     async fn read_from_store(

@@ -23,7 +23,6 @@ use crate::policy::{CachePolicy, Evictable};
 use crate::resource_metrics::ResourceMetrics;
 use crate::shared_reads::SharedReads;
 use crate::snapshot::{ResourceState, Snapshot, SnapshotCursor, SnapshotError};
-use crate::transform::UnreadableSet;
 use crate::watch::{Batch, Hub, Revisions, WatchError};
 pub(crate) use contents::Contents;
 pub(crate) use decode::DecodedValue;
@@ -65,9 +64,10 @@ pub(crate) struct ResourceInner {
     /// Invariant: it is the memory of the objects that the observers know.
     subtotal: Subtotal,
     pub pins: Account,
-    pub unreadable: UnreadableSet,
-    /// Whether values were unreadable at the hub's last reset. The ring cannot tell since when they are repaired.
-    pub had_unreadable: AtomicBool,
+    /// Set if the encryption keys have changed, so that the unreadable values are worth another attempt.
+    pub needs_retry: AtomicBool,
+    /// Held while evicted values are read for such an attempt.
+    pub retrying: tokio::sync::Mutex<()>,
     /// The memory of the versions that have been replaced or deleted since the last load or compaction.
     pub freed_bytes: AtomicUsize,
     /// Held while bodies are evicted.
@@ -98,8 +98,8 @@ impl Resource {
             event_handlers: Observers::default(),
             subtotal: store.memory.objects.subtotal(),
             pins: store.pins.open_account(),
-            unreadable: UnreadableSet::default(),
-            had_unreadable: AtomicBool::new(false),
+            needs_retry: AtomicBool::new(false),
+            retrying: tokio::sync::Mutex::default(),
             residence: watch::Sender::new(Residence::Loading(None)),
             freed_bytes: AtomicUsize::new(0),
             evicting: tokio::sync::Mutex::default(),

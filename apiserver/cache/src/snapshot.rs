@@ -32,6 +32,8 @@ pub(crate) struct ResourceState {
     pub evicted_bytes: usize,
     /// Invariant: it is the sum of the objects' [`Object::json_len`].
     pub json_bytes: usize,
+    /// Whether the store has further values, which cannot be read.
+    pub omits_values: bool,
 }
 
 impl ResourceState {
@@ -44,6 +46,7 @@ impl ResourceState {
             changed,
             evicted_bytes,
             json_bytes,
+            omits_values: false,
         }
     }
 

@@ -92,9 +92,19 @@ impl Store {
         }
     }
 
-    /// Drops a resource's cache and ends its watches. The prefix can then be registered with other settings. The stored
-    /// data is unchanged.
+    /// Ends the watches of a resource, each once it has had the events up to the latest that any observer has seen, in
+    /// whichever resource. A watcher that takes minutes for them is cut off.
+    pub fn finish_watches(&self, prefix: &str) {
+        let _between_batches = self.inner.applying.lock();
+        if let Some(resource) = self.resource(prefix) {
+            resource.shared.hub.finish();
+        }
+    }
+
+    /// Drops a resource's cache, and ends its watches like [`Store::finish_watches`]. The prefix can then be registered
+    /// with other settings. The stored data is unchanged.
     pub fn unregister(&self, prefix: &str) {
+        let _between_batches = self.inner.applying.lock();
         let removed = self.inner.resources.write().remove(prefix);
         if let Some(resource) = removed {
             resource.unregister();
@@ -443,6 +453,14 @@ impl Store {
             .ok()
             .and_then(|reason| reason.clone())
             .unwrap_or_default()
+    }
+
+    /// Counts the unreadable values that came with a load, or were written at `revision` or earlier. Resources that
+    /// may be left to the store do not count, because a front-end then does not know theirs.
+    pub fn count_unreadable(&self, revision: u64) -> usize {
+        let resources = self.inner.resources();
+        let known = resources.iter().filter(|resource| !resource.may_be_uncached());
+        known.map(|resource| resource.count_unreadable(revision)).sum()
     }
 
     /// Tries the unreadable values again. Call after the transformer's keys have changed.

@@ -3,13 +3,14 @@
 //! The cache has no ciphers of its own and uses a [`ValueTransformer`]. A value that cannot be decrypted is kept as
 //! [`Unreadable`]: the key exists, but reads of it fail with the cause.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
+use tokio::time::Instant;
 
 use crate::error::StoreError;
 
@@ -49,6 +50,8 @@ pub struct Unreadable {
     /// The store's revision at which it was written.
     pub revision: u64,
     pub reason: String,
+    /// When this front-end first failed to read it.
+    pub since: Instant,
     pub(crate) create_revision: u64,
     /// `None` if it is evicted.
     pub(crate) stored: Option<Bytes>,
@@ -64,43 +67,51 @@ impl Unreadable {
 }
 
 /// The values of a resource that cannot be read, by their keys.
-#[derive(Default)]
-pub(crate) struct UnreadableSet {
-    pub current: RwLock<BTreeMap<Box<str>, Unreadable>>,
-    /// Set if the keys have changed, so that the values are worth another attempt.
-    pub needs_retry: AtomicBool,
-    /// Held while evicted values are read for another attempt.
-    pub retrying: tokio::sync::Mutex<()>,
-}
+///
+/// Invariant: it has every value that the resource's current state omits. A value is therefore inserted before the
+/// first state without it is published, and removed only after the last one has been replaced.
+pub(crate) struct UnreadableSet(RwLock<BTreeMap<Box<str>, Unreadable>>);
+
+/// The keys whose unreadable values a new state no longer omits, because they were repaired, replaced or deleted.
+pub(crate) type Resolved = BTreeSet<Box<str>>;
 
 impl UnreadableSet {
-    pub fn is_empty(&self) -> bool {
-        self.current.read().is_empty()
+    pub fn new(values: Vec<Unreadable>) -> Self {
+        Self(RwLock::new(values.into_iter().map(|value| (value.key.clone(), value)).collect()))
+    }
+
+    pub fn len(&self) -> usize {
+        self.0.read().len()
+    }
+
+    pub fn get(&self, key: &str) -> Option<Unreadable> {
+        self.0.read().get(key).cloned()
+    }
+
+    /// Returns the first `limit` values whose keys begin with `prefix`.
+    pub fn under(&self, prefix: &str, limit: usize) -> Vec<Unreadable> {
+        let values = self.0.read();
+        let from = values.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        let under = from.take_while(|(key, _)| key.starts_with(prefix));
+        under.take(limit).map(|(_, value)| value.clone()).collect()
+    }
+
+    /// Counts the values that were written at `revision` or earlier.
+    pub fn count_through(&self, revision: u64) -> usize {
+        self.0.read().values().filter(|value| value.revision <= revision).count()
     }
 
     pub fn insert(&self, value: Unreadable) {
-        self.current.write().insert(value.key.clone(), value);
+        self.0.write().insert(value.key.clone(), value);
     }
 
-    pub fn remove(&self, key: &str) {
-        if !self.is_empty() {
-            self.current.write().remove(key);
+    pub fn remove(&self, keys: &Resolved) {
+        for key in keys {
+            self.0.write().remove(key);
         }
     }
 
-    /// Removes the values that have these keys and revisions.
-    pub fn remove_repaired<'a>(&self, versions: impl Iterator<Item = (&'a str, u64)>) {
-        if !self.is_empty() {
-            let mut current = self.current.write();
-            for (key, revision) in versions {
-                if current.get(key).is_some_and(|value| value.revision == revision) {
-                    current.remove(key);
-                }
-            }
-        }
-    }
-
-    pub fn replace(&self, values: Vec<Unreadable>) {
-        *self.current.write() = values.into_iter().map(|value| (value.key.clone(), value)).collect();
+    pub fn drop_stored(&self) {
+        self.0.write().values_mut().for_each(|value| value.stored = None);
     }
 }

@@ -1,6 +1,5 @@
 //! The values of a resource that cannot be decrypted or decoded. They are kept, and tried again when the keys change.
 
-use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,9 +12,9 @@ use crate::namespaces::Namespaces;
 use crate::object::Object;
 use crate::observer::Change;
 use crate::past_objects::BATCH_TIMEOUT;
-use crate::resource::Resource;
-use crate::snapshot::ResourceState;
-use crate::transform::Unreadable;
+use crate::resource::{Contents, Resource};
+use crate::snapshot::{ResourceState, Snapshot};
+use crate::transform::{Resolved, Unreadable};
 use crate::watch::Scope;
 
 impl Resource {
@@ -35,28 +34,24 @@ impl Resource {
     /// # Errors
     /// [`StoreError::Unreadable`] for the first unreadable value.
     pub fn check_all_readable(&self, namespaces: Namespaces<'_>) -> Result<(), StoreError> {
-        let set = self.shared.unreadable.current.read();
-        if set.is_empty() {
+        let Some(contents) = self.contents_with_unreadable() else {
             return Ok(());
-        }
-
-        let prefix = namespaces.key_prefix();
-        let mut from = set.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
-        match from.next() {
-            Some((key, unreadable)) if key.starts_with(&prefix) => Err(unreadable.error(&self.spec().prefix)),
-            _ => Ok(()),
+        };
+        match contents.unreadable.under(&namespaces.key_prefix(), 1).first() {
+            Some(unreadable) => Err(unreadable.error(&self.spec().prefix)),
+            None => Ok(()),
         }
     }
 
     /// Like [`Resource::check_readable`], for all keys that `scope` may select.
-    ///
-    /// # Errors
-    /// [`StoreError::Unreadable`] for the first unreadable value.
-    pub fn check_scope_readable(&self, scope: &Scope) -> Result<(), StoreError> {
+    pub(crate) fn check_scope_readable(&self, scope: &Scope) -> Result<(), StoreError> {
         let Some(key) = scope.key(self.spec().namespaced) else {
             return self.check_all_readable(scope.namespaces());
         };
-        match self.shared.unreadable.current.read().get(&*key) {
+        match self
+            .contents_with_unreadable()
+            .and_then(|contents| contents.unreadable.get(&key))
+        {
             Some(unreadable) => Err(unreadable.error(&self.spec().prefix)),
             None => Ok(()),
         }
@@ -64,17 +59,35 @@ impl Resource {
 
     /// Returns the unreadable value under a key, if any. An unsafe deletion uses its revision.
     pub fn unreadable(&self, namespace: &str, name: &str) -> Option<Unreadable> {
-        let set = self.shared.unreadable.current.read();
-        if set.is_empty() {
-            return None;
-        }
-
-        let key = if self.spec().namespaced {
-            [namespace, "/", name].concat()
+        let contents = self.contents_with_unreadable()?;
+        if self.spec().namespaced {
+            contents.unreadable.get(&[namespace, "/", name].concat())
         } else {
-            name.to_owned()
-        };
-        set.get(&*key).cloned()
+            contents.unreadable.get(name)
+        }
+    }
+
+    /// Returns the unreadable values whose [keys](Unreadable::key) begin with `prefix`.
+    pub fn unreadable_under(&self, prefix: &str) -> Vec<Unreadable> {
+        self.contents_with_unreadable()
+            .map_or_else(Vec::new, |contents| contents.unreadable.under(prefix, usize::MAX))
+    }
+
+    /// Counts the unreadable values that came with the load, or were written at `revision` or earlier.
+    pub(crate) fn count_unreadable(&self, revision: u64) -> usize {
+        self.contents_with_unreadable()
+            .map_or(0, |contents| contents.unreadable.count_through(revision.max(contents.loaded_at)))
+    }
+
+    fn contents_with_unreadable(&self) -> Option<Arc<Contents>> {
+        self.observed_contents().filter(|contents| contents.unreadable.len() > 0)
+    }
+
+    /// Whether `snapshot` is known to have every object of `scope`. If not, only the store can tell.
+    pub fn is_complete(&self, snapshot: &Snapshot, scope: &Scope) -> bool {
+        // Which values are omitted is known only for the current state, so that must still be current afterwards.
+        !snapshot.state.omits_values
+            || (self.check_scope_readable(scope).is_ok() && Arc::ptr_eq(&snapshot.state, &self.state_in_memory()))
     }
 
     /// Returns whether the object would be encrypted differently if it were written now.
@@ -88,16 +101,16 @@ impl Resource {
 
     /// Asks for [`Resource::retry_unreadable`], also for a value that is just being decoded or loaded.
     pub(crate) fn mark_for_retry(&self) {
-        self.shared.unreadable.needs_retry.store(true, Ordering::SeqCst);
+        self.shared.needs_retry.store(true, Ordering::SeqCst);
     }
 
     /// Adds the values that have become readable, if the resource is marked.
     pub(crate) fn retry_unreadable(&self) {
-        if self.contents().is_none() || !self.shared.unreadable.needs_retry.swap(false, Ordering::SeqCst) {
+        if self.contents().is_none() || !self.shared.needs_retry.swap(false, Ordering::SeqCst) {
             return;
         }
 
-        let values: Vec<Unreadable> = self.shared.unreadable.current.read().values().cloned().collect();
+        let values = self.unreadable_under("");
         if values.iter().any(|value| value.stored.is_none()) {
             tokio::spawn(self.clone().retry_from_store(values));
         } else {
@@ -110,7 +123,7 @@ impl Resource {
 
     /// A pass that cannot run or finish is left to the next call of [`Resource::retry_unreadable`].
     async fn retry_from_store(self, values: Vec<Unreadable>) {
-        let Ok(_only_pass) = self.shared.unreadable.retrying.try_lock() else {
+        let Ok(_only_pass) = self.shared.retrying.try_lock() else {
             return self.mark_for_retry();
         };
 
@@ -152,9 +165,11 @@ impl Resource {
         };
 
         let mut changes = Vec::new();
+        let mut resolved = Resolved::new();
         for object in objects {
-            let unreadable = self.unreadable(object.namespace(), object.name());
-            if unreadable.is_some_and(|value| value.revision == object.revision()) {
+            let unreadable = view.contents.unreadable.get(object.key());
+            if let Some(value) = unreadable.filter(|value| value.revision == object.revision()) {
+                resolved.insert(value.key);
                 state.insert(object.clone());
                 changes.push(Change::new(object.revision(), None, Some(object)));
             }
@@ -162,13 +177,13 @@ impl Resource {
 
         if !changes.is_empty() {
             self.shared.pins.release_all();
-            self.publish_gap(&view.contents, state, &changes);
+            self.publish_gap(&view.contents, state, &changes, &resolved);
         }
     }
 
     pub(crate) fn drop_unreadable_values(&self) {
-        for value in self.shared.unreadable.current.write().values_mut() {
-            value.stored = None;
+        if let Some(contents) = self.observed_contents() {
+            contents.unreadable.drop_stored();
         }
     }
 

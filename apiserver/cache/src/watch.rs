@@ -48,7 +48,10 @@ pub enum WatchError {
     /// The store no longer has changes that the watcher may have seen. 410 Expired.
     #[error("the store was rolled back, or is being restored")]
     HistoryLost,
-    /// The cache has a gap in its events, or was dropped. The client can resume, and gets no ERROR event.
+    /// The watch has had all events up to the end of its resource, or of its schema. The client gets no ERROR event.
+    #[error("the watch has had its last event")]
+    Finished,
+    /// The cache has a gap in its events, or was unloaded. The client can resume, and gets no ERROR event.
     #[error("the watch was closed")]
     Closed,
     #[error(transparent)]

@@ -28,7 +28,9 @@ impl Resource {
         deadline: Instant,
     ) -> Result<Watcher, WatchError> {
         self.wait_loaded(deadline).await?;
-        self.check_start(start, &scope)?;
+        if let WatchStart::After(revision) = start {
+            self.check_not_expired(revision)?;
+        }
 
         let namespaced = self.spec().namespaced;
         let mut selection = Selection::new(scope, filter, namespaced);
@@ -36,12 +38,8 @@ impl Resource {
             .shared
             .hub
             .subscribe(selection.bucket_key(namespaced), || self.origin(start, &selection.scope));
-        let Origin { current, is_cached, objects } = origin;
-        // An unload that comes after the subscription ends the watch. After an earlier one, it would get no events.
-        if !self.is_loaded() {
-            self.shared.hub.unsubscribe(&subscription);
-            return Err(StoreError::from(self.not_loaded()).into());
-        }
+        let Origin { current, is_cached, objects } =
+            origin.inspect_err(|_| self.shared.hub.unsubscribe(&subscription))?;
 
         let (after, initial) = match (start, objects) {
             (WatchStart::After(revision), _) => (revision, Initial::default()),
@@ -55,30 +53,37 @@ impl Resource {
         Ok(Watcher::new(Box::new(self.clone()), subscription, selection, initial, after))
     }
 
-    fn origin(&self, start: WatchStart, scope: &Scope) -> Origin {
-        let Ok(view) = self.view() else {
-            return Origin {
-                current: self.current_revision(),
-                is_cached: false,
-                objects: None,
-            };
+    /// Runs under the hub's lock, so that what it checks holds for the state with which the watch begins.
+    fn origin(&self, start: WatchStart, scope: &Scope) -> Result<Origin, StoreError> {
+        let view = match self.view() {
+            Ok(view) => view,
+            Err(_) if self.is_uncached() => {
+                return Ok(Origin {
+                    current: self.current_revision(),
+                    is_cached: false,
+                    objects: None,
+                });
+            }
+            // An unload that comes after the subscription ends the watch. After an earlier one, it would get no events.
+            Err(not_loaded) => return Err(not_loaded.into()),
         };
 
         let snapshot = view.snapshot();
-        let objects = matches!(start, WatchStart::State).then(|| self.scope_cursor(&view, &snapshot, scope));
-        Origin { current: snapshot.revision(), is_cached: true, objects }
+        let objects = match start {
+            WatchStart::State => {
+                self.check_scope_readable(scope)?;
+                Some(self.scope_cursor(&view, &snapshot, scope))
+            }
+            WatchStart::After(_) => None,
+        };
+        Ok(Origin { current: snapshot.revision(), is_cached: true, objects })
     }
 
-    fn check_start(&self, start: WatchStart, scope: &Scope) -> Result<(), WatchError> {
-        match start {
-            WatchStart::State => self.check_scope_readable(scope)?,
-            WatchStart::After(requested) => {
-                // A compacted revision can still be served if the ring has all events since.
-                let oldest = self.compact_revision();
-                if requested < oldest && requested < self.shared.hub.recent(|recent| recent.horizon()) {
-                    return Err(WatchError::Expired { requested, oldest });
-                }
-            }
+    fn check_not_expired(&self, requested: u64) -> Result<(), WatchError> {
+        // A compacted revision can still be served if the ring has all events since.
+        let oldest = self.compact_revision();
+        if requested < oldest && requested < self.shared.hub.recent(|recent| recent.horizon()) {
+            return Err(WatchError::Expired { requested, oldest });
         }
         Ok(())
     }

@@ -79,8 +79,7 @@ pub async fn for_each(
 
 /// Returns an object of a resource that is always cached. One that cannot be decrypted is an error, since it exists.
 pub fn get(resource: &Resource, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, ControllerError> {
-    resource.check_readable(namespace, name)?;
-    Ok(resource.view()?.get(namespace, name))
+    Ok(resource.view()?.try_peek(namespace, name)?)
 }
 
 /// Whether a namespace exists and is not terminating.

@@ -126,7 +126,10 @@ impl CrdController {
         }
 
         caches::catch_up(&self.app).await?;
-        match self.app.resource(&kind)?.find(Namespaces::All, "", 1, |_| true).await?.pop() {
+        let objects = self.app.resource(&kind)?;
+        // An object that cannot be read would outlive its CRD, and no watcher would be told that it is gone.
+        objects.check_all_readable(Namespaces::All)?;
+        match objects.find(Namespaces::All, "", 1, |_| true).await?.pop() {
             Some(remaining) => Ok(Action::Poll(format!("waits for the finalizers of {}", remaining.key()))),
             None => self.remove_finalizer(crd).await,
         }

@@ -9,7 +9,7 @@ use kuorum_apiserver_state::clock::now;
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::identity::new_uid;
 use kuorum_apiserver_state::objects::{encode_for_store, fence, managed_fields, store_error};
-use kuorum_cache::{Expect, Object, Resource, Txn};
+use kuorum_cache::{Expect, Object, Resource, StoreError, Txn};
 use kuorum_kinds::builtin::core_v1::service::allocations::{
     cluster_ips, ip_address_object, parent_ref, parse_cluster_ip,
 };
@@ -200,8 +200,12 @@ async fn release(
         fence(request.app, request.deadline).await?;
     }
 
-    let object = resource.read("", &name, request.deadline).await.map_err(store_error)?;
-    let Some(object) = object else { return Ok(txn) };
+    let object = match resource.read("", &name, request.deadline).await {
+        Ok(Some(object)) => object,
+        // An address whose owner cannot be read stays allocated, and does not keep the Service from changing.
+        Ok(None) | Err(StoreError::Unreadable { .. }) => return Ok(txn),
+        Err(error) => return Err(store_error(error)),
+    };
     let value = object.value();
     if **IPAddress::of(&value).spec().parent_ref() != parent_ref(service) {
         return Ok(txn);

@@ -17,7 +17,7 @@ use kuorum_apiserver_http::request::query::{Query, parse_uint};
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::context::{Request, ResourceRequest};
-use kuorum_apiserver_state::objects::{ObjectStorage, fence, omit_empty};
+use kuorum_apiserver_state::objects::{ObjectStorage, fence, omit_empty, store_error};
 use kuorum_apiserver_state::permission;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::core_v1::{PodExecOptions, PodPortForwardOptions, PodProxyOptions};
@@ -102,6 +102,9 @@ fn parse_ports(query: &Query<'_>) -> Result<Vec<u16>, ApiError> {
 /// Returns the cached object of the requested kind.
 fn get_cached(request: &ResourceRequest<'_>, name: &str) -> Result<Value, ApiError> {
     let objects = ObjectStorage::new(request)?;
-    let object = request.app.resource(request.kind)?.view()?.get(objects.namespace(), name);
-    object.map(|object| object.value()).ok_or_else(|| objects.not_found(name))
+    let object = request.app.resource(request.kind)?.view()?.try_peek(objects.namespace(), name);
+    object
+        .map_err(store_error)?
+        .map(|object| object.value())
+        .ok_or_else(|| objects.not_found(name))
 }

@@ -76,6 +76,8 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     let Selection { scope, filter, .. } = selection;
     let started = match start {
         Ok(start) => match resource.watch(start, scope, filter, start_deadline).await {
+            // The change of a CRD ends only the watches that have begun by then.
+            Ok(_) if custom::is_outdated(request.app, request.kind) => Err(WatchEnd::Closed),
             Ok(watcher) => Ok(watcher),
             Err(WatchError::Store(error)) => return Err(start_error(error)),
             Err(error) => Err(WatchEnd::from(error)),
@@ -128,7 +130,6 @@ fn event_response(
         end_noticed_at: None,
         timeout: Box::pin(sleep_until(end)),
         drain: drained(request),
-        schema: Box::pin(custom::schema_changed(request.app.clone(), request.kind.clone())),
         ended: false,
     };
 
@@ -272,8 +273,6 @@ struct EventStream {
     /// Wakes an idle watch at `end`.
     timeout: Pin<Box<Sleep>>,
     drain: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// Resolves when the CRD's schema has changed. The watch then ends, and the client reconnects.
-    schema: Pin<Box<dyn Future<Output = ()> + Send>>,
     ended: bool,
 }
 
@@ -329,7 +328,7 @@ impl Stream for EventStream {
                 // With a last bookmark, the next front-end need not read up to a minute of past events for this client.
                 return Poll::Ready(this.bookmark());
             }
-            if this.timeout.as_mut().poll(cx).is_ready() || this.schema.as_mut().poll(cx).is_ready() {
+            if this.timeout.as_mut().poll(cx).is_ready() {
                 this.ended = true;
                 return Poll::Ready(None);
             }

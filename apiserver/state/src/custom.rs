@@ -234,24 +234,17 @@ async fn equivalent_crd_revision(request: &ResourceRequest<'_>) -> Result<u64, A
     }
 }
 
-/// Resolves when the schema of a custom kind changes. Never resolves for a built-in kind.
-pub async fn schema_changed(app: Arc<App>, kind: Arc<Kind>) {
-    let Some(version) = &kind.custom else {
-        return std::future::pending().await;
-    };
-
-    let schema = app.crds.schema_token(&kind);
+/// Whether `kind` is custom, and its CRD has since got another schema or was deleted.
+pub fn is_outdated(app: &App, kind: &Kind) -> bool {
+    let Some(version) = &kind.custom else { return false };
     let descriptor = &kind.descriptor;
-    let current = app
-        .kinds
-        .load()
+    let served = app.kinds.load();
+    let current = served
         .registry
-        .resource(descriptor.group, descriptor.version, descriptor.plural)
-        .cloned();
-    let is_unchanged = current.and_then(|current| Some(Arc::ptr_eq(&current.custom.as_ref()?.crd, &version.crd)));
-    if is_unchanged == Some(true) {
-        schema.cancelled_owned().await;
-    }
+        .resource(descriptor.group, descriptor.version, descriptor.plural);
+    current
+        .and_then(|current| current.custom.as_ref())
+        .is_none_or(|current| !Arc::ptr_eq(&current.crd, &version.crd))
 }
 
 /// Rejects a create with 403 while the CRD is terminating, since the new object would delay its deletion.

@@ -301,11 +301,7 @@ impl<'a> ObjectStorage<'a> {
         etcd_key(&self.request.app.config.etcd_prefix, self.request.kind, self.namespace(), self.request.info.name())
     }
 
-    /// Returns a 404, or a 500 if an object with this name exists but is unreadable.
     pub fn not_found(&self, name: &str) -> ApiError {
-        if let Err(error) = self.resource.check_readable(self.namespace(), name) {
-            return store_error(error);
-        }
         ApiError::not_found(self.request.kind.descriptor.group, self.request.kind.descriptor.plural, name)
     }
 }

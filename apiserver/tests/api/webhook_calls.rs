@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_schema::{Value, json};
+use kuorum_test_support::wait;
 
 use crate::admission_edge_cases::{ADMISSION, rule};
 use crate::custom_resources::{APPLY, CRDS, create_crd, widget_crd};
@@ -135,6 +136,31 @@ fn owners(object: &Value) -> Vec<String> {
 
     owners.sort();
     owners
+}
+
+#[tokio::test]
+async fn watchers_of_each_version_get_all_deletions_before_their_crd_goes() {
+    let fixture = Fixture::start().await;
+    let server = &fixture.server;
+    fixture.define_widgets().await;
+    for n in 0..20 {
+        let mut widget = widget("v1", json!({"note": "x".repeat(10_000)}));
+        widget["metadata"]["name"] = format!("w{n}").into();
+        server.post(&widgets("v1"), &widget).await.is(201);
+    }
+
+    let mut watches = Vec::new();
+    for version in ["v1", "v1beta1"] {
+        watches.push(server.watch(&format!("{}?watch=1", widgets(version))).await);
+    }
+    server.delete(&format!("{CRDS}/widgets.example.com")).await.is(200);
+    wait::until_true("the end of the API", async || server.get(&widgets("v1")).await.code == 404).await;
+
+    for watch in watches {
+        let events = String::from_utf8(watch.await.is(200).body).unwrap();
+        let count = |kind: &str| events.matches(&format!(r#"{{"type":"{kind}""#)).count();
+        assert_eq!([count("ADDED"), count("DELETED"), count("ERROR")], [20, 20, 0]);
+    }
 }
 
 #[tokio::test]

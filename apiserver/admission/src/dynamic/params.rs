@@ -179,9 +179,6 @@ impl ParamRef {
                 .read(namespace, &self.name, review.request.deadline)
                 .await
                 .map_err(unreadable)?;
-            if object.is_none() {
-                resource.check_readable(namespace, &self.name).map_err(unreadable)?;
-            }
             return Ok(object.into_iter().collect());
         }
 

@@ -70,7 +70,6 @@ impl Objects {
         let Some(resource) = self.resource(kind) else { return Ok(None) };
         let object = resource.read(namespace, name, Instant::now() + FENCE_TIMEOUT).await;
         // One that cannot be decrypted is not absent, so the credential may well be valid.
-        let object = resource.check_readable(namespace, name).and(object);
         object.map_err(StoreError::into_undecided)
     }
 

@@ -12,6 +12,7 @@ use crate::node_index::NodeIndex;
 use crate::object::{Field, Object};
 use crate::observer::Change;
 use crate::snapshot::ResourceState;
+use crate::transform::{Unreadable, UnreadableSet};
 
 /// Events change it in place. A load makes a new one, and an unload drops it, so it never lacks an object.
 pub(crate) struct Contents {
@@ -21,15 +22,34 @@ pub(crate) struct Contents {
     pub(super) index: RwLock<HashSet<ByKey>>,
     /// Invariant: it agrees with `state`.
     pub(super) nodes: RwLock<NodeIndex>,
+    pub unreadable: UnreadableSet,
+    /// The revision of the load.
+    pub loaded_at: u64,
 }
 
 impl Contents {
     /// `objects` must be in strict key order.
-    pub(super) fn new(fields: &[Field], objects: &[Arc<Object>], revision: u64) -> Self {
+    pub(super) fn new(fields: &[Field], objects: &[Arc<Object>], unreadable: Vec<Unreadable>, revision: u64) -> Self {
+        let state = ResourceState {
+            omits_values: !unreadable.is_empty(),
+            ..ResourceState::new(objects.to_vec(), revision)
+        };
         Contents {
             index: RwLock::new(objects.iter().cloned().map(ByKey).collect()),
             nodes: RwLock::new(NodeIndex::new(fields, objects)),
-            state: ArcSwap::from_pointee(ResourceState::new(objects.to_vec(), revision)),
+            state: ArcSwap::from_pointee(state),
+            unreadable: UnreadableSet::new(unreadable),
+            loaded_at: revision,
+        }
+    }
+
+    /// Returns the object under `key`, or else the unreadable value that is in its place.
+    pub(super) fn find(&self, key: &str) -> Option<Result<Arc<Object>, Unreadable>> {
+        // The lock is held for both reads, so that a value which becomes readable cannot slip between them.
+        let index = self.index.read();
+        match index.get(key) {
+            Some(ByKey(object)) => Some(Ok(object.clone())),
+            None => self.unreadable.get(key).map(Err),
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuorum_proto::v1;
+use tokio::time::Instant;
 
 use super::Resource;
 use crate::error::StoreError;
@@ -76,6 +77,7 @@ impl Resource {
             key: name.into(),
             revision: modified,
             reason,
+            since: Instant::now(),
             create_revision: created,
             stored,
         }))

@@ -11,6 +11,7 @@ use crate::memory::{TooLarge, cached_bytes};
 use crate::object::Object;
 use crate::observer::Change;
 use crate::snapshot::ResourceState;
+use crate::transform::Resolved;
 use crate::watch::WatchError;
 
 impl Resource {
@@ -32,7 +33,7 @@ impl Resource {
             }
         }
 
-        let contents = Arc::new(Contents::new(&self.spec().fields, &objects, revision));
+        let contents = Arc::new(Contents::new(&self.spec().fields, &objects, unreadable, revision));
         let replaced = self.observed_contents();
         // Indexes that are in use must never look incomplete. Others are built in steps, for as long as they fit.
         let store = self.shared.store.upgrade();
@@ -44,10 +45,7 @@ impl Resource {
 
         // The hub's lock is also taken by the task that applies the events of other resources, so this comes before it.
         let observed = self.shared.observers.replace_in_steps(&objects, budget);
-        self.reset_hub(revision, || {
-            self.shared.unreadable.replace(unreadable);
-            publish(&contents);
-        });
+        self.reset_hub(revision, || publish(&contents));
         self.account_for_all(replaced, &objects);
         observed.and_then(|()| self.shared.event_handlers.replace_in_steps(&objects, budget))
     }
@@ -56,7 +54,6 @@ impl Resource {
     pub(super) fn forget(&self, contents: Option<Arc<Contents>>) {
         self.shared.observers.unloaded();
         self.shared.event_handlers.unloaded();
-        self.shared.unreadable.replace(Vec::new());
         self.account_for_all(contents, &[]);
     }
 
@@ -88,9 +85,17 @@ impl Resource {
         removed_bytes
     }
 
-    /// Publishes a state whose last change cannot be delivered as an event. All watches end.
-    pub(crate) fn publish_gap(&self, contents: &Contents, state: ResourceState, changes: &[Change]) {
-        self.reset_hub(state.changed, || self.swap(contents, state, changes));
+    /// Publishes a state in which a value has become unreadable, or has ceased to be so. No event can tell that, so all
+    /// watches end. Their clients resume from the store, which has the event or the error.
+    pub(crate) fn publish_gap(
+        &self,
+        contents: &Contents,
+        mut state: ResourceState,
+        changes: &[Change],
+        resolved: &Resolved,
+    ) {
+        state.omits_values = contents.unreadable.len() > resolved.len();
+        self.reset_hub(state.changed, || self.swap(contents, state, changes, resolved));
     }
 
     pub(super) fn reset_hub(&self, revision: u64, publish: impl FnOnce()) {
@@ -100,22 +105,22 @@ impl Resource {
             // The reads in progress may be of another history with the same revisions.
             self.shared.event_reads.forget_all();
             self.shared.body_reads.forget_all();
-
-            let has_unreadable = !self.shared.unreadable.is_empty();
-            self.shared.had_unreadable.store(has_unreadable, Ordering::Relaxed);
         });
     }
 
     /// Publishes a new state, with the changes that led to it from the last one.
     pub(crate) fn publish(&self, contents: &Contents, state: ResourceState, changes: Vec<Change>) {
-        self.shared.hub.publish(&changes, || self.swap(contents, state, &changes));
+        self.shared
+            .hub
+            .publish(&changes, || self.swap(contents, state, &changes, &Resolved::new()));
         self.shared.metrics.received(changes.len());
     }
 
-    fn swap(&self, contents: &Contents, state: ResourceState, changes: &[Change]) {
+    fn swap(&self, contents: &Contents, state: ResourceState, changes: &[Change], resolved: &Resolved) {
         let bytes_before = self.cached_bytes();
         self.shared.observers.changed(changes);
         let freed_bytes = self.swap_unobserved(contents, state, changes);
+        contents.unreadable.remove(resolved);
         self.shared.event_handlers.changed(changes);
 
         self.shared.freed_bytes.fetch_add(freed_bytes, Ordering::Relaxed);
@@ -129,11 +134,6 @@ impl Resource {
         contents.swap(Arc::new(state), changes);
         let removed = changes.iter().filter_map(|change| change.before.as_ref());
         let added = changes.iter().filter_map(|change| change.after.as_ref());
-
-        // A repaired value is removed after the swap, so that readers always find either it or its object.
-        self.shared
-            .unreadable
-            .remove_repaired(added.clone().map(|object| (object.key(), object.revision())));
         self.account_for(removed, added)
     }
 }

@@ -219,9 +219,14 @@ impl Resource {
         self.leave_for(Residence::Uncached, revision);
     }
 
+    /// The watchers still get their last events, because they may not be able to resume.
     pub(crate) fn unregister(&self) {
         let _writer = self.shared.writer.lock();
-        self.leave_for(Residence::Unregistered, self.current_revision());
+        let contents = self.observed_contents();
+        self.enter(Residence::Unregistered);
+        self.shared.hub.finish();
+        self.shared.hub.clear_ring();
+        self.forget(contents);
     }
 
     fn is_unregistered(&self) -> bool {

@@ -7,7 +7,7 @@ use kuorum_schema::bug::OrReportBug;
 
 use super::Resource;
 use super::contents::Contents;
-use crate::error::NotLoaded;
+use crate::error::{NotLoaded, StoreError};
 use crate::object::Object;
 use crate::snapshot::{Snapshot, SnapshotCursor};
 use crate::watch::Scope;
@@ -55,15 +55,28 @@ impl View<'_> {
 
     /// Like [`View::get`], but also returns an object without its [body](Object::has_body).
     pub fn peek(&self, namespace: &str, name: &str) -> Option<Arc<Object>> {
+        self.with_key(namespace, name, |key| self.peek_key(key))
+    }
+
+    /// Like [`View::peek`], but `None` proves that the object did not exist.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`] if its value cannot be read.
+    pub fn try_peek(&self, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, StoreError> {
+        let found = self.with_key(namespace, name, |key| self.contents.find(key));
+        found.transpose().map_err(|value| value.error(&self.resource.spec().prefix))
+    }
+
+    fn with_key<T>(&self, namespace: &str, name: &str, read: impl FnOnce(&str) -> T) -> T {
         if !self.resource.spec().namespaced {
-            return self.peek_key(name);
+            return read(name);
         }
 
         let mut key = smallvec::SmallVec::<u8, 128>::with_capacity(namespace.len() + 1 + name.len());
         key.extend_from_slice_copy(namespace.as_bytes());
         key.push(b'/');
         key.extend_from_slice_copy(name.as_bytes());
-        self.peek_key(std::str::from_utf8(&key).or_report_bug())
+        read(std::str::from_utf8(&key).or_report_bug())
     }
 
     pub fn peek_key(&self, key: &str) -> Option<Arc<Object>> {

@@ -108,7 +108,7 @@ struct BucketState {
     /// revision of its own last event may be compacted by then.
     caught_up: u64,
     /// Boxed, because most buckets have a single watcher and should stay small.
-    ended: Option<Box<WatchError>>,
+    ending: Option<Box<Ending>>,
     /// The waker of each watcher that waits. A slot belongs to one watcher.
     slots: Vec<Option<Waker>>,
     free: Vec<usize>,
@@ -119,6 +119,15 @@ struct BucketState {
     delivered: Instant,
     /// A timer will wake them.
     scheduled: bool,
+}
+
+/// Why a bucket gets no more events.
+enum Ending {
+    /// Its watchers still get all events up to the revision `last`.
+    Finishing {
+        last: u64,
+    },
+    Closed(WatchError),
 }
 
 /// Events encoded for one watcher, reusable by all watchers of this bucket with the same format and no further
@@ -140,6 +149,8 @@ pub(crate) enum BucketPoll {
     Evicted {
         caught_up: u64,
     },
+    /// The watcher has had the last event.
+    Finished,
     Ended(WatchError),
     Events(Vec<Arc<Event>>),
     Shared(SharedChunk),
@@ -229,17 +240,38 @@ impl Bucket {
         }
     }
 
+    /// Ends each watch once it has had the events up to `last`, which are all that the bucket has or has had.
+    pub fn finish(&self, last: u64) {
+        self.state.lock().ending = Some(Box::new(Ending::Finishing { last }));
+    }
+
+    /// Returns the revision given to [`Bucket::finish`].
+    pub fn last_revision(&self) -> Option<u64> {
+        match self.state.lock().ending.as_deref()? {
+            Ending::Finishing { last } => Some(*last),
+            Ending::Closed(_) => None,
+        }
+    }
+
+    /// Whether the hub still adds events to the bucket.
+    pub fn is_open(&self) -> bool {
+        self.state.lock().ending.is_none()
+    }
+
     /// Drops all events and ends every watch.
     pub fn close(&self, reason: WatchError) {
         let mut state = self.state.lock();
-        state.ended = Some(Box::new(reason));
+        state.ending = Some(Box::new(Ending::Closed(reason)));
         state.events.clear();
         state.shared.clear();
     }
 
     /// Returns the reason given to [`Bucket::close`].
     pub fn ended(&self) -> Option<WatchError> {
-        self.state.lock().ended.as_deref().cloned()
+        match self.state.lock().ending.as_deref()? {
+            Ending::Closed(reason) => Some(reason.clone()),
+            Ending::Finishing { .. } => None,
+        }
     }
 
     /// Polls at `position`. Returns a shared chunk in `format` if there is one, or events, or registers the waker.
@@ -252,7 +284,7 @@ impl Bucket {
         limits: ChunkLimits,
     ) -> BucketPoll {
         let mut state = self.state.lock();
-        if let Some(reason) = state.ended.as_deref() {
+        if let Some(Ending::Closed(reason)) = state.ending.as_deref() {
             return BucketPoll::Ended(reason.clone());
         }
         if position < state.first {
@@ -260,6 +292,10 @@ impl Bucket {
         }
 
         if position == state.end() {
+            if state.ending.is_some() {
+                return BucketPoll::Finished;
+            }
+
             match &mut state.slots[slot] {
                 Some(waker) => waker.clone_from(cx.waker()),
                 empty => {
@@ -296,7 +332,7 @@ impl Bucket {
     /// Whether a watcher at `position` has seen everything.
     pub fn is_end(&self, position: u64) -> bool {
         let state = self.state.lock();
-        state.ended.is_none() && state.end() == position
+        state.ending.is_none() && state.end() == position
     }
 
     /// Returns the position of the next event.
@@ -312,7 +348,7 @@ impl BucketState {
             first: 0,
             unpublished: 0,
             caught_up: 0,
-            ended: None,
+            ending: None,
             slots: Vec::new(),
             free: Vec::new(),
             waiting: 0,

@@ -80,6 +80,7 @@ impl EventCursor {
             let Subscription { bucket, slot, position, .. } = &mut self.subscription;
             match bucket.poll(cx, *slot, *position, format, limits) {
                 BucketPoll::Empty => return Poll::Pending,
+                BucketPoll::Finished => return Poll::Ready(Err(WatchError::Finished)),
                 BucketPoll::Ended(reason) => return Poll::Ready(Err(self.explain(reason))),
                 BucketPoll::Evicted { caught_up } => self.fall_behind(caught_up),
                 BucketPoll::Shared(shared) => {

@@ -1,8 +1,9 @@
 //! The hub of a resource: its recent events, and the buckets that index the watchers.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::Waker;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use smallvec::SmallVec;
@@ -22,6 +23,9 @@ use crate::observer::Change;
 /// Half of a worker's run queue. tokio moves an overflow to a slower queue, together with unrelated tasks.
 const WAKEUPS_AT_ONCE: usize = 128;
 const WAKEUPS_PER_STEP: usize = 32;
+/// How long watchers get for their last events, which stay in memory meanwhile. By default, upstream waits as long for
+/// the requests of a CRD that has changed.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Distributes one resource's events to its watchers. Lock order: hub, then bucket.
 pub(crate) struct Hub {
@@ -35,6 +39,8 @@ pub(crate) struct Hub {
 struct HubState {
     recent: RecentEvents,
     buckets: Buckets,
+    /// The buckets that [`Hub::finish`] has taken out, for as long as they have watchers.
+    finishing: Vec<Weak<Bucket>>,
 }
 
 #[derive(Default)]
@@ -63,6 +69,7 @@ impl Hub {
         let state = HubState {
             recent: RecentEvents::new(node_field, index_limit.clone(), 0),
             buckets: Buckets::default(),
+            finishing: Vec::new(),
         };
         Hub { node_field, index_limit, state: Mutex::new(state), subtotal }
     }
@@ -83,7 +90,7 @@ impl Hub {
 
         publish();
 
-        let HubState { recent, buckets } = &mut *state;
+        let HubState { recent, buckets, .. } = &mut *state;
         let mut touched: Vec<Arc<Bucket>> = Vec::new();
         for change in changes {
             let after = change.whole.as_ref().or(change.after.as_ref());
@@ -129,7 +136,7 @@ impl Hub {
 
     /// Like [`Hub::shrink_ring`], but keeps all events after the revision `up_to`.
     pub fn shrink_ring_through(&self, bytes: usize, up_to: u64) {
-        let HubState { recent, buckets } = &mut *self.state.lock();
+        let HubState { recent, buckets, .. } = &mut *self.state.lock();
         recent.shrink(bytes, up_to, |event| buckets.evict(event));
         self.subtotal.set(recent.ring_bytes());
     }
@@ -151,8 +158,34 @@ impl Hub {
                 bucket.close(reason.clone());
                 bucket.take_waiting(Instant::now(), &mut woken);
             });
+            close_all(&std::mem::take(&mut state.finishing), &reason);
         }
         woken.into_iter().for_each(Waker::wake);
+    }
+
+    /// Ends each current watch once it has had all events so far, or after [`FINISH_TIMEOUT`]. It gets no later event.
+    pub fn finish(&self) {
+        let mut woken = Vec::new();
+        let mut finishing = Vec::new();
+        {
+            let mut state = self.state.lock();
+            let last = state.recent.newest();
+            std::mem::take(&mut state.buckets).for_each(|bucket| {
+                bucket.finish(last);
+                bucket.take_waiting(Instant::now(), &mut woken);
+                finishing.push(Arc::downgrade(bucket));
+            });
+            state.finishing.retain(|bucket| bucket.strong_count() > 0);
+            state.finishing.extend_from_slice(&finishing);
+        }
+        wake(woken);
+
+        if !finishing.is_empty() {
+            tokio::spawn(async move {
+                tokio::time::sleep(FINISH_TIMEOUT).await;
+                close_all(&finishing, &WatchError::Closed);
+            });
+        }
     }
 
     /// Adds a watcher. `read_state` runs under the lock and sees the resource's state as of the subscription.
@@ -168,7 +201,7 @@ impl Hub {
     pub fn rejoin(&self, subscription: &mut Subscription) {
         let state = self.state.lock();
         subscription.position = subscription.bucket.end();
-        subscription.joined = state.recent.newest();
+        subscription.joined = subscription.bucket.last_revision().unwrap_or(state.recent.newest());
     }
 
     /// Reads or extends the recent events. The resource's state does not change meanwhile.
@@ -206,10 +239,17 @@ impl Hub {
 
     pub fn unsubscribe(&self, Subscription { key, bucket, slot, .. }: &Subscription) {
         let mut state = self.state.lock();
-        // After a reset, the key may belong to a new bucket.
-        if bucket.leave(*slot) && bucket.ended().is_none() {
+        // Once a bucket has ended, its key may belong to a new one.
+        if bucket.leave(*slot) && bucket.is_open() {
             state.buckets.remove(key);
         }
+    }
+}
+
+/// No watcher needs to be woken, because none waits for a bucket that is finishing.
+fn close_all(finishing: &[Weak<Bucket>], reason: &WatchError) {
+    for bucket in finishing.iter().filter_map(Weak::upgrade) {
+        bucket.close(reason.clone());
     }
 }
 

@@ -168,6 +168,7 @@ async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
     fresh.check_readable("default", "b").unwrap();
     assert_eq!(fresh.unreadable("default", "a").unwrap().revision, first);
     assert!(fresh.view().unwrap().get("default", "a").is_none());
+    assert_eq!(unreadable(fresh.read("default", "a", deadline()).await.map(drop)), DECRYPT_ERROR);
 
     let watch = fresh.watch(WatchStart::State, Scope::default(), None, deadline()).await;
     assert!(matches!(watch, Err(WatchError::Store(StoreError::Unreadable { .. }))));
@@ -224,7 +225,7 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
     assert!(f.secrets.view().unwrap().get("default", "a").is_none());
 
     let past = f.secrets.snapshot_at(second, deadline()).await;
-    assert!(past.is_ok(), "the current revision is served from memory");
+    assert_matches!(past.err(), Some(SnapshotError::Store(StoreError::Unreadable { .. })));
 
     let after = f
         .secrets

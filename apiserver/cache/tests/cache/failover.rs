@@ -280,7 +280,7 @@ async fn register_under_load(store: &Store) {
     // Registering again returns the same resource. Unregistering ends its watches and allows a new registration.
     assert_eq!(store.register(spec(PREFIX)).view().unwrap().snapshot().len(), 200);
     store.unregister(PREFIX);
-    assert_eq!(end_of(&mut watcher).await, WatchError::Closed);
+    assert_eq!(end_of(&mut watcher).await, WatchError::Finished);
     let reregistered = store.register(spec(PREFIX));
     reregistered.wait_loaded(deadline()).await.unwrap();
     assert_eq!(reregistered.view().unwrap().snapshot().len(), 200);

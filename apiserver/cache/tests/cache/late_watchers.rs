@@ -223,12 +223,29 @@ async fn a_watcher_waits_for_an_unavailable_store() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropping_a_cache_closes_its_watches_without_expiring_them() {
+async fn dropping_a_cache_ends_its_watches_after_their_events() {
     let cache = Fixture::new();
     cache.churn(3, 1, 10).await;
-    let watchers = [cache.watch(0, None).await, cache.watch(3, None).await];
+    let watchers = [(cache.watch(0, None).await, vec![1, 2, 3]), (cache.watch(3, None).await, Vec::new())];
     cache.0.unregister(PODS);
-    for mut watcher in watchers {
-        assert_eq!((next(&mut watcher).await, watcher.synced_revision()), (Err(WatchError::Closed), None));
+    for (mut watcher, expected) in watchers {
+        let mut delivered = Vec::new();
+        let end = loop {
+            match next(&mut watcher).await {
+                Ok(revision) => delivered.push(revision),
+                Err(end) => break end,
+            }
+        };
+        assert_eq!((delivered, end, watcher.synced_revision()), (expected, WatchError::Finished, None));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_events_are_not_kept_for_a_watcher_that_stalls() {
+    let cache = Fixture::new();
+    let mut watcher = cache.watch(0, None).await;
+    cache.churn(3, 1, 10).await;
+    cache.0.unregister(PODS);
+    tokio::time::sleep(Duration::from_secs(121)).await;
+    assert_eq!(next(&mut watcher).await, Err(WatchError::Closed));
 }

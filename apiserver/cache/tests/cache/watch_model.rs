@@ -1,17 +1,21 @@
 //! Model-based tests with random transactions, and watchers with random selectors and start revisions. Each watcher's
 //! stream must be complete, ordered and free of duplicates, and each snapshot must match the model, whenever the
-//! resource is evicted and returns.
+//! resource is evicted and returns, lacks an encryption key, or ends. A watch may end early only for a missing key, and
+//! must be right as far as it has come.
 
 use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchError, WatchStart, Watcher};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use kuorum_cache::watch::{Chunk, ChunkLimits, Filter, JsonLines, Scope, WatchError, WatchStart, Watcher};
 use kuorum_cache::{
-    CachePolicy, CommitOutcome, Evictable, Field, Object, Resource, ResourceSpec, Snapshot, SnapshotError, Store, Txn,
-    value,
+    CachePolicy, CommitOutcome, Evictable, Field, KeyTag, Object, Resource, ResourceSpec, Snapshot, SnapshotError,
+    Store, StoreError, TransformerError, Txn, ValueTransformer, value,
 };
 use kuorum_cache_testing::InMemory;
 use proptest::prelude::*;
@@ -22,6 +26,43 @@ use tokio::time::Instant;
 struct Thing {
     label: char,
     field: char,
+    is_encrypted: bool,
+}
+
+impl Thing {
+    fn on(field: char) -> Self {
+        Thing { label: 'x', field, is_encrypted: false }
+    }
+}
+
+const CIPHERTEXT_PREFIX: &[u8] = b"k8s:enc:model:";
+
+/// The key of the encrypted things, which another front-end writes.
+#[derive(Default)]
+struct Key {
+    is_missing: AtomicBool,
+}
+
+impl ValueTransformer for Key {
+    fn encrypt(&self, _: &str, _: &[u8], _: &[u8]) -> Result<Option<Vec<u8>>, TransformerError> {
+        Ok(None)
+    }
+
+    fn decrypt(&self, _: &str, _: &[u8], stored: &Bytes) -> Result<(Option<Vec<u8>>, KeyTag), TransformerError> {
+        match stored.strip_prefix(CIPHERTEXT_PREFIX) {
+            None => Ok((None, 0)),
+            Some(_) if self.is_missing.load(Ordering::SeqCst) => Err("the key is missing".into()),
+            Some(plaintext) => Ok((Some(plaintext.to_vec()), 1)),
+        }
+    }
+
+    fn is_stale(&self, _: &str, _: KeyTag) -> bool {
+        false
+    }
+
+    fn prepare(&self, _: &str, _: &Bytes, _: Duration) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -34,8 +75,12 @@ enum ModelStep {
     Read(prop::sample::Index),
     /// A list is taken and compared, and retained for later.
     List,
-    /// The cache is loaded again, and then knows no earlier event.
+    /// The resource ends under its watchers. It is loaded again, and then knows no earlier event.
     Restart,
+    /// The watches end, and the cache stays, as when a schema changes.
+    FinishWatches,
+    LoseKey,
+    ReturnKey,
     Evict,
     /// The bodies begin to return, while further steps follow.
     Restore,
@@ -71,6 +116,14 @@ impl Selection {
         Some(Filter { accepts, reads_bodies, required_label })
     }
 
+    fn scope(&self) -> Scope {
+        Scope {
+            namespace: self.namespace.clone(),
+            name: self.name.clone(),
+            field: self.field.map(|field| (0, field.to_string())),
+        }
+    }
+
     fn matches(&self, key: &str, thing: &Thing) -> bool {
         let (namespace, name) = key.split_once('/').unwrap();
         self.namespace.as_deref().is_none_or(|n| n == namespace)
@@ -86,7 +139,12 @@ fn letter() -> impl Strategy<Value = char> {
 
 fn step() -> impl Strategy<Value = ModelStep> {
     let key = (0..3u8, 0..4u8).prop_map(|(ns, name)| format!("ns{ns}/o{name}"));
-    let thing = prop::option::weighted(0.7, (letter(), letter()).prop_map(|(label, field)| Thing { label, field }));
+    let thing = (letter(), letter(), prop::bool::weighted(0.2)).prop_map(|(label, field, is_encrypted)| Thing {
+        label,
+        field,
+        is_encrypted,
+    });
+    let thing = prop::option::weighted(0.7, thing);
     let writes =
         prop::collection::btree_map(key, thing, 1..4).prop_map(|ops| ModelStep::Write(ops.into_iter().collect()));
 
@@ -107,11 +165,19 @@ fn step() -> impl Strategy<Value = ModelStep> {
 
     let steps = prop_oneof![
         8 => writes,
-        2 => (selection, prop::option::of(0..40u64)).prop_map(|(s, back)| ModelStep::Watch(s, back)),
+        2 => (selection, prop::option::of(prop_oneof![0..3u64, 0..40u64])).prop_map(|(s, back)| ModelStep::Watch(s, back)),
         4 => any::<prop::sample::Index>().prop_map(ModelStep::Read),
         1 => Just(ModelStep::List),
     ];
-    prop_oneof![60 => steps, 1 => Just(ModelStep::Restart), 2 => Just(ModelStep::Evict), 2 => Just(ModelStep::Restore)]
+    prop_oneof![
+        60 => steps,
+        1 => Just(ModelStep::Restart),
+        1 => Just(ModelStep::FinishWatches),
+        2 => Just(ModelStep::Evict),
+        2 => Just(ModelStep::Restore),
+        3 => Just(ModelStep::LoseKey),
+        2 => Just(ModelStep::ReturnKey),
+    ]
 }
 
 /// `(type, key, revision)`
@@ -123,42 +189,64 @@ struct ModelWatcher {
     seen: Vec<ObservedEvent>,
     /// The complete stream that the model expects so far.
     expected: Vec<ObservedEvent>,
+    /// Where the client would resume. `None` until the end of its initial events.
+    position: Option<u64>,
+    /// Whether the watch is to end after the `expected` events.
+    is_finishing: bool,
+    end: Option<WatchError>,
 }
 
 impl ModelWatcher {
-    /// Reads all events, and lets reads of the store run meanwhile.
+    /// Reads all events or up to the end of the watch, and lets reads of the store run meanwhile.
     async fn catch_up(&mut self, events: usize) {
         // A paused clock does not advance while this loop yields.
         let started = std::time::Instant::now();
-        while self.read(events) || self.watcher.synced_revision().is_none() {
+        while self.end.is_none() && (self.read(events) || self.watcher.synced_revision().is_none()) {
             assert!(started.elapsed() < Duration::from_secs(120), "the watcher does not catch up");
             tokio::task::yield_now().await;
         }
     }
 
+    /// Returns whether there was a chunk, or the end.
     fn read(&mut self, events: usize) -> bool {
         let mut cx = Context::from_waker(Waker::noop());
-        match self.watcher.poll_chunk(&mut cx, &JsonLines, ChunkLimits { events, bytes: 400 }) {
-            Poll::Pending => false,
-            Poll::Ready(chunk) => {
-                let chunk = chunk.expect("no watcher expires here");
-                for line in chunk.bytes.split(|b| *b == b'\n').filter(|line| !line.is_empty()) {
-                    let event: kuorum_schema::Value = serde_json::from_slice(line).unwrap();
-                    let meta = &event["object"]["metadata"];
-                    let text = |v: &kuorum_schema::Value| v.as_str().unwrap().to_owned();
-                    let key = format!("{}/{}", text(&meta["namespace"]), text(&meta["name"]));
-                    self.seen
-                        .push((text(&event["type"]), key, text(&meta["resourceVersion"]).parse().unwrap()));
+        let polled = self.watcher.poll_chunk(&mut cx, &JsonLines, ChunkLimits { events, bytes: 400 });
+        match &polled {
+            Poll::Ready(Ok(chunk)) => self.receive(chunk),
+            Poll::Ready(Err(end)) => self.end = Some(end.clone()),
+            Poll::Pending => {
+                if let Some(bookmark) = self.watcher.synced_revision() {
+                    assert_eq!(self.seen, self.expected, "at a bookmark of {:?}", self.selection);
+                    self.position = Some(bookmark);
                 }
-                true
             }
         }
+        polled.is_ready()
+    }
+
+    fn receive(&mut self, chunk: &Chunk) {
+        for line in chunk.bytes.split(|b| *b == b'\n').filter(|line| !line.is_empty()) {
+            let event: kuorum_schema::Value = serde_json::from_slice(line).unwrap();
+            let meta = &event["object"]["metadata"];
+            let text = |v: &kuorum_schema::Value| v.as_str().unwrap().to_owned();
+            let key = format!("{}/{}", text(&meta["namespace"]), text(&meta["name"]));
+            let event = (text(&event["type"]), key, text(&meta["resourceVersion"]).parse().unwrap());
+            assert_eq!(Some(&event), self.expected.get(self.seen.len()), "{:?}", self.selection);
+            self.seen.push(event);
+        }
+
+        if let Some(revision) = chunk.initial_end {
+            let next = self.expected.get(self.seen.len());
+            assert!(next.is_none_or(|next| next.2 > revision), "the initial events lack {next:?}");
+        }
+        self.position = chunk.initial_end.or(self.position.map(|position| position.max(chunk.revision)));
     }
 }
 
 #[derive(Default)]
 struct Model {
     shares_revisions: bool,
+    has_lost_key: bool,
     revision: u64,
     current: BTreeMap<String, (Thing, u64)>,
     /// `(revision, key, before, after)`
@@ -191,18 +279,24 @@ impl Model {
     }
 }
 
-fn packed(key: &str, thing: &Thing) -> bytes::Bytes {
+fn packed(key: &str, thing: &Thing) -> Bytes {
     let (namespace, name) = key.split_once('/').unwrap();
-    let Thing { label, field } = thing;
+    let Thing { label, field, is_encrypted } = thing;
     let json = format!(
         r#"{{"metadata":{{"name":"{name}","namespace":"{namespace}","labels":{{"l":"{label}"}}}},"spec":{{"f":"{field}"}}}}"#
     );
-    value::pack(json.as_bytes(), r#"{"metadata":{"#.len() as u32)
+    let value = value::pack(json.as_bytes(), r#"{"metadata":{"#.len() as u32);
+    if *is_encrypted {
+        [CIPHERTEXT_PREFIX, &value].concat().into()
+    } else {
+        value
+    }
 }
 
 struct Fixture {
     store: Store,
     resource: Resource,
+    key: Arc<Key>,
     model: Model,
     watchers: Vec<ModelWatcher>,
 }
@@ -214,6 +308,8 @@ impl Fixture {
 
     fn with_policy(policy: CachePolicy) -> Self {
         let store = Store::memory();
+        let key = Arc::new(Key::default());
+        store.set_transformer(key.clone());
         let field = Field::new("spec.nodeName", |object| object["spec"]["f"].as_str().unwrap_or("").to_owned());
         let spec = ResourceSpec {
             prefix: "/registry/g/things/".into(),
@@ -226,6 +322,7 @@ impl Fixture {
         Fixture {
             store,
             resource,
+            key,
             model: Model::default(),
             watchers: Vec::new(),
         }
@@ -238,15 +335,24 @@ impl Fixture {
             ModelStep::Read(which) if !self.watchers.is_empty() => {
                 let which = which.index(self.watchers.len());
                 self.watchers[which].read(2);
+                self.resume_if_ended(which).await;
                 tokio::task::yield_now().await;
             }
             ModelStep::Read(_) => {}
             ModelStep::Restart => {
-                self.finish().await;
-                self.watchers.clear();
                 self.store.unregister(&self.resource.spec().prefix);
+                self.watchers.iter_mut().for_each(|watcher| watcher.is_finishing = true);
                 self.resource = self.store.register_with(self.resource.spec().clone(), self.resource.policy());
             }
+            ModelStep::FinishWatches => {
+                self.store.finish_watches(&self.resource.spec().prefix);
+                self.watchers.iter_mut().for_each(|watcher| watcher.is_finishing = true);
+            }
+            ModelStep::LoseKey => {
+                self.key.is_missing.store(true, Ordering::SeqCst);
+                self.model.has_lost_key = true;
+            }
+            ModelStep::ReturnKey => self.return_key(),
             ModelStep::Evict => self.resource.evict().await,
             ModelStep::Restore => {
                 let resource = self.resource.clone();
@@ -260,6 +366,8 @@ impl Fixture {
                     self.resource.retain(&snapshot);
                 }
                 self.model.lists.push((self.model.revision, self.model.versions()));
+                self.check_lists_in_memory();
+                self.check_reads().await;
             }
         }
 
@@ -291,7 +399,7 @@ impl Fixture {
         let outcome = self.store.commit(txn, deadline()).await.unwrap();
         assert_matches!(outcome, CommitOutcome::Committed(at) if at == self.model.revision);
 
-        for watcher in &mut self.watchers {
+        for watcher in self.watchers.iter_mut().filter(|watcher| !watcher.is_finishing) {
             let model = &self.model;
             watcher
                 .expected
@@ -301,13 +409,12 @@ impl Fixture {
     }
 
     async fn watch(&mut self, selection: Selection, back: Option<u64>) {
-        let start = back.map(|back| self.model.revision.saturating_sub(back));
-        let scope = Scope {
-            namespace: selection.namespace.clone(),
-            name: selection.name.clone(),
-            field: selection.field.map(|field| (0, field.to_string())),
-        };
+        self.watch_from(selection, back.map(|back| self.model.revision.saturating_sub(back)))
+            .await;
+    }
 
+    /// Adds a watcher, unless it would begin with a state that has an unreadable value.
+    async fn watch_from(&mut self, selection: Selection, start: Option<u64>) {
         let expected = match start {
             None => {
                 let selected = self
@@ -325,10 +432,74 @@ impl Fixture {
             }
         };
 
-        let start = start.map_or(WatchStart::State, WatchStart::After);
-        let watcher = self.resource.watch(start, scope, selection.filter(), deadline()).await.unwrap();
-        self.watchers
-            .push(ModelWatcher { selection, watcher, seen: Vec::new(), expected });
+        let origin = start.map_or(WatchStart::State, WatchStart::After);
+        let watcher = match self
+            .resource
+            .watch(origin, selection.scope(), selection.filter(), deadline())
+            .await
+        {
+            Err(WatchError::Store(StoreError::Unreadable { .. })) if start.is_none() && self.model.has_lost_key => {
+                return;
+            }
+            started => started.unwrap(),
+        };
+        self.watchers.push(ModelWatcher {
+            selection,
+            watcher,
+            seen: Vec::new(),
+            expected,
+            position: start,
+            is_finishing: false,
+            end: None,
+        });
+    }
+
+    /// Checks why a watch has ended, and begins the next one where its client would.
+    async fn resume_if_ended(&mut self, which: usize) {
+        let Some(end) = self.watchers[which].end.clone() else { return };
+        let ended = self.watchers.remove(which);
+        match end {
+            WatchError::Finished if ended.is_finishing => assert_eq!(ended.seen, ended.expected),
+            WatchError::Closed | WatchError::Store(StoreError::Unreadable { .. }) if self.model.has_lost_key => {}
+            end => panic!("{:?} has ended with {end:?}", ended.selection),
+        }
+        self.watch_from(ended.selection, ended.position).await;
+    }
+
+    fn return_key(&self) {
+        self.key.is_missing.store(false, Ordering::SeqCst);
+        self.store.retry_unreadable();
+    }
+
+    /// No object is absent, whether or not it can be read.
+    async fn check_reads(&self) {
+        for (key, (thing, revision)) in &self.model.current {
+            let (namespace, name) = key.split_once('/').unwrap();
+            match self.resource.read(namespace, name, deadline()).await {
+                Ok(Some(object)) => assert!(object.has_body() && object.revision() == *revision, "{object:?}"),
+                Err(StoreError::Unreadable { .. })
+                    if thing.is_encrypted && self.key.is_missing.load(Ordering::SeqCst) => {}
+                other => panic!("{key} is read as {other:?}"),
+            }
+        }
+    }
+
+    /// A snapshot that passes for complete in a namespace has all of its objects.
+    fn check_lists_in_memory(&self) {
+        for (revision, versions) in &self.model.lists {
+            let Some(snapshot) = self.resource.snapshot_in_memory(*revision).unwrap() else {
+                continue;
+            };
+            for (key, version) in versions {
+                let namespace = key.split_once('/').map(|(namespace, _)| namespace.to_owned());
+                if self
+                    .resource
+                    .is_complete(&snapshot, &Selection { namespace, ..Selection::default() }.scope())
+                {
+                    assert_eq!(snapshot.get(key).map(|object| object.revision()), Some(*version), "{key}");
+                }
+            }
+        }
     }
 
     /// Returns the revision in the body of each object.
@@ -348,11 +519,9 @@ impl Fixture {
     async fn finish(&mut self) {
         assert_eq!(self.store.check_invariants(), Ok(()));
 
-        for (key, revision) in self.model.versions() {
-            let (namespace, name) = key.split_once('/').unwrap();
-            let object = self.resource.read(namespace, name, deadline()).await.unwrap().unwrap();
-            assert!(object.has_body() && object.revision() == revision, "{object:?}");
-        }
+        self.return_key();
+        self.check_reads().await;
+        self.check_lists_in_memory();
 
         self.model.lists.push((self.model.revision, self.model.versions()));
         for (revision, expected) in &self.model.lists {
@@ -360,10 +529,20 @@ impl Fixture {
             assert_eq!(&self.versions(&snapshot).await, expected);
         }
 
-        for watcher in &mut self.watchers {
+        // With the key, every client gets to the current revision, even if it has to resume.
+        let mut resumptions = 0;
+        while let Some(last) = self.watchers.len().checked_sub(1) {
+            let watcher = &mut self.watchers[last];
             watcher.catch_up(3).await;
-            assert_eq!(watcher.seen, watcher.expected, "{:?}", watcher.selection);
-            assert_eq!(watcher.watcher.synced_revision(), Some(self.model.revision));
+            if watcher.end.is_some() {
+                resumptions += 1;
+                assert!(resumptions < 1000, "a watch ends again and again with {:?}", watcher.end);
+                self.resume_if_ended(last).await;
+            } else {
+                assert_eq!(watcher.seen, watcher.expected, "{:?}", watcher.selection);
+                assert_eq!(watcher.watcher.synced_revision(), Some(self.model.revision));
+                self.watchers.pop();
+            }
         }
     }
 }
@@ -379,6 +558,7 @@ proptest! {
         steps in prop::collection::vec(step(), 1..120),
         evictable in prop_oneof![3 => Just(Evictable::Bodies), 1 => Just(Evictable::Everything)],
         shares_revisions: bool,
+        loses_key: bool,
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
@@ -387,7 +567,7 @@ proptest! {
                 fixture.model.shares_revisions = true;
                 fixture.store.memory_backend().unwrap().share_revisions();
             }
-            for step in steps {
+            for step in steps.into_iter().filter(|step| loses_key || !matches!(step, ModelStep::LoseKey)) {
                 fixture.step(step).await;
             }
             fixture.finish().await;
@@ -399,15 +579,15 @@ proptest! {
 async fn slow_watcher_catches_up_without_delaying_others() {
     let mut fixture = Fixture::new();
     fixture.watch(Selection::default(), None).await;
-    let mut slow = fixture.watchers.pop().unwrap();
-    slow.read(1);
+    fixture.watchers[0].read(1);
 
     // More old versions than the ring may hold.
-    let thing = Thing { label: 'x', field: 'y' };
+    let thing = Thing::on('y');
     for _ in 0..20_000 {
         fixture.write(vec![("ns0/o0".into(), Some(thing.clone()))]).await;
     }
 
+    let mut slow = fixture.watchers.pop().unwrap();
     slow.catch_up(1000).await;
     // A new watcher that starts before the ring reads everything from the store.
     fixture.watch(Selection::default(), Some(20_000)).await;
@@ -420,7 +600,7 @@ async fn slow_watcher_catches_up_without_delaying_others() {
 #[tokio::test]
 async fn narrow_watchers_resume_from_before_the_ring() {
     let mut fixture = Fixture::new();
-    let on = |field| Some(Thing { label: 'x', field });
+    let on = |field| Some(Thing::on(field));
     for (key, thing) in [("ns0/o1", on('x')), ("ns0/o2", on('z')), ("ns0/o1", on('z')), ("ns0/o2", None)] {
         fixture.write(vec![(key.into(), thing)]).await;
     }
@@ -455,7 +635,7 @@ async fn narrow_watchers_resume_from_before_the_ring() {
 #[tokio::test]
 async fn the_node_index_serves_only_the_current_snapshot() {
     let mut fixture = Fixture::new();
-    let on = |field| Some(Thing { label: 'x', field });
+    let on = |field| Some(Thing::on(field));
     fixture
         .write(vec![("ns0/o0".into(), on('x')), ("ns0/o1".into(), on('y')), ("ns1/o0".into(), on('x'))])
         .await;
@@ -489,7 +669,7 @@ async fn the_node_index_serves_only_the_current_snapshot() {
 #[tokio::test]
 async fn compacted_revisions_are_rejected() {
     let mut fixture = Fixture::new();
-    let thing = Thing { label: 'x', field: 'y' };
+    let thing = Thing::on('y');
     for _ in 0..20_000 {
         fixture.write(vec![("ns0/o0".into(), Some(thing.clone()))]).await;
     }
@@ -526,9 +706,7 @@ async fn lagging_watcher_reuses_encoded_chunks() {
     let mut second = watch().await.unwrap();
     let mut encoded = Vec::new();
     for _ in 0..3 {
-        fixture
-            .write(vec![("ns0/o0".into(), Some(Thing { label: 'x', field: 'y' }))])
-            .await;
+        fixture.write(vec![("ns0/o0".into(), Some(Thing::on('y')))]).await;
         encoded.push(first.chunk(&JsonLines, ChunkLimits::default()).await.unwrap());
     }
 

@@ -96,11 +96,7 @@ impl GarbageCollector {
 
         let resource = self.app.resource(&kind)?;
         resource.wait_loaded(caches::deadline()).await?;
-        if let Some(object) = resource.read_metadata(namespace, &owner.name, caches::deadline()).await? {
-            return Ok(OwnerState::of(&object.partial(), owner));
-        }
-
-        resource.check_readable(namespace, &owner.name)?;
-        Ok(OwnerState::Absent)
+        let object = resource.read_metadata(namespace, &owner.name, caches::deadline()).await?;
+        Ok(object.map_or(OwnerState::Absent, |object| OwnerState::of(&object.partial(), owner)))
     }
 }

@@ -54,9 +54,6 @@ impl Scan<'_> {
         let is_everything =
             self.limit == usize::MAX && selection.scope.namespace.is_none() && selection.scope.name.is_none();
         let snapshot = match revision {
-            // The cache omits a value that it cannot decrypt. A read of the store waits for the encryption key if that
-            // is on its way, and otherwise reports the error.
-            _ if resource.check_scope_readable(&selection.scope).is_err() => None,
             None => resource.view().ok().map(|view| view.snapshot()),
             Some(revision) => match resource.snapshot_in_memory(revision).map_err(snapshot_error)? {
                 // A whole past revision is read into a snapshot, which concurrent lists share.
@@ -67,7 +64,9 @@ impl Scan<'_> {
             },
         };
 
-        match snapshot {
+        // The cache omits a value that it cannot decrypt. A read of the store waits for the encryption key if that is
+        // on its way, and otherwise reports the error.
+        match snapshot.filter(|snapshot| resource.is_complete(snapshot, &selection.scope)) {
             Some(snapshot) if self.may_pin(&snapshot) => self.in_snapshot(snapshot).await,
             // Labels and indexed fields stay in memory when bodies are evicted, so the snapshot can still select.
             Some(snapshot) if !selection.reads_served_fields => Box::pin(self.in_metadata(snapshot)).await,

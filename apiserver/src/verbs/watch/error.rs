@@ -22,7 +22,7 @@ impl From<WatchError> for WatchEnd {
                 WatchEnd::Failed(ApiError::expired(format!("too old resource version: {requested} ({oldest})")))
             }
             WatchError::HistoryLost => WatchEnd::Failed(ApiError::expired(error.to_string())),
-            WatchError::Closed => WatchEnd::Closed,
+            WatchError::Finished | WatchError::Closed => WatchEnd::Closed,
             WatchError::Store(error) => WatchEnd::Failed(store_error(error)),
         }
     }

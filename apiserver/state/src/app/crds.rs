@@ -4,10 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use kuorum_cache::{Object, Observer, Resource};
-use kuorum_kinds::kind::Kind;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 /// Observes CRDs. The cache notifies the tracker before readers see a change, so after a fence the tracker has every
 /// change that the cache has.
@@ -19,8 +17,6 @@ pub struct CrdTracker {
     changes: watch::Sender<u64>,
     /// The number of changes that the served kinds reflect.
     served: watch::Sender<u64>,
-    /// One token per CRD name, cancelled when the CRD's schema changes.
-    schemas: Mutex<HashMap<String, CancellationToken>>,
 }
 
 #[derive(Default)]
@@ -112,17 +108,6 @@ impl CrdTracker {
         pending.changed.all = batch.changed.all;
         for (name, object) in batch.changed.objects {
             pending.changed.objects.entry(name).or_insert(object);
-        }
-    }
-
-    /// Returns a token that is cancelled when the kind's schema changes.
-    pub fn schema_token(&self, kind: &Kind) -> CancellationToken {
-        self.schemas.lock().entry(kind.qualified_resource()).or_default().clone()
-    }
-
-    pub fn cancel_schema_token(&self, name: &str) {
-        if let Some(schema) = self.schemas.lock().remove(name) {
-            schema.cancel();
         }
     }
 

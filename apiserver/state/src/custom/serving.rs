@@ -140,12 +140,13 @@ impl CrdReconciler<'_> {
 
         self.swap(&groups);
         for (name, before) in replaced {
-            // End the watches, so that clients reconnect and get the new schema.
-            self.app.crds.cancel_schema_token(&name);
-            if !self.served.contains_key(&name) {
-                for kind in &before.kinds {
-                    self.app.store.unregister(&kind.storage_prefix);
-                }
+            // All versions have the same prefix.
+            let Some(kind) = before.kinds.first() else { continue };
+            if self.served.contains_key(&name) {
+                // Their clients reconnect, and get the new schema.
+                self.app.store.finish_watches(&kind.storage_prefix);
+            } else {
+                self.app.store.unregister(&kind.storage_prefix);
                 monitoring::remove_crd(&name);
             }
         }

@@ -234,6 +234,12 @@ impl<'a> Observed<'a> {
         }
 
         match reason {
+            // The key is taken, by a value that cannot be read. Another attempt to create it would conflict again.
+            PreconditionReason::Object
+                if self.namespaced_name.is_some() && self.object.is_none() && current.is_none() =>
+            {
+                self.refreshed().await
+            }
             PreconditionReason::Object => {
                 // The conflict has brought the current object, so no fence is needed.
                 self.object = current;
