@@ -1,6 +1,7 @@
-//! The program of a front-end: the production cache, with clients, a watcher and a probe in place of the HTTP server.
+//! The program of a front-end: the production cache, with clients, watchers and a probe in place of the HTTP server.
 
 mod clients;
+mod informer;
 mod probe;
 mod watcher;
 
@@ -9,12 +10,14 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kuorum_cache::watch::Scope;
 use kuorum_cache::{CachePolicy, Config, Evictable, Resource, ResourceSpec, Snapshot, Store, Violation};
 use tokio::time::Instant;
 use turmoil::Sim;
 
 use self::clients::{Client, LEASES};
 use self::watcher::Watcher;
+use crate::encryption::Cipher;
 use crate::observations::REGISTERS;
 use crate::process::Process;
 use crate::scenario::Plan;
@@ -34,6 +37,7 @@ pub struct FrontEnd {
     pub name: String,
     pub store: Store,
     pub registers: Resource,
+    cipher: Arc<Cipher>,
 }
 
 pub fn register(sim: &mut Sim, world: &Arc<World>, number: usize) -> Process {
@@ -62,6 +66,10 @@ async fn run(world: Arc<World>, number: usize, position: Arc<AtomicU64>) {
 
     let watcher = Watcher { front_end: front_end.clone(), position };
     tokio::spawn(watcher.clone().run());
+    tokio::spawn(front_end.clone().inform());
+    if world.scenario.loses_keys {
+        tokio::spawn(front_end.clone().lose_and_return_key());
+    }
     if number == EVICTING {
         tokio::spawn(front_end.clone().evict_and_restore());
     }
@@ -91,6 +99,12 @@ impl FrontEnd {
         };
 
         let store = Store::connect(Config::new(members, connect));
+        let cipher = Arc::new(Cipher::default());
+        if world.scenario.loses_keys {
+            cipher.set_lacks_key(rand::random());
+            store.set_transformer(cipher.clone());
+        }
+
         let [registers, _] = [REGISTERS, LEASES].map(|prefix| {
             let spec = ResourceSpec { prefix: prefix.into(), namespaced: false, fields: Vec::new() };
             let evicts = prefix == REGISTERS && number == EVICTING;
@@ -107,7 +121,23 @@ impl FrontEnd {
         store.start();
         store.wait_ready().await;
         registers.loaded().await;
-        Self { world, name: name(number), store, registers }
+        Self { world, name: name(number), store, registers, cipher }
+    }
+
+    /// Runs until the cluster is healed, and ends with the key in place.
+    async fn lose_and_return_key(self) {
+        loop {
+            tokio::time::sleep_until(self.deadline()).await;
+            self.cipher.set_lacks_key(false);
+            self.store.retry_unreadable();
+
+            tokio::time::sleep_until(self.deadline()).await;
+            if self.world.healed.is_cancelled() {
+                return;
+            }
+            self.cipher.set_lacks_key(true);
+            report::event("cache, key lost", self.store.revision());
+        }
     }
 
     async fn evict_and_restore(self) {
@@ -130,9 +160,12 @@ impl FrontEnd {
         }
     }
 
-    /// Adds a snapshot to the observations, and returns whether its bodies could be read.
+    /// Adds a snapshot to the observations, and returns whether all its objects could be read.
     async fn observe_list(&self, snapshot: &Snapshot) -> bool {
         self.check_invariants();
+        if !self.registers.is_complete(snapshot, &Scope::default()) {
+            return false;
+        }
 
         let objects = self
             .registers

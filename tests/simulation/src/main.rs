@@ -3,12 +3,14 @@
 //! - [`sweep`] runs many seeds, each in a process that [`sandbox`] makes deterministic.
 //! - [`run`] steps the hosts of one [`world`], which a [`scenario`] describes, while [`faults`] hurts them.
 //! - [`member`], [`front_end`] and [`operator`] are the hosts' [`process`]es, on a [`network`] and a [`disk`].
-//! - The front-ends' clients, watchers and probes use the store, and [`observations`] and [`convergence`] check it.
+//! - The front-ends' clients, watchers and probes use the store through their [`encryption`], and [`observations`],
+//!   [`streams`] and [`convergence`] check it.
 //! - [`report`] collects the results, and [`defects`] plants bugs that the checks must find.
 
 mod convergence;
 mod defects;
 mod disk;
+mod encryption;
 mod faults;
 mod front_end;
 mod member;
@@ -20,6 +22,7 @@ mod report;
 mod run;
 mod sandbox;
 mod scenario;
+mod streams;
 mod sweep;
 mod world;
 

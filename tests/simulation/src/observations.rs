@@ -13,7 +13,9 @@ use kuorum_storage::engine::Read;
 use kuorum_storage::mvcc::{self, ChangeLogReader, EventQuery, MvccState};
 use serde::Deserialize;
 
+use crate::encryption::plaintext;
 use crate::report::{self, Check};
+use crate::streams::{COLOR, Event, Stream, color};
 
 /// The key prefix of the objects that serve as registers.
 pub const REGISTERS: &str = "/registry/simulation/registers/";
@@ -26,7 +28,8 @@ pub fn encode(name: &str, value: Value) -> Bytes {
 }
 
 pub fn encode_padded(name: &str, value: Value, padding: &str) -> Bytes {
-    let json = format!(r#"{JSON_HEAD}"name":"{name}"}},"value":{value},"padding":"{padding}"}}"#);
+    let labels = format!(r#"{{"{COLOR}":"{}"}}"#, color(value));
+    let json = format!(r#"{JSON_HEAD}"name":"{name}","labels":{labels}}},"value":{value},"padding":"{padding}"}}"#);
     value::pack(json.as_bytes(), JSON_HEAD.len() as u32)
 }
 
@@ -55,9 +58,12 @@ pub struct Observations {
     rejected: BTreeSet<Value>,
     /// The revisions at which members wrote each value.
     applied: BTreeMap<Value, BTreeSet<u64>>,
+    /// The changes of the registers that members have applied, by revision.
+    changes: BTreeMap<u64, Event>,
     timeline: Timeline<Value>,
     lists: Vec<ListResult<Value>>,
     pub watches: Vec<WatchLog>,
+    pub streams: Vec<Stream>,
 }
 
 impl Observations {
@@ -68,6 +74,7 @@ impl Observations {
             requests: BTreeMap::new(),
             rejected: BTreeSet::new(),
             applied: BTreeMap::new(),
+            changes: BTreeMap::new(),
             timeline: Timeline::new(ListResult {
                 source: "the empty store".into(),
                 revision: 0,
@@ -75,6 +82,7 @@ impl Observations {
             }),
             lists: Vec::new(),
             watches: Vec::new(),
+            streams: Vec::new(),
         }
     }
 
@@ -173,9 +181,18 @@ impl Observations {
                     Kind::Put => (Change::Modified, &event.value),
                     Kind::Delete => (Change::Deleted, &event.prev_value),
                 };
-                let value = decode(value::unpack(stored).expect("a value is as a client wrote it").1);
+                let value = decode(value::unpack(plaintext(stored)).expect("a value is as a client wrote it").1);
                 let name = String::from_utf8_lossy(&event.key[REGISTERS.len()..]);
                 self.observe(event.revision, &name, value, Some(change));
+                self.changes.insert(
+                    event.revision,
+                    Event {
+                        change,
+                        revision: event.revision,
+                        name: name.into_owned(),
+                        value,
+                    },
+                );
                 if change != Change::Deleted {
                     self.applied.entry(value).or_default().insert(event.revision);
                 }
@@ -189,6 +206,9 @@ impl Observations {
         self.check_exactly_once();
         for violation in self.timeline.check_watchers(&self.watches) {
             report::violation(Check::WatchOrder, violation);
+        }
+        for violation in self.streams.iter().filter_map(|stream| stream.check(&self.changes)) {
+            report::violation(Check::WatchContents, violation);
         }
         for violation in self.timeline.check(&[], &self.lists) {
             report::violation(Check::Revisions, violation);

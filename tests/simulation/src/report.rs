@@ -25,6 +25,8 @@ pub enum Check {
     Accounts,
     /// A watch delivers each revision once and in order.
     WatchOrder,
+    /// A watch delivers the selected state, if it begins with one, and each change of it, or ends before that.
+    WatchContents,
     /// A member never votes against an earlier vote.
     Votes,
     /// Each membership shares a quorum with the one before it.

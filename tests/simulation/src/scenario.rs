@@ -82,6 +82,8 @@ pub struct Scenario {
     pub retention: Duration,
     /// Whether faults begin while the cluster is still being created.
     pub hurt_bootstrap: bool,
+    /// Whether front-ends lose their encryption key now and then.
+    pub loses_keys: bool,
     pub changes: Vec<Change>,
     /// The earliest time for the changes, which then run concurrently.
     pub changes_at: Duration,
@@ -96,6 +98,7 @@ impl Scenario {
         }
         scenario.plan = plan;
         scenario.changes = Vec::new();
+        scenario.loses_keys = false;
 
         // With a long log, members catch up from entries, and otherwise mostly from snapshots.
         if rng.random() {
@@ -135,6 +138,7 @@ impl Scenario {
                 _ => Vec::new(),
             },
             changes_at: Duration::from_millis(rng.random_range(400..1800)),
+            loses_keys: rng.random_ratio(1, 3),
         }
     }
 

@@ -37,6 +37,10 @@ fn seeds_pass_and_exercise_the_cluster() {
         ("operation, write of several objects", 20),
         ("operation, read", 300),
         ("watch, event", 1000),
+        ("watch, initial events", 50),
+        ("watch, finished", 20),
+        ("watch, failed", 1),
+        ("cache, key lost", 10),
     ] {
         assert!(count(kind) >= least, "fewer than {least} of {kind:?}:\n{output}");
     }
@@ -105,6 +109,7 @@ fn finds_a_diverged_member() {
 #[ignore = "tests a checker: make checker-test"]
 fn finds_a_lost_event() {
     assert_found("lost-event", "WatchOrder");
+    assert_found("lost-event", "WatchContents");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::report;
 pub const LEASES: &str = "/registry/simulation/leases/";
 
 /// Few keys, so that requests contend.
-const KEYS: [&str; 3] = ["a", "b", "c"];
+pub const KEYS: [&str; 3] = ["a", "b", "c"];
 /// Objects beside the registers that are written together, and expire together.
 const GROUPS: [[&str; 3]; 3] = [["d", "e", "f"], ["g", "h", "i"], ["j", "k", "l"]];
 

@@ -11,6 +11,7 @@ use kuorum_checker::timeline::{Change, WatchLog};
 use super::FrontEnd;
 use crate::observations::decode;
 use crate::report;
+use crate::streams::Event;
 
 #[derive(Clone)]
 pub struct Watcher {
@@ -76,18 +77,15 @@ impl Watcher {
 
         let until = self.front_end.deadline();
         while let Ok(chunk) = tokio::time::timeout_at(until, watch.chunk(&Lines, ChunkLimits::default())).await {
-            let Ok(chunk) = chunk else { return self.expired().await };
-            for line in chunk.bytes.split_inclusive(|byte| *byte == b'\n') {
-                let (kind, revision, name, value): (String, u64, String, _) =
-                    serde_json::from_slice(line).expect("a line is as `Lines` wrote it");
-                let change = match kind.as_str() {
-                    "ADDED" => Change::Added,
-                    "MODIFIED" => Change::Modified,
-                    _ => Change::Deleted,
-                };
+            let chunk = match chunk {
+                Ok(chunk) => chunk,
+                Err(WatchError::Finished | WatchError::Closed) => return,
+                Err(_) => return self.expired().await,
+            };
+            for Event { change, revision, name, value } in parse(&chunk.bytes) {
                 observations.lock().observe(revision, &name, value, Some(change));
                 observations.lock().watches[index].revisions.push(revision);
-                report::event("watch, event", format_args!("{kind} {name} at {revision}"));
+                report::event("watch, event", format_args!("{change:?} {name} at {revision}"));
 
                 if rand::random_ratio(1, 30) {
                     return cover(revision);
@@ -103,8 +101,22 @@ impl Watcher {
     }
 }
 
+/// Decodes what [`Lines`] has encoded.
+pub fn parse(lines: &[u8]) -> impl Iterator<Item = Event> {
+    lines.split_inclusive(|byte| *byte == b'\n').map(|line| {
+        let (kind, revision, name, value): (String, u64, String, _) =
+            serde_json::from_slice(line).expect("a line is as `Lines` wrote it");
+        let change = match kind.as_str() {
+            "ADDED" => Change::Added,
+            "MODIFIED" => Change::Modified,
+            _ => Change::Deleted,
+        };
+        Event { change, revision, name, value }
+    })
+}
+
 /// Encodes an event as a JSON array of its type, revision, name and value.
-struct Lines;
+pub struct Lines;
 
 impl Format for Lines {
     fn id(&self) -> u64 {
