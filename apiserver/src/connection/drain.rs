@@ -27,6 +27,8 @@ const STALE_POLL: Duration = Duration::from_secs(1);
 const STALE_GRACE_PERIOD: Duration = Duration::from_secs(6);
 /// The time between two drains of a stale front-end. Each costs every client a TLS handshake.
 const STALE_PAUSE: Duration = Duration::from_secs(15);
+/// The time in which a load balancer usually notices that a front-end is not ready.
+const BALANCER_DELAY: Duration = Duration::from_secs(10);
 
 /// The drain of one connection.
 #[derive(Default)]
@@ -127,6 +129,28 @@ impl Connections {
                     biased;
                     () = recovered => {}
                     () = drained => {}
+                }
+            }
+        }
+    }
+
+    /// Drains the connections once each time that `lacks_keys` has come to hold. A client that returns after that has
+    /// chosen this front-end, and may stay.
+    pub fn drain_when_lacking_keys<F: Fn() -> bool>(&self, lacks_keys: F) -> impl Future<Output = Infallible> + use<F> {
+        let open = self.open.clone();
+        async move {
+            loop {
+                while !lacks_keys() {
+                    sleep(STALE_POLL).await;
+                }
+
+                tracing::warn!("another front-end can read values that this one cannot: leaving the traffic to it");
+                sleep(BALANCER_DELAY).await;
+                if lacks_keys() {
+                    drain_in_steps(&open, STALE_GRACE_PERIOD).await;
+                }
+                while lacks_keys() {
+                    sleep(STALE_POLL).await;
                 }
             }
         }
@@ -234,6 +258,24 @@ mod tests {
         let draining = connections.drain_while_stale(move || stale.contains(&Instant::now()));
         timeout(Duration::from_secs(9), draining).await.unwrap_err();
         drains.iter().filter(|drain| drain.watches.has_ended_all()).count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_are_drained_once_if_keys_are_missing_for_long() {
+        for (seconds, is_drained) in [(3, false), (600, true)] {
+            let mut connections = Connections::default();
+            let [first, returned] = [(); 2].map(|()| Arc::new(Drain::default()));
+            connections.spawn(false, first.clone(), std::future::pending());
+
+            let until = Instant::now() + Duration::from_secs(seconds);
+            let mut draining = Box::pin(connections.drain_when_lacking_keys(move || Instant::now() < until));
+            timeout(Duration::from_secs(30), &mut draining).await.unwrap_err();
+            connections.spawn(false, returned.clone(), std::future::pending());
+            timeout(Duration::from_secs(300), draining).await.unwrap_err();
+
+            assert_eq!(first.watches.has_ended_all(), is_drained);
+            assert!(!returned.watches.has_ended_all());
+        }
     }
 
     #[tokio::test(start_paused = true)]

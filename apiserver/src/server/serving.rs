@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kuorum_apiserver_controllers::bootstrap;
-use kuorum_apiserver_state::app::{App, health};
+use kuorum_apiserver_state::app::{App, health, missing_keys};
 use kuorum_platform::listener::{Listener, Port};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -73,7 +73,10 @@ pub async fn serve(app: &Arc<App>, listener: Listener, handshakes: Arc<Handshake
         .connections
         .drain_while_stale(|| app.store.ready() && app.store.is_stale());
     let closed = acceptor.connections.drain_when_closed(app.store.clone());
-    let drains = futures_util::future::join(stale, closed);
+    let lacking_keys = acceptor
+        .connections
+        .drain_when_lacking_keys(|| missing_keys::another_reads_more(app));
+    let drains = futures_util::future::join3(stale, closed, lacking_keys);
     acceptor.accept_until(&listener, shutdown.run_until_cancelled(drains)).await;
     let grace_period = acceptor.accept_until(&listener, announce_shutdown(app, &listener)).await;
     listener.backlog().for_each(|(socket, client)| acceptor.spawn(socket, client));

@@ -13,6 +13,7 @@ pub mod health;
 pub mod identity_leases;
 pub mod key_locks;
 mod loading;
+pub mod missing_keys;
 pub mod node_clients;
 pub mod release;
 pub mod work_queues;

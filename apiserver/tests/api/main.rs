@@ -48,6 +48,7 @@ mod limits;
 mod loading;
 mod machinery_changes;
 mod machinery_gates;
+mod missing_keys;
 mod mock_webhook;
 mod monitoring;
 mod node_restriction;

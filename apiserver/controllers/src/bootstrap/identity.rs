@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use kuorum_apiserver_state::app::identity_leases::SILENCE_MAX;
+use kuorum_apiserver_state::app::identity_leases::{NAME_PREFIX, SILENCE_MAX};
+use kuorum_apiserver_state::app::missing_keys::{self, UNREADABLE_ANNOTATION};
 use kuorum_apiserver_state::app::{App, health};
 use kuorum_apiserver_state::clock::unix_now;
 use kuorum_apiserver_state::loopback::{Client, LoopbackError};
@@ -85,7 +86,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
 pub fn lease_name(app: &App, port: u16) -> String {
     let address = format!("{}:{port}", app.config.advertised_address());
     let digest = kuorum_discovery::hash(address.as_bytes()).to_lowercase();
-    format!("apiserver-{}", digest.get(..NAME_DIGITS).unwrap_or(&digest))
+    format!("{NAME_PREFIX}{}", digest.get(..NAME_DIGITS).unwrap_or(&digest))
 }
 
 /// Whether the cached Leases show a ready front-end at another address.
@@ -156,6 +157,7 @@ pub fn state(app: &App) -> Vec<(&'static str, String)> {
     let keyring = app.encryption.get().map(|encryption| encryption.keyring()).unwrap_or_default();
     vec![
         (READINESS_ANNOTATION, readiness(app).to_owned()),
+        (UNREADABLE_ANNOTATION, missing_keys::unreadable_values(app).to_string()),
         (KEYRING_ANNOTATION, serde_json::to_string(&keyring).or_report_bug()),
         (WRITE_KEYS_ANNOTATION, serde_json::to_string(&keyring.write_keys()).or_report_bug()),
     ]

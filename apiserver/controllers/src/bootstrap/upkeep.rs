@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::app::{App, missing_keys};
 use kuorum_apiserver_state::loopback::Client;
 
 use super::{endpoints, ensure_namespaces, ensure_service_cidr, identity};
@@ -68,7 +68,9 @@ impl Controller for Upkeep {
         let Upkeep { app, client, port } = self;
         match key {
             // The Pods that reach the API through the Service are better served by another front-end.
-            ENDPOINTS if app.store.is_closed() => endpoints::deregister(app, client, *port).await?,
+            ENDPOINTS if app.store.is_closed() || missing_keys::another_reads_more(app) => {
+                endpoints::deregister(app, client, *port).await?
+            }
             ENDPOINTS => endpoints::reconcile(app, client, *port).await?,
             IDENTITY => identity::renew(app, client, *port).await?,
             EXPIRED_IDENTITIES => identity::delete_expired(app, client).await?,

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use kuorum_apiserver_telemetry::monitoring;
 use kuorum_auth::authn::service_account::external::ExternalSigner;
 
-use super::App;
+use super::{App, missing_keys};
 pub use kuorum_apiserver_overload::priority::{PROBE_PATHS as PATHS, is_probe};
 
 /// A health check and the endpoints that include it.
@@ -69,10 +69,11 @@ const CHECKS: &[Check] = &[
         endpoints: &["healthz", "readyz"],
         passes: |app| signer(app).is_none_or(|s| s.has_keys()),
     },
+    // kube-apiserver fails this check too if it starts without the key of a Secret.
     Check {
         name: "informer-sync",
         endpoints: &["readyz"],
-        passes: App::has_all_resources,
+        passes: |app| app.has_all_resources() && !missing_keys::another_reads_more(app),
     },
     Check {
         name: "poststarthook/rbac/bootstrap-roles",

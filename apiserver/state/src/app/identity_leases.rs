@@ -11,6 +11,9 @@ use tokio::time::{Duration, Instant};
 
 use crate::last_change::LastChange;
 
+pub const NAMESPACE: &str = "kube-system";
+/// How the name of each identity Lease begins.
+pub const NAME_PREFIX: &str = "apiserver-";
 /// After three missed renewals, a front-end has probably crashed.
 pub const SILENCE_MAX: Duration = Duration::from_secs(30);
 
@@ -24,10 +27,17 @@ impl IdentityLeases {
         let age = self.0.lock().get(name).and_then(|revision| revision.age(Instant::now()));
         age.unwrap_or_default()
     }
+
+    /// Returns the names of the Leases that have been silent for no longer than `silence`.
+    pub fn renewed_within(&self, silence: Duration) -> Vec<String> {
+        let mut names = Vec::from_iter(self.0.lock().keys().cloned());
+        names.retain(|name| self.silence(name) <= silence);
+        names
+    }
 }
 
 pub fn is_identity(lease: &Object) -> bool {
-    lease.namespace() == "kube-system" && lease.labels().get(IDENTITY_LABEL).is_some()
+    lease.namespace() == NAMESPACE && lease.labels().get(IDENTITY_LABEL).is_some()
 }
 
 impl Observer for IdentityLeases {

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_tests::admin::Admin;
+use kuorum_tests::wait;
 use rcgen::KeyPair;
 use serde_json::{Value, json};
 
@@ -96,7 +97,30 @@ fn encryption_key<'a>(setup: &mut Setup<'a>, case: &Case) -> Result<Installed<'a
     setup.apply_flags()?;
 
     setup.create(SECRETS, &json!({"metadata": {"name": "password"}}))?;
-    Ok(Installed::new(flags, setup.workload(case, Request::get(&format!("{SECRETS}/password")))?))
+    Ok(Installed::new(EncryptionKey(flags), setup.workload(case, Request::get(&format!("{SECRETS}/password")))?))
+}
+
+/// A front-end with the wrong key does not become ready while another has the right one.
+struct EncryptionKey<'a>(Flags<'a>);
+
+impl Breakable for EncryptionKey<'_> {
+    fn inject(&mut self, victims: &[String]) -> Result<()> {
+        let Flags { cluster, flags, bad, .. } = &self.0;
+        for name in victims {
+            let mut server = cluster.terminate(name, || Ok(()))?;
+            server.set_flag(flags[0], bad);
+            server.spawn_under(&["setsid".to_owned()])?;
+
+            let admin = cluster.admin(name.trim_start_matches("apiserver-").parse()?);
+            let has_started = || Ok((admin.get("/readyz?exclude=informer-sync")?.code == 200).then_some(()));
+            wait::until(format!("{name} to start"), has_started)?;
+        }
+        Ok(())
+    }
+
+    fn repair(&mut self, victims: &[String]) -> Result<()> {
+        self.0.repair(victims)
+    }
 }
 
 fn client_ca<'a>(setup: &mut Setup<'a>, case: &Case) -> Result<Installed<'a>> {
