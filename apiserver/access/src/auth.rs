@@ -26,6 +26,7 @@ use kuorum_apiserver_http::watch_drain::WatchDrain;
 use kuorum_auth::authn::service_account::Issuer;
 use kuorum_auth::authn::service_account::keys::Keys;
 use kuorum_auth::authn::tokens::TokenChain;
+use kuorum_auth::authn::webhook_tokens::without_token;
 use kuorum_auth::authn::{Authenticated, AuthnError};
 use kuorum_diagnostics::LastReceiver;
 use kuorum_platform::clock::unix_now;
@@ -38,7 +39,7 @@ use auth_metrics::{Attempt, AuthenticationMetrics};
 use certificate::Subject;
 use configuration::AuthenticationFile;
 use credentials::Credentials;
-use rejections::{RejectionLog, without_token};
+use rejections::RejectionLog;
 use revocation::Revocations;
 use verification::CachedVerification;
 

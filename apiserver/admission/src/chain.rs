@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use kuorum_apiserver_http::redact::OMITTED;
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_options::{Config, ConfigError};
 use kuorum_apiserver_state::app::App;
@@ -11,6 +12,7 @@ use kuorum_apiserver_state::objects::store_error;
 use kuorum_apiserver_state::objects::transaction::Transaction;
 use kuorum_apiserver_telemetry::traces::Span;
 use kuorum_cache::{Namespaces, Resource};
+use kuorum_diagnostics::foreign_text::ForeignText;
 use kuorum_schema::Value;
 use kuorum_schema::request::Cause;
 
@@ -123,7 +125,7 @@ impl Chain {
                     None => Ok(()),
                 };
                 timer.record_plugin(position, result.is_err());
-                result.map_err(|error| mark_origin(plugin.as_ref(), error))?;
+                result.map_err(|error| mark_origin(plugin.as_ref(), review, error))?;
             }
 
             if review.pass != Pass::ReinvocationRequested {
@@ -154,7 +156,7 @@ impl Chain {
                 None => Ok(()),
             };
             timer.record_plugin(position, result.is_err());
-            result.map_err(|error| mark_origin(plugin.as_ref(), error))?;
+            result.map_err(|error| mark_origin(plugin.as_ref(), review, error))?;
         }
         review.request.base.check_no_unload()
     }
@@ -196,14 +198,21 @@ impl Chain {
 }
 
 /// Names the plugin as the cause, unless it has named a more specific one. Also marks every error of a webhook or policy
-/// in one place, so that none can take a Secret into the audit log.
-fn mark_origin(plugin: &dyn Plugin, error: ApiError) -> ApiError {
+/// in one place, so that none can take a Secret to others than its client.
+fn mark_origin(plugin: &dyn Plugin, review: &Review<'_>, error: ApiError) -> ApiError {
     let error = if error.cause() == Some(&Cause::AUTHORIZATION) {
         error.caused_by(Cause::Denied(format!("the admission plugin {}", plugin.name()).into()))
     } else {
         error.arisen_in(Cause::Plugin(plugin.name()))
     };
-    if plugin.is_dynamic() { error.in_dynamic_admission() } else { error }
+
+    // With these codes, the front-end says in its own words why it could not ask the webhook or policy.
+    let is_undecided = matches!(error.code().as_u16(), 429 | 503 | 504);
+    if !plugin.is_dynamic() || is_undecided {
+        return error;
+    }
+    let text = ForeignText::new(&error.status().message, OMITTED, review.secrecy());
+    error.quoting(text)
 }
 
 fn is_exempt(review: &Review<'_>) -> bool {

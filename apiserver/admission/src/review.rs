@@ -6,7 +6,9 @@ use std::fmt;
 use std::ops::Deref;
 
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::backends::webhook::secrecy_of;
 use kuorum_apiserver_state::context::ResourceRequest;
+use kuorum_diagnostics::foreign_text::Secrecy;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
@@ -166,6 +168,11 @@ impl<'a> Review<'a> {
     /// Whether the request performs one of `operations` on an object of this kind, not on a subresource.
     pub fn is_operation_on(&self, operations: &[Operation], group: &str, kind: &str) -> bool {
         operations.contains(&self.operation) && self.subresource.is_empty() && self.is_kind(group, kind)
+    }
+
+    /// Returns how confidential the object is that webhooks and policies get to see.
+    pub(crate) fn secrecy(&self) -> Secrecy {
+        secrecy_of(self.request.app, self.kind)
     }
 }
 

@@ -8,6 +8,7 @@ mod accounts;
 mod clients;
 mod cost;
 mod failures;
+pub mod foreign_text;
 mod overview;
 pub mod report;
 mod slow_calls;

@@ -110,12 +110,18 @@ impl Overview {
         self.findings.push(problem);
     }
 
-    /// Leaves out what names clients, for a viewer who may not know them. The verdict stays the same.
+    /// Leaves out what names clients or quotes their requests, for a viewer who may not know them. The verdict stays
+    /// the same.
     pub fn conceal_clients(&mut self, substitute: &str) {
         let concealed = self.problems().find(|problem| problem.names_clients);
         let substitute = concealed.map(|problem| Problem::new(problem.kind, substitute).severity(problem.severity));
         self.findings.retain(|finding| !finding.names_clients);
         self.findings.extend(substitute);
+
+        // A dependency's last error is its own text, which may quote a request.
+        for finding in self.findings.iter_mut().filter(|finding| finding.kind == Kind::Dependency) {
+            finding.details.clear();
+        }
     }
 
     pub fn costs(&self, window: Window) -> &Costs {

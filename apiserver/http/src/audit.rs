@@ -1,8 +1,6 @@
 //! Task-local access to the current request's audit record. Decoding, authorization and admission add to it. Without an
 //! audit policy there is no record, and these functions do nothing.
 
-pub mod redact;
-
 use std::sync::Arc;
 
 use kuorum_audit::{Record, UserInfo};

@@ -3,6 +3,7 @@
 pub mod audit;
 pub mod body;
 pub mod connection_priority;
+pub mod redact;
 pub mod request;
 pub mod response;
 pub mod status;

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use http::StatusCode;
+use kuorum_diagnostics::foreign_text::{ForeignText, Secrecy};
 use kuorum_kinds::field::FieldError;
 use kuorum_schema::bug::OrReportBug;
 use kuorum_schema::request::{Cause, GuardError, Limit, Undecided};
@@ -39,24 +40,13 @@ pub struct Status {
     #[serde(skip)]
     advice: Option<Advice>,
     #[serde(skip)]
-    origin: Origin,
+    foreign_text: Option<ForeignText>,
     /// Every constructor of a 401, 403, 429 or 5xx sets it.
     #[serde(skip)]
     cause: Option<Cause>,
     /// What the operator is told instead of `message`.
     #[serde(skip)]
     explanation: Option<String>,
-}
-
-/// Who has chosen the text of an error.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
-    Server,
-    /// A webhook or policy, which can put an object's values into the message, the reason and the details.
-    DynamicAdmission {
-        /// For a denial, this server's own words for who has denied the request.
-        denial: Option<String>,
-    },
 }
 
 /// A warning that accompanies an error whose message clients match on. The error's response has it as an extension.
@@ -127,7 +117,7 @@ impl Status {
             code: 0,
             message_without_values: None,
             advice: None,
-            origin: Origin::Server,
+            foreign_text: None,
             cause: None,
             explanation: None,
         }
@@ -200,25 +190,31 @@ impl ApiError {
         self.0.message_without_values.as_deref()
     }
 
-    /// Marks an error of a webhook or policy, unless it is already marked as a [denial](ApiError::denied_by).
-    pub fn in_dynamic_admission(mut self) -> Self {
-        if self.0.origin == Origin::Server {
-            self.0.origin = Origin::DynamicAdmission { denial: None };
-        }
+    /// Marks an error whose message is `text`, and whose reason and details may have the same author. The first mark
+    /// stays, because it is the most specific.
+    pub fn quoting(mut self, text: ForeignText) -> Self {
+        self.0.foreign_text.get_or_insert(text);
         self
     }
 
-    /// Makes this the denial of the webhook or policy `guard`, which chooses the code and the reason. `summary` must not
-    /// contain its explanation.
-    pub fn denied_by(mut self, guard: String, summary: String, code: StatusCode, reason: &str) -> Self {
-        self.0.code = code.as_u16();
-        self.0.reason = reason.to_owned().into();
-        self.0.origin = Origin::DynamicAdmission { denial: Some(summary) };
-        self.caused_by(Cause::Denied(guard.into()))
+    pub fn foreign_text(&self) -> Option<&ForeignText> {
+        self.0.foreign_text.as_ref()
     }
 
-    pub fn origin(&self) -> &Origin {
-        &self.0.origin
+    /// Makes this the denial of the webhook or policy `guard`, which has seen data of this `secrecy`, and chooses the
+    /// message, the code and the reason. `summary` must not contain its explanation.
+    pub fn denied_by(
+        mut self,
+        guard: String,
+        summary: String,
+        secrecy: Secrecy,
+        code: StatusCode,
+        reason: &str,
+    ) -> Self {
+        self.0.code = code.as_u16();
+        self.0.reason = reason.to_owned().into();
+        let text = ForeignText::new(&self.0.message, summary, secrecy);
+        self.quoting(text).caused_by(Cause::Denied(guard.into()))
     }
 
     /// Adds details (group, kind, name).

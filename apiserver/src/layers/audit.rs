@@ -10,6 +10,7 @@ use http::header::{CONTENT_TYPE, USER_AGENT};
 use kuorum_apiserver_access::auth::{ClientConnection, User};
 use kuorum_apiserver_http::audit;
 use kuorum_apiserver_http::body::{Body, Payload};
+use kuorum_apiserver_http::redact::status_without_values;
 use kuorum_apiserver_http::request::info::RequestInfo;
 use kuorum_apiserver_http::response::Response;
 use kuorum_apiserver_http::response::respond::CompactJson;
@@ -17,6 +18,7 @@ use kuorum_apiserver_http::status::ApiError;
 use kuorum_apiserver_state::context::{ReceivedRequest, Request};
 use kuorum_apiserver_state::tasks::panic_message;
 use kuorum_audit::{Record, RequestDetails, ResponseStatus};
+use kuorum_diagnostics::foreign_text::Reader;
 use kuorum_schema::protobuf;
 use tokio::time::Instant;
 
@@ -205,7 +207,7 @@ fn response_status(error: &ApiError, record: &Record, info: &RequestInfo<'_>) ->
     let json = if record.wants_response_object() {
         error.status().to_json()
     } else {
-        audit::redact::status_without_values(error, info).to_json()
+        status_without_values(error, info, Reader::Log).to_json()
     };
     ResponseStatus::from_response(error.code().as_u16(), Some(&json))
 }

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use kuorum_apiserver_http::audit::redact::status_without_values;
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::body::delivery::SendLimits;
+use kuorum_apiserver_http::redact::{status_without_values, without_foreign_text};
 use kuorum_apiserver_http::request::negotiate::Accept;
 use kuorum_apiserver_http::response::{Response, respond, warnings};
 use kuorum_apiserver_state::context::ReceivedRequest;
+use kuorum_apiserver_state::loopback::Loopback;
+use kuorum_diagnostics::foreign_text::Reader;
 use kuorum_schema::features::Gate;
 use tokio::time::Instant;
 
@@ -17,12 +19,17 @@ pub struct EncodeErrors<N>(pub N);
 
 impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for EncodeErrors<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
-        let mut response = self.0.run(request, payload).await.unwrap_or_else(|error| {
+        let mut response = self.0.run(request, payload).await.unwrap_or_else(|mut error| {
             if let Some(cause) = error.cause() {
-                let redacted = || status_without_values(&error, request.info()).message;
+                let redacted = || status_without_values(&error, request.info(), Reader::Reports).message;
                 request
                     .record
                     .fail(cause.clone(), error.explanation().map_or_else(redacted, str::to_owned));
+            }
+
+            // The built-in controllers copy their errors into the log, into problems and into the status of objects.
+            if request.parts().extensions.get::<Loopback>().is_some() {
+                error = without_foreign_text(&error, Reader::Reports).unwrap_or(error);
             }
 
             let headers = &request.parts().headers;

@@ -7,7 +7,10 @@ use std::time::Duration;
 use kuorum_apiserver_options::AuditOptions;
 use kuorum_audit::backend::{SendError, Sender, Sink, WebhookConfig};
 use kuorum_audit::{Auditor, Policy, PolicyError};
-use kuorum_outbound::{Client, Kubeconfig, KubeconfigError, TrustError};
+use kuorum_diagnostics::foreign_text::{Reader, Secrecy};
+use kuorum_outbound::{CallError, Client, Kubeconfig, KubeconfigError, TrustError};
+
+use crate::backends::webhook::response_text;
 
 /// Timeout for sending one batch to the audit webhook.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -58,6 +61,42 @@ pub fn open(options: &AuditOptions) -> Result<Option<Arc<Auditor>>, AuditError> 
 fn sender(client: Client) -> Sender {
     Arc::new(move |body| {
         let client = client.clone();
-        Box::pin(async move { client.deliver(body, WEBHOOK_TIMEOUT).await.map_err(SendError::from) })
+        Box::pin(async move {
+            client
+                .deliver(body.clone(), WEBHOOK_TIMEOUT)
+                .await
+                .map_err(|error| send_error(error, &body))
+        })
     })
+}
+
+/// The webhook's response may quote the `batch`, whose events may have recorded a Secret.
+fn send_error(error: CallError, batch: &[u8]) -> SendError {
+    let batch = String::from_utf8_lossy(batch);
+    let has_objects = batch.contains(r#""requestObject":"#) || batch.contains(r#""responseObject":"#);
+    let secrecy = if has_objects { Secrecy::Secret } else { Secrecy::Ordinary };
+    match response_text(&error, secrecy) {
+        Some(text) => text.shown_to(Reader::Reports).into(),
+        None => error.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::StatusCode;
+
+    use super::*;
+
+    #[test]
+    fn the_response_to_a_batch_with_objects_is_not_quoted() {
+        let failure = |batch: &str| {
+            let text = format!("cannot store {batch}");
+            let error = CallError::Status { code: StatusCode::BAD_GATEWAY, text, retry_after: None };
+            send_error(error, batch.as_bytes()).to_string()
+        };
+        assert_eq!(failure(r#"{"verb":"get"}"#), r#"cannot store {"verb":"get"}"#);
+        for batch in [r#"{"requestObject":{}}"#, r#"{"responseObject":{}}"#] {
+            assert!(failure(batch).starts_with("it responded with 502 Bad Gateway; the message is omitted"));
+        }
+    }
 }

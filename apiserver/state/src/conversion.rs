@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use kuorum_apiserver_http::status::ApiError;
 use kuorum_cache::{Object, SlowPath, Variant};
+use kuorum_diagnostics::foreign_text::Reader;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
@@ -121,7 +122,11 @@ pub async fn convert_if_possible(
             Ok(results) => converted.extend(results),
             Err(error) => {
                 let resource = kind.qualified_resource();
-                tracing::warn!(resource, %error, "conversion webhook failed; serving the stored metadata");
+                tracing::warn!(
+                    resource,
+                    error = error.to_string(),
+                    "conversion webhook failed; serving the stored metadata"
+                );
                 break;
             }
         }
@@ -273,7 +278,11 @@ pub async fn with_conversions<T>(
         match Box::pin(call).await {
             Ok(mut converted) => conversions.lock().done.push((needed, converted.pop().or_report_bug())),
             Err(GuardError::Failed(review::ConversionError { from, message, .. })) if !required => {
-                tracing::warn!(from, cause = message, "conversion webhook failed; updating managed fields without it");
+                tracing::warn!(
+                    from,
+                    cause = message.shown_to(Reader::Log),
+                    "conversion webhook failed; updating managed fields without it"
+                );
                 conversions.lock().has_failed = true;
             }
             Err(error) => return Err(error.into()),

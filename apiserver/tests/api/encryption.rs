@@ -4,9 +4,11 @@
 use std::assert_matches;
 
 use kuorum_apiserver_options::{Config, ServingOptions};
+use kuorum_apiserver_state::backends::webhook::secrecy_of;
 use kuorum_apiserver_state::encryption;
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
+use kuorum_diagnostics::foreign_text::Secrecy;
 use kuorum_platform::reloading::ReloadError;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
@@ -26,7 +28,7 @@ fn configuration(providers: &str) -> String {
     format!(
         "apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
-resources: [{{resources: [secrets], providers: [{providers}]}}]"
+resources: [{{resources: [secrets, podtemplates], providers: [{providers}]}}]"
     )
 }
 
@@ -205,4 +207,17 @@ async fn invalid_config_file_keeps_the_current_keys() {
     s.server.get("/healthz/kms-providers").await.is(200);
     let plain = Server::start().await;
     plain.get("/healthz/kms-providers").await.is(404);
+}
+
+#[tokio::test]
+async fn what_a_webhook_says_about_an_encrypted_object_is_confidential() {
+    for (providers, of_templates) in [(key("a", A), Secrecy::Encrypted), ("identity: {}".to_owned(), Secrecy::Ordinary)]
+    {
+        let app = start_encrypted(&providers).await.server.app;
+        let secrecy = |plural| secrecy_of(&app, &app.resource_named("", "v1", plural).unwrap().0);
+        assert_eq!(
+            ["secrets", "podtemplates", "pods"].map(secrecy),
+            [Secrecy::Secret, of_templates, Secrecy::Ordinary]
+        );
+    }
 }

@@ -66,6 +66,7 @@ mod release_1_35;
 mod reports;
 mod response_memory;
 mod restarts;
+mod secrecy;
 mod selectors;
 mod services;
 mod serving;

@@ -61,11 +61,6 @@ impl Period {
     }
 }
 
-/// Removes a token from the reason for its rejection, in which a webhook may have quoted it.
-pub fn without_token(reason: &str, token: &str) -> String {
-    reason.replace(token, "[redacted]")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

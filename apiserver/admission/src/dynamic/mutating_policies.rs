@@ -222,10 +222,11 @@ impl<'a> MutationPass<'a> {
         let text = |denial: &Denial<'_>| format!("{}: {}", summary(denial), denial.message);
 
         let first = self.denials.first()?;
+        let secrecy = self.denials.iter().map(|denial| denial.secrecy).max()?;
         let descriptor = &review.kind.descriptor;
         let guard = format!("the MutatingAdmissionPolicy {:?}", first.policy);
         let rejection = ApiError::bad_request(text(first))
-            .denied_by(guard, summary(first), StatusCode::FORBIDDEN, first.reason.unwrap_or("Forbidden"))
+            .denied_by(guard, summary(first), secrecy, StatusCode::FORBIDDEN, first.reason.unwrap_or("Forbidden"))
             .with_object(descriptor.group, descriptor.plural, review.name_for_errors(self.object));
         Some(
             self.denials

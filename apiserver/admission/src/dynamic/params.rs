@@ -6,11 +6,13 @@ use std::sync::Arc;
 
 use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_http::status::ApiError;
-use kuorum_apiserver_state::backends::webhook::format_gvk;
+use kuorum_apiserver_state::app::App;
+use kuorum_apiserver_state::backends::webhook::{format_gvk, secrecy_of};
 use kuorum_apiserver_state::context::ResourceRequest;
 use kuorum_apiserver_state::objects::ObjectStorage;
 use kuorum_apiserver_state::{conversion, custom};
 use kuorum_cache::{Namespaces, Object, Resource, StoreError};
+use kuorum_diagnostics::foreign_text::Secrecy;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
@@ -48,6 +50,13 @@ impl ParamSource {
         match ExtensionKind::find(request.app, group, version, reference.kind())? {
             Some(kind) => Ok(ParamSource::Extension(kind)),
             None => Err(format!("failed to find resource referenced by paramKind: '{}'", format_gvk(reference)).into()),
+        }
+    }
+
+    pub fn secrecy(&self, app: &App) -> Secrecy {
+        match self {
+            ParamSource::Store(kind) => secrecy_of(app, kind),
+            ParamSource::Extension(_) => Secrecy::Ordinary,
         }
     }
 

@@ -9,6 +9,7 @@ use kuorum_apiserver_state::app::App;
 use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_cache::Resource;
 use kuorum_cel::Program;
+use kuorum_diagnostics::foreign_text::Secrecy;
 use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
@@ -79,6 +80,8 @@ pub struct Invocation<'a, R> {
     pub version: &'a Arc<Kind>,
     pub params: Value,
     pub has_custom_params: bool,
+    /// Of the object and the parameters together.
+    secrecy: Secrecy,
     namespace: Value,
 }
 
@@ -88,6 +91,8 @@ pub struct Denial<'a> {
     pub binding: Option<&'a str>,
     pub message: String,
     pub reason: Option<&'a str>,
+    /// Of what `message` may quote.
+    pub secrecy: Secrecy,
 }
 
 impl<R> AsRef<MatchCriteria> for BoundPolicy<R> {
@@ -243,6 +248,11 @@ impl<'a, R> EvaluationPlan<'a, R> {
             None => None,
         };
         let has_custom_params = source.as_ref().is_some_and(ParamSource::is_unstructured);
+        let secrecy = review.secrecy().max(
+            source
+                .as_ref()
+                .map_or(Secrecy::Ordinary, |source| source.secrecy(review.request.app)),
+        );
         let namespace = if policy.reads_namespace {
             namespace_object(review).await?
         } else {
@@ -267,6 +277,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
                 version,
                 params,
                 has_custom_params,
+                secrecy,
                 namespace: namespace.clone(),
             };
 
@@ -283,8 +294,13 @@ impl<'a, R> EvaluationPlan<'a, R> {
 
     fn deny(&mut self, policy: &'a Policy<R>, binding: Option<&'a str>, message: String) {
         if !policy.fails_open {
-            self.denials
-                .push(Denial { policy: &policy.name, binding, message, reason: None });
+            self.denials.push(Denial {
+                policy: &policy.name,
+                binding,
+                message,
+                reason: None,
+                secrecy: Secrecy::Ordinary,
+            });
         }
     }
 }
@@ -323,6 +339,7 @@ impl<'a, R> Invocation<'a, R> {
             binding: Some(&self.binding.name),
             message,
             reason: Some(reason),
+            secrecy: self.secrecy,
         }
     }
 

@@ -297,6 +297,6 @@ fn denial_to_error(review: &Review<'_>, object: Option<&Value>, denial: &Denial<
     let summary = review.forbidden_for(object, denied).to_string();
     review
         .forbidden_for(object, &message)
-        .denied_by(format!("the ValidatingAdmissionPolicy {:?}", denial.policy), summary, code, reason)
+        .denied_by(format!("the ValidatingAdmissionPolicy {:?}", denial.policy), summary, denial.secrecy, code, reason)
         .with_cause("", message, "")
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use http::StatusCode;
 use kuorum_apiserver_http::status::{ApiError, StatusDetails};
-use kuorum_apiserver_state::backends::webhook::{Webhook, WebhookCallError, review_version};
+use kuorum_apiserver_state::backends::webhook::{Webhook, WebhookCallError, invalid_response, review_version};
 use kuorum_apiserver_state::objects::identity::new_uid;
 use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
+use kuorum_diagnostics::foreign_text::{ForeignText, Reader};
 use kuorum_diagnostics::record_background_failure;
 use kuorum_diagnostics::steps::Step;
 use kuorum_kinds::descriptor::Backend;
@@ -224,7 +225,7 @@ impl Hook {
                 (outcome, code, "no_error")
             }
             Err(GuardError::Failed(WebhookCallError { message: cause, code })) => {
-                (self.apply_failure_policy(&cause), code, "calling_webhook_error")
+                (self.apply_failure_policy(cause), code, "calling_webhook_error")
             }
             Err(GuardError::Undecided(undecided)) => {
                 let error = ApiError::from(undecided);
@@ -257,16 +258,19 @@ impl Hook {
         Dependency::AdmissionWebhook(self.name.clone())
     }
 
-    fn apply_failure_policy(&self, cause: &str) -> Result<WebhookOutcome, ApiError> {
+    fn apply_failure_policy(&self, failure: ForeignText) -> Result<WebhookOutcome, ApiError> {
         let webhook = &self.name;
+        let cause = failure.shown_to(Reader::Log);
+        let reported = failure.shown_to(Reader::Reports).to_owned();
         if !self.fails_open {
             tracing::warn!(webhook, cause, "admission webhook failed; rejecting the request (failurePolicy Fail)");
-            let error = ApiError::internal(format!("failed calling webhook {webhook:?}: {cause}"));
-            return Err(error.caused_by(self.dependency()).explained(cause));
+            let failure = failure.after(&format!("failed calling webhook {webhook:?}: "));
+            let error = ApiError::internal(failure.shown_to(Reader::Client)).quoting(failure);
+            return Err(error.caused_by(self.dependency()).explained(reported));
         }
 
         tracing::warn!(webhook, cause, "admission webhook failed; admitting the request (failurePolicy Ignore)");
-        record_background_failure(self.dependency(), Severity::Note, format_args!("{cause} (failurePolicy Ignore)"));
+        record_background_failure(self.dependency(), Severity::Note, format_args!("{reported} (failurePolicy Ignore)"));
         let labels = [("name", webhook.clone()), ("type", self.type_label().to_owned())];
         metrics::counter!("apiserver_admission_webhook_fail_open_count", &labels).increment(1);
         Ok(WebhookOutcome::FailedOpen)
@@ -278,14 +282,16 @@ impl Hook {
         review: &Review<'_>,
         versioned: &VersionedRequest,
     ) -> Result<Result<WebhookOutcome, ApiError>, GuardError<WebhookCallError>> {
+        let failed = |message| GuardError::Failed(WebhookCallError::new(message));
         let unknown =
             "could not create admission objects: webhook does not accept known AdmissionReview versions (v1, v1beta1)";
-        let version = self.review_version.ok_or_else(|| unknown.to_owned())?;
+        let version = self.review_version.ok_or_else(|| failed(ForeignText::own(unknown)))?;
         let server = self
             .server
             .as_ref()
-            .map_err(|cause| format!("could not get REST client: {cause}"))?;
+            .map_err(|cause| failed(ForeignText::own(format!("could not get REST client: {cause}"))))?;
         let request = review.request;
+        let secrecy = review.secrecy();
         let uid = new_uid();
         request.base.release_seats();
 
@@ -298,31 +304,53 @@ impl Hook {
         let step = Step::Call(self.dependency()).begin();
         let wait = request.base.excluded_time.begin_wait();
         let body = server
-            .post(request.base, admission_review(version, &uid, versioned), self.timeout, request.deadline, &span)
+            .post(
+                request.base,
+                admission_review(version, &uid, versioned),
+                secrecy,
+                self.timeout,
+                request.deadline,
+                &span,
+            )
             .await;
         drop(wait);
         drop(step);
 
         let body = body.map_err(|error| {
             error.map(|failure| WebhookCallError {
-                message: format!("failed to call webhook: {}", failure.message),
+                message: failure.message.after("failed to call webhook: "),
                 ..failure
             })
         })?;
-        let response = WebhookResponse::parse(&body).map_err(|cause| format!("failed to call webhook: {cause}"))?;
+        self.decision(review, &body, version, &uid)
+            .map_err(|cause| failed(invalid_response(cause, secrecy)))
+    }
+
+    /// Reads the webhook's response. The outer error says why it is unusable.
+    fn decision(
+        &self,
+        review: &Review<'_>,
+        body: &Value,
+        version: &str,
+        uid: &str,
+    ) -> Result<Result<WebhookOutcome, ApiError>, String> {
+        let response = WebhookResponse::parse(body).map_err(|cause| format!("failed to call webhook: {cause}"))?;
         let invalid = |cause: String| format!("received invalid webhook response: {cause}");
         let response = response.ok_or_else(|| invalid("webhook response was absent".to_owned()))?;
         if version == "v1" {
-            response.verify(&body, &uid, self.phase).map_err(invalid)?;
+            response.verify(body, uid, self.phase).map_err(invalid)?;
         }
 
         for (key, value) in &response.audit_annotations {
             review.annotate(format!("{}/{key}", self.name), *value);
         }
 
-        response.warnings.iter().for_each(|warning| request.warnings.add(*warning));
+        response
+            .warnings
+            .iter()
+            .for_each(|warning| review.request.warnings.add(*warning));
         if !response.allowed {
-            return Ok(Err(self.denial(Status::of(&response.status))));
+            return Ok(Err(self.denial(review, Status::of(&response.status))));
         }
 
         Ok(Ok(match self.phase {
@@ -333,7 +361,7 @@ impl Hook {
         }))
     }
 
-    fn denial(&self, status: &Status) -> ApiError {
+    fn denial(&self, review: &Review<'_>, status: &Status) -> ApiError {
         let denied = format!("admission webhook {:?} denied the request", self.name);
         let reason = status.reason();
         let message = match [status.message(), reason].into_iter().find(|cause| !cause.is_empty()) {
@@ -348,8 +376,13 @@ impl Hook {
             .ok()
             .and_then(|code| StatusCode::from_u16(code).ok());
         let code = code.unwrap_or(StatusCode::BAD_REQUEST);
-        let denial =
-            ApiError::bad_request(message).denied_by(format!("the {}", self.dependency()), denied, code, reason);
+        let denial = ApiError::bad_request(message).denied_by(
+            format!("the {}", self.dependency()),
+            denied,
+            review.secrecy(),
+            code,
+            reason,
+        );
         match StatusDetails::deserialize(&**status.details()) {
             Ok(details) => denial.with_details(details),
             Err(_) => denial,

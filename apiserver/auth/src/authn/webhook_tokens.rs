@@ -124,13 +124,22 @@ impl WebhookTokens {
             .await
             .map_err(|error| {
                 let error = error.map(|error| {
-                    tracing::error!(%error, "authentication webhook failed; rejecting the token");
-                    error.to_string()
+                    let error = error.to_string();
+                    tracing::error!(
+                        error = without_token(&error, token),
+                        "authentication webhook failed; rejecting the token"
+                    );
+                    error
                 });
                 AuthnError::of_guard(Dependency::TokenWebhook, error)
             })?;
         Ok(parse_status(TokenReviewStatus::of(&status), requested, api_audiences))
     }
+}
+
+/// Removes a token from the reason for its rejection, in which the webhook may have quoted it.
+pub fn without_token(reason: &str, token: &str) -> String {
+    reason.replace(token, "[redacted]")
 }
 
 /// Converts a TokenReviewStatus, whose types the client has checked.
@@ -168,6 +177,7 @@ mod tests {
 
     use super::*;
     use kuorum_apiserver_testing::https::{MockResponses, TestServer};
+    use kuorum_apiserver_testing::log::logged;
 
     async fn hook(ttl: Duration) -> (WebhookTokens, TestServer) {
         hook_of(TestServer::start(MockResponses::default()).await, ttl)
@@ -268,6 +278,16 @@ mod tests {
         server.responses.set("/review", 403, json!({"message": "no"}));
         assert_eq!(hook.authenticate("t", &api(), &api(), "client").await.unwrap_err().to_string(), "no");
         assert_eq!(server.responses.requests().len(), 6);
+    }
+
+    #[test]
+    fn a_token_that_the_webhook_quotes_is_not_logged() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let (hook, server) = runtime.block_on(hook(Duration::ZERO));
+        server.responses.set("/review", 403, json!({"message": "cannot parse hunter2"}));
+
+        let (_, log) = logged(|| runtime.block_on(hook.authenticate("hunter2", &api(), &api(), "client")));
+        assert!(log.contains("cannot parse [redacted]") && !log.contains("hunter2"), "{log}");
     }
 
     #[test]

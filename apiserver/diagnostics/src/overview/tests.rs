@@ -1,5 +1,5 @@
 use kuorum_proto::v1::StatusResponse;
-use kuorum_schema::request::Cause;
+use kuorum_schema::request::{Cause, Dependency};
 
 use super::*;
 use crate::accounts::tests::{SUCCESS, pods};
@@ -117,6 +117,16 @@ fn a_symptom_is_a_problem_only_without_another_and_every_viewer_gets_the_same_ve
     explained.conceal_clients("concealed");
     assert_eq!(subjects(explained.problems()), ["concealed"]);
     assert_eq!(subjects(explained.notes()), ["a controller fails"]);
+}
+
+#[test]
+fn a_viewer_learns_that_a_dependency_fails_but_not_what_it_has_said() {
+    let webhook = Dependency::AdmissionWebhook("w".to_owned());
+    let mut overview = overview_of(&[(&[&problem_of(&webhook.into(), "cannot decode alice's object")], "")]);
+    assert!(overview.findings_json().to_string().contains("alice"));
+    overview.conceal_clients("concealed");
+    assert_eq!(subjects(overview.problems()), [r#"the admission webhook "w" fails"#]);
+    assert!(!overview.findings_json().to_string().contains("alice"));
 }
 
 #[test]

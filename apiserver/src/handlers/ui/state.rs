@@ -29,12 +29,24 @@ const LARGEST_KINDS: usize = 6;
 const HEAVIEST_CLIENTS: usize = 8;
 const NOT_RESPONDING: &str = "not responding";
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Viewer {
+    /// May get [`CLIENTS_PATH`].
+    SeesClients,
+    /// Sees neither the names of clients nor errors, which may quote their objects.
+    Restricted,
+}
+
 pub async fn gather(request: &Request) -> Result<Value, ApiError> {
     let app = request.app.clone();
     let decision = request
         .authorize(&Attributes::for_path(&request.user, "get", CLIENTS_PATH))
         .await;
-    let may_see_clients = decision.is_ok_and(|decision| decision.is_allowed());
+    let viewer = if decision.is_ok_and(|decision| decision.is_allowed()) {
+        Viewer::SeesClients
+    } else {
+        Viewer::Restricted
+    };
 
     let mut members = app.store.members_with_reports().await;
     members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -52,7 +64,7 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
                 Duration::from_secs(silent.silent_seconds),
             );
         }
-        if !may_see_clients {
+        if viewer == Viewer::Restricted {
             overview.conceal_clients(&format!("a problem names clients; only those who may get {CLIENTS_PATH} see it"));
         }
 
@@ -65,7 +77,7 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
             "problems": overview.problems_json(),
             "findings": overview.findings_json(),
             "elections": overview.elections_json(),
-            "top": may_see_clients.then(|| overview.clients_json(Window::Minute, Dimension::Cpu, HEAVIEST_CLIENTS)),
+            "top": (viewer == Viewer::SeesClients).then(|| overview.clients_json(Window::Minute, Dimension::Cpu, HEAVIEST_CLIENTS)),
             "members": members.iter().map(member_json).collect::<Value>(),
             "faultTolerance": fault_tolerance(&members),
             "frontEnds": kuorum_schema::value::to_value(front_ends).map_err(ApiError::internal)?,
@@ -76,9 +88,9 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
             "failedReloads": failed_reloads(&members),
             "kinds": largest_kinds(&app),
             "uncached": uncached_kinds(&app),
-            "throttled": throttled(&app),
+            "throttled": throttled(&app, viewer),
             "controllersLeader": controllers_leader(&app),
-            "stuckObjects": stuck_objects(&app),
+            "stuckObjects": stuck_objects(&app, viewer),
             "unbuiltGates": unbuilt_gates.iter().map(|gate| gate.name()).collect::<Value>(),
         }))
     });
@@ -244,10 +256,14 @@ fn uncached_kinds(app: &App) -> Value {
 }
 
 /// Lists who has last been slowed down, and why.
-fn throttled(app: &App) -> Value {
+fn throttled(app: &App, viewer: Viewer) -> Value {
     let entries = app.overload.throttled.latest().into_iter().map(|(owner, cause, counts)| {
+        let client = match viewer {
+            Viewer::SeesClients => owner.to_string(),
+            Viewer::Restricted => "a client".to_owned(),
+        };
         json!({
-            "client": owner.to_string(),
+            "client": client,
             "cause": cause.name(),
             "delayed": counts.delayed,
             "rejected": counts.rejected,
@@ -269,12 +285,18 @@ fn controllers_leader(app: &App) -> Option<String> {
 }
 
 /// Lists the objects that this front-end's controllers have not been able to finish.
-fn stuck_objects(app: &App) -> Value {
+fn stuck_objects(app: &App, viewer: Viewer) -> Value {
     let entries = app.work_queues.stuck_keys().into_iter().map(|stuck| {
+        let cause = match viewer {
+            Viewer::Restricted if stuck.failures > 0 => {
+                format!("an error that only those who may get {CLIENTS_PATH} see")
+            }
+            _ => stuck.cause,
+        };
         json!({
             "controller": stuck.controller,
             "key": stuck.key,
-            "cause": stuck.cause,
+            "cause": cause,
             "failures": stuck.failures,
             "seconds": stuck.duration.as_secs(),
         })

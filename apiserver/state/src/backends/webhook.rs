@@ -6,10 +6,13 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, Uri};
+use kuorum_apiserver_http::redact;
 use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_telemetry::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_apiserver_telemetry::traces::Span;
+use kuorum_diagnostics::foreign_text::{ForeignText, Secrecy};
 use kuorum_go_syntax::is_loopback_host;
+use kuorum_kinds::kind::Kind;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::WebhookClientConfig;
@@ -39,15 +42,46 @@ struct Target {
 
 /// A webhook call that produced no usable response.
 pub struct WebhookCallError {
-    pub message: String,
+    pub message: ForeignText,
     /// The webhook's HTTP status code, or 503 if there was none.
     pub code: u16,
 }
 
-impl From<String> for WebhookCallError {
-    fn from(message: String) -> Self {
+impl WebhookCallError {
+    pub fn new(message: ForeignText) -> Self {
         WebhookCallError { message, code: 503 }
     }
+}
+
+/// Returns how confidential the objects of `kind` are.
+pub fn secrecy_of(app: &App, kind: &Kind) -> Secrecy {
+    if redact::is_secret(kind.descriptor.group, kind.descriptor.plural) {
+        return Secrecy::Secret;
+    }
+    match app
+        .encryption
+        .get()
+        .and_then(|encryption| encryption.provider(&kind.storage_prefix))
+    {
+        Some(provider) if provider != kuorum_encryption::IDENTITY => Secrecy::Encrypted,
+        _ => Secrecy::Ordinary,
+    }
+}
+
+/// Describes a failed call that has sent data of this `secrecy`. Returns `None` if there was no response to quote.
+pub fn response_text(error: &CallError, secrecy: Secrecy) -> Option<ForeignText> {
+    match error {
+        CallError::Status { code, text, .. } => {
+            Some(ForeignText::new(text, format!("it responded with {code}; {}", redact::OMITTED), secrecy))
+        }
+        CallError::BadResponse(cause) => Some(invalid_response(cause.clone(), secrecy)),
+        _ => None,
+    }
+}
+
+/// Marks the reason why a response is unusable, which may quote that response.
+pub fn invalid_response(cause: String, secrecy: Secrecy) -> ForeignText {
+    ForeignText::new(cause, format!("its response is unusable; {}", redact::OMITTED), secrecy)
 }
 
 impl Webhook {
@@ -97,6 +131,7 @@ impl Webhook {
         &self,
         request: &Request,
         review: Vec<u8>,
+        secrecy: Secrecy,
         timeout: Duration,
         deadline: Instant,
         span: &Span,
@@ -125,11 +160,14 @@ impl Webhook {
 
         *request.record.tunnel_failures.lock() = self.client.tunnel_failures();
         let exchange = self.client.post_for(&request.user.name, endpoint, review.into());
-        let describe = |error| match error {
-            CallError::Status { code, text, .. } => WebhookCallError { message: text, code: code.as_u16() },
-            error => error
-                .format_with_request("Post", &self.target.url_at(self.target.host(), initial_timeout))
-                .into(),
+        let describe = |error: CallError| {
+            let url = self.target.url_at(self.target.host(), initial_timeout);
+            let message = response_text(&error, secrecy)
+                .unwrap_or_else(|| ForeignText::own(error.format_with_request("Post", &url)));
+            match error {
+                CallError::Status { code, .. } => WebhookCallError { message, code: code.as_u16() },
+                _ => WebhookCallError::new(message),
+            }
         };
 
         let result = match timeout_at(deadline, exchange).await {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kuorum_apiserver_http::request::info::group_version;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_diagnostics::foreign_text::{ForeignText, Reader, Secrecy};
 use kuorum_diagnostics::steps::Step;
 use kuorum_kinds::field::Errors;
 use kuorum_kinds::kind::Kind;
@@ -17,7 +18,7 @@ use kuorum_schema::{Value, json};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::backends::webhook::{Webhook, format_gvk, review_version};
+use crate::backends::webhook::{Webhook, format_gvk, invalid_response, review_version, secrecy_of};
 use crate::context::Request;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -55,12 +56,15 @@ pub struct ConversionError {
     webhook: Dependency,
     /// The source GroupVersionKind, for the error message.
     pub from: String,
-    pub message: String,
+    pub message: ForeignText,
 }
 
 impl From<ConversionError> for ApiError {
     fn from(ConversionError { webhook, from, message }: ConversionError) -> Self {
-        ApiError::plain_500(format!("conversion webhook for {from} {message}")).caused_by(webhook)
+        let message = message.after(&format!("conversion webhook for {from} "));
+        ApiError::plain_500(message.shown_to(Reader::Client))
+            .quoting(message)
+            .caused_by(webhook)
     }
 }
 
@@ -75,10 +79,12 @@ pub async fn convert(
     request.release_seats();
     request.take_workers().await?;
     let started = Instant::now();
-    let conversion = match webhook_for(to).call(request, to, &objects, deadline).await {
-        Ok(converted) => validate_all(to, &objects, converted)
-            .map_err(|message| ("conversion_webhook_invalid_converted_object_failure", message)),
-        Err(error) => Err(("conversion_webhook_call_failure", format!("failed: {}", error.into_failure()?))),
+    let secrecy = secrecy_of(&request.app, to);
+    let conversion = match webhook_for(to).call(request, to, &objects, secrecy, deadline).await {
+        Ok(converted) => validate_all(to, &objects, converted).map_err(|message| {
+            ("conversion_webhook_invalid_converted_object_failure", invalid_response(message, secrecy))
+        }),
+        Err(error) => Err(("conversion_webhook_call_failure", error.into_failure()?.after("failed: "))),
     };
 
     let (result, failure) = conversion
@@ -108,8 +114,9 @@ impl ConversionWebhook {
         request: &Request,
         to: &Kind,
         objects: &[Value],
+        secrecy: Secrecy,
         deadline: Instant,
-    ) -> Result<Vec<Value>, GuardError> {
+    ) -> Result<Vec<Value>, GuardError<ForeignText>> {
         let uid = uuid::Uuid::new_v4().to_string();
         let review = json!({
             "apiVersion": format!("apiextensions.k8s.io/{}", self.review_version),
@@ -120,11 +127,15 @@ impl ConversionWebhook {
         span.set_text("resource", to.descriptor.plural);
         span.set_number("objects", objects.len() as u64);
 
-        let server = self.server.as_ref().map_err(String::clone)?;
+        let server = self
+            .server
+            .as_ref()
+            .map_err(|cause| GuardError::Failed(ForeignText::own(cause)))?;
         let _step = Step::Call(Dependency::ConversionWebhook(to.qualified_resource())).begin();
-        let call = server.post(request, review.to_string().into(), TIMEOUT, deadline, &span);
+        let call = server.post(request, review.to_string().into(), secrecy, TIMEOUT, deadline, &span);
         let response_review = call.await.map_err(|error| error.map(|failure| failure.message))?;
-        Ok(self.converted_objects(&review, &response_review)?)
+        self.converted_objects(&review, &response_review)
+            .map_err(|cause| GuardError::Failed(invalid_response(cause, secrecy)))
     }
 
     fn converted_objects(&self, review: &Value, response_review: &Value) -> Result<Vec<Value>, String> {

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kuorum_ctl::cli::terminal::printable_json;
 use parking_lot::{Condvar, Mutex};
 
 /// How long a caller waits for its line. A line that has been written survives a crash, and precedes later output.
@@ -57,6 +58,8 @@ impl Queued {
 
 impl Write for &Queued {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        // Any line may quote a client, and is read in a terminal. JSON's escapes suit both formats of the log.
+        let printable = printable_json(&String::from_utf8_lossy(line));
         let mut state = self.state.lock();
         if state.lines.len() >= QUEUED_BYTES_MAX {
             drop(state);
@@ -64,7 +67,7 @@ impl Write for &Queued {
             return Ok(line.len());
         }
 
-        state.lines.extend_from_slice(line);
+        state.lines.extend_from_slice(printable.as_bytes());
         state.queued += 1;
         let number = state.queued;
         self.changed.notify_all();
@@ -86,6 +89,15 @@ mod tests {
     use std::io::{BufRead, BufReader};
 
     use super::*;
+
+    #[test]
+    fn a_character_that_reorders_a_line_is_escaped() {
+        let (pipe, output) = io::pipe().unwrap();
+        (&*Queued::start(output).unwrap())
+            .write_all("user é\u{202e}nimda\n".as_bytes())
+            .unwrap();
+        assert_eq!(BufReader::new(pipe).lines().next().unwrap().unwrap(), "user é\\u202enimda");
+    }
 
     #[test]
     fn a_full_pipe_blocks_nobody_and_the_lines_that_fit_keep_their_order() {
