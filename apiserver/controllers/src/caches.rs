@@ -109,7 +109,7 @@ mod tests {
         }
 
         let mut seen = Vec::new();
-        for_each(&things, "b", |object| seen.push(object.key().to_owned()))
+        for_each(&things, Namespaces::Only("b"), |object| seen.push(object.key().to_owned()))
             .await
             .unwrap();
         assert_eq!(
