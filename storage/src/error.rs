@@ -1,5 +1,7 @@
 //! Errors that prevent a member from starting or stop it. Each is a single line for the operator.
 
+use kuorum_platform::shell;
+
 use crate::{config, engine};
 
 #[derive(Debug, thiserror::Error)]
@@ -16,24 +18,27 @@ pub enum Error {
     Join(String),
     #[error(
         "member {name:?} has lost its data: {} is empty, but {by} knows the member (id {id:016x}). It does not start under \
-         that id, because it could undo acknowledged writes. Run `kuorum ctl member replace {name}` (on {by}, for example), \
+         that id, because it could undo acknowledged writes. Run `{}` (on {by}, for example), \
          then restart it with the same flags. That needs a quorum: if a majority has lost its data, run \
          `kuorum ctl snapshot save` at {by} and restore every member from that file",
-        directory.display()
+        directory.display(),
+        replace_command(name)
     )]
     DataLost { name: String, id: u64, directory: std::path::PathBuf, by: String },
     #[error(
         "member {name:?} has founded a second cluster in {}: the members of its former cluster are still calling it. Move \
-         that directory aside, run `kuorum ctl member replace {name}` against the other members, and start it with the flags \
+         that directory aside, run `{}` against the other members, and start it with the flags \
          that the command prints. To keep the new cluster instead, stop the other members",
-        directory.display()
+        directory.display(),
+        replace_command(name)
     )]
     SecondCluster { name: String, directory: std::path::PathBuf },
     #[error(
         "member {name:?} has lost its data: {} is empty, but the members of its former cluster are calling it, so it does \
-         not found a new one. Run `kuorum ctl member replace {name}` against them, and start it with the flags that the \
+         not found a new one. Run `{}` against them, and start it with the flags that the \
          command prints; under kubeadm, reset the node and join it again. To found a new cluster, stop the other members",
-        directory.display()
+        directory.display(),
+        replace_command(name)
     )]
     FormerPeers { name: String, directory: std::path::PathBuf },
     #[error(transparent)]
@@ -44,11 +49,16 @@ pub enum Error {
     Fatal(String),
     #[error(
         "{cause}. Do not delete the data directory, which may be the only copy. If a restart fails too and the other members \
-         have a quorum, move it aside and run `kuorum ctl member replace {name}`. Without them, restore a backup, or save \
-         what is readable with `kuorum ctl snapshot save FILE --data-dir {} --skip-damaged`",
-        directory.display()
+         have a quorum, move it aside and run `{}`. Without them, restore a backup, or save \
+         what is readable with `{}`",
+        replace_command(name),
+        shell::command(&["kuorum", "ctl", "snapshot", "save", "FILE", "--data-dir", &directory.to_string_lossy(), "--skip-damaged"])
     )]
     Damaged { cause: Box<Error>, name: String, directory: std::path::PathBuf },
+}
+
+fn replace_command(member: &str) -> String {
+    shell::command(&["kuorum", "ctl", "member", "replace", member])
 }
 
 impl Error {

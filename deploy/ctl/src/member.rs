@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use kuorum_go_syntax::List;
+use kuorum_platform::shell;
 use kuorum_proto::v1::{Member, MemberAddRequest, MemberIdRequest, MemberListResponse};
 use kuorum_storage::NO_DIRECTORY;
 use kuorum_storage::config::Address;
@@ -194,7 +195,7 @@ fn join_flags(name: &str, members: &[Member]) -> [String; 3] {
 
 fn print_flags(flags: &[String]) {
     for flag in flags {
-        println!("  {flag}");
+        println!("  {}", shell::quote(flag));
     }
     println!();
 }

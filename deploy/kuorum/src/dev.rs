@@ -16,6 +16,7 @@ use kuorum_apiserver_options::Config;
 use kuorum_ctl::cli::signals;
 use kuorum_ctl::{COPY_DIRECTORY, ClusterData, MomentArgs, STORE_SOCKET};
 use kuorum_go_syntax::{Host, HostPattern};
+use kuorum_platform::shell;
 use kuorum_storage::config::Retention;
 use kuorum_storage::{Config as MemberConfig, Embedded};
 use tokio::sync::oneshot;
@@ -252,7 +253,10 @@ async fn announce(dir: &Path, layout: &Layout, address: oneshot::Receiver<Socket
     println!("kuorum {} is ready ({} ms)", env!("CARGO_PKG_VERSION"), start.elapsed().as_millis());
     println!("  endpoint:    {endpoint}");
     println!("  kubeconfig:  {}", path.display());
-    println!("  next:        kubectl --kubeconfig {} get namespaces", path.display());
+    println!(
+        "  next:        {}",
+        shell::command(&["kubectl", "--kubeconfig", &path.to_string_lossy(), "get", "namespaces"])
+    );
     println!("  status page: run `kubectl proxy`, and open http://127.0.0.1:8001/ui/");
     Ok(())
 }

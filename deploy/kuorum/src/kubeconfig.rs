@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use kuorum_go_syntax::{Scheme, ServerUrl, parse_name};
 use kuorum_platform::files::{MODE_SECRET, parent_of, replace};
+use kuorum_platform::shell;
 use kuorum_schema::yaml;
 use kuorum_schema::{Map, Value, json};
 
@@ -104,9 +105,9 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
     let date = info.not_after.date();
     ensure!(
         info.time_left().is_positive(),
-        "{} expired on {date}: renew it with `kuorum pki rotate --dir {}`",
+        "{} expired on {date}: renew it with `{}`",
         layout.admin().cert.display(),
-        args.pki_dir.display()
+        shell::command(&["kuorum", "pki", "rotate", "--dir", &args.pki_dir.to_string_lossy()])
     );
 
     if info.is_not_yet_valid() {

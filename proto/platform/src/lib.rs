@@ -19,6 +19,7 @@ pub mod log_throttle;
 pub mod problems;
 pub mod profile;
 pub mod reloading;
+pub mod shell;
 pub mod silence;
 mod single_flight;
 pub mod token_bucket;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kuorum_platform::shell;
 use kuorum_proto::error::root_cause;
 use kuorum_proto::release::SUPPORTED_LEVEL;
 use kuorum_proto::v1::bootstrap_client::BootstrapClient;
@@ -150,11 +151,19 @@ impl Discovery {
                     return Err(Error::DataLost { name, id, directory, by });
                 }
                 BootstrapDecision::UnknownMember { by } => {
+                    let name = &self.founder.name;
+                    let add = shell::command(&[
+                        "kuorum",
+                        "ctl",
+                        "member",
+                        "add",
+                        name,
+                        "--peer-urls",
+                        &self.peer_urls.join(","),
+                    ]);
                     return Err(Error::Join(format!(
-                        "{by} has no member named {0:?}: add it with `kuorum ctl member add {0} --peer-urls {1}`. \
-                         After `etcdctl member add`, it needs that peer URL and --initial-cluster-state=existing",
-                        self.founder.name,
-                        self.peer_urls.join(",")
+                        "{by} has no member named {name:?}: add it with `{add}`. After `etcdctl member add`, it needs \
+                         that peer URL and --initial-cluster-state=existing"
                     )));
                 }
                 BootstrapDecision::Wait(reason) => {

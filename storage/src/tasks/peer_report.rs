@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use kuorum_platform::shell;
+
 use super::Housekeeping;
 use crate::timing::ticks;
 
@@ -44,9 +46,10 @@ impl Housekeeping {
         let name = &self.member.name;
         let advertised = self.member.peer_urls.join(",");
         (recorded != advertised).then(|| {
+            let update = shell::command(&["kuorum", "ctl", "member", "update", name, "--peer-urls", &advertised]);
             format!(
                 "this member advertises the peer URL {advertised}, but the cluster has recorded {recorded}. If the \
-                 member has moved and does not rejoin, run `kuorum ctl member update {name} --peer-urls {advertised}`"
+                 member has moved and does not rejoin, run `{update}`"
             )
         })
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use kuorum_kinds::metadata::object_meta;
+use kuorum_platform::shell;
 use kuorum_schema::api::apps_v1::StatefulSet;
 use kuorum_schema::{Value, json};
 
@@ -47,7 +48,8 @@ impl Endangered {
             Ok(policy) => format!("has the {policy_field} {policy}, so its data is deleted"),
             Err(failure) => format!("was not checked ({failure}), so its data may be deleted"),
         };
-        let command = format!("kubectl patch {id} --type=merge -p '{}'", self.patch());
+        let object = format!("{}/{}", id.resource, id.name);
+        let command = shell::command(&["kubectl", "patch", &object, "--type=merge", "-p", &self.patch().to_string()]);
         format!("{id} {danger} once {cause} is gone. Before you let that happen, run `{command}`")
     }
 
@@ -165,11 +167,12 @@ pub(super) fn replaced_claims(steps: &[Step], api: &dyn Api) -> Result<Vec<Strin
             if let Some(claim) = claims.iter().find(is_used)
                 && !is_terminating(set)
             {
-                let name = object_meta(set).name();
+                let set = format!("statefulset/{}", object_meta(set).name());
+                let orphan = shell::command(&["kubectl", "delete", &set, "-n", namespace, "--cascade=orphan"]);
+                let recover = shell::command(&["kuorum", "ctl", "recover", &set, "-n", namespace]);
                 warnings.push(format!(
                     "its StatefulSet replaces {} with an empty claim once it is gone. Before you stop the pod, run \
-                     `kubectl delete statefulset/{name} -n {namespace} --cascade=orphan`, which keeps the pods and \
-                     claims. When the claim is back, run `kuorum ctl recover statefulset/{name} -n {namespace}`",
+                     `{orphan}`, which keeps the pods and claims. When the claim is back, run `{recover}`",
                     claim.id
                 ));
             }

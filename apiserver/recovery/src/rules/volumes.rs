@@ -4,6 +4,7 @@
 
 use http::{Method, StatusCode};
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
+use kuorum_platform::shell;
 use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim};
 use kuorum_schema::{Value, json};
 
@@ -224,16 +225,19 @@ pub(crate) fn binding(
     new_uid: Option<&str>,
     api: &dyn Api,
 ) -> Result<Binding> {
-    let name = former.spec().volume_name();
-    if name.is_empty() {
+    let volume_name = former.spec().volume_name();
+    if volume_name.is_empty() {
         return Ok(Binding::Fine);
     }
 
-    let response = Location::new(&ObjectId::new(VOLUMES, "", name), "v1").get(api)?;
+    let response = Location::new(&ObjectId::new(VOLUMES, "", volume_name), "v1").get(api)?;
     let volume = PersistentVolume::of(&response.body);
     let holder = volume.spec().claim_ref();
 
-    let recover = format!("If the disk still exists, `kuorum ctl recover pv/{name}` brings the volume back");
+    // Kubernetes does not validate the name, so it is a tenant's free text.
+    let name = shell::quote(volume_name);
+    let recover = shell::command(&["kuorum", "ctl", "recover", &format!("pv/{volume_name}")]);
+    let recover = format!("If the disk still exists, `{recover}` brings the volume back");
     Ok(if response.code == StatusCode::NOT_FOUND {
         Binding::Broken(format!("its volume {name} has been deleted, so it stays Pending. {recover}"))
     } else if !response.code.is_success() {
@@ -262,12 +266,13 @@ pub(crate) fn binding(
             resource_version,
         }
     } else {
-        Binding::Broken(format!("a later claim of its name has released its volume. {}", manual_binding(name)))
+        Binding::Broken(format!("a later claim of its name has released its volume. {}", manual_binding(volume_name)))
     })
 }
 
 fn manual_binding(volume: &str) -> String {
-    format!(r#"Bind it with: kubectl patch pv {volume} -p '{{"spec":{{"claimRef":{{"uid":null}}}}}}'"#)
+    let patch = r#"{"spec":{"claimRef":{"uid":null}}}"#;
+    format!("Bind it with `{}`", shell::command(&["kubectl", "patch", &format!("pv/{volume}"), "-p", patch]))
 }
 
 /// Binds a volume that names `former_uid` to the recovered `claim`. Returns why the claim will not be bound.

@@ -132,6 +132,19 @@ fn plan_says_why_a_claim_does_not_get_its_volume() {
 }
 
 #[test]
+fn the_volume_name_of_a_tenant_stays_text_in_the_advice() {
+    let mut hostile = claim();
+    hostile["spec"]["volumeName"] = "a$(b)`c`".into();
+    let mut source = shop();
+    source.put([hostile]);
+    source.delete(CLAIM);
+
+    let note = notes(&plan(&source, &MockApi::default(), CLAIM, None, false), "data");
+    let commands = Vec::from_iter(note.split('`').skip(1).step_by(2));
+    assert_eq!(commands, [r"kuorum ctl recover $'pv/a$(b)\140c\140'"], "{note}");
+}
+
+#[test]
 fn plan_warns_of_a_disk_that_the_provisioner_has_deleted() {
     let mut source = bound("Delete");
     let revision = source.revision();

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use kuorum_apiserver_options::Config;
+use kuorum_platform::shell;
 
 use super::layout::{CertKeyPaths, FRONT_PROXY_CLIENT, Layout};
 
@@ -46,10 +47,9 @@ pub fn member(layout: &Layout, config: &mut kuorum_storage::Config) -> Result<()
     // The member reports any other problem with the file.
     ensure!(
         has_flags || pair.cert.try_exists().unwrap_or(true),
-        "{} does not exist: check --name and --pki-dir, or create it with `kuorum pki init --dir {} --member {}`",
+        "{} does not exist: check --name and --pki-dir, or create it with `{}`",
         pair.cert.display(),
-        layout.dir().display(),
-        config.name
+        shell::command(&["kuorum", "pki", "init", "--dir", &layout.dir().to_string_lossy(), "--member", &config.name])
     );
 
     set_pair(&mut config.cert_file, &mut config.key_file, pair.clone());
