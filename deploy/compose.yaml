@@ -282,7 +282,7 @@ services:
       - ${KUORUM_OUT:-./out}/operator/sockets:/sockets
 
   prometheus:
-    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
+    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.13.5}
     profiles: [monitoring]
     restart: unless-stopped
     user: "65534:65534"
