@@ -4,7 +4,6 @@ mod allowed;
 mod certificate_expiry;
 mod identity;
 mod refusal;
-mod revocable;
 pub mod subject;
 mod verifier;
 
@@ -12,13 +11,12 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use kuorum_certificates::ciphers::Protocols;
 use kuorum_certificates::expiry::Expiry;
 use kuorum_certificates::tls::RequiredClient;
-use kuorum_certificates::{Purpose, RevocationList, Roots};
+use kuorum_certificates::{Purpose, Roots};
 use kuorum_platform::reloading::{ReadError, Reloading};
-use kuorum_tls::{GrpcClient, KeyPair, LoadError};
+use kuorum_tls::{GrpcClient, KeyPair, LoadError, Revocable};
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
@@ -32,7 +30,6 @@ pub use self::allowed::Allowed;
 pub use self::certificate_expiry::Certificates;
 pub use self::identity::{Identity, Role};
 pub use self::refusal::Refusal;
-pub use self::revocable::Revocable;
 pub use self::verifier::{Remote, Verifier};
 
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +37,7 @@ pub enum Error {
     #[error(transparent)]
     Unreadable(#[from] ReadError),
     #[error(transparent)]
-    KeyPair(#[from] LoadError),
+    Load(#[from] LoadError),
     #[error("{}: {reason}", path.display())]
     Invalid { path: PathBuf, reason: String },
 }
@@ -88,6 +85,7 @@ impl Tls {
         let client = GrpcClient {
             protocols: settings.protocols.clone(),
             roots: verifier.roots.clone(),
+            revocations: verifier.revocations.clone(),
             identity: settings.client.load()?,
         };
         Ok(Self { settings, verifier, server, client })
@@ -138,7 +136,7 @@ impl Tls {
     }
 
     /// Identifies the server after an outgoing handshake. That has checked its chain and host as for any client, but
-    /// its role and its revocation depend on the path to the CA, which is therefore built again.
+    /// its role depends on the path to the CA, which is therefore built again.
     pub fn identify_server(&self, session: &CommonState) -> io::Result<Remote> {
         let chain = session.peer_certificates().unwrap_or_default();
         let (leaf, intermediates) = chain.split_first().ok_or_else(|| io::Error::other("no certificate"))?;
@@ -149,7 +147,7 @@ impl Tls {
 
     /// Makes the connection to `remote` fail once its certificate is revoked.
     pub fn until_revoked<S>(&self, stream: S, remote: &Remote) -> Revocable<S> {
-        Revocable::new(stream, self.verifier.revocations.clone().map(|list| revoked(list, remote)))
+        Revocable::new(stream, self.verifier.revocations.clone(), remote.path.clone(), remote.identity.name.clone())
     }
 
     /// Returns when the first of the member's own certificates expires.
@@ -162,13 +160,4 @@ impl Tls {
     fn ca_expiry(&self) -> Option<Expiry> {
         Expiry::of_bundle(&self.settings.ca, self.verifier.roots.current().certificates())
     }
-}
-
-fn revoked(list: Reloading<RevocationList>, remote: &Remote) -> BoxFuture<'static, ()> {
-    let path = remote.path.clone();
-    let name = remote.identity.name.clone();
-    Box::pin(async move {
-        list.wait_for(|list| path.is_revoked_by(list)).await;
-        tracing::warn!(name, "certificate is revoked; closing its connection");
-    })
 }

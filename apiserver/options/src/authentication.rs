@@ -16,7 +16,7 @@ use crate::{ConfigError, parse_duration};
 pub struct AuthenticationOptions {
     /// Certificate revocation lists (PEM) for --client-ca-file and --requestheader-client-ca-file. Reloaded when the
     /// file changes. A revoked certificate gets 401, and its watches and streams end. Defaults to NAME.crl beside the
-    /// client CA file NAME.crt, if it exists.
+    /// client CA file NAME.crt, whenever that exists.
     #[arg(long, value_name = "FILE")]
     pub client_ca_crl_file: Option<PathBuf>,
     /// Maximum lifetime of a token issued through TokenRequest, at least 1h; 0 grants the requested lifetime.

@@ -251,7 +251,8 @@ pub struct Config {
     /// Client URLs of the store members, as `https://host:port`. Plain HTTP is allowed only on loopback.
     #[arg(long, visible_alias = "etcd-servers", value_delimiter = ',', help_heading = "Storage")]
     pub storage_servers: Vec<String>,
-    /// CA bundle (PEM) that verifies the store members.
+    /// CA bundle (PEM) that verifies the store members. For NAME.crt, the revocation list NAME.crl applies whenever it
+    /// exists.
     #[arg(long, visible_alias = "etcd-cafile", value_name = "FILE", help_heading = "Storage")]
     pub storage_cafile: Option<PathBuf>,
     /// Client certificate (PEM) presented to the store, with the role front-end.

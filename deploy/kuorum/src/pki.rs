@@ -78,7 +78,7 @@ enum PkiCommand {
     Rotate(RotateArgs),
     /// Add certificates to the revocation list, and renew those that are files of the directory
     ///
-    /// Front-ends read ca.crl, and members read store/ca.crl. Users and fingerprints are looked up among the
+    /// Front-ends read ca.crl, and all servers read store/ca.crl. Users and fingerprints are looked up among the
     /// certificates that were issued from this directory.
     Revoke(RevokeArgs),
     /// Replace a CA or the service account key while the cluster serves, in three phases

@@ -12,7 +12,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::logging::{self, Format};
-use crate::pki::{defaults, self_signed};
+use crate::pki::self_signed;
 use crate::{debugging, drop_in, systemd};
 
 /// Arguments of `kuorum apiserver`.
@@ -53,7 +53,6 @@ pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<(
         self_signed::serve_from(dir, &mut args.config)?;
     }
 
-    defaults::front_end_list(&mut args.config);
     args.config.observability.process.is_replacement = args.replace_pid.is_some();
     let shutdown = signals::shutdown()?;
     let start = systemd::StartupNotifier::begin("waiting for /readyz to pass");
@@ -73,9 +72,6 @@ pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<(
 pub async fn storage(mut args: StorageArgs, warnings: &[String]) -> Result<()> {
     logging::init(&args.config.log_level, args.log_format, warnings)?;
     debugging::prepare(None, Some(&mut args.config))?;
-    for warning in defaults::member_lists(&mut args.config) {
-        tracing::warn!("{warning}");
-    }
 
     let shutdown = signals::shutdown()?;
     let start = systemd::StartupNotifier::begin("joining the cluster");

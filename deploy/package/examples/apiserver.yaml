@@ -1,5 +1,6 @@
 # /etc/kuorum/apiserver.yaml, for kuorum-apiserver. The keys are the flags of `kuorum apiserver`.
 storage-servers: [https://10.0.1.1:2379, https://10.0.1.2:2379, https://10.0.1.3:2379]
+# Copy store/ca.crl too: members are checked against the revocation list beside this file.
 storage-cafile: /etc/kuorum/pki/store/ca.crt
 storage-certfile: /etc/kuorum/pki/store/front-end.crt
 storage-keyfile: /etc/kuorum/pki/store/front-end.key

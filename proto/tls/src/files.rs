@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use kuorum_certificates::{BundleError, Identity, IdentityError, Rfc3339Time, Roots, summarize};
+use kuorum_certificates::{BundleError, Identity, IdentityError, RevocationListError, Rfc3339Time, Roots, summarize};
 use kuorum_platform::reloading::{Contents, ReadError, Reloading, SharedValues, WatchedFiles};
 use time::OffsetDateTime;
 
 use crate::pem::Pem;
 
-/// A certificate, key or CA bundle that cannot be used.
+/// A certificate, key, CA bundle or revocation list that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error(transparent)]
@@ -19,6 +19,8 @@ pub enum LoadError {
     NotYetValid { certificate: Pem, not_before: Rfc3339Time },
     #[error("CA {ca}: {reason}")]
     Ca { ca: Pem, reason: BundleError },
+    #[error("{}: {reason}", path.display())]
+    RevocationList { path: PathBuf, reason: RevocationListError },
 }
 
 /// A certificate chain and its private key.

@@ -1,4 +1,5 @@
-//! What all TLS endpoints share: keys and CAs that follow their files, and the client's side of a handshake.
+//! What all TLS endpoints share: keys, CAs and revocation lists that follow their files, and the client's side of a
+//! handshake.
 //!
 //! `kuorum-certificates` decides whom to trust, and `kuorum_platform::reloading` when to reload. This crate joins the
 //! two.
@@ -6,7 +7,11 @@
 mod client;
 mod files;
 mod pem;
+mod revocable;
+mod revocation;
 
 pub use client::{GrpcClient, client_config};
 pub use files::{KeyPair, LoadError, load_server_ca};
 pub use pem::{Pem, pem_text};
+pub use revocable::Revocable;
+pub use revocation::RevocationFile;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kuorum_certificates::ciphers::{self, Protocols};
 use kuorum_go_syntax::Host;
-use kuorum_tls::KeyPair;
+use kuorum_tls::{KeyPair, RevocationFile};
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 
@@ -39,7 +39,7 @@ pub struct TlsOptions {
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = parse_host)]
     pub client_cert_allowed_hostname: Vec<ServerName<'static>>,
     /// Revocation list (PEM or DER) of client certificates. Reloaded when it changes. Defaults to NAME.crl beside the
-    /// CA file NAME.crt, if it exists
+    /// CA file NAME.crt, whenever that exists
     #[arg(long, value_name = "FILE")]
     pub client_crl_file: Option<PathBuf>,
     /// Accept only peer certificates with one of these common names
@@ -49,7 +49,7 @@ pub struct TlsOptions {
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = parse_host)]
     pub peer_cert_allowed_hostname: Vec<ServerName<'static>>,
     /// Revocation list (PEM or DER) of peer certificates. Reloaded when it changes. Defaults to NAME.crl beside the
-    /// CA file NAME.crt, if it exists
+    /// CA file NAME.crt, whenever that exists
     #[arg(long, value_name = "FILE")]
     pub peer_crl_file: Option<PathBuf>,
 }
@@ -105,11 +105,16 @@ impl TlsOptions {
 }
 
 impl Config {
-    /// Returns the certificates, keys and revocation lists that the flags name.
+    /// Returns the certificates, keys and revocation lists that a start would read.
     pub fn tls_files(&self) -> Vec<PathBuf> {
-        let for_clients = [&self.cert_file, &self.key_file, &self.trusted_ca_file, &self.tls.client_crl_file];
-        let for_peers =
-            [&self.peer_cert_file, &self.peer_key_file, &self.peer_trusted_ca_file, &self.tls.peer_crl_file];
+        let list = |named: &Option<PathBuf>, ca: &Option<PathBuf>| {
+            RevocationFile::select(named.as_deref(), ca.as_deref())?.needed_path()
+        };
+        let client_list = list(&self.tls.client_crl_file, &self.trusted_ca_file);
+        let peer_list = list(&self.tls.peer_crl_file, &self.peer_trusted_ca_file);
+
+        let for_clients = [&self.cert_file, &self.key_file, &self.trusted_ca_file, &client_list];
+        let for_peers = [&self.peer_cert_file, &self.peer_key_file, &self.peer_trusted_ca_file, &peer_list];
         let as_peer_client = [&self.tls.peer_client_cert_file, &self.tls.peer_client_key_file];
         for_clients
             .into_iter()

@@ -11,7 +11,7 @@ pub struct Allowed {
     pub common_names: Vec<String>,
     /// The certificate must be valid for one of these.
     pub hosts: Vec<ServerName<'static>>,
-    /// A certificate revocation list (CRL).
+    /// A certificate revocation list (CRL), in place of the one beside the CA.
     pub crl: Option<PathBuf>,
 }
 

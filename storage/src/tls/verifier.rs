@@ -5,7 +5,7 @@ use std::path::Path;
 use kuorum_certificates::{Purpose, RevocationList, Roots, VerifiedPath};
 use kuorum_platform::clock::unix_now;
 use kuorum_platform::reloading::{Reloading, WatchedFiles};
-use kuorum_tls::pem_text;
+use kuorum_tls::{RevocationFile, pem_text};
 use rustls::pki_types::CertificateDer;
 
 use super::{Allowed, Error, Identity, Refusal, Role};
@@ -13,7 +13,7 @@ use super::{Allowed, Error, Identity, Refusal, Role};
 /// The CAs and restrictions of a member's client connections, or of its peer connections.
 pub struct Verifier {
     pub(super) roots: Reloading<Roots>,
-    pub(super) revocations: Option<Reloading<RevocationList>>,
+    pub(super) revocations: Reloading<RevocationList>,
     allowed: Allowed,
     default_role: Option<Role>,
 }
@@ -30,17 +30,12 @@ impl Verifier {
     /// # Errors
     /// If a file cannot be read or parsed.
     pub fn load(ca: &Path, allowed: Allowed, default_role: Option<Role>) -> Result<Self, Error> {
-        let roots = load("trusted CA", ca, |content| Roots::from_pem(&pem_text(content)))?;
-        let revocations = allowed
+        let roots = load_roots(ca)?;
+        let list = allowed
             .crl
-            .as_ref()
-            .map(|path| load("revocation list", path, RevocationList::parse));
-        Ok(Self {
-            roots,
-            revocations: revocations.transpose()?,
-            allowed,
-            default_role,
-        })
+            .as_deref()
+            .map_or_else(|| RevocationFile::beside(ca), RevocationFile::named);
+        Ok(Self { roots, revocations: list.load()?, allowed, default_role })
     }
 
     /// Identifies the owner of `leaf`, who is on this `side` of a connection.
@@ -56,11 +51,7 @@ impl Verifier {
         let path = self.roots.current().verify(leaf, intermediates, side, unix_now())?;
         let identity = Identity::from_certificate(leaf, &path, self.default_role)?;
 
-        if self
-            .revocations
-            .as_ref()
-            .is_some_and(|list| path.is_revoked_by(&list.current()))
-        {
+        if path.is_revoked_by(&self.revocations.current()) {
             return Err(Refusal::Revoked { name: identity.name });
         }
         if let Err(reason) = self.allowed.check_names(&identity.name, leaf) {
@@ -70,13 +61,10 @@ impl Verifier {
     }
 }
 
-fn load<T, E>(subject: &'static str, path: &Path, parse: fn(&[u8]) -> Result<T, E>) -> Result<Reloading<T>, Error>
-where
-    T: Send + Sync + 'static,
-    E: ToString + 'static,
-{
+fn load_roots(path: &Path) -> Result<Reloading<Roots>, Error> {
     let path = path.to_owned();
-    Reloading::load(WatchedFiles::new(subject, [&path]), move |contents, _| {
-        parse(contents.single()?).map_err(|reason| Error::Invalid { path: path.clone(), reason: reason.to_string() })
+    Reloading::load(WatchedFiles::new("trusted CA", [&path]), move |contents, _| {
+        Roots::from_pem(&pem_text(contents.single()?))
+            .map_err(|reason| Error::Invalid { path: path.clone(), reason: reason.to_string() })
     })
 }

@@ -117,7 +117,7 @@ async fn connect(
     };
 
     let stream = tls.client().handshake(target, stream).await?;
-    let (_, session) = stream.get_ref();
+    let (_, session) = stream.get_ref().get_ref();
 
     let server = tls.identify_server(session);
     let server = server.map_err(|error| io::Error::other(format!("{target}: {error}")))?;
@@ -127,5 +127,5 @@ async fn connect(
         let actual = &server.identity.name;
         return Err(io::Error::other(format!("{target} has the certificate of {actual:?}, not of member {name:?}")));
     }
-    Ok(Box::new(tls.until_revoked(stream, &server)))
+    Ok(Box::new(stream))
 }

@@ -19,25 +19,37 @@ struct Row {
     front_end_port: Outcome,
     /// The client port and the peer port.
     member_ports: Outcome,
-    /// A member that connects to its peer. It is the only client with revocation lists and roles.
+    /// A member that connects to its peer. It is the only client with roles.
     member_as_client: Outcome,
-    other_clients: Outcome,
+    /// The other clients of the store.
+    store_clients: Outcome,
+    /// A front-end that calls a webhook, for which it has no revocation list.
+    webhook_client: Outcome,
 }
 
-const fn row(state: State, [front_end_port, member_ports, member_as_client, other_clients]: [Outcome; 4]) -> Row {
+const fn row(
+    state: State,
+    [front_end_port, member_ports, member_as_client, store_clients, webhook_client]: [Outcome; 5],
+) -> Row {
     Row {
         state,
         front_end_port,
         member_ports,
         member_as_client,
-        other_clients,
+        store_clients,
+        webhook_client,
     }
 }
 
-const TRUSTED: [Outcome; 4] = [Accepted; 4];
-const OUT_OF_DATE: [Outcome; 4] =
-    [Unauthorized, Alert(CertificateExpired), Alert(CertificateExpired), Alert(CertificateExpired)];
-const REVOKED: [Outcome; 4] = [Unauthorized, Alert(HandshakeFailure), Closed, Accepted];
+const TRUSTED: [Outcome; 5] = [Accepted; 5];
+const OUT_OF_DATE: [Outcome; 5] = [
+    Unauthorized,
+    Alert(CertificateExpired),
+    Alert(CertificateExpired),
+    Alert(CertificateExpired),
+    Alert(CertificateExpired),
+];
+const REVOKED: [Outcome; 5] = [Unauthorized, Alert(HandshakeFailure), Closed, Closed, Accepted];
 
 const TABLE: &[Row] = &[
     row(State::Valid, TRUSTED),
@@ -49,9 +61,12 @@ const TABLE: &[Row] = &[
     row(State::RevokedRoot, REVOKED),
     row(State::RevokedRootAboveCaInFile, REVOKED),
     // Version 1 has no host names, so a server cannot use it.
-    row(State::Version1, [Accepted, Accepted, Alert(CertificateUnknown), Alert(CertificateUnknown)]),
+    row(
+        State::Version1,
+        [Accepted, Accepted, Alert(CertificateUnknown), Alert(CertificateUnknown), Alert(CertificateUnknown)],
+    ),
     row(State::Version1Root, TRUSTED),
-    row(State::SelfSigned, [Unauthorized, Alert(UnknownCA), Alert(UnknownCA), Alert(UnknownCA)]),
+    row(State::SelfSigned, [Unauthorized, Alert(UnknownCA), Alert(UnknownCA), Alert(UnknownCA), Alert(UnknownCA)]),
     row(State::SelfSignedInCaFile, TRUSTED),
-    row(State::Ca, [Accepted, Alert(HandshakeFailure), Closed, Accepted]),
+    row(State::Ca, [Accepted, Alert(HandshakeFailure), Closed, Accepted, Accepted]),
 ];

@@ -1,12 +1,11 @@
-//! The revoked client certificates of `--client-ca-crl-file`.
+//! The revoked client certificates of `--client-ca-crl-file`, or of the list beside the client CA.
 
 use std::future::ready;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use anyhow::Context;
 use kuorum_certificates::{RevocationList, VerifiedPath};
 use kuorum_platform::reloading::{Contents, ReloadError, WatchedFiles};
+use kuorum_tls::{LoadError, RevocationFile};
 use tokio::sync::watch;
 
 use super::auth_metrics::record_reload;
@@ -19,9 +18,9 @@ pub struct Revocations {
 }
 
 impl Revocations {
-    pub(super) fn load(path: &Path) -> anyhow::Result<Self> {
-        let file = WatchedFiles::new("revocation list", [path]);
-        let list = RevocationList::parse(file.contents().single()?).with_context(|| path.display().to_string())?;
+    pub(super) fn load(source: RevocationFile) -> Result<Self, LoadError> {
+        let file = source.watch();
+        let list = source.parse_initial(&file.contents())?;
         Ok(Revocations {
             file,
             list: watch::Sender::new(list),

@@ -21,6 +21,7 @@ use kuorum_cache::Store;
 use kuorum_platform::reloading::{Contents, ReloadError};
 use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::text::to_utf8_bytes;
+use kuorum_tls::{LoadError, RevocationFile};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -41,8 +42,8 @@ pub enum SetupError {
     Key { flag: &'static str, path: String, source: KeyError },
     #[error("--requestheader-client-ca-file: {0}")]
     FrontProxy(TlsError),
-    #[error("--client-ca-crl-file: {0:#}")]
-    Revocations(anyhow::Error),
+    #[error("--client-ca-crl-file: {0}")]
+    Revocations(LoadError),
     #[error(transparent)]
     SharedCa(TlsError),
     #[error("--authentication-config: {0}")]
@@ -126,7 +127,8 @@ pub fn authenticators(
     };
 
     let features = config.features(config.emulated_version.unwrap_or(Release::LATEST));
-    let revocations = flags.client_ca_crl_file.as_deref().map(Revocations::load).transpose();
+    let list = RevocationFile::select(flags.client_ca_crl_file.as_deref(), config.client_ca_file.as_deref());
+    let revocations = list.map(Revocations::load).transpose();
     let authenticator = Authenticator {
         client_ca: Some(client_ca),
         reads_certificate_uids: features.enabled(Gate::AllowParsingUserUIDFromCertAuth),

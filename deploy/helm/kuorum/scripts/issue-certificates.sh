@@ -80,7 +80,9 @@ secrets() {
     tls_secret "$NAME-serving" apiserver ca "${REVOKE:+ca.crl=ca.crl}"
     tls_secret "$NAME-front-proxy" front-proxy-client front-proxy-ca
     tls_secret "$NAME-apiserver-metrics" metrics ca
-    for client in front-end backup operator metrics; do tls_secret "$NAME-store-$client" "store/$client" store/ca; done
+    for client in front-end backup operator metrics; do
+        tls_secret "$NAME-store-$client" "store/$client" store/ca "ca.crl=$1"
+    done
     for member in $MEMBERS; do tls_secret "$member" "store/$member" store/ca "ca.crl=$1"; done
 }
 

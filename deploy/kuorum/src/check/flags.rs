@@ -9,14 +9,13 @@ use kuorum_apiserver_options::Config;
 use kuorum_apiserver_options::sni::SniCertKey;
 use kuorum_schema::features::Release;
 use kuorum_schema::messages::with_causes;
-use kuorum_tls::{GrpcClient, KeyPair};
+use kuorum_tls::{GrpcClient, KeyPair, RevocationFile};
 use nix::unistd::{AccessFlags, access};
 
 use super::defaults;
 use super::report::Report;
 use super::report::Severity::{Blocker, NotChecked, Warning};
 use super::server::{Flag, Server};
-use crate::pki;
 use crate::settings::Environment;
 
 /// The parser of the whole command line, which knows this command too.
@@ -52,12 +51,12 @@ pub fn check(server: &Server, parser: Parser, report: &mut Report) -> Option<Set
     let mut check = Check { server, source, parser, report, is_partial: false };
 
     let flags = check.resolved_flags();
-    let Parsed { mut settings, warnings, files } = check.parse_accepted(&flags)?;
+    let Parsed { settings, warnings, files } = check.parse_accepted(&flags)?;
     for warning in warnings {
         check.report.add(Warning, source, warning);
     }
 
-    match &mut settings {
+    match &settings {
         Settings::FrontEnd(config) => {
             if let Err(error) = check.front_end(Config::clone(config), files) {
                 check.refuse(error);
@@ -142,8 +141,7 @@ impl<'a> Check<'a> {
         (self.parser)(arguments, &self.server.env)
     }
 
-    fn front_end(&mut self, mut config: Config, mut files: Vec<PathBuf>) -> anyhow::Result<()> {
-        pki::defaults::front_end_list(&mut config);
+    fn front_end(&mut self, config: Config, mut files: Vec<PathBuf>) -> anyhow::Result<()> {
         server::check::flags(&config)?;
         if config.authentication.service_account_signing_endpoint.is_some() {
             self.skip("--service-account-signing-endpoint, because the signer is not called");
@@ -155,7 +153,14 @@ impl<'a> Check<'a> {
             .iter()
             .filter_map(|text| SniCertKey::parse(text).ok());
         files.extend(named.flat_map(|pair| [pair.cert, pair.key]));
-        files.extend(config.authentication.client_ca_crl_file.clone());
+        let lists = [
+            RevocationFile::select(
+                config.authentication.client_ca_crl_file.as_deref(),
+                config.client_ca_file.as_deref(),
+            ),
+            config.storage_cafile.as_deref().map(RevocationFile::beside),
+        ];
+        files.extend(lists.into_iter().flatten().filter_map(RevocationFile::needed_path));
 
         if self.can_read(&files) {
             if let (Some(ca), Some(certificate), Some(key)) =
@@ -170,10 +175,7 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
-    fn member(&mut self, config: &mut kuorum_storage::Config) -> anyhow::Result<()> {
-        for warning in pki::defaults::member_lists(config) {
-            self.report.add(Warning, self.source, warning);
-        }
+    fn member(&mut self, config: &kuorum_storage::Config) -> anyhow::Result<()> {
         config.validate()?;
 
         let files = config.tls_files();

@@ -350,19 +350,6 @@ async fn a_file_of_flags_belongs_to_the_server_that_it_is_named_after() {
 }
 
 #[tokio::test]
-async fn a_revocation_list_that_a_plaintext_url_disables_gets_a_warning() {
-    let dir = tempfile::tempdir().unwrap();
-    let line =
-        format!("etcd --listen-client-urls=http://127.0.0.1:2379 --trusted-ca-file={}/ca.crt", dir.path().display());
-    let is_warning =
-        |(severity, message): &(Severity, String)| *severity == Warning && message.contains("ca.crl is not enforced");
-    assert!(!findings(&line).await.unwrap().iter().any(is_warning));
-
-    std::fs::write(dir.path().join("ca.crl"), "").unwrap();
-    assert!(findings(&line).await.unwrap().iter().any(is_warning));
-}
-
-#[tokio::test]
 async fn the_defaults_of_etcd_differ_unless_a_flag_or_variable_is_set() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for (line, expected) in [("etcd --name=a", 2), ("ETCD_DATA_DIR=a etcd --quota-backend-bytes=4000000000", 0)] {

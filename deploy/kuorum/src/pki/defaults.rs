@@ -1,10 +1,11 @@
 //! Takes the certificates, keys and revocation lists that a server's flags do not name from a PKI directory.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use kuorum_apiserver_options::Config;
 use kuorum_platform::shell;
+use kuorum_tls::RevocationFile;
 
 use super::layout::{CertKeyPaths, FRONT_PROXY_CLIENT, Layout};
 
@@ -12,8 +13,10 @@ use super::layout::{CertKeyPaths, FRONT_PROXY_CLIENT, Layout};
 pub fn front_end(layout: &Layout, config: &mut Config) {
     set_pair(&mut config.tls_cert_file, &mut config.tls_private_key_file, layout.apiserver());
     config.client_ca_file.get_or_insert(layout.ca().cert);
-    default_list(&mut config.authentication.client_ca_crl_file, Some(&layout.ca().cert));
-    front_end_list(config);
+    // The directory's list also applies if a flag names a bundle of client CAs elsewhere.
+    let list = &mut config.authentication.client_ca_crl_file;
+    *list = list.take().or_else(|| RevocationFile::beside(&layout.ca().cert).needed_path());
+
     let backends = &mut config.backends;
     backends.kubelet_client_certificate.get_or_insert(layout.kubelet_client().cert);
     backends.kubelet_client_key.get_or_insert(layout.kubelet_client().key);
@@ -56,53 +59,7 @@ pub fn member(layout: &Layout, config: &mut kuorum_storage::Config) -> Result<()
     set_pair(&mut config.peer_cert_file, &mut config.peer_key_file, pair);
     config.trusted_ca_file.get_or_insert(layout.store_ca().cert);
     config.peer_trusted_ca_file.get_or_insert(layout.store_ca().cert);
-
-    for warning in member_lists(config) {
-        tracing::warn!("{warning}");
-    }
     Ok(())
-}
-
-/// Has a front-end read the revocation list beside its client CA.
-pub fn front_end_list(config: &mut Config) {
-    default_list(&mut config.authentication.client_ca_crl_file, config.client_ca_file.as_deref());
-}
-
-/// Has a member read the revocation lists beside its CAs. Returns a warning for each list that it cannot enforce.
-#[must_use]
-pub fn member_lists(config: &mut kuorum_storage::Config) -> Vec<String> {
-    let tls = &mut config.tls;
-    let clients =
-        listener_list(&mut tls.client_crl_file, config.trusted_ca_file.as_deref(), &config.listen_client_urls);
-    let peers = listener_list(&mut tls.peer_crl_file, config.peer_trusted_ca_file.as_deref(), &config.listen_peer_urls);
-    clients.into_iter().chain(peers).collect()
-}
-
-/// A member refuses to start with a list that a plaintext URL would bypass, so such a default becomes a warning.
-fn listener_list(list: &mut Option<PathBuf>, ca_file: Option<&Path>, urls: &[String]) -> Option<String> {
-    if list.is_some() {
-        return None;
-    }
-    default_list(list, ca_file);
-
-    let plaintext = urls.iter().find(|url| !url.starts_with("https://"))?;
-    let skipped = list.take()?;
-    Some(format!(
-        "the revocation list {} is not enforced on {}, because {plaintext} would bypass it: listen on https only",
-        skipped.display(),
-        urls.join(",")
-    ))
-}
-
-/// Defaults to `NAME.crl` for the CA file `NAME.crt`, if it exists. Manifests cannot name it, because the directories
-/// of kubeadm and of earlier releases have none.
-fn default_list(list: &mut Option<PathBuf>, ca_file: Option<&Path>) {
-    if list.is_none() {
-        // The server reports any other problem with the file.
-        *list = ca_file
-            .map(|ca| ca.with_extension("crl"))
-            .filter(|path| path.try_exists().unwrap_or(true));
-    }
 }
 
 /// Leaves half a pair as it is, for the server to reject.

@@ -14,6 +14,7 @@ pub struct ReadError {
     reason: String,
     /// The process had no descriptor left, which says nothing about the file.
     lacked_descriptor: bool,
+    is_missing: bool,
 }
 
 impl ReadError {
@@ -23,6 +24,7 @@ impl ReadError {
             path: path.to_owned(),
             reason: error.to_string(),
             lacked_descriptor: matches!(errno, Some(Errno::EMFILE | Errno::ENFILE)),
+            is_missing: error.kind() == io::ErrorKind::NotFound,
         }
     }
 }
@@ -40,6 +42,11 @@ impl Contents {
     pub fn of(&self, path: &Path) -> Result<&[u8], ReadError> {
         let content = self.all()?.get(path).map(Vec::as_slice);
         content.ok_or_else(|| ReadError::new(path, &io::ErrorKind::NotFound.into()))
+    }
+
+    /// Returns whether one of the files does not exist.
+    pub fn is_missing(&self) -> bool {
+        self.0.as_ref().is_err_and(|error| error.is_missing)
     }
 
     pub(super) fn is_unknown(&self) -> bool {

@@ -40,10 +40,10 @@ fn clients_decide_as_the_table_says() -> Result<()> {
             .transpose()?;
 
         for row in TABLE {
-            let expected = if kind == Kind::MemberToPeer {
-                row.member_as_client
-            } else {
-                row.other_clients
+            let expected = match kind {
+                Kind::MemberToPeer => row.member_as_client,
+                Kind::FrontEndToStore | Kind::Ctl | Kind::Backup => row.store_clients,
+                Kind::FrontEndToWebhook => row.webhook_client,
             };
             let config = server_config(&site, row.state)?;
             mock.expect(&config, expected)
@@ -69,10 +69,16 @@ fn check_reconnections(mock: &mut Mock<'_>) -> Result<()> {
 }
 
 #[test]
-fn a_member_closes_its_connection_to_a_revoked_peer() -> Result<()> {
+fn servers_close_their_connections_to_a_revoked_member() -> Result<()> {
     let _machine = lock_machine();
+    [Kind::MemberToPeer, Kind::FrontEndToStore]
+        .into_iter()
+        .try_for_each(check_open_connection)
+}
+
+fn check_open_connection(kind: Kind) -> Result<()> {
     let site = Site::new()?;
-    let mut mock = Mock::new(&site, Kind::MemberToPeer)?;
+    let mut mock = Mock::new(&site, kind)?;
     let config = server_config(&site, State::RevokedIntermediateInCaFile)?;
     let mut stream = mock.expect(&config, Accepted)?;
     stream.write_all(&frame(SETTINGS, 0, &[]))?;

@@ -44,12 +44,11 @@ pub struct Servers {
 }
 
 impl Site {
-    /// Nothing is revoked before [`Self::revoke`].
+    /// There is no revocation list before [`Self::revoke`].
     pub fn new() -> Result<Self> {
         let pki = Pki::new(TABLE.iter().map(|row| row.state))?;
         let site = Site { pki, dir: tempfile::tempdir()?, ports: Ports::reserve()? };
         site.write("ca.crt", &site.pki.ca_file)?;
-        site.write("ca.crl", &site.pki.root.list(&[])?)?;
         site.write("sa.key", &rcgen::KeyPair::generate()?.serialize_pem())?;
         site.renew()?;
         Ok(site)
@@ -111,9 +110,10 @@ impl Site {
         };
         self.start_kuorum(&format!(
             "{} --unsafe-no-fsync --initial-cluster=member={peer}{others}
-             --cert-file=member.pem --key-file=member.pem --trusted-ca-file=ca.crt --client-crl-file=ca.crl
-             --peer-cert-file=member.pem --peer-key-file=member.pem --peer-trusted-ca-file=ca.crt --peer-crl-file=ca.crl",
-            member.arguments().join(" ")
+             --cert-file=member.pem --key-file=member.pem --trusted-ca-file=ca.crt
+             --peer-cert-file=member.pem --peer-key-file=member.pem --peer-trusted-ca-file=ca.crt {}",
+            member.arguments().join(" "),
+            self.if_list_exists("--client-crl-file=ca.crl --peer-crl-file=ca.crl")
         ))
     }
 
@@ -126,10 +126,16 @@ impl Site {
         self.start_kuorum(&format!(
             "{} --service-account-signing-key-file=sa.key
              --tls-cert-file=front-end.pem --tls-private-key-file=front-end.pem
-             --client-ca-file=ca.crt --client-ca-crl-file=ca.crl --storage-cafile=ca.crt
-             --storage-certfile=front-end.pem --storage-keyfile=front-end.pem {flags}",
-            front_end.arguments().join(" ")
+             --client-ca-file=ca.crt --storage-cafile=ca.crt
+             --storage-certfile=front-end.pem --storage-keyfile=front-end.pem {flags} {}",
+            front_end.arguments().join(" "),
+            self.if_list_exists("--client-ca-crl-file=ca.crl")
         ))
+    }
+
+    /// A server that starts before the list exists must find it by itself.
+    fn if_list_exists<'a>(&self, flags: &'a str) -> &'a str {
+        if self.dir.path().join("ca.crl").exists() { flags } else { "" }
     }
 
     pub fn start_kuorum(&self, arguments: &str) -> Result<Process> {

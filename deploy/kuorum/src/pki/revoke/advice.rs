@@ -41,16 +41,11 @@ fn renewal_step(layout: &Layout, pair: &CertKeyPaths) -> String {
 }
 
 fn list_step(layout: &Layout, list: &ListFile) -> String {
-    let servers = match list.audience() {
-        Audience::FrontEnds => "front-ends",
-        Audience::Members => "members",
-    };
-    let restart = if list.is_new() {
-        "The file is new, so restart them one at a time."
-    } else {
-        "If some have started without the file, restart them one at a time."
+    let destination = match list.audience() {
+        Audience::FrontEnds => "all front-ends, beside their ca.crt",
+        Audience::Members => "all members and front-ends, beside the store's ca.crt",
     };
 
     let path = list.audience().list_path(layout);
-    format!("Copy {} to all {servers}, beside their ca.crt. {restart}", path.display())
+    format!("Copy {} to {destination}.", path.display())
 }

@@ -41,7 +41,7 @@ impl Audience {
     }
 }
 
-/// Creates the files that are missing, so that servers watch them from their start.
+/// Creates the files that are missing, so that manifests and scripts can name them.
 pub fn create_lists(layout: &Layout, written: &mut Vec<PathBuf>) -> Result<()> {
     for audience in Audience::ALL {
         if !audience.list_path(layout).exists() {
@@ -83,10 +83,6 @@ impl ListFile {
 
     pub fn audience(&self) -> Audience {
         self.audience
-    }
-
-    pub fn is_new(&self) -> bool {
-        self.stored.is_none()
     }
 
     pub fn revokes(&self, certificate: &Record) -> bool {

@@ -270,14 +270,14 @@ fn a_member_reads_the_list_beside_its_ca_if_there_is_one() {
     let pki = Directory::new();
     let lists = || {
         let mut config = <Member as clap::Parser>::parse_from(["storage", "--name=store-1", "--data-dir=data"]).config;
-        config.listen_peer_urls = vec!["https://127.0.0.1:2380".into()];
         defaults::member(&pki.layout, &mut config).unwrap();
-        [config.tls.peer_crl_file, config.tls.client_crl_file]
+        let files = config.tls_files();
+        files.iter().filter(|file| **file == pki.layout.store_revocation_list()).count()
     };
-    assert_eq!(lists(), [Some(pki.layout.store_revocation_list()), None], "the client URL is plaintext");
+    assert_eq!(lists(), 2, "for clients and for peers, although both also have a plaintext URL");
 
     fs::remove_file(pki.layout.store_revocation_list()).unwrap();
-    assert_eq!(lists(), [None, None]);
+    assert_eq!(lists(), 0);
 }
 
 #[test]
