@@ -42,7 +42,8 @@ pub struct Config {
     /// Additional URLs that serve the HTTP endpoints of the client URLs, without gRPC
     #[arg(long, value_delimiter = ',', help_heading = "Member")]
     pub listen_client_http_urls: Vec<String>,
-    /// Maximum number of concurrent streams per client connection; 0 means no limit
+    /// Maximum number of concurrent streams per client connection; 0 means 2,048 for confined certificates, and no
+    /// limit for others
     #[arg(long, default_value_t = 0, help_heading = "Member")]
     pub max_concurrent_streams: u32,
     /// Client URLs that this member advertises to front-ends. Defaults to --listen-client-urls

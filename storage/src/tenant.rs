@@ -29,6 +29,9 @@ pub const CONNECTIONS_MAX: usize = 96;
 pub const STREAMS_MAX: usize = 64;
 /// Maximum other calls, most of which wait for their turn to read.
 const CALLS_MAX: usize = 1_024;
+/// Maximum HTTP/2 streams of a connection, unless a flag sets it. It is above the limits on calls, which give a reason.
+/// Without it, HTTP/2 would queue their refusals for a client that never reads them.
+pub const CONNECTION_STREAMS_MAX: u32 = 2_048;
 /// Maximum bytes of the buffers for the messages of all calls.
 const BUFFER_BYTES_MAX: usize = 256 << 20;
 /// Maximum cost of the transactions whose results are not sent yet.

@@ -20,9 +20,10 @@ use tonic::transport::Server;
 use tonic::transport::server::Router;
 
 use super::{Member, profiles};
+use crate::config::Serves;
 use crate::metrics::{self, MetricsSource};
 use crate::service::{ClusterService, etcd_routes, observe_arrivals};
-use crate::tenant::limit_calls;
+use crate::tenant::{CONNECTION_STREAMS_MAX, limit_calls};
 use crate::transport::access::peer_interceptor;
 
 /// Flow-control window of a stream and of a connection: a session's events and several ranges in flight.
@@ -34,6 +35,33 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 impl Member {
     /// Returns the services for front-ends and operators.
     pub fn client_router(&self) -> Router {
+        self.router(Serves::Clients)
+    }
+
+    /// Returns the services of a listener.
+    pub(crate) fn router(&self, serves: Serves) -> Router {
+        let streams_max = if serves == Serves::Clients { self.streams_max } else { None };
+        self.router_with_limit(serves, streams_max)
+    }
+
+    /// Like [`Member::router`], for the connections of confined certificates.
+    pub(crate) fn confined_router(&self, serves: Serves) -> Router {
+        self.router_with_limit(serves, self.streams_max.or(Some(CONNECTION_STREAMS_MAX)))
+    }
+
+    fn router_with_limit(&self, serves: Serves, streams_max: Option<u32>) -> Router {
+        let routes = match serves {
+            Serves::Clients => self.client_routes(),
+            Serves::Peers => self.peer_routes(),
+            Serves::Http => self.http_routes(),
+        };
+        server()
+            .accept_http1(serves != Serves::Peers)
+            .max_concurrent_streams(streams_max)
+            .add_routes(self.limit_tenants(routes))
+    }
+
+    fn client_routes(&self) -> axum::Router {
         let store = StoreServer::new(self.store_service.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -47,18 +75,13 @@ impl Member {
         let calls = calls.add_service(KubernetesVersionServer::new(self.store_service.clone()));
         let calls = calls.into_axum_router().merge(etcd_routes(self.cluster_service.clone()));
         let profiles = self.profiler.map(profiles::routes).unwrap_or_default();
-        let routes = metrics::grpc::with_metrics(calls)
+        metrics::grpc::with_metrics(calls)
             .merge(self.http_routes())
             .merge(profiles)
-            .fallback(not_found);
-        server()
-            .accept_http1(true)
-            .max_concurrent_streams(self.streams_max)
-            .add_routes(self.limit_tenants(routes))
+            .fallback(not_found)
     }
 
-    /// Returns the services for other members.
-    pub fn peer_router(&self) -> Router {
+    fn peer_routes(&self) -> axum::Router {
         let mut authenticate = peer_interceptor(self.node.status());
         let split_brain = self.split_brain.clone();
         let leftovers = self.cluster_service.leftovers.clone();
@@ -70,12 +93,7 @@ impl Member {
             .add_service(bootstrap)
             .add_service(ClusterServer::new(self.cluster_service.clone()));
         let forwarding = ForwardingServer::new(self.store_service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        server().add_routes(self.limit_tenants(calls.add_service(forwarding).into_axum_router()))
-    }
-
-    /// Returns the endpoints for metrics and health alone.
-    pub fn http_router(&self) -> Router {
-        server().accept_http1(true).add_routes(self.limit_tenants(self.http_routes()))
+        calls.add_service(forwarding).into_axum_router()
     }
 
     fn limit_tenants(&self, routes: axum::Router) -> Routes {
@@ -85,6 +103,7 @@ impl Member {
             .into()
     }
 
+    /// Returns the endpoints for metrics and health.
     fn http_routes(&self) -> axum::Router {
         let ClusterService { node, store, fences, quota_bytes, certificates, backups, .. } =
             self.cluster_service.clone();

@@ -1,26 +1,33 @@
 //! Runs a member on its listeners, from bootstrap to shutdown.
 
+use std::future::ready;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use tokio_stream::StreamExt;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use super::Member;
 use super::readiness::{self, ReadinessCallback};
 use crate::bootstrap::{self, BootstrapServers};
-use crate::config::{Config, Serves};
+use crate::config::Config;
 use crate::engine::data_dir::DataDir;
 use crate::error::{Error, Result};
 use crate::metrics;
 use crate::tasks::disk::Preallocation;
+use crate::tenant::Tenants;
 use crate::transport::connect::PeerConnector;
-use crate::transport::listen::Socket;
+use crate::transport::listen::{Connection, Socket};
 use crate::transport::platform::{Os, Platform};
 
 /// How long streams get to end when the member stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Accepted = io::Result<Connection>;
 
 /// Runs a member until `shutdown` is cancelled, then stops it gracefully. `report` is notified when startup is
 /// complete.
@@ -94,16 +101,25 @@ async fn serve_member(
     let stop = CancellationToken::new();
     let mut servers = tokio::task::JoinSet::new();
     for socket in sockets {
-        let router = match socket.serves {
-            Serves::Peers => member.peer_router(),
-            Serves::Clients => member.client_router(),
-            Serves::Http => member.http_router(),
-        };
+        // HTTP/2's settings are those of a server, so confined connections need one of their own.
+        let (confined, confined_incoming) = mpsc::unbounded_channel();
         let tenants = member.tenants.clone();
         let incoming = socket
             .accept(&certificates)
-            .filter_map(move |new| new.map(|new| tenants.admit(new)).transpose());
-        servers.spawn(router.serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned()));
+            .filter_map(move |new| ready(separate_confined(new, &tenants, &confined)));
+
+        let stopped = || stop.clone().cancelled_owned();
+        let confined_incoming = UnboundedReceiverStream::new(confined_incoming);
+        servers.spawn(
+            member
+                .router(socket.serves)
+                .serve_with_incoming_shutdown(incoming.boxed(), stopped()),
+        );
+        servers.spawn(
+            member
+                .confined_router(socket.serves)
+                .serve_with_incoming_shutdown(confined_incoming.boxed(), stopped()),
+        );
     }
 
     tracing::info!(
@@ -130,4 +146,15 @@ async fn serve_member(
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, async { while servers.join_next().await.is_some() {} }).await;
     servers.shutdown().await;
     fatal.map_or(Ok(()), Err)
+}
+
+/// Sends a tenant's connection to `confined`, and returns any other. The tenant's limit bounds the channel.
+fn separate_confined(new: Accepted, tenants: &Tenants, confined: &mpsc::UnboundedSender<Accepted>) -> Option<Accepted> {
+    match new {
+        Ok(new) if new.prefix().is_some() => {
+            let _ = confined.send(Ok(tenants.admit(new)?));
+            None
+        }
+        other => Some(other),
+    }
 }

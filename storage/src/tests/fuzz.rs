@@ -287,7 +287,7 @@ impl Fixture {
         };
 
         let connector = serve(member.client_router());
-        let peers = serve(member.peer_router()).channel();
+        let peers = serve(member.router(crate::config::Serves::Peers)).channel();
         Self {
             channel: connector.channel(),
             peers,

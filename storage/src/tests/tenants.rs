@@ -5,13 +5,17 @@ use kuorum_proto::v1::txn_result::{Outcome, rejected};
 use kuorum_proto::v1::{self, Op, Txn, WriteRequest, WriteResponse};
 use kuorum_storage_testing::{Client, compare, delete, put, put_with_ttl};
 use kuorum_test_support::wait::{TIMEOUT, until_true};
+use kuorum_tls::{GrpcClient, KeyPair};
 use prost::Message;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Uri;
 use tonic::{Code, Status};
 
+use super::network;
 use super::prefixes::{Fixture, range};
 use crate::mvcc::{KEY_BYTES_MAX, TXN_OPS_MAX};
-use crate::tenant::{CONNECTIONS_MAX, STREAMS_MAX};
+use crate::tenant::{CONNECTION_STREAMS_MAX, CONNECTIONS_MAX, STREAMS_MAX};
 
 const MIB: usize = 1 << 20;
 
@@ -259,5 +263,40 @@ async fn unread_reports_count_towards_the_buffers_of_their_prefix() {
 
     fixture.confined("/b").commit(vec![], vec![put("/b/x", "")]).await.unwrap();
     drop(unread);
+    fixture.cluster.shutdown().await;
+}
+
+/// Returns the limit on streams that the member announces to a certificate with this organization.
+async fn announced_streams_max(fixture: &Fixture, url: &str, organization: &str) -> Option<u32> {
+    const MAX_CONCURRENT_STREAMS: [u8; 2] = [0, 3];
+
+    let pki = &fixture.cluster.pki;
+    let (certificate, key) = pki.issue(&organization.replace('/', ""), organization);
+    let client = GrpcClient::load(&pki.ca_file(), &KeyPair::from_files(certificate, key)).unwrap();
+    let url: Uri = url.parse().unwrap();
+    let mut stream = client
+        .handshake(&url, network::connect(url.port_u16().unwrap()).unwrap())
+        .await
+        .unwrap();
+    stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+
+    let mut header = [0; 9];
+    stream.read_exact(&mut header).await.unwrap();
+    let mut settings = vec![0; header[2].into()];
+    stream.read_exact(&mut settings).await.unwrap();
+    let limit = settings
+        .chunks(6)
+        .find_map(|setting| setting.strip_prefix(&MAX_CONCURRENT_STREAMS))?;
+    Some(u32::from_be_bytes(limit.try_into().unwrap()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_confined_connections_have_a_limit_on_streams_by_default() {
+    let fixture = Fixture::start(1 << 30).await;
+    let config = &fixture.cluster.configs["m1"];
+    for url in [&config.listen_client_urls[0], &config.listen_peer_urls[0]] {
+        assert_eq!(announced_streams_max(&fixture, url, "kuorum:front-end:/a").await, Some(CONNECTION_STREAMS_MAX));
+        assert_eq!(announced_streams_max(&fixture, url, "kuorum:front-end").await, None);
+    }
     fixture.cluster.shutdown().await;
 }
