@@ -14,6 +14,7 @@ pub mod kubernetes_version;
 pub mod prefix;
 mod record;
 pub mod release;
+mod skips;
 mod txn;
 mod usage;
 

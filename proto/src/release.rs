@@ -9,11 +9,13 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 /// The feature level of a cluster whose level was never raised, and of a process that announces none.
 pub const BASE_LEVEL: u64 = 1;
 /// The highest feature level that this build supports. `docs/operations/upgrades.md` lists what each level adds.
-pub const SUPPORTED_LEVEL: u64 = 3;
+pub const SUPPORTED_LEVEL: u64 = 4;
 /// The committed level from which the changes of a transaction have consecutive revisions. Below it, they share one.
 pub const REVISION_PER_CHANGE_LEVEL: u64 = 3;
 /// The committed level from which large values are stored in rows of their own.
 pub const BLOB_LEVEL: u64 = 3;
+/// The committed level from which a store skips revisions when it starts, and records each skip.
+pub const SKIP_LEVEL: u64 = 4;
 /// The version of this build.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 

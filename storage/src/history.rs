@@ -3,11 +3,13 @@
 //! A history is one sequence of revisions, named by a random id in the replicated state. A restore begins a new history
 //! above all earlier revisions, and so does a store that a front-end finds to have gone back in time. `admit` checks a
 //! front-end's position against this member's history, and `assign` is the leader's task that names histories.
-//! `leftover` keeps out the members of an earlier restore.
+//! `leftover` keeps out the members of an earlier restore, and `skip` leaves out the revisions that a store may have
+//! used before its disks were put back.
 
 mod admit;
 mod assign;
 mod leftover;
+mod skip;
 
 use std::sync::Arc;
 
@@ -25,8 +27,7 @@ use crate::timing::wall_clock_us;
 
 /// Revisions stay well below 2^53, so that clients that parse them as floating-point numbers still work.
 const FIRST_REVISION_MAX: u64 = (1 << 53) - (1 << 48);
-/// How far a new history begins above the known revisions if the wall clock is of no use, like etcd's
-/// `--bump-revision`.
+/// How far the revision rises at least if the wall clock is of no use, like etcd's `--bump-revision`.
 const REVISION_BUMP: u64 = 1 << 30;
 
 /// This member's history. Cheap to clone.
@@ -101,8 +102,10 @@ fn first_revision(known: u64, now_us: u64) -> u64 {
     if now_us > known && now_us <= FIRST_REVISION_MAX {
         return now_us;
     }
-    tracing::warn!("the wall clock is wrong or has been wrong; the new history may reuse revisions of another restore");
-    known.saturating_add(REVISION_BUMP)
+
+    tracing::warn!("the wall clock is wrong or has been wrong; raising the revision by a random amount instead");
+    // With a fixed amount, two starts from the same data would use the same revisions.
+    known.saturating_add(rand::random_range(REVISION_BUMP..2 * REVISION_BUMP))
 }
 
 #[cfg(test)]
@@ -114,7 +117,11 @@ mod tests {
         const NOW_US: u64 = 1_800_000_000_000_000;
         assert_eq!(first_revision(7, NOW_US), NOW_US);
         assert_eq!(first_revision(NOW_US + 7, NOW_US + 1000), NOW_US + 1000, "a snapshot of a restored cluster");
-        assert_eq!(first_revision(NOW_US, 5), NOW_US + REVISION_BUMP);
-        assert_eq!(first_revision(7, u64::MAX), 7 + REVISION_BUMP);
+
+        for (known, wrong_us) in [(NOW_US, 5), (7, u64::MAX)] {
+            let bumps = [(); 3].map(|()| first_revision(known, wrong_us) - known);
+            assert!(bumps.iter().all(|bump| (REVISION_BUMP..2 * REVISION_BUMP).contains(bump)), "{bumps:?}");
+            assert_ne!(bumps, [bumps[0]; 3], "starts from the same data go on at different revisions");
+        }
     }
 }

@@ -135,6 +135,7 @@ impl Machine {
             quotas.record(&charges, self.state.compact_revision)?;
         }
         self.enter_level(self.state.feature_level)?;
+        self.store.set_skips(&self.state.skips);
 
         let started = Instant::now();
         self.engine.write(batch)?;

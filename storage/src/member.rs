@@ -21,7 +21,7 @@ pub(crate) use self::serve::serve;
 pub use self::serve::{run, run_on};
 use crate::bootstrap::{self, BootstrapServers, SplitBrainCheck};
 use crate::config::Config;
-use crate::consensus::{Fences, Proposer, Quota};
+use crate::consensus::{Fences, Proposer, Quota, WriteGate};
 use crate::engine::StateLocation;
 use crate::engine::data_dir::{DataDir, Founder, Identity};
 use crate::error::{Error, Result};
@@ -106,6 +106,7 @@ impl Member {
         }
 
         store.set_member_id(identity.member_id);
+        let history_on_disk = store.counters().history;
         let directory_id = directory.id()?;
         let restore_mark = directory.restore_mark();
         let leftovers = LeftoverCheck::new(store.clone(), identity.cluster_id, directory_id, restore_mark.read()?);
@@ -127,7 +128,8 @@ impl Member {
 
         let fences = Fences::new(node.clone(), store.clone());
         let quota = Arc::new(Quota::new(node.clone(), store.clone(), config));
-        let proposer = Proposer::start(node.clone(), store.clone(), identity.member_id, quota.clone());
+        let gate = WriteGate::default();
+        let proposer = Proposer::start(node.clone(), store.clone(), identity.member_id, quota.clone(), gate.clone());
 
         let stop = CancellationToken::new();
         let streams = CancellationToken::new();
@@ -138,6 +140,7 @@ impl Member {
             connector: connector.clone(),
             identity: identity.clone(),
             leftovers: leftovers.clone(),
+            gate: gate.clone(),
             member: RaftMember {
                 name: config.name.clone(),
                 peer_urls: config.advertised_peer_urls(),
@@ -154,6 +157,12 @@ impl Member {
 
         let history = History::new(node.clone(), store.clone(), fences.clone(), identity.cluster_id);
         spawn_until(&stop, history.clone().assign_ids(connector.clone()));
+        if was_initialized {
+            spawn_until(&stop, history.clone().skip_after_start(history_on_disk, gate));
+        } else {
+            // A directory without data is no copy of one that has served.
+            gate.open();
+        }
         let late_join = leftovers.clone().allow_late_join(node.clone(), connector.clone(), restore_mark);
         spawn_until(&stop, late_join);
 

@@ -18,6 +18,7 @@ use kuorum_raft::ports::Member;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Retention;
+use crate::consensus::WriteGate;
 use crate::engine::data_dir::Identity;
 use crate::history::LeftoverCheck;
 use crate::machine::Store;
@@ -32,6 +33,7 @@ pub struct Housekeeping {
     pub connector: Arc<PeerConnector>,
     pub identity: Identity,
     pub leftovers: Arc<LeftoverCheck>,
+    pub gate: WriteGate,
     /// The attributes that this member publishes to the cluster.
     pub member: Member,
     pub retention: Retention,

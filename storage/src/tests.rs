@@ -30,6 +30,7 @@ mod prefixes;
 mod quota;
 mod resumed_sessions;
 mod roles;
+mod skips;
 mod snapshots;
 mod tenants;
 mod version_guard;

@@ -44,8 +44,14 @@ impl Dev {
     }
 
     /// Stops the server with SIGTERM and restarts it on the same data.
-    pub fn restart(mut self) -> Result<Self> {
+    pub fn restart(self) -> Result<Self> {
+        self.restart_after(|_| Ok(()))
+    }
+
+    /// Like [`Self::restart`]. `change` gets the data directory while the server is stopped.
+    pub fn restart_after(mut self, change: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
         self.process.terminate()?;
+        change(&self.data_dir())?;
         Self::launch(self.dir, self.flags)
     }
 

@@ -221,6 +221,8 @@ pub(crate) struct Progress {
     pub revision: watch::Sender<u64>,
     /// Invariant: it only grows. It can be ahead of `revision` while the caches lag.
     compacted: watch::Sender<u64>,
+    /// Invariant: they cover all revisions up to `revision`.
+    pub skips: RwLock<v1::Skips>,
     pub ready: watch::Sender<bool>,
 }
 
@@ -229,6 +231,7 @@ impl Default for Progress {
         Progress {
             revision: watch::Sender::new(0),
             compacted: watch::Sender::new(0),
+            skips: RwLock::default(),
             ready: watch::Sender::new(false),
         }
     }

@@ -71,6 +71,7 @@ impl Resource {
 
     /// Returns the current snapshot if nothing has changed since `revision`, or the one that a paged list retains.
     fn existing_snapshot(&self, revision: u64) -> Result<Option<Snapshot>, SnapshotError> {
+        self.check_not_skipped(revision)?;
         let Ok(view) = self.view() else { return Ok(None) };
 
         // Fail even if the snapshot is still in memory, because conformance tests wait for a continue token to expire.
@@ -87,6 +88,13 @@ impl Resource {
             return Ok(Some(Snapshot { revision, ..current }));
         }
         Ok(self.shared.pins.retained(revision))
+    }
+
+    fn check_not_skipped(&self, requested: u64) -> Result<(), SnapshotError> {
+        match self.end_of_skip(requested) {
+            Some(oldest) => Err(SnapshotError::Compacted { requested, oldest }),
+            None => Ok(()),
+        }
     }
 
     /// Undoes the events after `revision` in a copy of the current state, if the ring has all of them.
@@ -135,6 +143,7 @@ impl PastRange {
             return Ok(None);
         }
 
+        self.resource.check_not_skipped(self.revision)?;
         let store = self.resource.shared.store.upgrade().ok_or(StoreError::Deadline)?;
         let _turn = timeout_at(deadline, store.reads.for_lists.acquire())
             .await

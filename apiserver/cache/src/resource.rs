@@ -237,6 +237,12 @@ impl Resource {
         self.shared.store.upgrade().map_or(0, |store| store.progress.compacted())
     }
 
+    /// Returns the revision at which the store went on, if it has skipped `revision`. A client that has such a revision
+    /// has seen writes that the store has lost.
+    pub(crate) fn end_of_skip(&self, revision: u64) -> Option<u64> {
+        self.shared.store.upgrade()?.progress.skips.read().end_of(revision)
+    }
+
     /// Returns the revision up to which all events have been applied.
     pub fn current_revision(&self) -> u64 {
         self.shared.store.upgrade().map_or(0, |store| store.progress.revision())

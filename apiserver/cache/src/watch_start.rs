@@ -80,6 +80,8 @@ impl Resource {
     }
 
     fn check_not_expired(&self, requested: u64) -> Result<(), WatchError> {
+        WatchSource::check_not_skipped(self, requested)?;
+
         // A compacted revision can still be served if the ring has all events since.
         let oldest = self.compact_revision();
         if requested < oldest && requested < self.shared.hub.recent(|recent| recent.horizon()) {
@@ -110,6 +112,13 @@ impl WatchSource for Resource {
 
     fn compact_revision(&self) -> u64 {
         Resource::compact_revision(self)
+    }
+
+    fn check_not_skipped(&self, requested: u64) -> Result<(), WatchError> {
+        match self.end_of_skip(requested) {
+            Some(oldest) => Err(WatchError::Expired { requested, oldest }),
+            None => Ok(()),
+        }
     }
 
     fn read(&self, bucket: BucketKey, range: Revisions) -> BoxFuture<'static, Result<Batch, WatchError>> {

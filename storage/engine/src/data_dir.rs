@@ -370,9 +370,9 @@ mod tests {
         fs::remove_dir_all(root.path().join("raft-log")).unwrap();
         assert_matches!(DataDir::open(root.path()), Err(Error::Corrupt(_)), "votes are gone");
         fs::create_dir(root.path().join("raft-log")).unwrap();
-        fs::write(root.path().join("FORMAT"), "kuorum-storage 5\n").unwrap();
+        fs::write(root.path().join("FORMAT"), "kuorum-storage 6\n").unwrap();
         let error = DataDir::open(root.path()).unwrap_err();
-        assert_matches!(error, Error::NewerFormat { found: 5, supported: 4 }, "{error}");
+        assert_matches!(error, Error::NewerFormat { found: 6, supported: 5 }, "{error}");
 
         fs::write(root.path().join("FORMAT"), "kuorum-storage 1\n").unwrap();
         let error = DataDir::open(root.path()).unwrap_err();

@@ -15,12 +15,12 @@ use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
-use super::Quota;
 use super::batching::{Batching, Undecided};
 use super::command::encode;
 use super::event_room::{self, EventRoom};
 use super::fair_queue::FairQueue;
 use super::reply::{Reply, TxnReply, send_replies};
+use super::{Quota, WriteGate};
 use crate::machine::Store;
 use crate::machine::prefix_quota::{Exceeded, Reservation};
 use crate::mvcc::CommandResult;
@@ -146,7 +146,7 @@ pub struct Proposer {
 
 impl Proposer {
     /// Starts the task that batches transactions into entries. It ends when the last clone is dropped.
-    pub fn start(node: Arc<Node>, store: Arc<Store>, member_id: u64, quota: Arc<Quota>) -> Self {
+    pub fn start(node: Arc<Node>, store: Arc<Store>, member_id: u64, quota: Arc<Quota>, gate: WriteGate) -> Self {
         let (queue, arrivals) = mpsc::unbounded_channel();
         let in_flight = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
         let worker = ProposeWorker {
@@ -154,6 +154,7 @@ impl Proposer {
             store,
             member_id,
             quota: quota.clone(),
+            gate,
             in_flight,
             batching: Batching::default(),
             unapplied: Arc::default(),
@@ -178,6 +179,7 @@ struct ProposeWorker {
     store: Arc<Store>,
     member_id: u64,
     quota: Arc<Quota>,
+    gate: WriteGate,
     in_flight: Arc<Semaphore>,
     batching: Batching,
     /// Bytes of puts that are proposed and not yet in the counters.
@@ -251,11 +253,21 @@ impl ProposeWorker {
         self.node.status().borrow().leader == Some(self.member_id)
     }
 
+    /// Only a leader is about to open the gate, so any other member does not wait for it.
+    async fn pass_gate(&mut self) -> bool {
+        self.gate.is_open()
+            || (self.node.is_leader() && tokio::time::timeout(STALLED_AFTER, self.gate.opened()).await.is_ok())
+    }
+
     /// Rejects the transactions for which there is no room, and proposes the others as one entry.
     ///
     /// The four `reject_` methods reject nothing on a member that is not the leader. Its counters may be outdated, and
     /// the proposal will fail with an error that sends the client to the leader.
     async fn admit_and_propose(&mut self, mut group: Vec<Submission>, slot: Slot) {
+        if !self.pass_gate().await {
+            return group.into_iter().for_each(reply_not_leader);
+        }
+
         self.reject_if_disk_low(&mut group);
         self.reject_events_without_room(&mut group);
         let reservation = self.reject_over_prefix_quotas(&mut group);

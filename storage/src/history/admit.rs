@@ -110,7 +110,8 @@ impl History {
         if own.conflicts_with(&position.history.unwrap_or_default()) {
             return Err(Refusal::OtherHistory(own));
         }
-        if position.revision > self.revision() || !self.has_events(&position.fingerprints, restriction).await? {
+        let is_unknown = position.revision > self.revision() || self.store.skips().end_of(position.revision).is_some();
+        if is_unknown || !self.has_events(&position.fingerprints, restriction).await? {
             return Err(Refusal::RolledBack(position.revision));
         }
         Ok(own)

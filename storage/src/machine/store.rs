@@ -18,8 +18,7 @@ use super::clock::Clock;
 use super::prefix_quota::PrefixQuotas;
 use crate::engine::{self, ClosedEngine, Engine, Read, RocksEngine, decode_applied};
 use crate::mvcc::{
-    self, Alarm, Bounds, ChangeLogReader, EventQuery, ExpiryScanner, HistoryRow, MvccState, ObjectCursor, RangeEntry,
-    RangeReader, TxnEvents, key,
+    self, Alarm, Bounds, ChangeLogReader, EventQuery, ExpiryScanner, HistoryRow, MvccState, ObjectCursor,     RangeEntry, RangeReader, TxnEvents, key,
 };
 use crate::watch::{Hub, Progress};
 
@@ -69,6 +68,7 @@ pub struct Store {
     engine: ArcSwap<Box<dyn Engine>>,
     hub: Hub,
     counters: ArcSwapOption<Counters>,
+    skips: ArcSwap<v1::Skips>,
     alarms: watch::Sender<BTreeSet<Alarm>>,
     milestones: watch::Sender<Milestones>,
     clock: Clock,
@@ -86,6 +86,7 @@ impl Store {
             engine: ArcSwap::new(engine),
             hub: Hub::new(progress),
             counters: ArcSwapOption::default(),
+            skips: ArcSwap::from_pointee(state.skips.clone()),
             alarms: watch::Sender::default(),
             milestones: watch::Sender::default(),
             clock: Clock::new(state.time_ms),
@@ -101,6 +102,7 @@ impl Store {
 
     /// Switches to the state of an installed snapshot.
     pub(super) fn replace(&self, engine: Arc<Box<dyn Engine>>, state: &MvccState, progress: Progress) {
+        self.set_skips(&state.skips);
         self.engine.store(engine);
         *self.expiry.lock() = ExpiryScanner::default();
         self.set_counters(Counters::of(state));
@@ -125,6 +127,18 @@ impl Store {
 
     pub fn counters(&self) -> Arc<Counters> {
         self.counters.load_full().unwrap_or_default()
+    }
+
+    /// The revisions that the history has left out. They cover the data of every earlier read.
+    pub fn skips(&self) -> Arc<v1::Skips> {
+        self.skips.load_full()
+    }
+
+    /// Call this before the engine has the state, so that no reader passes a skip without learning of it.
+    pub(super) fn set_skips(&self, skips: &v1::Skips) {
+        if self.skips.load().skips.last() != skips.skips.last() {
+            self.skips.store(Arc::new(skips.clone()));
+        }
     }
 
     /// Returns `None` on a member without `--prefix-quota-bytes`.

@@ -133,7 +133,7 @@ impl<'a> Applier<'a> {
                 Ok(CommandResult::Done)
             }
             Some(command::Body::RaiseRevision(raise)) => {
-                self.state.revision = self.state.revision.max(raise.revision);
+                self.state.raise_revision(raise.revision, &mut self.batch);
                 Ok(CommandResult::Done)
             }
             Some(command::Body::FeatureLevel(raise)) => {

@@ -1,6 +1,8 @@
-//! The replicated identity of the history, and the command that changes it.
+//! The replicated identity of the history, and the commands that change it or skip its revisions.
 
+use kuorum_proto::release::SKIP_LEVEL;
 use kuorum_proto::v1::command::SetHistory;
+use prost::Message;
 
 use super::key;
 use super::state::MvccState;
@@ -60,6 +62,18 @@ impl MvccState {
 
         self.history = HistoryRow { id, first_revision };
         self.history.save(batch);
+    }
+
+    pub(super) fn raise_revision(&mut self, revision: u64, batch: &mut Batch) {
+        if revision <= self.revision {
+            return;
+        }
+
+        if self.feature_level >= SKIP_LEVEL {
+            self.skips.record(self.revision, revision);
+            batch.put(key::SKIPS, &self.skips.encode_to_vec());
+        }
+        self.revision = revision;
     }
 }
 

@@ -14,6 +14,8 @@ pub const STATE: &[u8] = b"mstate";
 pub const ALARMS: &[u8] = b"malarms";
 /// The identity of the history. Releases before feature level 2 ignore this row.
 pub const HISTORY: &[u8] = b"mhistory";
+/// The revisions that the history has left out, from feature level 4.
+pub const SKIPS: &[u8] = b"mskips";
 /// The Raft applied state: log id and membership.
 pub const CONSENSUS: &[u8] = b"mconsensus";
 /// Up to which revision the rows of the change log have been removed. It follows the compact revision, and is not

@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use kuorum_proto::release::BASE_LEVEL;
+use kuorum_proto::v1::Skips;
 use kuorum_raft::invariant::{Violation, debit};
+use prost::Message;
 
 use super::clients::ClientTable;
 use super::history_row::HistoryRow;
@@ -58,6 +60,7 @@ pub struct MvccState {
     /// The feature level that the cluster has committed. Invariant: it only grows.
     pub feature_level: u64,
     pub history: HistoryRow,
+    pub skips: Skips,
     pub alarms: BTreeSet<Alarm>,
     pub clients: ClientTable,
 }
@@ -70,6 +73,9 @@ impl MvccState {
         let mut state = Self::load_counters(engine)?;
         if let Some(row) = engine.get(key::ALARMS)? {
             state.alarms = decode_alarms(&row).ok_or_else(|| Error::bad_row("alarm", key::ALARMS))?;
+        }
+        if let Some(row) = engine.get(key::SKIPS)? {
+            state.skips = Skips::decode(&row[..]).map_err(|_| Error::bad_row("skips", key::SKIPS))?;
         }
         state.history = HistoryRow::load(engine)?;
         state.clients = ClientTable::load(engine)?;

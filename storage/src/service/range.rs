@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::Stream;
-use kuorum_proto::v1::{Event, EventBatch, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RangeResponse};
+use kuorum_proto::v1::{Event, EventBatch, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RangeResponse, Skips};
 use kuorum_raft::threads::{blocking_send, spawn_blocking};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -108,7 +108,8 @@ fn read_range(
         return Err(Status::unavailable("a new history began during the read"));
     }
 
-    chunks.finish(revision, history);
+    let skips = request.linearizable.then(|| Skips::clone(&service.store.skips()));
+    chunks.finish(revision, history, skips);
     Ok(())
 }
 
@@ -169,13 +170,14 @@ impl<'a> RangeChunks<'a> {
     }
 
     /// Sends the last message, which has the remaining keys and the totals.
-    fn finish(self, revision: u64, history: HistoryIdentity) {
+    fn finish(self, revision: u64, history: HistoryIdentity, skips: Option<Skips>) {
         let last = RangeResponse {
             revision,
             kvs: self.chunk,
             count: self.total_keys,
             more: self.total_keys > self.limit,
             bytes: self.total_bytes,
+            skips,
             history: Some(history),
         };
         let _ = blocking_send(self.sender, Ok(last));

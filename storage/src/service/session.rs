@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use futures_util::{Stream, StreamExt};
 use kuorum_proto::compression;
 use kuorum_proto::v1::session_request::{Fence, Open, Request as RequestKind};
 use kuorum_proto::v1::session_response::{Compacted, FenceAck, FenceFailed, Opened, Response as ResponseKind, Room};
-use kuorum_proto::v1::{EventBatch, HistoryIdentity, SessionRequest, SessionResponse};
+use kuorum_proto::v1::{EventBatch, HistoryIdentity, SessionRequest, SessionResponse, Skips};
 use kuorum_raft::ReadError;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -135,6 +136,7 @@ struct Session {
     prefix: Bytes,
     /// The room as last sent, if it was short.
     reported_room: Option<Room>,
+    reported_skips: Arc<Skips>,
     subscriber: Subscriber,
     /// Fences whose revision is known and not yet delivered, in the order of their revisions.
     pending_acks: VecDeque<PendingAck>,
@@ -159,6 +161,7 @@ impl Session {
             reported_level: 0,
             prefix,
             reported_room: None,
+            reported_skips: Arc::default(),
             subscriber,
             pending_acks: VecDeque::new(),
             announced: HistoryIdentity::default(),
@@ -258,6 +261,16 @@ impl Session {
         }
     }
 
+    /// Sends the skips if they have changed.
+    async fn report_skips(&mut self, responses: &Sender) -> Result<(), Disconnected> {
+        let skips = self.service.store.skips();
+        if skips.skips.last() == self.reported_skips.skips.last() {
+            return Ok(());
+        }
+        self.reported_skips = skips.clone();
+        send(responses, ResponseKind::Skips(Arc::unwrap_or_clone(skips))).await
+    }
+
     /// Sends the cluster's feature level if it has changed.
     async fn report_feature_level(&mut self, responses: &Sender) -> Result<(), Disconnected> {
         let level = self.service.node.feature_level();
@@ -302,7 +315,9 @@ impl Session {
     async fn deliver(&mut self, responses: &Sender) -> Result<Delivered, SessionEnd> {
         loop {
             self.report_room(responses).await?;
-            match self.subscriber.next().await {
+            let next = self.subscriber.next().await;
+            self.report_skips(responses).await?;
+            match next {
                 Ok(Some(delivery)) => {
                     self.guard.check_events(&delivery.events).map_err(SessionEnd::Failed)?;
                     if !delivery.events.is_empty() {

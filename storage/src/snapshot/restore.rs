@@ -130,6 +130,7 @@ fn rewrite(engine: &dyn Engine, applied: &Applied) -> Result<()> {
     let (start, end) = key::client_table();
     batch.delete_range(&start, &end);
     batch.delete(key::ALARMS);
+    batch.delete(key::SKIPS);
     HistoryRow::restored(state.revision).save(&mut batch);
     batch.put(key::STATE, &state.encode());
     batch.put(key::CLEANED, &state.revision.to_le_bytes());

@@ -50,7 +50,7 @@ impl Housekeeping {
                     let expired = samples.partition_point(|(sampled_at, _)| sampled_at.elapsed() >= period);
                     samples.drain(..expired).next_back().map_or(0, |(_, revision)| revision)
                 }
-                Retention::Revisions(count) => progress.revision.saturating_sub(count.into()),
+                Retention::Revisions(count) => self.store.skips().count_back(progress.revision, count.into()),
             };
 
             if target > progress.compact_revision && self.is_leader() {

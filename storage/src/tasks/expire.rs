@@ -19,6 +19,7 @@ const CLIENT_EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Housekeeping {
     pub(super) async fn expire(self) {
+        self.gate.opened().await;
         let mut ticks = ticks(EXPIRY_INTERVAL);
         loop {
             ticks.tick().await;

@@ -54,8 +54,8 @@ async fn on_rocksdb_before_and_after_a_restart() {
         linearizable: true,
         ..Default::default()
     };
-    let (revision, kvs, ..) = client.range(0, request).await.unwrap();
-    assert_eq!((revision, kvs.len()), (last, 1));
+    let (_, kvs, ..) = client.range(0, request).await.unwrap();
+    assert_eq!(Vec::from_iter(kvs.iter().map(|kv| kv.mod_revision)), [last]);
     assert!(client.commit(vec![], vec![put("/restart", "")]).await.unwrap() > last);
     store.shutdown().await;
 }

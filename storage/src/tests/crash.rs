@@ -10,7 +10,7 @@ use kuorum_storage_testing::{Client, put};
 use crate::error::Error;
 use crate::member::embedded::Embedded;
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
@@ -24,16 +24,16 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
+/// Returns the revision of the last change, and the number of keys.
 async fn count(store: &Embedded) -> (u64, u64) {
     let request = v1::RangeRequest {
         start: "/".into(),
         end: "0".into(),
-        count_only: true,
         linearizable: true,
         ..Default::default()
     };
-    let (revision, _, count, _) = Client::new(vec![store.channel()]).range(0, request).await.unwrap();
-    (revision, count)
+    let (_, kvs, count, _) = Client::new(vec![store.channel()]).range(0, request).await.unwrap();
+    (kvs.iter().map(|kv| kv.mod_revision).max().unwrap_or(0), count)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

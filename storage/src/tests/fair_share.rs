@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::embedded;
 use crate::config::Config;
-use crate::consensus::{Limits, Proposer, Quota, Reply, Submission, TxnReply, cost};
+use crate::consensus::{Limits, Proposer, Quota, Reply, Submission, TxnReply, WriteGate, cost};
 
 /// On one thread, everything is queued before the proposer runs, so the order does not depend on timing.
 #[tokio::test(start_paused = true)]
@@ -25,7 +25,9 @@ async fn a_write_passes_the_backlog_of_another_tenant() {
     let node = store.member.node.clone();
     let state = store.member.store.clone();
     let quota = Arc::new(Quota::new(node.clone(), state.clone(), &Config::defaults()));
-    let proposer = Proposer::start(node, state.clone(), store.member.member_id(), quota);
+    let gate = WriteGate::default();
+    gate.open();
+    let proposer = Proposer::start(node, state.clone(), store.member.member_id(), quota, gate);
 
     let mut seq = 0;
     let mut submit = |flow: &'static str, bytes| {

@@ -331,15 +331,15 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
 
     drop(older);
     wait_for_status(operator.clone(), |status| status.front_ends.len() == 1).await;
-    for previous_level in [1, 3] {
+    for previous_level in [1, 4] {
         let raised = operator
             .raise_feature_level(v1::RaiseFeatureLevelRequest {})
             .await
             .unwrap()
             .into_inner();
-        assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level, level: 3 });
+        assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level, level: 4 });
     }
-    assert_eq!((levels.next().await, format(&data).as_str()), (Some(3), "kuorum-storage 4\n"));
+    assert_eq!((levels.next().await, format(&data).as_str()), (Some(4), "kuorum-storage 5\n"));
     store.shutdown().await;
 }
 
@@ -379,7 +379,7 @@ async fn confined_front_end_does_not_block_a_raise() {
         .await
         .unwrap()
         .into_inner();
-    assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level: 1, level: 3 });
+    assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level: 1, level: 4 });
 
     session.fence().await.unwrap();
     cluster.shutdown().await;
@@ -390,7 +390,7 @@ async fn new_cluster_raises_its_level_and_admits_no_older_member() {
     let cluster = Cluster::start(3).await;
     for name in cluster.names() {
         wait_for_status(cluster.operator(&name), |status| status.feature_level == SUPPORTED_LEVEL).await;
-        assert_eq!(format(&cluster.configs[&name].data_dir), "kuorum-storage 4\n");
+        assert_eq!(format(&cluster.configs[&name].data_dir), "kuorum-storage 5\n");
     }
 
     let config = &cluster.configs["m1"];
@@ -401,6 +401,6 @@ async fn new_cluster_raises_its_level_and_admits_no_older_member() {
     };
     let mut peer = BootstrapClient::new(cluster.pki.channel(&config.listen_peer_urls[0], "m4", "kuorum:peer"));
     let refused = peer.meet(older).await.unwrap_err();
-    assert_eq!(refused.message(), "the cluster is at feature level 3: upgrade this member");
+    assert_eq!(refused.message(), "the cluster is at feature level 4: upgrade this member");
     cluster.shutdown().await;
 }

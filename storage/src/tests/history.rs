@@ -18,7 +18,7 @@ use super::snapshots::{restore_options, save};
 use crate::snapshot;
 
 /// Waits until a member's status satisfies `condition`.
-async fn wait_for_status(
+pub(super) async fn wait_for_status(
     cluster: &Cluster,
     name: &str,
     condition: impl Fn(&v1::StatusResponse) -> bool,
@@ -33,7 +33,7 @@ async fn wait_for_status(
     until_some("the status", async || status().await.ok().filter(&condition)).await
 }
 
-async fn identity(cluster: &Cluster, name: &str) -> HistoryIdentity {
+pub(super) async fn identity(cluster: &Cluster, name: &str) -> HistoryIdentity {
     wait_for_status(cluster, name, |status| status.history.unwrap().id != 0)
         .await
         .history
@@ -41,7 +41,7 @@ async fn identity(cluster: &Cluster, name: &str) -> HistoryIdentity {
 }
 
 /// Returns the code with which a member responds to a range at `position`.
-async fn read_at(channel: &Channel, position: &Position) -> Code {
+pub(super) async fn read_at(channel: &Channel, position: &Position) -> Code {
     let request = v1::RangeRequest {
         start: "/a".into(),
         position: Some(position.clone()),

@@ -189,6 +189,7 @@ impl Client {
             requests,
             responses: responses.into_inner(),
             events: Vec::new(),
+            skips: v1::Skips::default(),
             fence: 0,
         })
     }
@@ -199,6 +200,7 @@ pub struct Session {
     requests: mpsc::Sender<SessionRequest>,
     responses: Streaming<v1::SessionResponse>,
     pub events: Vec<Event>,
+    pub skips: v1::Skips,
     fence: u64,
 }
 
@@ -218,6 +220,7 @@ impl Session {
                 let message = self.responses.message().await.map_err(|s| s.to_string())?;
                 match message.ok_or("the session ended")?.response {
                     Some(ResponseKind::Events(batch)) => self.events.extend(batch.events),
+                    Some(ResponseKind::Skips(skips)) => self.skips = skips,
                     Some(ResponseKind::FenceAck(ack)) => return Ok(SessionMessage::Ack(ack)),
                     Some(ResponseKind::FenceFailed(failed)) => return Ok(SessionMessage::Failed(failed.message)),
                     Some(ResponseKind::Compacted(compacted)) => {

@@ -7,8 +7,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use kuorum_proto::codec::TXN_OPS_MAX;
+use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
+use rand::seq::IteratorRandom;
 use serde_json::Value;
 
 use self::faults::Location;
@@ -76,6 +77,8 @@ impl<'a> Backup<'a> {
     pub fn check_restores(&mut self, registers: &Observations<RegisterObject>) -> Result<()> {
         self.repair_location()?;
         let timeline = registers.timeline();
+        let mut used = Vec::new();
+        timeline.each_value(|revision, _, _| used.push(revision));
         let mut lists = Vec::new();
 
         for range in self.backup.wait_for(timeline.last())? {
@@ -84,7 +87,9 @@ impl<'a> Backup<'a> {
             let last = revision("last")?.min(timeline.last());
             self.check_gap(&range)?;
             if first <= last {
-                let random: Vec<u64> = (0..RANDOM_RESTORES).map(|_| self.rng.random_range(first..=last)).collect();
+                // Nearly all numbers of a range are skipped revisions once the whole store has restarted.
+                let in_range = used.iter().copied().filter(|revision| (first..=last).contains(revision));
+                let random = in_range.sample(&mut self.rng, RANDOM_RESTORES);
                 for revision in random.into_iter().chain([last]) {
                     lists.push(self.restore(revision)?);
                 }

@@ -309,7 +309,7 @@ fn short_snapshot(seed: u64) -> Result<Vec<String>> {
     Ok(fixture.recorder.violations())
 }
 
-/// Copies old data directories back instead of restoring a snapshot.
+/// Founds a new cluster instead of restoring a snapshot.
 fn reused_revision(seed: u64) -> Result<Vec<String>> {
     let (fixture, _) = Fixture::start(3, None)?;
     let cluster = &fixture.cluster;
@@ -319,10 +319,11 @@ fn reused_revision(seed: u64) -> Result<Vec<String>> {
 
     let contents = fixture.runtime.block_on(load.finish())?;
     ensure!(fixture.recorder.violations().is_empty(), "violations were found before the defect was planted");
-    disks::save_copies(cluster, &members)?;
     fixture.idle().create_registers(100)?;
     membership::stop_all(cluster)?;
-    members.iter().try_for_each(|member| disks::roll_back(cluster, member))?;
+    members
+        .iter()
+        .try_for_each(|member| std::fs::remove_dir_all(cluster.data(member)))?;
     membership::start_all(cluster)?;
     fixture.idle().check_restored(&contents)?;
     Ok(fixture.recorder.violations())

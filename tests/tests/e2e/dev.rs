@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use kuorum_tests::dev::{self, Dev};
 use kuorum_tests::kubectl::Kubectl;
 use kuorum_tests::process::{Process, create_log};
-use kuorum_tests::{lock_machine, paths, wait};
+use kuorum_tests::{lock_machine, paths, script, wait};
 
 /// The limit from exec to the ready message with existing data, including a margin for a busy machine.
 const WARM_START_MAX: Duration = Duration::from_secs(5);
@@ -41,6 +41,32 @@ fn data_survives_restarts() -> Result<()> {
     let k = k.with_kubeconfig(&server.kubeconfig());
     ensure!(k.run(&["get", "cm", "kept", "-o", "jsonpath={.metadata.uid}"])? == uid, "the object must survive SIGKILL");
     ensure!(server.stop()?.success(), "the exit code after SIGTERM must be 0");
+    Ok(())
+}
+
+#[test]
+fn a_watch_resumes_after_a_restart_unless_it_has_seen_writes_that_a_rollback_lost() -> Result<()> {
+    let _machine = lock_machine();
+    let server = Dev::start(&["--controllers="])?;
+    let k = Kubectl::newest(&server.kubeconfig())?;
+    let create = |name| k.run(&["create", "cm", name, "-o", "jsonpath={.metadata.resourceVersion}"]);
+    let kept = create("kept")?;
+
+    let copy = server.data_dir().with_extension("copy");
+    let server =
+        server.restart_after(|data| script::run("cp", Command::new("cp").arg("-a").arg(data).arg(&copy)).map(drop))?;
+    let lost = create("lost")?;
+    let _server = server.restart_after(|data| {
+        std::fs::remove_dir_all(data)?;
+        Ok(std::fs::rename(&copy, data)?)
+    })?;
+    create("new")?;
+
+    for (after, expected) in [(kept, r#""name":"new""#), (lost, r#""code":410"#)] {
+        let path = format!("/api/v1/namespaces/default/configmaps?watch=true&resourceVersion={after}");
+        let watch = k.spawn(&["get", "--raw", &path], &copy.with_extension(after))?;
+        wait::until(format!("{expected} in the watch"), || Ok(watch.output().contains(expected).then_some(())))?;
+    }
     Ok(())
 }
 

@@ -382,6 +382,7 @@ impl Session {
                     reserve: bytes(room.reserve_bytes),
                 };
             }
+            Some(Response::Skips(skips)) => *store.context.progress.skips.write() = skips,
             Some(Response::MedianTimeMs(time_ms)) => self.fences.compare_clock(time_ms),
             Some(Response::History(history)) => self.position.identify(history),
             Some(Response::Members(current)) => self.members.learn(&current),

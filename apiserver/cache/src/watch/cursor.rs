@@ -24,6 +24,8 @@ pub(crate) trait WatchSource: Send + Sync {
     fn hub(&self) -> &Hub;
     fn current_revision(&self) -> u64;
     fn compact_revision(&self) -> u64;
+    /// Fails if the store has left out `revision`.
+    fn check_not_skipped(&self, revision: u64) -> Result<(), WatchError>;
     /// Reads the first events of `bucket` in `range` from the store.
     fn read(&self, bucket: BucketKey, range: Revisions) -> BoxFuture<'static, Result<Batch, WatchError>>;
     /// Tries to extend the hub's index back to `after`.
@@ -38,6 +40,9 @@ pub(super) struct EventCursor {
     inspects: Inspects,
     /// All events up to this revision have been returned, or are not for this watcher.
     revision: u64,
+    /// The revision at which the watch began, until an event has passed it. If that was in the future, the store may
+    /// yet skip it.
+    unconfirmed_start: Option<u64>,
     /// A read has its own task, so that a client that stops reading cannot keep its turn.
     read: Option<AbortOnDropHandle<Result<Batch, WatchError>>>,
 }
@@ -51,11 +56,38 @@ pub(super) enum Next {
 
 impl EventCursor {
     pub fn new(source: Box<dyn WatchSource>, subscription: Subscription, inspects: Inspects, after: u64) -> Self {
-        EventCursor { source, subscription, inspects, revision: after, read: None }
+        EventCursor {
+            source,
+            subscription,
+            inspects,
+            revision: after,
+            unconfirmed_start: Some(after),
+            read: None,
+        }
     }
 
     /// Polls for the next whole revisions. With a `format`, they may already be encoded in it.
     pub fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+        format: Option<u64>,
+        limits: ChunkLimits,
+    ) -> Poll<Result<Next, WatchError>> {
+        let next = self.poll_unconfirmed(cx, format, limits);
+        // A skip is known before the events beyond it, so this check must come last.
+        self.confirm_start(self.revision)?;
+        next
+    }
+
+    fn confirm_start(&mut self, reached: u64) -> Result<(), WatchError> {
+        if let Some(start) = self.unconfirmed_start {
+            self.source.check_not_skipped(start)?;
+            self.unconfirmed_start = (reached <= start).then_some(start);
+        }
+        Ok(())
+    }
+
+    fn poll_unconfirmed(
         &mut self,
         cx: &mut Context<'_>,
         format: Option<u64>,
@@ -123,6 +155,7 @@ impl EventCursor {
     pub fn sync(&mut self, start: u64) -> Option<u64> {
         // Read the revision first, because its events are in the buckets by then. A returned event can be ahead of it.
         let current = self.source.current_revision();
+        self.confirm_start(current).ok()?;
         let Subscription { bucket, position, joined, .. } = &self.subscription;
         let has_started = current >= start || self.revision > start;
         let has_missed_events = self.revision < *joined;

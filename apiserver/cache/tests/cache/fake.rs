@@ -33,6 +33,7 @@ struct ClusterState {
     revision: u64,
     compacted: u64,
     history: v1::HistoryIdentity,
+    skips: v1::Skips,
     /// If set, every position is refused as one that the store has lost.
     rolled_back: bool,
     current: BTreeMap<Bytes, v1::KeyValue>,
@@ -195,6 +196,14 @@ impl Cluster {
         data.revision = first_revision;
         data.compacted = first_revision;
         data.log.clear();
+    }
+
+    /// Goes straight to `revision`, as a store does when it starts.
+    pub fn skip_to(&self, revision: u64) {
+        let mut data = self.data.lock().unwrap();
+        let from = std::mem::replace(&mut data.revision, revision);
+        data.skips.record(from, revision);
+        self.revision.send_replace(revision);
     }
 
     pub fn set_rolled_back(&self, rolled_back: bool) {
@@ -389,7 +398,14 @@ impl Store for Member {
             send(ResponseKind::Leader(leader)).await;
             send(ResponseKind::Members(v1::session_response::Members { members: vec![Default::default(); 3] })).await;
 
+            let mut reported_skips = v1::Skips::default();
             loop {
+                let skips = data.lock().unwrap().skips.clone();
+                if skips != reported_skips {
+                    reported_skips.clone_from(&skips);
+                    send(ResponseKind::Skips(skips)).await;
+                }
+
                 let forged = data.lock().unwrap().forged.take();
                 if let Some(batch) = forged {
                     send(ResponseKind::Events(batch)).await;

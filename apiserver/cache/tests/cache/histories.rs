@@ -91,3 +91,31 @@ async fn front_end_is_out_of_service_while_the_store_lacks_what_it_has_seen() {
     tokio::time::timeout_at(deadline(), store.wait_ready()).await.unwrap();
     assert_eq!((store.revision(), resource.view().unwrap().snapshot().len()), (1000, 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_the_revisions_that_the_store_has_skipped_expire() {
+    let (cluster, store, resource, mut resumed) = start().await;
+    let watch = async |revision| {
+        resource
+            .watch(WatchStart::After(revision), Scope::default(), None, deadline())
+            .await
+    };
+    let kept = store.revision();
+    let lost = kept + 10;
+    let mut early = watch(lost).await.unwrap();
+
+    cluster.skip_to(1000);
+    assert!(store.wait_for_revision(cluster.put(KEPT, object()), deadline()).await);
+
+    assert_eq!(early.synced_revision(), None, "a bookmark would carry the client across");
+    assert_expires(early).await;
+    assert_eq!(watch(lost).await.err(), Some(WatchError::Expired { requested: lost, oldest: 1000 }));
+    assert!(matches!(resource.snapshot_in_memory(lost), Err(SnapshotError::Compacted { .. })));
+    let next_page = resource.range_at(lost, &Scope::default(), "").next_batch(1, deadline()).await;
+    assert!(matches!(next_page, Err(SnapshotError::Compacted { .. })));
+
+    for watcher in [&mut resumed, &mut watch(kept).await.unwrap(), &mut watch(1000).await.unwrap()] {
+        assert_eq!(watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().revision, 1001);
+    }
+    assert_eq!(resource.snapshot_at(kept, deadline()).await.unwrap().len(), 2);
+}

@@ -37,7 +37,7 @@ fn read_json(path: &Path) -> Result<Value> {
 /// Starts three members on the directories that `create` makes, given a member's name and its data directory.
 fn start_on(create: impl Fn(&Cluster, &str, &Path) -> Result<()>) -> Result<Cluster> {
     let cluster = Cluster::start(3, 1)?;
-    wait_for_level(&cluster, 3)?;
+    wait_for_level(&cluster, 4)?;
     cluster.restart_after(|dir| {
         cluster.store_names().iter().try_for_each(|name| {
             fs::remove_dir_all(dir.join(name))?;
@@ -104,17 +104,17 @@ fn directories_of_release_0_1_open_and_stay_at_their_level_until_it_is_raised() 
         })?;
         crashed.start()?;
         let raised = wait::until("the raise", || Ok(cluster.ctl(&["feature-level", "raise"]).ok()))?;
-        assert_eq!(raised["featureLevel"], 3);
+        assert_eq!(raised["featureLevel"], 4);
 
-        wait_for_level(&cluster, 3)?;
+        wait_for_level(&cluster, 4)?;
         let shown = cluster.ctl(&["feature-level", "show"])?;
-        assert_eq!((&shown["featureLevel"], &shown["members"][2]["supportedFeatureLevel"]), (&json!(3), &json!(3)));
+        assert_eq!((&shown["featureLevel"], &shown["members"][2]["supportedFeatureLevel"]), (&json!(4), &json!(4)));
 
         let kubectl = Kubectl::newest(&cluster.kubeconfig())?;
         wait::until("the front-end to learn the level", || {
             Ok(kubectl
                 .run(&["get", "--raw=/metrics"])?
-                .contains("\nkuorum_store_feature_level 3\n")
+                .contains("\nkuorum_store_feature_level 4\n")
                 .then_some(()))
         })?;
 
@@ -141,7 +141,7 @@ fn snapshot_of_release_0_1_is_restored_at_the_current_level() -> Result<()> {
                 .map(drop)
         })?;
         check_objects(&cluster, fixture.path())?;
-        wait_for_level(&cluster, 3)?;
+        wait_for_level(&cluster, 4)?;
 
         let saved = fixture.path().join("saved.db");
         cluster.ctl(&["snapshot", "save", &saved.display().to_string()])?;

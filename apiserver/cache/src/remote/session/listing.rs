@@ -69,6 +69,7 @@ pub(super) struct Listing {
     pub is_incomplete: bool,
     /// The revision of the cluster's last restore, or 0.
     pub restored_at: u64,
+    pub skips: Option<v1::Skips>,
     /// By prefix, in key order.
     values: HashMap<String, Vec<DecodedValue>>,
     /// The memory of the values that the caches do not have already.
@@ -178,6 +179,7 @@ impl Reader {
             newest: chunk.kvs.iter().max_by_key(|kv| kv.mod_revision).cloned(),
             is_incomplete: find(&self.keyspace.incomplete_key).is_some(),
             restored_at: find(&self.keyspace.restored_key).map_or(0, |kv| kv.mod_revision),
+            skips: chunk.skips.clone(),
             ..Listing::default()
         };
 
@@ -241,6 +243,7 @@ impl Listing {
         self.bytes += part.bytes;
         self.is_incomplete |= part.is_incomplete;
         self.restored_at = self.restored_at.max(part.restored_at);
+        self.skips = part.skips.or(self.skips.take());
 
         for (prefix, values) in part.values {
             self.values.entry(prefix).or_default().extend(values);

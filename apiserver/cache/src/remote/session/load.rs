@@ -113,9 +113,10 @@ impl Session {
                 return Err(SessionEnd::OtherHistory(message));
             }
 
-            // Watches and continue tokens from before a restore expire before any object is dropped or replaced.
+            // Watches and continue tokens from before a restore or a drop expire before any object is replaced.
             let expired = listing.history.first_revision.max(listing.restored_at);
             self.store()?.context.progress.compact(expired);
+            *self.store()?.context.progress.skips.write() = listing.skips.take().unwrap_or_default();
 
             // Only now is the store known to work. Until then, the outdated caches were better than none.
             let resources = postpone_large_resources(&*self.store()?);
