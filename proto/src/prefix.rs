@@ -11,7 +11,9 @@ use prost::bytes::Bytes;
 /// The default prefix. Within a front-end, every key starts with it.
 pub const REGISTRY: &str = "/registry/";
 
-/// Exists while a restore or a drop of the cluster is unfinished. Like the next five, it is relative to the prefix.
+/// What the next three keys start with. Like all of the following, it is relative to the prefix.
+pub const STATE_KEYS: &str = "kuorum/prefix/state/";
+/// Exists while a restore or a drop of the cluster is unfinished.
 pub const INCOMPLETE_KEY: &str = "kuorum/prefix/state/incomplete";
 /// Was written by the last transaction of a restore. For the cluster's clients, earlier revisions are compacted.
 pub const RESTORED_KEY: &str = "kuorum/prefix/state/restored";
@@ -75,8 +77,14 @@ impl Prefix {
 
     /// Returns the innermost of `clusters` that contains `key`.
     pub fn owner<'a>(clusters: &'a BTreeSet<Self>, key: &[u8]) -> Option<&'a Self> {
-        let text = key[..key.len().min(BYTES_MAX)].utf8_chunks().next()?.valid();
-        text.rmatch_indices('/').find_map(|(slash, _)| clusters.get(&text[..=slash]))
+        Self::candidates(key).find_map(|prefix| clusters.get(prefix))
+    }
+
+    /// Returns the text of each prefix that could contain `key`, the innermost first.
+    pub fn candidates(key: &[u8]) -> impl Iterator<Item = &str> {
+        let start = key[..key.len().min(BYTES_MAX)].utf8_chunks().next();
+        let text = start.map_or("", |start| start.valid());
+        text.rmatch_indices('/').map(move |(slash, _)| &text[..=slash])
     }
 }
 

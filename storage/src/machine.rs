@@ -57,6 +57,7 @@ impl Machine {
         engine.tune(state.used_bytes(), None);
 
         let store = Arc::new(Store::new(engine.clone(), &state, progress(&state, &applied)));
+        store.load_prefix_ends(engine.as_ref().as_ref())?;
         let machine = Self {
             location,
             engine,
@@ -141,6 +142,9 @@ impl Machine {
         self.engine.write(batch)?;
         metrics::histogram!("etcd_disk_backend_commit_duration_seconds").record(started.elapsed());
         self.store.set_counters(Counters::of(&self.state));
+        if self.store.prefix_ends().are_changed_by(&events) {
+            self.store.load_prefix_ends(self.engine.as_ref().as_ref())?;
+        }
 
         if let Some(last) = entries.iter().rfind(|entry| matches!(entry.payload, Payload::Command(_))) {
             let is_own = last.id.node_id == self.store.member_id.load(Ordering::Relaxed);
@@ -175,6 +179,7 @@ impl Machine {
 
         engine.tune(state.used_bytes(), None);
         self.cache.clear();
+        self.store.load_prefix_ends(engine.as_ref().as_ref())?;
         self.store.replace(engine.clone(), &state, progress(&state, &applied));
 
         // The old engine's files are deleted with its last reader.

@@ -6,6 +6,7 @@ mod prefix_restriction;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
@@ -62,6 +63,9 @@ pub struct Tenant {
     /// Names the share of the writes that all of the tenant's front-ends have together.
     pub flow: Bytes,
     connections: Arc<Semaphore>,
+    /// How many connections the tenant has opened, and how many of them before the last fence on its behalf.
+    opened: AtomicU64,
+    fenced: AtomicU64,
     streams: Arc<Semaphore>,
     calls: Arc<Semaphore>,
     buffer_bytes: Arc<Semaphore>,
@@ -96,6 +100,7 @@ impl Tenants {
             return Some(connection);
         };
 
+        tenant.opened.fetch_add(1, Ordering::Relaxed);
         let slot = tenant
             .connections
             .clone()
@@ -112,6 +117,8 @@ impl Tenant {
             flow: prefix.key(""),
             prefix,
             connections: limit(CONNECTIONS_MAX),
+            opened: AtomicU64::new(0),
+            fenced: AtomicU64::new(0),
             streams: limit(STREAMS_MAX),
             calls: limit(CALLS_MAX),
             buffer_bytes: limit(BUFFER_BYTES_MAX),
@@ -149,6 +156,17 @@ impl Tenant {
         if let Some(suppressed) = self.refusal_log.admit() {
             tracing::warn!(prefix = %self.prefix, limit, suppressed, "the certificates of a prefix have reached a limit");
         }
+    }
+
+    /// Awaits `fence` once after each new connection. That may be the next tenant's, to whom a member that lags would
+    /// otherwise show the former one's data.
+    pub async fn fence_new_connections<T, E>(&self, fence: impl Future<Output = Result<T, E>>) -> Result<(), E> {
+        let opened = self.opened.load(Ordering::Relaxed);
+        if self.fenced.load(Ordering::Acquire) < opened {
+            fence.await?;
+            self.fenced.fetch_max(opened, Ordering::Release);
+        }
+        Ok(())
     }
 
     /// Waits for the tenant's turn to submit, and runs `measure` on a blocking thread. Keep the turn until the

@@ -114,7 +114,7 @@ impl SourceArgs {
         ensure!(self.chain.chain.is_none() || self.backup.is_some(), "--chain needs --backup");
 
         let positioned = match &self.backup {
-            None => Positioned::in_store(connection, moment, &spinner).await?,
+            None => Positioned::in_store(connection, &self.etcd_prefix, moment, &spinner).await?,
             Some(location) => match SnapshotSource::open(location.as_ref(), &spinner)? {
                 Some(snapshot) => {
                     ensure!(self.chain.chain.is_none(), "--chain applies only to a continuous backup");
@@ -135,8 +135,13 @@ impl SourceArgs {
 }
 
 impl Positioned {
-    async fn in_store(connection: &ConnectionArgs, moment: MomentArgs, spinner: &ProgressBar) -> Result<Self> {
-        let store = StoreSource::open(connection, spinner.clone()).await?;
+    async fn in_store(
+        connection: &ConnectionArgs,
+        prefix: &Prefix,
+        moment: MomentArgs,
+        spinner: &ProgressBar,
+    ) -> Result<Self> {
+        let store = StoreSource::open(connection, prefix.clone(), spinner.clone()).await?;
         let revision = match moment.at {
             Some(time_ms) => Some(store.revision_at(time_ms).await?),
             None => moment.revision,

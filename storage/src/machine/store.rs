@@ -18,7 +18,8 @@ use super::clock::Clock;
 use super::prefix_quota::PrefixQuotas;
 use crate::engine::{self, ClosedEngine, Engine, Read, RocksEngine, decode_applied};
 use crate::mvcc::{
-    self, Alarm, Bounds, ChangeLogReader, EventQuery, ExpiryScanner, HistoryRow, MvccState, ObjectCursor,     RangeEntry, RangeReader, TxnEvents, key,
+    self, Alarm, Bounds, ChangeLogReader, EventQuery, ExpiryScanner, HistoryRow, MvccState, ObjectCursor, PrefixEnds,
+    RangeEntry, RangeReader, TxnEvents, key,
 };
 use crate::watch::{Hub, Progress};
 
@@ -69,6 +70,7 @@ pub struct Store {
     hub: Hub,
     counters: ArcSwapOption<Counters>,
     skips: ArcSwap<v1::Skips>,
+    ends: ArcSwap<PrefixEnds>,
     alarms: watch::Sender<BTreeSet<Alarm>>,
     milestones: watch::Sender<Milestones>,
     clock: Clock,
@@ -87,6 +89,7 @@ impl Store {
             hub: Hub::new(progress),
             counters: ArcSwapOption::default(),
             skips: ArcSwap::from_pointee(state.skips.clone()),
+            ends: ArcSwap::default(),
             alarms: watch::Sender::default(),
             milestones: watch::Sender::default(),
             clock: Clock::new(state.time_ms),
@@ -139,6 +142,16 @@ impl Store {
         if self.skips.load().skips.last() != skips.skips.last() {
             self.skips.store(Arc::new(skips.clone()));
         }
+    }
+
+    /// Where drops and restores have ended the histories of prefixes.
+    pub(crate) fn prefix_ends(&self) -> Arc<PrefixEnds> {
+        self.ends.load_full()
+    }
+
+    pub(super) fn load_prefix_ends(&self, engine: &dyn Engine) -> engine::Result<()> {
+        self.ends.store(Arc::new(PrefixEnds::load(engine.view().as_ref())?));
+        Ok(())
     }
 
     /// Returns `None` on a member without `--prefix-quota-bytes`.

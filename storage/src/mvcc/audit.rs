@@ -2,7 +2,7 @@
 
 use kuorum_raft::invariant::Violation;
 
-use super::{Bounds, ChangeLogReader, EventQuery, MvccState, Result, footprints};
+use super::{Bounds, ChangeLogReader, EventQuery, MvccState, PrefixEnds, Result, footprints};
 use crate::engine::{Error as EngineError, Read};
 
 /// Checks that the counters equal a recount, and that the change log and the keys' rows describe the same changes.
@@ -14,7 +14,7 @@ pub fn audit(view: &dyn Read) -> Result<()> {
     let mut live_bytes = 0;
     let mut change_log_bytes = 0;
     let mut changes = 0;
-    let state = footprints(view, &Bounds::everything(), 0, |_, footprint| {
+    let state = footprints(view, &Bounds::everything(), 0, &PrefixEnds::default(), |_, footprint| {
         live_keys += u64::from(footprint.exists);
         live_bytes += footprint.bytes;
         change_log_bytes += footprint.change_log_bytes;

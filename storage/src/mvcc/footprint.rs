@@ -2,7 +2,7 @@
 
 use super::apply::ROW_OVERHEAD_BYTES;
 use super::row::{EventRow, Meta, Object};
-use super::{Bounds, Error, MvccState, Result, key};
+use super::{Bounds, Error, MvccState, PrefixEnds, Result, key};
 use crate::engine::{Error as EngineError, Read};
 
 /// One key's share of the store.
@@ -34,15 +34,16 @@ struct Undo {
 }
 
 /// Calls `visit` for each key in `bounds` that exists or is in the change log, in order, until it returns false. Writes
-/// are counted after the revision `since`, as far as they are not compacted. Returns the view's counters.
+/// are counted after the revision `since`, as far as they are neither compacted nor before one of the `ends`. Returns
+/// the view's counters.
 pub fn footprints(
     view: &dyn Read,
     bounds: &Bounds,
     since: u64,
+    ends: &PrefixEnds,
     mut visit: impl FnMut(&[u8], Footprint) -> bool,
 ) -> Result<MvccState> {
     let state = MvccState::load_counters(view)?;
-    let compacted = state.compact_revision;
     let mut current = view.cursor(&key::current(&bounds.start), &key::current(&bounds.end))?;
     let (undo_start, undo_end) = key::undo_range(&bounds.start, &bounds.end);
     let mut undo = view.cursor(&undo_start, &undo_end)?;
@@ -70,6 +71,7 @@ pub fn footprints(
         };
 
         next.clone_into(&mut user_key);
+        let compacted = state.compact_revision.max(ends.revision(&user_key));
         let mut footprint = Footprint::default();
         let key_bytes = user_key.len() as u64;
         if let Some((row_key, row)) = row.filter(|(row_key, _)| key::current_user(row_key) == user_key) {

@@ -65,6 +65,10 @@ pub struct RangeEntry<'a> {
 }
 
 impl RangeEntry<'_> {
+    pub fn key(&self) -> &[u8] {
+        &self.key
+    }
+
     /// The size of the key and the value.
     pub fn data_bytes(&self) -> usize {
         self.key.len() + self.object.value.size()

@@ -426,7 +426,8 @@ impl Cluster for ClusterService {
 
         let prefix = &request.get_ref().reports_of;
         if !prefix.is_empty() {
-            status.diagnosis.get_or_insert_default().reports = self.reports.list(prefix, &restriction)?;
+            status.diagnosis.get_or_insert_default().reports =
+                self.reports.list(prefix, &restriction, &self.store.prefix_ends())?;
         }
         restriction.reserve_response(&status)?;
         Ok(Response::new(status))
@@ -435,7 +436,8 @@ impl Cluster for ClusterService {
     async fn report(&self, request: Request<v1::FrontEndReport>) -> Result<Response<v1::ReportResponse>, Status> {
         require_role(&request, &[Role::FrontEnd, Role::Confined])?;
         let caller = PrefixRestriction::of(&request);
-        self.reports.put(request.into_inner(), &caller)?;
+        let revision = self.store.hub().current_progress().revision;
+        self.reports.put(request.into_inner(), &caller, revision)?;
         Ok(Response::new(v1::ReportResponse {
             used_bytes: self.store.counters().used_bytes,
             quota_bytes: self.quota_bytes,

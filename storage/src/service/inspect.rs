@@ -1,5 +1,5 @@
 //! The `Inspect` service: who fills the store, and which keys were deleted. It reads this member's state without a
-//! fence, so that it also works without a quorum.
+//! fence, so that it also works without a quorum. Only a tenant's new connection needs one.
 
 mod aggregate;
 mod recent;
@@ -16,7 +16,7 @@ use super::StoreService;
 use super::prefixes::{PrefixInfo, is_owns_nested_key, parse_prefix};
 use super::range::{self, CHUNK_BYTES_MAX, Responses, Sender};
 use super::status::from_mvcc;
-use crate::mvcc::{self, Bounds};
+use crate::mvcc::{self, Bounds, PrefixEnds};
 use crate::tls::Role;
 
 /// Maximum rows of each ranking.
@@ -38,8 +38,11 @@ impl Inspect for StoreService {
             return Err(Status::invalid_argument(format!("the limit must be at most {LIMIT_MAX}")));
         }
 
+        let ends = self.prefix_ends(&restriction).await?;
+        let is_confined = restriction.prefix().is_some();
         let read = move |service: &Self, sender: &Sender<UsageResponse>| {
-            send_usage(service, prefix, limit as usize, recursive, sender).map_err(from_mvcc)
+            let query = UsageQuery { prefix, limit: limit as usize, recursive, is_confined };
+            send_usage(service, query, &ends, sender).map_err(from_mvcc)
         };
         Ok(Response::new(range::stream(self.clone(), &restriction, read).await?))
     }
@@ -47,18 +50,27 @@ impl Inspect for StoreService {
     async fn deletions(&self, request: Request<DeletionsRequest>) -> Result<Response<Self::DeletionsStream>, Status> {
         let restriction = self.check_access(&request, &[Role::Operator])?;
         let request = request.into_inner();
+        let ends = self.prefix_ends(&restriction).await?;
+        range::check_not_ended(&ends, &request.prefix, request.revision)?;
         let read = move |service: &Self, sender: &Sender<DeletedKeys>| {
-            send_deletions(service, &request, sender).map_err(from_mvcc)
+            send_deletions(service, &request, &ends, sender).map_err(from_mvcc)
         };
         Ok(Response::new(range::stream(self.clone(), &restriction, read).await?))
     }
 }
 
-fn send_usage(
-    service: &StoreService,
+struct UsageQuery {
     prefix: Prefix,
     limit: usize,
     recursive: bool,
+    /// What an interrupted drop has left is no business of the next tenant, but an operator needs to see it.
+    is_confined: bool,
+}
+
+fn send_usage(
+    service: &StoreService,
+    UsageQuery { prefix, limit, recursive, is_confined }: UsageQuery,
+    ends: &PrefixEnds,
     sender: &Sender<UsageResponse>,
 ) -> mvcc::Result<()> {
     let bounds = Bounds::new(prefix.as_bytes(), &prefix.end());
@@ -79,8 +91,9 @@ fn send_usage(
     let mut usage = UsageAggregator::new(limit);
     let mut scanned_keys = 0_u64;
     let state = service.store.read(|view| {
-        mvcc::footprints(view, &bounds, since, |key, footprint| {
-            if info.owns(key) && !is_owns_nested_key(&info.prefix, key) {
+        mvcc::footprints(view, &bounds, since, ends, |key, footprint| {
+            let is_hidden = is_confined && ends.is_unfinished(key);
+            if !is_hidden && info.owns(key) && !is_owns_nested_key(&info.prefix, key) {
                 usage.add(&String::from_utf8_lossy(&key[bounds.start.len()..]), footprint);
             }
             scanned_keys += 1;
@@ -103,12 +116,17 @@ fn send_usage(
 fn send_deletions(
     service: &StoreService,
     request: &DeletionsRequest,
+    ends: &PrefixEnds,
     sender: &Sender<DeletedKeys>,
 ) -> mvcc::Result<()> {
     let mut keys = Vec::new();
     let mut bytes = 0;
     service.store.read(|view| {
         mvcc::deletions(view, &request.prefix, request.revision, |key| {
+            if ends.hides(&key, request.revision) {
+                return true;
+            }
+
             bytes += key.len();
             keys.push(key.into());
             if bytes < CHUNK_BYTES_MAX {

@@ -5,10 +5,11 @@
 //! revisions, which a restore replaces with a new one.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use kuorum_proto::v1::{Event, EventBatch, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RangeResponse, Skips};
+use kuorum_proto::v1::{Event, EventBatch, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RangeResponse};
 use kuorum_raft::threads::{blocking_send, spawn_blocking};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -16,7 +17,7 @@ use tonic::Status;
 
 use super::StoreService;
 use super::status::{from_engine, from_join, from_mvcc, from_read};
-use crate::mvcc::{self, Bounds, EventQuery, KEY_BYTES_MAX, RangeEntry};
+use crate::mvcc::{self, Bounds, EventQuery, KEY_BYTES_MAX, PrefixEnds, RangeEntry};
 use crate::tenant::PrefixRestriction;
 
 /// A message is sent once its keys and values reach this size. It is copied several times and should fit in the CPU
@@ -47,7 +48,21 @@ pub(super) async fn serve_range(
     }
     let history = service.history.admit(request.position.as_ref(), restriction).await?;
     wait_for_revision(&service, request.revision).await;
-    stream(service, restriction, move |service, sender| read_range(service, &request, history, sender)).await
+    let ends = service.prefix_ends(restriction).await?;
+    stream(service, restriction, move |service, sender| read_range(service, &request, history, &ends, sender)).await
+}
+
+/// Fails a read that starts within a prefix whose history was ended after `revision`. One that only passes over such a
+/// prefix must leave out its keys.
+pub(super) fn check_not_ended(ends: &PrefixEnds, start: &[u8], revision: u64) -> Result<(), Status> {
+    if !ends.hides(start, revision) {
+        return Ok(());
+    }
+    Err(Status::out_of_range(if ends.is_unfinished(start) {
+        "a restore or a drop of this prefix is unfinished; see `kuorum ctl prefix list`".to_owned()
+    } else {
+        format!("revision {revision} is from before this prefix was dropped or restored")
+    }))
 }
 
 pub(super) type Sender<T> = mpsc::Sender<Result<T, Status>>;
@@ -93,14 +108,22 @@ fn read_range(
     service: &StoreService,
     request: &RangeRequest,
     admitted: HistoryIdentity,
+    ends: &PrefixEnds,
     sender: &Sender<RangeResponse>,
 ) -> Result<(), Status> {
     let mut chunks = RangeChunks::new(request, sender);
     let bounds = Bounds::new(&request.start, &request.end);
-    let revision = service
-        .store
-        .range(&bounds, request.revision, |revision, entry| chunks.add(revision, entry))
-        .map_err(from_mvcc)?;
+    let visit = |revision, entry: RangeEntry<'_>| {
+        if ends.hides(&request.start, revision) {
+            Ok(false)
+        } else if ends.hides(entry.key(), revision) {
+            Ok(true)
+        } else {
+            chunks.add(revision, entry)
+        }
+    };
+    let revision = service.store.range(&bounds, request.revision, visit).map_err(from_mvcc)?;
+    check_not_ended(ends, &request.start, revision)?;
 
     // The last message names the history of the keys, which is known only if it is the same before and after the read.
     let history = service.history.identity_of(service.store.history_row().map_err(from_engine)?);
@@ -108,8 +131,14 @@ fn read_range(
         return Err(Status::unavailable("a new history began during the read"));
     }
 
-    let skips = request.linearizable.then(|| Skips::clone(&service.store.skips()));
-    chunks.finish(revision, history, skips);
+    chunks.finish(RangeResponse {
+        revision,
+        history: Some(history),
+        // A front-end's load starts with such a read, and it serves watches before it has a session.
+        skips: request.linearizable.then(|| Arc::unwrap_or_clone(service.store.skips())),
+        ended_revision: ends.revision(&request.start),
+        ..RangeResponse::default()
+    });
     Ok(())
 }
 
@@ -169,16 +198,14 @@ impl<'a> RangeChunks<'a> {
         bytes_max == 0 || (self.total_bytes < bytes_max && self.total_keys < self.limit)
     }
 
-    /// Sends the last message, which has the remaining keys and the totals.
-    fn finish(self, revision: u64, history: HistoryIdentity, skips: Option<Skips>) {
+    /// Sends `last`, with the remaining keys and the totals.
+    fn finish(self, last: RangeResponse) {
         let last = RangeResponse {
-            revision,
             kvs: self.chunk,
             count: self.total_keys,
             more: self.total_keys > self.limit,
             bytes: self.total_bytes,
-            skips,
-            history: Some(history),
+            ..last
         };
         let _ = blocking_send(self.sender, Ok(last));
     }
@@ -198,12 +225,16 @@ pub(super) async fn serve_past_events(
         let message = format!("revision {} is in the future (current revision is {newest})", request.up_to_revision);
         return Err(Status::unavailable(message));
     }
-    stream(service, restriction, move |service, sender| read_past_events(service, &request, sender)).await
+
+    let ends = service.prefix_ends(restriction).await?;
+    check_not_ended(&ends, &request.prefix, request.after_revision)?;
+    stream(service, restriction, move |service, sender| read_past_events(service, &request, &ends, sender)).await
 }
 
 fn read_past_events(
     service: &StoreService,
     request: &HistoryRequest,
+    ends: &PrefixEnds,
     sender: &Sender<EventBatch>,
 ) -> Result<(), Status> {
     let mut after = request.after_revision;
@@ -214,7 +245,8 @@ fn read_past_events(
         let chunk_bytes = room.min(CHUNK_BYTES_MAX as u64) as usize;
         let (txns, reached) = service.store.change_log(query, chunk_bytes).map_err(from_mvcc)?;
 
-        let events: Vec<_> = txns.into_iter().flat_map(|txn| txn.events).collect();
+        let mut events: Vec<_> = txns.into_iter().flat_map(|txn| txn.events).collect();
+        ends.remove_hidden(&mut events);
         room = room.saturating_sub(events.iter().map(Event::data_bytes).sum());
         if !events.is_empty() && blocking_send(sender, Ok(EventBatch { events })).is_err() {
             return Ok(());

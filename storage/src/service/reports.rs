@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::prefixes::parse_prefix;
+use crate::mvcc::PrefixEnds;
 use crate::tenant::PrefixRestriction;
 
 /// The reports of all callers that are not confined, and those of each tenant. The oldest makes room for a new one.
@@ -27,12 +28,19 @@ struct Entry {
     prefix: Prefix,
     report: FrontEndReport,
     received_at: Instant,
+    /// The member's revision at that time.
+    revision: u64,
 }
 
 impl Reports {
     /// # Errors
     /// If the caller may not use the report's prefix, or the report is too large.
-    pub(super) fn put(&self, mut report: FrontEndReport, caller: &PrefixRestriction) -> Result<(), Status> {
+    pub(super) fn put(
+        &self,
+        mut report: FrontEndReport,
+        caller: &PrefixRestriction,
+        revision: u64,
+    ) -> Result<(), Status> {
         let prefix = permitted_prefix(&report.prefix, caller)?;
         if report.encoded_len() > REPORT_BYTES_MAX {
             return Err(Status::out_of_range(format!("a report may have at most {REPORT_BYTES_MAX} bytes")));
@@ -45,6 +53,7 @@ impl Reports {
             prefix,
             report,
             received_at: Instant::now(),
+            revision,
         };
 
         let mut entries = self.0.lock();
@@ -67,14 +76,22 @@ impl Reports {
         Ok(())
     }
 
+    /// Leaves out the reports from before a drop or a restore, which may name the clients of another tenant.
+    ///
     /// # Errors
     /// If the caller may not use the prefix.
-    pub(super) fn list(&self, prefix: &str, caller: &PrefixRestriction) -> Result<Vec<FrontEndReport>, Status> {
+    pub(super) fn list(
+        &self,
+        prefix: &str,
+        caller: &PrefixRestriction,
+        ends: &PrefixEnds,
+    ) -> Result<Vec<FrontEndReport>, Status> {
         let prefix = permitted_prefix(prefix, caller)?;
+        let ended = ends.revision(prefix.as_bytes());
         let entries = self.0.lock();
-        let current = entries
-            .iter()
-            .filter(|entry| entry.prefix == prefix && entry.received_at.elapsed() < REPORT_LIFETIME);
+        let current = entries.iter().filter(|entry| {
+            entry.prefix == prefix && entry.revision >= ended && entry.received_at.elapsed() < REPORT_LIFETIME
+        });
         Ok(current.map(Entry::to_wire).collect())
     }
 }
@@ -127,18 +144,18 @@ mod tests {
         let anyone = PrefixRestriction::default();
         let ages = || -> Vec<_> {
             reports
-                .list("/a", &anyone)
+                .list("/a", &anyone, &PrefixEnds::default())
                 .unwrap()
                 .iter()
                 .map(|report| report.age_ms)
                 .collect()
         };
         for (prefix, id) in [("/a", 1), ("/a", 2), ("/a/nested", 1)] {
-            reports.put(report(prefix, id), &anyone).unwrap();
+            reports.put(report(prefix, id), &anyone, 1).unwrap();
         }
 
         tokio::time::advance(Duration::from_secs(7)).await;
-        reports.put(report("/a", 1), &anyone).unwrap();
+        reports.put(report("/a", 1), &anyone, 1).unwrap();
         assert_eq!(ages(), [7000, 0]);
 
         tokio::time::advance(REPORT_LIFETIME).await;
@@ -155,10 +172,10 @@ mod tests {
             last_minute: empty_accounts.clone(),
             ..report("/a", 1)
         };
-        reports.put(inflating, &tenant).unwrap();
+        reports.put(inflating, &tenant, 1).unwrap();
         assert_eq!(reports.0.lock()[0].report.problems.capacity(), PROBLEMS_MAX);
 
-        let listed = reports.list("/a", &tenant).unwrap();
+        let listed = reports.list("/a", &tenant, &PrefixEnds::default()).unwrap();
         assert_eq!(listed[0].last_minute.as_ptr(), empty_accounts.as_ptr(), "the accounts are not even copied");
     }
 
@@ -167,17 +184,17 @@ mod tests {
         let reports = Reports::default();
         let victim = confined("/a");
         let other = confined("/b");
-        reports.put(report("/a", 1), &victim).unwrap();
+        reports.put(report("/a", 1), &victim, 1).unwrap();
 
-        assert_eq!(reports.list("/a", &other).unwrap_err().code(), Code::PermissionDenied);
-        assert_eq!(reports.put(report("/a", 1), &other).unwrap_err().code(), Code::PermissionDenied);
+        assert_eq!(reports.list("/a", &other, &PrefixEnds::default()).unwrap_err().code(), Code::PermissionDenied);
+        assert_eq!(reports.put(report("/a", 1), &other, 1).unwrap_err().code(), Code::PermissionDenied);
         let large = report("/b", "x".repeat(REPORT_BYTES_MAX));
-        assert_eq!(reports.put(large, &other).unwrap_err().code(), Code::OutOfRange);
+        assert_eq!(reports.put(large, &other, 1).unwrap_err().code(), Code::OutOfRange);
 
         for id in 0..1000 {
-            reports.put(report(&format!("/b/{id}"), id), &other).unwrap();
+            reports.put(report(&format!("/b/{id}"), id), &other, 1).unwrap();
         }
         assert_eq!(reports.0.lock().len(), 1 + TENANT_REPORTS_MAX);
-        assert_eq!(reports.list("/a", &victim).unwrap().len(), 1);
+        assert_eq!(reports.list("/a", &victim, &PrefixEnds::default()).unwrap().len(), 1);
     }
 }

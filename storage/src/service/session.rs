@@ -25,7 +25,7 @@ use super::status::from_mvcc;
 use super::store::corrupt_status;
 use super::version_guard::VersionGuard;
 use crate::history::Refusal;
-use crate::mvcc;
+use crate::mvcc::{self, PrefixEnds};
 use crate::service::subscriber::Subscriber;
 use crate::tenant::PrefixRestriction;
 
@@ -137,6 +137,8 @@ struct Session {
     /// The room as last sent, if it was short.
     reported_room: Option<Room>,
     reported_skips: Arc<Skips>,
+    /// As of the session's start. A later drop or restore takes nothing from the front-end that it was not entitled to.
+    ends: Arc<PrefixEnds>,
     subscriber: Subscriber,
     /// Fences whose revision is known and not yet delivered, in the order of their revisions.
     pending_acks: VecDeque<PendingAck>,
@@ -162,6 +164,7 @@ impl Session {
             prefix,
             reported_room: None,
             reported_skips: Arc::default(),
+            ends: Arc::default(),
             subscriber,
             pending_acks: VecDeque::new(),
             announced: HistoryIdentity::default(),
@@ -185,18 +188,19 @@ impl Session {
             .await
             .map_err(SessionEnd::Failed)?;
 
+        self.ends = self.service.prefix_ends(&self.restriction).await.map_err(SessionEnd::Failed)?;
+        let compact_revision = self.compact_revision();
         let opened = Opened {
             member_id: self.service.member_id,
             revision: current_progress.revision,
-            compact_revision: current_progress.compact_revision,
+            compact_revision,
             request_bytes_max: self.service.request_bytes_max,
         };
         send(responses, ResponseKind::Opened(opened)).await?;
 
-        if position < current_progress.compact_revision {
+        if position < compact_revision || self.ends.is_unfinished(&self.prefix) {
             // The ring may still hold these events, but the result must not depend on that.
-            let compacted = Compacted { compact_revision: current_progress.compact_revision };
-            return Ok(send(responses, ResponseKind::Compacted(compacted)).await?);
+            return Ok(send(responses, ResponseKind::Compacted(Compacted { compact_revision })).await?);
         }
 
         let mut changes = self.service.changes.clone();
@@ -261,6 +265,12 @@ impl Session {
         }
     }
 
+    /// Returns the oldest revision that the front-end's cluster can read.
+    fn compact_revision(&self) -> u64 {
+        let compacted = self.service.store.hub().current_progress().compact_revision;
+        compacted.max(self.ends.revision(&self.prefix))
+    }
+
     /// Sends the skips if they have changed.
     async fn report_skips(&mut self, responses: &Sender) -> Result<(), Disconnected> {
         let skips = self.service.store.skips();
@@ -318,7 +328,8 @@ impl Session {
             let next = self.subscriber.next().await;
             self.report_skips(responses).await?;
             match next {
-                Ok(Some(delivery)) => {
+                Ok(Some(mut delivery)) => {
+                    self.ends.remove_hidden(&mut delivery.events);
                     self.guard.check_events(&delivery.events).map_err(SessionEnd::Failed)?;
                     if !delivery.events.is_empty() {
                         let batch = EventBatch { events: delivery.events };
@@ -387,7 +398,7 @@ impl Session {
             && revision <= position
         {
             self.pending_acks.pop_front();
-            let compact_revision = self.service.store.hub().current_progress().compact_revision;
+            let compact_revision = self.compact_revision();
             send(responses, ResponseKind::FenceAck(FenceAck { id, revision: position, compact_revision })).await?;
         }
         Ok(())

@@ -20,12 +20,13 @@ use super::backup::Backups;
 use super::clock_skew::ClockSkew;
 use super::front_ends::FrontEnds;
 use super::inspect::RecentRevisions;
+use super::status::from_read;
 use super::write::{Arrivals, Forwarder, Peering};
 use super::{changes, range, session, write};
 use crate::consensus::{Fences, Proposer};
 use crate::history::History;
 use crate::machine::Store;
-use crate::mvcc::Alarm;
+use crate::mvcc::{Alarm, PrefixEnds};
 use crate::tenant::PrefixRestriction;
 use crate::tls::Role;
 use crate::transport::access::require_role;
@@ -106,6 +107,17 @@ impl StoreService {
             return Err(corrupt_status());
         }
         Ok(PrefixRestriction::of(request))
+    }
+
+    /// Returns the ends that a read must respect. Call it once this member has the revisions that are to be read.
+    ///
+    /// # Errors
+    /// UNAVAILABLE, if a confined caller has just connected and this member cannot confirm that it is up to date.
+    pub(super) async fn prefix_ends(&self, restriction: &PrefixRestriction) -> Result<Arc<PrefixEnds>, Status> {
+        if let Some(tenant) = restriction.tenant() {
+            tenant.fence_new_connections(self.fences.read()).await.map_err(from_read)?;
+        }
+        Ok(self.store.prefix_ends())
     }
 
     /// Resolves when a CORRUPT alarm is raised for this member.

@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 use super::cluster::Cluster;
 use crate::mvcc::TXN_OPS_MAX;
 
-const NAMESPACE: &str = "core/namespaces/kube-system";
+pub const NAMESPACE: &str = "core/namespaces/kube-system";
 
 /// One member at the newest feature level.
 pub struct Fixture {
@@ -51,7 +51,7 @@ impl Fixture {
         Client::new(vec![self.channel(&format!("kuorum:front-end:{prefix}"))])
     }
 
-    fn prefixes(&self) -> PrefixesClient<Channel> {
+    pub fn prefixes(&self) -> PrefixesClient<Channel> {
         PrefixesClient::new(self.channel("kuorum:operator"))
     }
 
@@ -63,7 +63,7 @@ impl Fixture {
             .into_inner()
     }
 
-    async fn put(&self, keys: impl IntoIterator<Item = String>) -> u64 {
+    pub async fn put(&self, keys: impl IntoIterator<Item = String>) -> u64 {
         self.all
             .commit(vec![], keys.into_iter().map(|key| put(&key, "value")).collect())
             .await
@@ -103,12 +103,12 @@ impl Fixture {
         Ok(records)
     }
 
-    async fn restore(&self, steps: Vec<Step>) -> Result<v1::PrefixProgress, Status> {
+    pub async fn restore(&self, steps: Vec<Step>) -> Result<v1::PrefixProgress, Status> {
         let requests = steps.into_iter().map(|step| RestorePrefixRequest { request: Some(step) });
         Ok(self.prefixes().restore(tokio_stream::iter(requests)).await?.into_inner())
     }
 
-    async fn remove(&self, prefix: &str) -> Result<u64, Status> {
+    pub async fn remove(&self, prefix: &str) -> Result<u64, Status> {
         let mut reports = self
             .prefixes()
             .remove(v1::PrefixRequest { prefix: prefix.into() })
@@ -130,11 +130,11 @@ pub fn range(start: &str, end: &str) -> RangeRequest {
     }
 }
 
-fn begin(prefix: &str, overwrite: bool) -> Step {
+pub fn begin(prefix: &str, overwrite: bool) -> Step {
     Step::Begin(Begin { prefix: prefix.into(), source_revision: 1 << 40, overwrite })
 }
 
-fn chunk(records: &[Record]) -> Step {
+pub fn chunk(records: &[Record]) -> Step {
     Step::Chunk(v1::RecordChunk { records: records.to_vec(), revision: 0 })
 }
 
@@ -345,10 +345,10 @@ async fn drop_makes_room_in_a_full_store() {
         fixture.remove(prefix).await.unwrap();
         let request = v1::HistoryRequest {
             after_revision,
-            up_to_revision: after_revision + 1,
+            up_to_revision: after_revision + 2,
             ..Default::default()
         };
-        let first = fixture.all.history(0, request).await.unwrap().remove(0);
+        let first = fixture.all.history(0, request).await.unwrap().remove(1);
         assert_eq!(first.key, format!("{prefix}/{INCOMPLETE_KEY}"), "the mark precedes the deletes");
 
         let has_alarms = async || fixture.status("kuorum:operator").await.alarms.len() == alarms;

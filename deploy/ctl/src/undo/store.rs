@@ -8,7 +8,7 @@ use anyhow::{bail, ensure};
 use bytes::Bytes;
 use indicatif::ProgressBar;
 use kuorum_backup::format_time;
-use kuorum_proto::MESSAGE_BYTES_MAX;
+use kuorum_proto::prefix::INCOMPLETE_KEY;
 use kuorum_proto::v1::backup_client::BackupClient;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::inspect_client::InspectClient;
@@ -17,6 +17,7 @@ use kuorum_proto::v1::{
     DeletionsRequest, Event, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RevisionAtRequest,
     RevisionAtResponse, StatusRequest, event,
 };
+use kuorum_proto::{MESSAGE_BYTES_MAX, Prefix};
 use kuorum_recovery::{Change, Error, Keys, Result, Source, Visit};
 use tokio::runtime::Handle;
 use tonic::transport::Channel;
@@ -27,6 +28,7 @@ use crate::client::{Client, Reached, rpc_error};
 
 pub(super) struct StoreSource {
     client: Client,
+    prefix: Prefix,
     member: RefCell<Member>,
     runtime: Handle,
     spinner: ProgressBar,
@@ -76,10 +78,10 @@ fn store(channel: Channel) -> StoreClient<Channel> {
 }
 
 impl StoreSource {
-    pub async fn open(connection: &ConnectionArgs, spinner: ProgressBar) -> anyhow::Result<Self> {
+    pub async fn open(connection: &ConnectionArgs, prefix: Prefix, spinner: ProgressBar) -> anyhow::Result<Self> {
         let client = Client::new(connection)?;
         let member = RefCell::new(Member::connect(&client).await?);
-        Ok(Self { client, member, runtime: Handle::current(), spinner })
+        Ok(Self { client, prefix, member, runtime: Handle::current(), spinner })
     }
 
     pub async fn revision_at(&self, time_ms: u64) -> anyhow::Result<u64> {
@@ -145,6 +147,24 @@ impl StoreSource {
         }
     }
 
+    /// Returns the revision at which a drop or a restore has last ended the cluster's history, or 0.
+    fn ended_revision(&self) -> Result<u64> {
+        let request = RangeRequest {
+            start: self.prefix.key(INCOMPLETE_KEY),
+            ..RangeRequest::default()
+        };
+        let mut ended = 0;
+        self.for_each(
+            async |channel| store(channel).range(request.clone()).await,
+            |chunk| vec![chunk.ended_revision],
+            |revision| {
+                ended = revision;
+                Ok(())
+            },
+        )?;
+        Ok(ended)
+    }
+
     fn pass_on(&self, change: Change, keys: &Keys, visit: Visit<'_>) -> Result<()> {
         self.spinner.inc(1);
         if keys.contains(&change.key) { visit(change) } else { Ok(()) }
@@ -153,10 +173,11 @@ impl StoreSource {
 
 impl Source for StoreSource {
     fn ranges(&self) -> Result<Vec<RangeInclusive<u64>>> {
+        let ended = self.ended_revision()?;
         let call = async |channel| ClusterClient::new(channel).status(StatusRequest::default()).await;
         let status = self.runtime.block_on(self.call(&call))?;
         // An empty store is at revision 1, and a request for 0 means the newest.
-        let retained = status.compact_revision.max(1)..=status.revision;
+        let retained = status.compact_revision.max(ended).max(1)..=status.revision;
         Ok(vec![retained])
     }
 

@@ -31,7 +31,7 @@ fn inline_values_and_blobs_are_read_and_counted_alike() {
         bytes += footprint.bytes + footprint.change_log_bytes;
         true
     };
-    footprints(view.as_ref(), &Bounds::everything(), 0, add).unwrap();
+    footprints(view.as_ref(), &Bounds::everything(), 0, &Default::default(), add).unwrap();
     assert_eq!((bytes, bytes as usize / BLOB_BYTES_MIN), (fixture.state.used_bytes(), 3));
 }
 

@@ -1,7 +1,8 @@
 //! Deletes and writes the keys of one cluster in ordinary transactions, behind a key that marks it as incomplete.
 //!
 //! Front-ends do not serve a marked cluster. Every transaction requires the mark to be this run's, so a second run
-//! takes over from one that was interrupted or still runs.
+//! takes over from one that was interrupted or still runs. The notice that ends the prefix's history comes and goes
+//! with the mark; see [`PrefixEnds`].
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use tonic::{Code, Status};
 use super::scan::{self, PrefixInfo, is_owns_nested_key};
 use crate::consensus::{Limits, Reply, Submission, TxnReply};
 use crate::machine::Store;
-use crate::mvcc::{self, Bounds, CLIENT_ID_BYTES, TXN_OPS_MAX};
+use crate::mvcc::{self, Bounds, CLIENT_ID_BYTES, PrefixEnds, TXN_OPS_MAX};
 use crate::service::StoreService;
 
 /// Maximum bytes that one transaction deletes. Each value is copied into the change log, which delays other clusters.
@@ -45,7 +46,7 @@ impl Rewrite {
         self.mark(Limits::None).await?;
         let (keys, mut last) = self.delete_most(report).await?;
         let keys = keys + last.iter().filter(|key| !is_owns_nested_key(&self.info.prefix, key)).count() as u64;
-        last.push(self.mark_key.clone());
+        last.extend([self.mark_key.clone(), self.notice_key()]);
         let revision = self.commit(last.into_iter().map(delete).collect()).await?;
         tracing::info!(prefix = %self.info.prefix, keys, revision, "dropped a cluster");
         Ok(PrefixProgress { keys, revision })
@@ -84,16 +85,24 @@ impl Rewrite {
     /// Replaces the mark with the key that ends the watches from earlier revisions. Returns its revision.
     pub async fn finish(mut self) -> Result<u64, Status> {
         let restored = put(self.info.prefix.key(RESTORED_KEY), Bytes::new(), 0);
-        let revision = self.commit(vec![delete(self.mark_key.clone()), restored]).await?;
+        let revision = self
+            .commit(vec![delete(self.mark_key.clone()), delete(self.notice_key()), restored])
+            .await?;
         tracing::info!(prefix = %self.info.prefix, revision, "restored a cluster");
         Ok(revision)
     }
 
     async fn mark(&mut self, limits: Limits) -> Result<(), Status> {
+        let kept = self.info.nested.iter().filter(|nested| !self.info.owns(nested.as_bytes()));
+        let notice = put(self.notice_key(), PrefixEnds::notice_value(kept), 0);
         let mark = put(self.mark_key.clone(), Bytes::new(), 0);
-        let revision = self.commit_within(limits, vec![mark]).await?;
+        let revision = self.commit_within(limits, vec![notice, mark]).await?;
         self.marked_at = Some(revision);
         Ok(())
+    }
+
+    fn notice_key(&self) -> Bytes {
+        PrefixEnds::notice_key(&self.info.prefix)
     }
 
     /// Deletes all keys except those that identify the cluster, so that a second run finds it. Returns how many were

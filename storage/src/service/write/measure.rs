@@ -13,7 +13,7 @@ use prost::Message;
 use crate::consensus::cost;
 use crate::engine::Read;
 use crate::machine::Store;
-use crate::mvcc::{self, KEY_BYTES_MAX, Space, validate_txn};
+use crate::mvcc::{self, KEY_BYTES_MAX, PrefixEnds, Space, validate_txn};
 use crate::tenant::PrefixRestriction;
 
 /// Maximum size of a confined transaction, and so of the events of its revision: the largest value, and small ones.
@@ -67,6 +67,7 @@ pub(super) fn measure_some(
     restriction: &PrefixRestriction,
     txns: &mut impl Iterator<Item = Txn>,
 ) -> mvcc::Result<Vec<Measured>> {
+    let ends = store.prefix_ends();
     store.read(|view| {
         let mut measured = Vec::new();
         let mut spent = 0;
@@ -74,7 +75,7 @@ pub(super) fn measure_some(
             && let Some(mut txn) = txns.next()
         {
             let seq = txn.seq;
-            let checked = validate(&mut txn, restriction);
+            let checked = validate(&mut txn, restriction).and_then(|()| check_not_unfinished(&txn, &ends));
             let mut txn_cost = cost(&txn);
             if measured.is_empty() {
                 txn_cost += CLIENT_ROW_COST;
@@ -95,6 +96,15 @@ pub(super) fn measure_some(
         }
         Ok(measured)
     })
+}
+
+/// After an interrupted drop, a failed compare would return the former tenant's value, and deleting the mark would put
+/// all that is left into service.
+fn check_not_unfinished(txn: &Txn, ends: &PrefixEnds) -> Result<(), Rejection> {
+    if txn.keys().any(|key| ends.is_unfinished(key)) {
+        return Err(Rejection::new(Code::Overloaded, "a restore or a drop of this prefix is unfinished"));
+    }
+    Ok(())
 }
 
 fn expiry_cost(txn: &Txn) -> usize {

@@ -198,6 +198,36 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
 }
 
 #[test]
+fn the_next_tenant_of_a_prefix_reads_nothing_of_the_former_one() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start_with(1, 1, &[])?;
+    let tenant = Tenant::new(&cluster, 1)?;
+    let mut stopped = tenant.stop_and_confine("a")?;
+    start_at(&mut stopped, "/a")?;
+    tenant.create("former")?;
+    let written = tenant.list("")?.1;
+
+    cluster.crash(&tenant.process)?;
+    wait_for_clusters(&cluster, json!([["/a", 0], ["/registry", 0]]))?;
+    cluster.ctl(&["prefix", "drop", "/a", "--yes"])?;
+    start_at(&mut stopped, "/a")?;
+    tenant.create("next")?;
+
+    let error = tenant
+        .list(&format!("resourceVersionMatch=Exact&resourceVersion={written}"))
+        .unwrap_err();
+    ensure!(format!("{error:#}").contains("too old"), "{error:#}");
+    let expired = tenant.watch(&written)?;
+    wait_for_text(r#""code":410"#, || expired.output())?;
+
+    let history = |name| cluster.ctl(&["history", "secret", name, "--namespace=default", "--etcd-prefix=/a"]);
+    history("next")?;
+    let error = format!("{:#}", history("former").unwrap_err());
+    ensure!(error.contains("former"), "{error}");
+    Ok(())
+}
+
+#[test]
 fn a_cluster_at_its_quota_can_delete_and_its_nested_clusters_go_with_it() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start_with(1, 2, &[])?;

@@ -69,6 +69,8 @@ pub(super) struct Listing {
     pub is_incomplete: bool,
     /// The revision of the cluster's last restore, or 0.
     pub restored_at: u64,
+    /// The revision at which a drop or a restore has last ended the cluster's history, or 0.
+    pub ended_at: u64,
     pub skips: Option<v1::Skips>,
     /// By prefix, in key order.
     values: HashMap<String, Vec<DecodedValue>>,
@@ -179,6 +181,7 @@ impl Reader {
             newest: chunk.kvs.iter().max_by_key(|kv| kv.mod_revision).cloned(),
             is_incomplete: find(&self.keyspace.incomplete_key).is_some(),
             restored_at: find(&self.keyspace.restored_key).map_or(0, |kv| kv.mod_revision),
+            ended_at: chunk.ended_revision,
             skips: chunk.skips.clone(),
             ..Listing::default()
         };
@@ -243,6 +246,7 @@ impl Listing {
         self.bytes += part.bytes;
         self.is_incomplete |= part.is_incomplete;
         self.restored_at = self.restored_at.max(part.restored_at);
+        self.ended_at = self.ended_at.max(part.ended_at);
         self.skips = part.skips.or(self.skips.take());
 
         for (prefix, values) in part.values {

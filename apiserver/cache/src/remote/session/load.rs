@@ -58,10 +58,10 @@ impl Session {
         self.background.cancel().await;
         let reader = self.reader(client);
         let (resources, mut listing) = self.list_what_fits(reader, position).await?;
-        let Listing { revision, history, restored_at, .. } = listing;
+        let Listing { revision, history, restored_at, ended_at, .. } = listing;
 
         let store = self.store()?;
-        let is_restored = self.position.history().is_some() && restored_at > self.revision();
+        let is_restored = self.position.history().is_some() && restored_at.max(ended_at) > self.revision();
         let total = listing.objects();
         for resource in resources {
             resource.replace(listing.take(&resource), revision, &[]);
@@ -114,7 +114,7 @@ impl Session {
             }
 
             // Watches and continue tokens from before a restore or a drop expire before any object is replaced.
-            let expired = listing.history.first_revision.max(listing.restored_at);
+            let expired = listing.history.first_revision.max(listing.restored_at).max(listing.ended_at);
             self.store()?.context.progress.compact(expired);
             *self.store()?.context.progress.skips.write() = listing.skips.take().unwrap_or_default();
 
