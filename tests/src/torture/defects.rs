@@ -30,8 +30,6 @@ use faulty_proxy::{FaultyProxy, Tampering};
 pub enum Defect {
     /// A proxy tampers with the traffic between front-ends and a member.
     Proxy(Tampering),
-    /// A front-end that is behind takes its cache for current when it admits a Pod.
-    StaleGuard,
     /// Writes are acknowledged before they are synced, and then the power fails.
     Unsynced,
     /// A member grants its vote before persisting it.
@@ -48,13 +46,14 @@ pub enum Defect {
 
 /// Each defect's name, the defect, and a substring of the violation that it must cause. The first entry is the control,
 /// which must cause no violation.
-pub const ALL: [(&str, Defect, &str); 21] = [
+pub const ALL: [(&str, Defect, &str); 22] = [
     ("none", Defect::Proxy(Tampering::None), ""),
     ("stale-read", Defect::Proxy(Tampering::StaleRead), "no order of the requests"),
     ("lost-event", Defect::Proxy(Tampering::LostEvent), "missed revision"),
     ("stale-initial-events", Defect::Proxy(Tampering::StaleRead), "the initial events are of revision"),
     ("gap-after-initial-events", Defect::Proxy(Tampering::LostEvent), "the informer of configmaps missed revision"),
-    ("stale-guard", Defect::StaleGuard, "has escaped its LimitRange"),
+    ("hidden-guard", Defect::Proxy(Tampering::Hidden("/registry/core/limitranges/")), "has escaped its LimitRange"),
+    ("hidden-pods", Defect::Proxy(Tampering::Hidden("/registry/core/pods/selected-a/")), "lacks"),
     ("lost-history", Defect::Proxy(Tampering::LostHistory), "missed revision"),
     ("told-too-early", Defect::Proxy(Tampering::FenceAhead), "an invariant of the cache is broken"),
     ("no-compare", Defect::Proxy(Tampering::NoCompare), "no order of the requests"),
@@ -98,9 +97,7 @@ struct Fixture {
 pub fn plant(defect: Defect, expected: &str, seed: u64) -> Result<Vec<String>> {
     match defect {
         Defect::Proxy(tampering @ (Tampering::SilentSession | Tampering::SwallowedWrites)) => stalled(tampering),
-        Defect::Proxy(Tampering::None) => tampered_proxy(Tampering::None, Workload::value_variants(), expected, seed),
-        Defect::Proxy(tampering) => tampered_proxy(tampering, &[], expected, seed),
-        Defect::StaleGuard => tampered_proxy(Tampering::StaleRead, &[Workload::Guards], expected, seed),
+        Defect::Proxy(tampering) => tampered_proxy(tampering, expected, seed),
         Defect::Unsynced => unsynced(seed),
         Defect::ForgottenVote => forgotten_vote(),
         Defect::ShortSnapshot => short_snapshot(seed),
@@ -186,10 +183,12 @@ impl Fixture {
     }
 }
 
-fn tampered_proxy(tampering: Tampering, workloads: &[Workload], expected: &str, seed: u64) -> Result<Vec<String>> {
+fn tampered_proxy(tampering: Tampering, expected: &str, seed: u64) -> Result<Vec<String>> {
     let (fixture, proxies) = Fixture::start(1, Some(tampering))?;
     let mut load = fixture.load(seed)?;
-    load.add_workloads(&fixture.runtime, workloads, &fixture.cluster.surroundings(), seed);
+    if matches!(tampering, Tampering::None | Tampering::Hidden(_)) {
+        load.add_workloads(&fixture.runtime, Workload::value_variants(), &fixture.cluster.surroundings(), seed);
+    }
     if tampering == Tampering::IgnoreRevision {
         fixture.restart_front_ends()?;
     }

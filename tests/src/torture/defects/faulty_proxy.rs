@@ -32,6 +32,8 @@ pub enum Tampering {
     StaleRead,
     /// The first event after a reconnect is dropped.
     LostEvent,
+    /// All events of the keys with this prefix are dropped.
+    Hidden(&'static str),
     /// The history that a restarted front-end requests lacks its last event.
     LostHistory,
     /// Fences report a revision slightly ahead of the delivered events.
@@ -375,6 +377,9 @@ fn tamper_with_session(tampering: Tampering, message: &mut v1::SessionResponse, 
                 batch.events.remove(first);
                 *resumes = false;
             }
+        }
+        (Some(SessionReply::Events(batch)), Tampering::Hidden(prefix)) => {
+            batch.events.retain(|event| !event.key.starts_with(prefix.as_bytes()));
         }
         (Some(SessionReply::FenceAck(ack)), Tampering::FenceAhead) => ack.revision += 3,
         _ => {}

@@ -19,6 +19,8 @@ use super::stream::{EventStream, INITIAL_EVENTS, InitialEvents, Refusal, WatchEv
 
 /// The range of `timeoutSeconds`. Shorter watches resume more often.
 const TIMEOUT_SECONDS: std::ops::Range<u32> = 3..15;
+/// An informer's `timeoutSeconds`. It is short, because the other watchers test all but its starts.
+const INFORMER_SECONDS: u32 = 1;
 /// A watcher drops its stream after one event in this many, wherever that is in a transaction.
 const EVENTS_PER_BREAK: u32 = 200;
 /// The time that a watcher has to catch up at the end of the run.
@@ -117,14 +119,16 @@ impl<K: Kind> Watcher<K> {
 
     /// Reads one watch stream. Fails for a violation after which the stream is of no use.
     async fn stream(&mut self, server: usize, until: &watch::Receiver<Option<u64>>) -> Result<StreamEnd> {
-        let seconds = if until.borrow().is_some() {
+        let start = self.starts[self.rng.random_range(0..self.starts.len())];
+        let seconds = if self.starts.contains(&Start::Fresh) {
+            INFORMER_SECONDS
+        } else if until.borrow().is_some() {
             TIMEOUT_SECONDS.start
         } else {
             self.rng.random_range(TIMEOUT_SECONDS)
         };
 
         let last = self.last;
-        let start = self.starts[self.rng.random_range(0..self.starts.len())];
         let (query, floor) = match start {
             Start::Resume => (format!("resourceVersion={last}"), last),
             Start::NotOlder => (format!("{INITIAL_EVENTS}&resourceVersion={last}"), last),
