@@ -228,18 +228,10 @@ impl<'a> Observed<'a> {
 
     /// Prepares the next attempt after a precondition has failed on a key that now holds `current`.
     async fn recover(mut self, reason: PreconditionReason, current: Option<Arc<Object>>) -> Result<Self, ApiError> {
-        // The cache may still show an object that the store no longer has, and each attempt on that would conflict.
-        if current.is_none() && self.namespaced_name.is_some() {
-            return self.refreshed().await;
-        }
-
         match reason {
-            // The key is taken, by a value that cannot be read. Another attempt to create it would conflict again.
-            PreconditionReason::Object
-                if self.namespaced_name.is_some() && self.object.is_none() && current.is_none() =>
-            {
-                self.refreshed().await
-            }
+            // The cache still shows an object that is gone, or lacks one that cannot be read. Without a fence, each
+            // further attempt would conflict too.
+            PreconditionReason::Object if current.is_none() && self.namespaced_name.is_some() => self.refreshed().await,
             PreconditionReason::Object => {
                 // The conflict has brought the current object, so no fence is needed.
                 self.object = current;
