@@ -210,26 +210,53 @@ async fn compaction_and_a_restore_start_new_ranges() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_reuses_revisions_starts_a_new_range_and_is_left_alone() {
+async fn a_store_that_was_put_back_starts_a_new_range_and_is_left_alone() {
     for is_in_base in [false, true] {
-        reuse_a_revision(is_in_base).await;
+        let (fixture, lost, new) = lose_a_write(Fixture::start().await, "store", is_in_base).await;
+        assert!(new > lost, "the store has skipped the lost revision");
+        assert_eq!(
+            fixture
+                .open()
+                .await
+                .resolve(When::Revision(lost))
+                .await
+                .unwrap()
+                .moment
+                .revision,
+            lost
+        );
     }
 }
 
-/// The lost write is either among the backup's changes, or in a base that no change follows.
-async fn reuse_a_revision(is_in_base: bool) {
-    let copy = |root: &std::path::Path| {
-        assert!(
-            std::process::Command::new("cp")
-                .args(["-a", "store", "copy"])
-                .current_dir(root)
-                .status()
-                .unwrap()
-                .success()
-        );
-    };
+#[tokio::test(start_paused = true)]
+async fn a_store_that_reuses_revisions_is_told_apart_by_their_contents() {
+    // A store of this format is at feature level 1, and skips nothing.
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/tests/formats/2.tar.gz");
+    for is_in_base in [false, true] {
+        let fixture = Fixture::start().await;
+        let fixture = fixture.switch_to("data", |root| run_in(root, "tar", &["-xzf", archive])).await;
+        until(async || fixture.status().await.history.filter(|history| history.id != 0)).await;
 
-    let fixture = Fixture::start().await.switch_to("store", copy).await;
+        let (fixture, lost, new) = lose_a_write(fixture, "data", is_in_base).await;
+        assert_eq!(new, lost);
+        assert_matches!(fixture.open().await.resolve(When::Revision(lost)).await, Err(Error::Ambiguous { .. }));
+    }
+}
+
+fn run_in(directory: &std::path::Path, program: &str, arguments: &[&str]) {
+    let status = std::process::Command::new(program)
+        .args(arguments)
+        .current_dir(directory)
+        .status();
+    assert!(status.unwrap().success(), "{program}");
+}
+
+/// Puts the store in `directory` back to before a write, which is either among the backup's changes, or in a base that
+/// no change follows. Returns the revisions of that write and of the next one.
+async fn lose_a_write(fixture: Fixture, directory: &str, is_in_base: bool) -> (Fixture, u64, u64) {
+    let fixture = fixture
+        .switch_to(directory, |root| run_in(root, "cp", &["-a", directory, "copy"]))
+        .await;
     let in_base = if is_in_base { Some(fixture.put("/lost").await) } else { None };
     let lost = fixture
         .with_writer(options(), async {
@@ -243,10 +270,10 @@ async fn reuse_a_revision(is_in_base: bool) {
 
     let history = fixture.status().await.history;
     let fixture = fixture.switch_to("copy", |_| ()).await;
-    assert_eq!(fixture.put("/other").await, lost);
+    let new = fixture.put("/other").await;
     assert_eq!(gap(&fixture).await, "the store has gone back in time");
     assert_eq!(fixture.status().await.history, history, "a reader must not begin a new history");
-    assert_matches!(fixture.open().await.resolve(When::Revision(lost)).await, Err(Error::Ambiguous { .. }));
+    (fixture, lost, new)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -145,7 +145,7 @@ fn snapshot_of_release_0_1_is_restored_at_the_current_level() -> Result<()> {
 
         let saved = fixture.path().join("saved.db");
         cluster.ctl(&["snapshot", "save", &saved.display().to_string()])?;
-        ensure!(fs::read(saved)?.starts_with(b"KUORUMSN\x03\0\0\0"), "release 0.1 would restore this snapshot");
+        ensure!(fs::read(saved)?.starts_with(b"KUORUMSN\x04\0\0\0"), "release 0.1 would restore this snapshot");
         cluster.check_logs()
     })
 }
