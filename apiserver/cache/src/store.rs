@@ -92,6 +92,12 @@ impl Store {
         }
     }
 
+    /// Blocks until the events that are being applied have reached all resources. Every resource then has the whole of
+    /// each transaction of which a reader has seen a part.
+    pub fn wait_for_batch(&self) {
+        drop(self.inner.applying.lock());
+    }
+
     /// Ends the watches of a resource, each once it has had the events up to the latest that any observer has seen, in
     /// whichever resource. A watcher that takes minutes for them is cut off.
     pub fn finish_watches(&self, prefix: &str) {

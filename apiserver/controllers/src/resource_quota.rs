@@ -36,6 +36,8 @@ use tally::{Tally, Usage};
 const SERVICE_ACCOUNT: &str = "resourcequota-controller";
 /// The interval between full resyncs. Pods stop counting when their grace period ends, which causes no event.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
+/// How soon a quota is counted again that was charged while it was counted.
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
 /// Most namespaces have fewer Services or claims. A recount reads these again, because tallies for all would add up.
 const TALLIED_OBJECTS_MIN: usize = 8;
 
@@ -134,7 +136,7 @@ impl Controller for ResourceQuotaController {
         if recount && result.is_err() {
             self.recounts.mark(key);
         }
-        result.map(|()| Action::Done)
+        result
     }
 
     async fn start(&self, _: &Queue) {
@@ -160,7 +162,7 @@ impl Controller for ResourceQuotaController {
 
 impl ResourceQuotaController {
     /// Upstream: `syncResourceQuota`.
-    async fn sync(&self, object: &Object, recount: bool, tallies: &mut Tallies) -> Result<(), ControllerError> {
+    async fn sync(&self, object: &Object, recount: bool, tallies: &mut Tallies) -> Outcome {
         // Other caches may lag behind the quota cache.
         if !self.app.store.wait_for_revision(object.revision(), caches::deadline()).await {
             return Err(ControllerError::StaleCache);
@@ -190,7 +192,7 @@ impl ResourceQuotaController {
         }
 
         if resource_list::parse(recorded.hard().raw()) == hard && recorded_usage == used {
-            return Ok(());
+            return self.confirm_unchanged(object);
         }
 
         let status = object!(ResourceQuotaStatus {
@@ -202,7 +204,18 @@ impl ResourceQuotaController {
         let namespace = escape_segment(object.namespace());
         let path = format!("/api/v1/namespaces/{namespace}/resourcequotas/{}/status", escape_segment(object.name()));
         self.client.put(&path, &value).await?;
-        Ok(())
+        Ok(Action::Done)
+    }
+
+    /// The count may include an object whose charge had not reached `quota`, and so hide a deletion. No write will
+    /// conflict with that charge, and its event queues nothing.
+    fn confirm_unchanged(&self, quota: &Object) -> Outcome {
+        self.app.store.wait_for_batch();
+        let current = self.quotas.view()?.get_key(quota.key());
+        if current.is_some_and(|current| current.revision() != quota.revision()) {
+            return Ok(Action::RecheckAfter(RECHECK_DELAY));
+        }
+        Ok(Action::Done)
     }
 
     /// Calculates a namespace's usage of the resources in `hard`, counting only objects that match `scopes`.

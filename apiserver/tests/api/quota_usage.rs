@@ -1,9 +1,14 @@
 //! Quota usage: pod-level resources, scope changes, and devices under their extended resource names.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use kuorum_apiserver_state::objects::encode_for_store;
+use kuorum_cache::{Object, Observer, Txn, value};
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
-use crate::harness::{Controllers, MERGE, Server, TestResponse, emulating};
+use crate::harness::{Controllers, MERGE, Server, TIMEOUT, TestResponse, emulating};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
@@ -127,6 +132,44 @@ async fn no_verb_of_any_release_creates_an_object_as_terminating() {
                 assert!(metadata[field].is_null(), "{release}: {metadata}");
             }
         }
+    }
+}
+
+/// Holds each change up, so that the controller meanwhile sees the other changes of its batch.
+struct Slow;
+
+impl Observer for Slow {
+    fn replaced(&self, _: &[Arc<Object>]) {}
+
+    fn unloaded(&self) {}
+
+    fn changed(&self, _: Option<&Arc<Object>>, _: Option<&Arc<Object>>) {
+        std::thread::sleep(Duration::from_millis(30));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_create_does_not_hide_a_deletion_that_arrives_with_it() {
+    let (server, _controllers) = with_quota(json!({"hard": {"secrets": "9"}})).await;
+    server
+        .post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "0"}}))
+        .await
+        .is(201);
+    let (kind, quotas) = server.app.resource_named("", "v1", "resourcequotas").unwrap();
+    quotas.observe(Arc::new(Slow));
+
+    // The resources of a batch are applied in a random order.
+    for round in 1..=4 {
+        let mut charged = server.get(QUOTA).await.json();
+        charged["status"]["used"]["secrets"] = "2".into();
+        let txn = Txn::new()
+            .delete(format!("/registry/core/secrets/default/{}", round - 1))
+            .put(format!("/registry/core/secrets/default/{round}"), value::named(&round.to_string()))
+            .put(quotas.key("default", "q"), encode_for_store(&kind, &charged));
+        server.store.commit(txn, tokio::time::Instant::now() + TIMEOUT).await.unwrap();
+        server
+            .wait_until(QUOTA, |quota| quota["status"]["used"]["secrets"] == "1")
+            .await;
     }
 }
 
