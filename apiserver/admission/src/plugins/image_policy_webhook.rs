@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::backends::webhook::response_text;
+use kuorum_diagnostics::foreign_text::{ForeignText, Reader};
 use kuorum_diagnostics::record_background_failure;
 use kuorum_diagnostics::steps::Step;
 use kuorum_kinds::pod_template::container_list;
@@ -111,15 +113,22 @@ impl ImagePolicyWebhook {
                     status
                 }
                 Err(GuardError::Failed(error)) if self.default_allow => {
-                    tracing::warn!(%error, "image policy webhook failed; admitting the pod because defaultAllow is set");
-                    record_background_failure(Dependency::ImagePolicyWebhook, Severity::Note, &error);
+                    tracing::warn!(
+                        error = error.shown_to(Reader::Log),
+                        "image policy webhook failed; admitting the pod because defaultAllow is set"
+                    );
+                    record_background_failure(
+                        Dependency::ImagePolicyWebhook,
+                        Severity::Note,
+                        error.shown_to(Reader::Reports),
+                    );
                     review.annotate(format!("{AUDIT_PREFIX}failed-open"), "true");
                     return Ok(());
                 }
                 Err(error) => {
-                    return Err(review
-                        .forbidden(error.into_failure()?)
-                        .caused_by(Dependency::ImagePolicyWebhook));
+                    let failure = error.into_failure()?;
+                    let forbidden = review.forbidden(failure.shown_to(Reader::Client));
+                    return Err(forbidden.quoting(failure).caused_by(Dependency::ImagePolicyWebhook));
                 }
             },
         };
@@ -137,16 +146,21 @@ impl ImagePolicyWebhook {
         }
     }
 
-    async fn call_webhook(&self, review: &Review<'_>, spec: Value) -> Result<Value, GuardError<CallError>> {
+    async fn call_webhook(&self, review: &Review<'_>, spec: Value) -> Result<Value, GuardError<ForeignText>> {
         let image_review = json!({
             "apiVersion": "imagepolicy.k8s.io/v1alpha1", "kind": "ImageReview",
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"allowed": false},
         });
         review.request.base.take_workers().await?;
         let _step = Step::Call(Dependency::ImagePolicyWebhook).begin();
-        self.client
+        let status = self
+            .client
             .review(&review.user.name, &image_review, TIMEOUT, self.backoff)
-            .await
+            .await;
+        let describe = |error: CallError| {
+            response_text(&error, review.secrecy()).unwrap_or_else(|| ForeignText::own(error.to_string()))
+        };
+        status.map_err(|error| error.map(describe))
     }
 }
 
