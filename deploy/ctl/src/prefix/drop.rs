@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
+use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::{PrefixProgress, PrefixRequest};
 use serde_json::json;
@@ -18,6 +19,8 @@ use crate::cluster::print_json;
 #[derive(Debug, Args)]
 pub struct DropArgs {
     /// The --etcd-prefix of the cluster's front-ends
+    // An unset variable would otherwise stand for the prefix `/`, which contains all others.
+    #[arg(value_parser = NonEmptyStringValueParser::new().try_map(|text| text.parse::<Prefix>()))]
     prefix: Prefix,
     /// Delete every key under the prefix: also nested clusters, and keys that are no cluster. Without it, nested
     /// clusters are deleted only if a certificate that is confined to the prefix has created one
