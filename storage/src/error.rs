@@ -52,13 +52,18 @@ pub enum Error {
          have a quorum, move it aside and run `{}`. Without them, restore a backup, or save \
          what is readable with `{}`",
         replace_command(name),
-        shell::command(&["kuorum", "ctl", "snapshot", "save", "FILE", "--data-dir", &directory.to_string_lossy(), "--skip-damaged"])
+        salvage_command(directory)
     )]
     Damaged { cause: Box<Error>, name: String, directory: std::path::PathBuf },
 }
 
 fn replace_command(member: &str) -> String {
     shell::command(&["kuorum", "ctl", "member", "replace", member])
+}
+
+fn salvage_command(directory: &std::path::Path) -> String {
+    let directory = directory.to_string_lossy();
+    shell::command(&["kuorum", "ctl", "snapshot", "save", "FILE", "--data-dir", &directory, "--skip-damaged"])
 }
 
 impl Error {

@@ -1,7 +1,8 @@
 //! Lets plugins read other objects from the cache, decoding only the fields that they need.
 //!
 //! Reads do not wait for the store and can be stale. [`check_with_fresh_retry`] compensates by repeating a failed check
-//! once the cache is up to date, and [`check_with_namespace`] by waiting for a new namespace. An object that cannot be decrypted is an error; it is never treated as absent.
+//! once the cache is up to date, and [`check_with_namespace`] by waiting for a new namespace. An object that cannot be
+//! decrypted is an error; it is never treated as absent.
 
 use std::collections::BTreeMap;
 
@@ -91,8 +92,8 @@ pub fn check_with_fresh_retry<'a>(
     }))
 }
 
-/// Runs `check`, which reads the request's Namespace. If the cache lacks that, a fence comes first, where upstream falls
-/// back to a live lookup. Only a create can need it, because a cache that has an object has seen its namespace.
+/// Runs `check`, which reads the request's Namespace. If the cache lacks that, a fence comes first, where upstream
+/// falls back to a live lookup. Only a create can need it, because a cache that has an object has seen its namespace.
 pub fn check_with_namespace<'a>(
     review: &'a Review<'_>,
     check: impl FnOnce() -> Result<(), ApiError> + Send + 'a,

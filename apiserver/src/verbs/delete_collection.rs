@@ -166,7 +166,7 @@ impl Deletion<'_> {
         let request = ResourceRequest { base: &base, ..*self.objects.request };
         let objects = self.objects.for_copy(&request);
 
-        // A dry run, or an object that is being deleted already, does not wait for the store.
+        // An object that is being deleted already may not wait for the store.
         cpu_isolation::checkpoint().await;
         match delete::delete_one(&objects, self.admission, object.namespace(), object.name(), &options).await {
             Ok(_) => Ok(()),

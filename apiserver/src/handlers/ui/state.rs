@@ -68,6 +68,11 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
             overview.conceal_clients(&format!("a problem names clients; only those who may get {CLIENTS_PATH} see it"));
         }
 
+        let top = match viewer {
+            Viewer::SeesClients => overview.clients_json(Window::Minute, Dimension::Cpu, HEAVIEST_CLIENTS),
+            Viewer::Restricted => Value::Null,
+        };
+
         let metrics = monitoring::render();
         let requests = kuorum_schema::value::to_value(request_stats(&metrics)).map_err(ApiError::internal)?;
         Ok(json!({
@@ -77,7 +82,7 @@ pub async fn gather(request: &Request) -> Result<Value, ApiError> {
             "problems": overview.problems_json(),
             "findings": overview.findings_json(),
             "elections": overview.elections_json(),
-            "top": (viewer == Viewer::SeesClients).then(|| overview.clients_json(Window::Minute, Dimension::Cpu, HEAVIEST_CLIENTS)),
+            "top": top,
             "members": members.iter().map(member_json).collect::<Value>(),
             "faultTolerance": fault_tolerance(&members),
             "frontEnds": kuorum_schema::value::to_value(front_ends).map_err(ApiError::internal)?,

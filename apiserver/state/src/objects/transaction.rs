@@ -18,7 +18,7 @@ use crate::app::key_locks::KeyLockGuard;
 use crate::context::ResourceRequest;
 use crate::loopback::Loopback;
 
-/// How long a committed write waits for its event. If the caches lag by more, the client should still learn of its success.
+/// How long a committed write waits for its event. If the caches lag by more, the client still learns of its success.
 const CACHES_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The purpose of a precondition.

@@ -24,7 +24,7 @@ pub fn create(pod: &mut Pod, context: &Context) {
         resources::complete_pod_level(pod.spec_mut().or_insert());
     }
 
-    // Quota scopes and kubelets trust the class, so the request's own is ignored, although upstream kept it before 1.37.
+    // Quota scopes and kubelets trust the class, so the request's own is ignored. Upstream kept it before 1.37.
     let mut status = object!(PodStatus {
         PHASE: "Pending",
         QOS_CLASS: resources::qos_class(pod, features)
