@@ -7,7 +7,7 @@ use super::session::{READ_TIMEOUT, SILENCE_MAX, Session, ended, within};
 use crate::catalog::{Chain, Listing, Range};
 use crate::error::{Error, Result};
 use crate::frame;
-use crate::identity::Identity;
+use crate::identity::{Id, Identity};
 use crate::manifest::{self, ChainManifest};
 use crate::moment::Moment;
 use crate::name::Content;
@@ -17,6 +17,12 @@ use crate::reader::origin::Versions;
 const RESTORED: &str = "the cluster was restored or replaced";
 /// How far the clocks of a cluster and of its successor may differ.
 const SKEW_MAX_MS: u64 = 5000;
+
+struct ChainEnd {
+    chain: u32,
+    history: Option<Id>,
+    moment: Moment,
+}
 
 pub(super) struct Start {
     /// The chain that is continued, if any.
@@ -125,24 +131,27 @@ impl Session<'_> {
             .unwrap_or_default();
 
         let related = listing.chains.iter().filter(|chain| self.own_chains.contains(&chain.number));
-        let ends = related.filter_map(|chain| Some((chain.number, chain.segments.last()?.end)));
-        let is_own = |chain: &u32| backup.identities.get(chain).is_some_and(|other| other.history == own.history);
-        let (own_ends, other_ends): (Vec<_>, Vec<_>) = ends.partition(|(chain, _)| is_own(chain));
+        let ends = related.filter_map(|chain| {
+            let history = backup.identities.get(&chain.number).map(|identity| identity.history);
+            Some(ChainEnd {
+                chain: chain.number,
+                history,
+                moment: chain.segments.last()?.end,
+            })
+        });
+        let (own_ends, other_ends): (Vec<_>, Vec<_>) = ends.partition(|end| end.history == Some(own.history));
         // The first revision of a restored history is the time in microseconds.
         let since_ms = own_ends
             .iter()
-            .map(|(_, end)| end.time_ms)
+            .map(|end| end.moment.time_ms)
             .fold(history.first_revision / 1000, u64::max);
 
         // A time in the future is from a wrong clock.
         let later = since_ms.saturating_add(SKEW_MAX_MS)..crate::now_ms().saturating_add(SKEW_MAX_MS);
-        let first_own = own_ends.first().map_or(u32::MAX, |(chain, _)| *chain);
-        let is_older = |chain: u32, end: Moment| chain < first_own || end.revision < history.first_revision;
-        match other_ends
-            .into_iter()
-            .find(|&(chain, end)| is_older(chain, end) && later.contains(&end.time_ms))
-        {
-            Some((_, until)) => Err(Error::Copy { location: writer.location.to_string(), until }),
+        let first_own = own_ends.first().map_or(u32::MAX, |end| end.chain);
+        let mut older = of_older_histories(&other_ends, first_own, history.first_revision);
+        match older.find(|end| later.contains(&end.time_ms)) {
+            Some(until) => Err(Error::Copy { location: writer.location.to_string(), until }),
             None => Ok(()),
         }
     }
@@ -181,5 +190,32 @@ fn gap_reason(code: Code) -> Option<&'static str> {
         Code::Aborted => Some("the store has gone back in time"),
         Code::OutOfRange => Some("the backup fell behind compaction"),
         _ => None,
+    }
+}
+
+/// Returns the ends of the histories that began before the one with `first_chain` and `first_revision`. One early chain
+/// shows that for all chains of its history, whose later revisions may have skipped past `first_revision`.
+fn of_older_histories(ends: &[ChainEnd], first_chain: u32, first_revision: u64) -> impl Iterator<Item = Moment> {
+    let is_early = move |end: &ChainEnd| end.chain < first_chain || end.moment.revision < first_revision;
+    let older = Vec::from_iter(ends.iter().filter(|end| is_early(end)).filter_map(|end| end.history));
+    ends.iter()
+        .filter(move |end| is_early(end) || end.history.is_some_and(|history| older.contains(&history)))
+        .map(|end| end.moment)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_original_stays_older_than_its_copy_after_it_has_skipped_revisions() {
+        let end = |chain, history, revision| ChainEnd {
+            chain,
+            history: Some(Id(history)),
+            moment: Moment { revision, time_ms: 0 },
+        };
+        // The copy has chain 2, and begins at 1000. Chain 3 is the original's again, and chain 4 that of a successor.
+        let ends = [end(1, 7, 10), end(3, 7, 2000), end(4, 8, 3000)];
+        assert_eq!(Vec::from_iter(of_older_histories(&ends, 2, 1000).map(|end| end.revision)), [10, 2000]);
     }
 }
