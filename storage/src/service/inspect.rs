@@ -4,6 +4,8 @@
 mod aggregate;
 mod recent;
 
+use std::sync::Arc;
+
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::inspect_server::Inspect;
 use kuorum_proto::v1::{DeletedKeys, DeletionsRequest, NestedClusters, UsageReport, UsageRequest, UsageResponse};
@@ -39,9 +41,10 @@ impl Inspect for StoreService {
         }
 
         let ends = self.prefix_ends(&restriction).await?;
-        let is_confined = restriction.prefix().is_some();
+        // A former tenant's data is no business of the next one, but an operator needs to see what fills the quota.
+        let ends = if restriction.prefix().is_some() { ends } else { Arc::default() };
         let read = move |service: &Self, sender: &Sender<UsageResponse>| {
-            let query = UsageQuery { prefix, limit: limit as usize, recursive, is_confined };
+            let query = UsageQuery { prefix, limit: limit as usize, recursive };
             send_usage(service, query, &ends, sender).map_err(from_mvcc)
         };
         Ok(Response::new(range::stream(self.clone(), &restriction, read).await?))
@@ -63,13 +66,11 @@ struct UsageQuery {
     prefix: Prefix,
     limit: usize,
     recursive: bool,
-    /// What an interrupted drop has left is no business of the next tenant, but an operator needs to see it.
-    is_confined: bool,
 }
 
 fn send_usage(
     service: &StoreService,
-    UsageQuery { prefix, limit, recursive, is_confined }: UsageQuery,
+    UsageQuery { prefix, limit, recursive }: UsageQuery,
     ends: &PrefixEnds,
     sender: &Sender<UsageResponse>,
 ) -> mvcc::Result<()> {
@@ -92,8 +93,7 @@ fn send_usage(
     let mut scanned_keys = 0_u64;
     let state = service.store.read(|view| {
         mvcc::footprints(view, &bounds, since, ends, |key, footprint| {
-            let is_hidden = is_confined && ends.is_unfinished(key);
-            if !is_hidden && info.owns(key) && !is_owns_nested_key(&info.prefix, key) {
+            if !ends.is_unfinished(key) && info.owns(key) && !is_owns_nested_key(&info.prefix, key) {
                 usage.add(&String::from_utf8_lossy(&key[bounds.start.len()..]), footprint);
             }
             scanned_keys += 1;

@@ -63,13 +63,10 @@ async fn secrets_found(fixture: &Fixture, client: &Client, prefix: &str, since: 
     secrets
 }
 
-/// Returns whether the usage that the tenant of `/a` is told names the former one's namespace.
-async fn usage_names_former(fixture: &Fixture) -> bool {
+/// Returns whether the usage of `/a`, as `role` is told it, names the former tenant's namespace.
+async fn usage_names_former(fixture: &Fixture, role: &str) -> bool {
     let request = v1::UsageRequest { prefix: "/a".into(), limit: 10, recursive: true };
-    let mut responses = InspectClient::new(fixture.channel("kuorum:front-end:/a"))
-        .usage(request)
-        .await
-        .unwrap();
+    let mut responses = InspectClient::new(fixture.channel(role)).usage(request).await.unwrap();
     format!("{:?}", responses.get_mut().message().await.unwrap()).contains("former")
 }
 
@@ -79,7 +76,7 @@ async fn the_next_tenant_finds_nothing_of_a_dropped_one_also_after_a_restart() {
     let since = create(&fixture, "/a").await;
     create(&fixture, "/ab").await;
     assert_eq!(secrets_found(&fixture, &fixture.confined("/a"), "/a", since).await, [format!("/a/{SECRET}")]);
-    assert!(usage_names_former(&fixture).await);
+    assert!(usage_names_former(&fixture, "kuorum:front-end:/a").await);
 
     fixture.remove("/a").await.unwrap();
     let dropped = fixture.status("kuorum:operator").await.revision;
@@ -88,7 +85,8 @@ async fn the_next_tenant_finds_nothing_of_a_dropped_one_also_after_a_restart() {
     for _ in 0..2 {
         let next = fixture.confined("/a");
         assert_eq!(secrets_found(&fixture, &next, "/a", since).await, [""; 0]);
-        assert!(!usage_names_former(&fixture).await);
+        assert!(!usage_names_former(&fixture, "kuorum:front-end:/a").await);
+        assert!(usage_names_former(&fixture, "kuorum:operator").await, "its changes still fill the quota");
         let operator = Client::new(vec![fixture.channel("kuorum:operator")]);
         let old = v1::RangeRequest { revision: dropped - 1, ..range("/a/", "/a0") };
         assert_eq!(operator.range(0, old).await.unwrap_err().code(), Code::OutOfRange);
@@ -195,7 +193,7 @@ async fn what_an_interrupted_drop_has_left_is_out_of_reach() {
             .unwrap();
         assert_matches!(guess, Outcome::Rejected(rejected) if rejected.message.contains("unfinished"));
     }
-    assert!(!usage_names_former(&fixture).await);
+    assert!(!usage_names_former(&fixture, "kuorum:front-end:/a").await);
 
     let next = fixture.confined("/a");
     assert_matches!(next.write(vec![], vec![delete(&mark)]).await.unwrap(), Outcome::Rejected(_));
