@@ -226,7 +226,7 @@ fn in_the_directory_of_kubeadm_only_the_list_is_written() {
 
     let report = pki.revoke(Selector::File(pki.layout.kubelet_client().cert)).unwrap();
     assert_eq!(report.written, [pki.layout.revocation_list()]);
-    assert!(report.steps.concat().contains("The file is new"), "{report:?}");
+    assert!(report.steps.concat().contains("to all front-ends"), "{report:?}");
     assert!(report.warnings.concat().contains("is not renewed"), "{report:?}");
     assert!(pki.revokes(&leaked));
 }
