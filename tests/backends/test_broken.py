@@ -185,7 +185,9 @@ class Broken(unittest.TestCase):
             with self.subTest(name):
                 backend.seen.clear()
                 self.assertEqual(write()[0], code)
-                self.assertEqual(len([call for call in backend.seen if call["asked"]]), 2)
+                # A dry run begins with a fence, so it is never repeated.
+                calls = 1 if name == "dry run" else 2
+                self.assertEqual(len([call for call in backend.seen if call["asked"]]), calls)
 
     def test_those_who_wait_for_a_webhook_hold_no_seats_and_few_connections(self):
         go_on = threading.Event()

@@ -29,6 +29,8 @@ fn a_flipped_bit_stops_the_member_and_front_ends_load_from_the_others() -> Resul
     let _machine = lock_machine();
     let cluster = Cluster::start(3, 1)?;
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+    // A starting member reads the block of the first large value, and would find the damage before any front-end.
+    ensure!(create_large(&cluster, "intact", &"a".repeat(500_000))?.is_empty());
     let text = random_text(500_000);
     ensure!(create_large(&cluster, "large", &text)?.is_empty());
     cluster.wait_for_equal_hashes()?;
