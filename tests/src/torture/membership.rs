@@ -207,7 +207,8 @@ pub fn restore(cluster: &Cluster, epoch: impl Display, file: &str) -> Result<()>
         let data = data.display().to_string();
         let restore = ["snapshot", "restore", file, "--name", &name, "--data-dir", &data];
         let into = ["--initial-cluster", &members, "--initial-cluster-token", &token];
-        cluster.ctl(&[&restore[..], &into[..]].concat())?;
+        // A restored directory has the feature level of `kuorum ctl`, which every member must support.
+        cluster.oldest_ctl(&[&restore[..], &into[..]].concat())?;
         cluster.set_cluster_flags(&name, &[format!("--initial-cluster={members}")]);
     }
     cluster.voters().iter().try_for_each(|name| cluster.start_node(name))

@@ -1,5 +1,6 @@
 //! What an operator sees and does: `kuorum ctl`, and the health of the cluster under test.
 
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -16,9 +17,25 @@ impl Cluster {
     /// # Errors
     /// The command's output, if it is not JSON.
     pub fn ctl_at(&self, members: &[String], arguments: &[&str]) -> Result<Value> {
+        self.run_ctl(paths::kuorum(), members, arguments)
+    }
+
+    /// Runs `kuorum ctl` of the previous release, if any node runs that one.
+    ///
+    /// # Errors
+    /// See [`Cluster::ctl_at`].
+    pub fn oldest_ctl(&self, arguments: &[&str]) -> Result<Value> {
+        let previous = lock(&self.nodes)
+            .values()
+            .map(|node| node.program.clone())
+            .find(|program| *program != paths::kuorum());
+        self.run_ctl(previous.unwrap_or_else(paths::kuorum), &self.voters(), arguments)
+    }
+
+    fn run_ctl(&self, program: PathBuf, members: &[String], arguments: &[&str]) -> Result<Value> {
         let store = self.pki().join("store");
         let address = |name: &String| format!("https://{}:{CLIENT_PORT}", self.network.address(host_of(name)));
-        let mut ctl = Command::new(paths::kuorum());
+        let mut ctl = Command::new(program);
         ctl.arg("ctl").arg("--cacert").arg(store.join("ca.crt"));
         ctl.arg("--cert")
             .arg(store.join("operator.crt"))
