@@ -39,7 +39,7 @@ pub(super) enum BackupCommand {
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct ChainArgs {
     /// Chain to read, as `backup list` numbers them, if the backup has several clusters or histories of that moment
-    #[arg(long = "chain", id = "command_line_only_chain", value_name = "N")]
+    #[arg(long, value_name = "N")]
     pub chain: Option<u32>,
 }
 

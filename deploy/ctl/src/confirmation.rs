@@ -7,8 +7,8 @@ use clap::Args;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct Confirmation {
-    /// Proceed without asking. This flag is never taken from the environment
-    #[arg(long = "yes", short = 'y', id = "command_line_only_yes")]
+    /// Proceed without asking
+    #[arg(long, short = 'y')]
     pub yes: bool,
 }
 

@@ -46,10 +46,10 @@ struct SourceArgs {
 #[group(id = "moment", multiple = false)]
 struct MomentArgs {
     /// The moment, such as 2026-12-25T10:15:00Z or '10m ago'
-    #[arg(long = "at", id = "command_line_only_at", value_name = "TIME", value_parser = parse_past_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
     at: Option<u64>,
     /// The moment, as a revision
-    #[arg(long = "revision", id = "command_line_only_revision", value_name = "N")]
+    #[arg(long, value_name = "N")]
     revision: Option<u64>,
 }
 

@@ -24,7 +24,7 @@ use self::report::{CheckedServer, Report, Severity};
 use self::server::Server;
 use crate::drop_in::Program;
 
-const PID: &str = "command_line_only_pid";
+const PID: &str = "pids";
 
 /// Arguments of `kuorum check`.
 #[derive(Debug, Args)]
@@ -35,9 +35,8 @@ pub struct CheckArgs {
     /// Command line of kube-apiserver or etcd, beginning with the program
     #[arg(last = true, value_name = "COMMAND")]
     command_line: Vec<String>,
-    /// Running kube-apiserver or etcd whose command line and environment to check. This flag is never taken from the
-    /// environment
-    #[arg(long = "pid", id = PID, value_name = "PID", value_delimiter = ',')]
+    /// Running kube-apiserver or etcd whose command line and environment to check
+    #[arg(long = "pid", value_name = "PID", value_delimiter = ',')]
     pids: Vec<u32>,
     /// Snapshot of the cluster's etcd, for checking its data
     #[arg(long, value_name = "FILE")]

@@ -18,8 +18,9 @@ use crate::{check, completion, dev, encryption, kubeconfig, manual, pki, probe, 
 
 /// A Kubernetes API server: stateless front-ends and a Raft store in one binary
 ///
-/// Every flag can also be set through an environment variable (KUORUM_SECURE_PORT for --secure-port) or in the YAML
-/// file given with --config. Flags take precedence over the environment, and the environment over the file.
+/// Flags can also be set in the YAML file given with --config. The servers and `ctl backup run` read them from the
+/// environment too (KUORUM_SECURE_PORT for --secure-port), and other commands read those that say where the cluster is.
+/// Flags take precedence over the environment, and the environment over the file.
 #[derive(Debug, Parser)]
 #[command(name = "kuorum", version, propagate_version = false, max_term_width = 100)]
 struct Cli {
@@ -348,14 +349,18 @@ mod tests {
 
     /// clap checks this only in a debug build of its own.
     #[test]
-    fn the_flags_that_standalone_combines_are_distinct() {
-        let root = command();
-        let server = root.find_subcommand("standalone").unwrap().clone();
-        let server = server.args(unsupported::arguments(tables::KUBE_APISERVER));
-        for arg in server.get_arguments() {
-            let is_same = |other: &&clap::Arg| other.get_id() == arg.get_id() || other.get_long() == arg.get_long();
-            assert_eq!(server.get_arguments().filter(is_same).count(), 1, "{}", arg.get_id());
+    fn the_flags_of_each_command_are_distinct() {
+        fn walk(command: &clap::Command) {
+            for arg in command.get_arguments() {
+                let is_same = |other: &&clap::Arg| {
+                    other.get_id() == arg.get_id() || (arg.get_long().is_some() && other.get_long() == arg.get_long())
+                };
+                let count = command.get_arguments().filter(is_same).count();
+                assert_eq!(count, 1, "{} {}", command.get_name(), arg.get_id());
+            }
+            command.get_subcommands().for_each(walk);
         }
+        walk(&command_with_ignored_flags());
     }
 
     #[test]

@@ -31,7 +31,7 @@ use crate::{files, kubeconfig, pki};
 
 /// Name of the cluster, the context and the user in the kubeconfig.
 const NAME: &str = "kuorum-dev";
-const FROM: &str = "command_line_only_from";
+const FROM: &str = "from";
 /// Without its key, each Secret of a copy would be logged as unreadable.
 const COPY_LOG: &str = "warn,kuorum_cache::resource=off";
 /// At startup and once a day, leaf certificates that expire within this many days are renewed.
@@ -50,12 +50,11 @@ pub struct DevArgs {
     #[arg(long, value_name = "DIR", default_value = "./kuorum-data")]
     #[arg(default_value_if(FROM, ArgPredicate::IsPresent, COPY_DIRECTORY))]
     data_dir: PathBuf,
-    /// Serve a read-only copy of a snapshot of etcd or kuorum, or of a continuous backup (a directory or an s3:// URL).
-    /// This flag is never taken from the environment
-    #[arg(long = "from", id = FROM, value_name = "SOURCE")]
+    /// Serve a read-only copy of a snapshot of etcd or kuorum, or of a continuous backup (a directory or an s3:// URL)
+    #[arg(long, value_name = "SOURCE")]
     from: Option<PathBuf>,
-    /// How much history to keep, such as 30s or 1h. Defaults to 5m. This flag is never taken from the environment
-    #[arg(long = "auto-compaction-retention", id = "command_line_only_retention", value_name = "DURATION")]
+    /// How much history to keep, such as 30s or 1h. Defaults to 5m
+    #[arg(long = "auto-compaction-retention", value_name = "DURATION")]
     #[arg(value_parser = kuorum_go_syntax::parse_duration)]
     retention: Option<Duration>,
     #[command(flatten)]

@@ -60,8 +60,8 @@ struct InitArgs {
 struct AddKeyArgs {
     /// The EncryptionConfiguration to change
     file: PathBuf,
-    /// Name of the key, which must be new. Defaults to key-DATE-TIME. This flag is never taken from the environment
-    #[arg(long = "name", id = "command_line_only_name", value_name = "NAME", value_parser = parse_name)]
+    /// Name of the key, which must be new. Defaults to key-DATE-TIME
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
     name: Option<String>,
     /// Add the key to the rules that list these comma-separated resources. Defaults to the rules that encrypt with a
     /// key of the file, and that of Secrets if it stores plaintext
@@ -73,12 +73,11 @@ struct AddKeyArgs {
 struct RotateArgs {
     /// The EncryptionConfiguration to change
     file: PathBuf,
-    /// Name of a key or a KMS provider in the file, or `identity`. This flag is never taken from the environment
-    #[arg(long = "to", id = "command_line_only_to", value_name = "NAME")]
+    /// Name of a key or a KMS provider in the file, or `identity`
+    #[arg(long, value_name = "NAME")]
     to: String,
-    /// Do not ask the front-ends, because none is running or you have checked their files. This flag is never taken
-    /// from the environment
-    #[arg(long = "skip-front-end-check", id = "command_line_only_skip_front_end_check")]
+    /// Do not ask the front-ends, because none is running or you have checked their files
+    #[arg(long)]
     skip_front_end_check: bool,
     #[command(flatten)]
     front_ends: FrontEnds,
@@ -96,12 +95,11 @@ struct VerifyArgs {
 struct AdoptArgs {
     /// The EncryptionConfiguration to change or create
     file: PathBuf,
-    /// The saved EncryptionConfiguration, which is only read. This flag is never taken from the environment
-    #[arg(long = "from", id = "command_line_only_from", value_name = "FILE")]
+    /// The saved EncryptionConfiguration, which is only read
+    #[arg(long, value_name = "FILE")]
     from: PathBuf,
-    /// If the file has no keys yet, also encrypt as the saved one does. All front-ends must then get the file at once.
-    /// This flag is never taken from the environment
-    #[arg(long = "encrypt", id = "command_line_only_encrypt")]
+    /// If the file has no keys yet, also encrypt as the saved one does. All front-ends must then get the file at once
+    #[arg(long)]
     encrypt: bool,
 }
 

@@ -153,23 +153,19 @@ struct RevokeArgs {
     /// Certificate (PEM), or a kubeconfig that embeds the certificate of one user
     #[arg(value_name = "FILE", group = "certificates")]
     files: Vec<PathBuf>,
-    /// Revoke all recorded certificates of this user, including those from before a renewal. Can be repeated. This flag
-    /// is never taken from the environment
-    #[arg(long = "user", id = "command_line_only_user", value_name = "NAME", group = "certificates")]
+    /// Revoke all recorded certificates of this user, including those from before a renewal. Can be repeated
+    #[arg(long = "user", value_name = "NAME", group = "certificates")]
     users: Vec<String>,
-    /// SHA-256 fingerprint of a recorded certificate, which audit events show as X509SHA256. Can be repeated. This flag
-    /// is never taken from the environment
-    #[arg(long = "fingerprint", id = "command_line_only_fingerprint", value_name = "HEX", group = "certificates")]
+    /// SHA-256 fingerprint of a recorded certificate, which audit events show as X509SHA256. Can be repeated
+    #[arg(long = "fingerprint", value_name = "HEX", group = "certificates")]
     #[arg(value_parser = Selector::parse_fingerprint)]
     fingerprints: Vec<Selector>,
-    /// Serial number of a certificate, in hexadecimal. Begin it with 0x if it could be decimal. Can be repeated. This
-    /// flag is never taken from the environment
-    #[arg(long = "serial", id = "command_line_only_serial", value_name = "HEX", group = "certificates")]
+    /// Serial number of a certificate, in hexadecimal. Begin it with 0x if it could be decimal. Can be repeated
+    #[arg(long = "serial", value_name = "HEX", group = "certificates")]
     #[arg(value_parser = Selector::parse_serial)]
     serials: Vec<Selector>,
-    /// Apply --user, and a --serial that is not recorded, to the store instead of the API. This flag is never taken
-    /// from the environment
-    #[arg(long = "store", id = "command_line_only_store")]
+    /// Apply --user, and a --serial that is not recorded, to the store instead of the API
+    #[arg(long)]
     store: bool,
     /// Do not print which files to copy where, for a script that distributes them itself
     #[arg(long)]
@@ -187,8 +183,8 @@ struct ReplaceArgs {
     /// What to replace
     #[arg(value_name = "SIGNER", value_enum, required = true)]
     signers: Vec<Signer>,
-    /// The state to reach. This flag is never taken from the environment
-    #[arg(long = "phase", id = "command_line_only_phase", value_name = "PHASE", value_enum)]
+    /// The state to reach
+    #[arg(long, value_name = "PHASE", value_enum)]
     phase: Phase,
     /// Directory of certificates and keys
     #[arg(long, value_name = "DIR", default_value = "pki")]
@@ -211,9 +207,8 @@ struct ListArgs {
 
 #[derive(Debug, Args)]
 struct Kubeconfigs {
-    /// Include the cluster CA's certificates that this kubeconfig embeds. Can be repeated. This flag is never taken
-    /// from the environment
-    #[arg(long = "kubeconfig", id = "command_line_only_kubeconfig", value_name = "FILE")]
+    /// Include the cluster CA's certificates that this kubeconfig embeds. Can be repeated
+    #[arg(long = "kubeconfig", value_name = "FILE")]
     paths: Vec<PathBuf>,
 }
 

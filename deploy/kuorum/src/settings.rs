@@ -1,10 +1,11 @@
 //! Configuration precedence: flag, then environment variable (`KUORUM_` plus the flag name in upper case), then the
-//! YAML file named by `--config`, then the default.
+//! YAML file named by `--config`, then the default. [`Scope`] says which flags have a variable or a key.
 //!
 //! Environment and file settings are converted to flags before the command line is parsed, so that the same code
 //! validates every setting.
 
 mod file;
+mod scope;
 #[cfg(test)]
 mod tests;
 
@@ -14,12 +15,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Command};
-use kuorum_ctl::cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
+use clap::{Arg, ArgMatches, Command};
 use kuorum_go_syntax::parse_bool;
 
 use self::file::SettingsFile;
-use crate::command_line::Flag;
+use self::scope::{Scope, setting_name};
+use crate::command_line::{Flag, find};
 
 /// The environment variables of the process.
 pub type Environment = BTreeMap<String, OsString>;
@@ -57,7 +58,8 @@ impl Variable {
 }
 
 /// Returns the command line with the settings from the environment and the configuration file added. Each setting of
-/// the file that is overridden gets a warning, without the values, which may be secret.
+/// the file that is overridden gets a warning, and so does a variable that is ignored, without the values, which may be
+/// secret.
 ///
 /// # Errors
 ///
@@ -74,26 +76,37 @@ pub fn merge_sources(
     let Ok(matches) = command.try_get_matches_from_mut(&arguments) else {
         return Ok(arguments);
     };
-    let (leaf, matches) = leaf(&command, &matches);
+    let (path, leaf, matches) = leaf(&command, &matches);
+    let scope = Scope(&path);
 
     let variable = |long: &str| env(&env_variable(long));
     let named_file = matches.try_get_one::<PathBuf>(CONFIG).ok().flatten().cloned();
-    let file = match named_file.or_else(|| variable(CONFIG).map(|variable| PathBuf::from(variable.value))) {
-        Some(path) => SettingsFile::read(path, leaf)?,
-        None => SettingsFile::default(),
+    let file = match (named_file, variable(CONFIG)) {
+        (Some(file), _) => SettingsFile::read(file, leaf, &|arg| scope.has_key(arg))?,
+        (None, Some(variable)) => SettingsFile::read(variable.value.into(), leaf, &|arg| scope.has_variable(arg))?,
+        (None, None) => SettingsFile::default(),
     };
 
     let mut added = Vec::new();
-    for arg in leaf.get_arguments().filter(|arg| is_setting(arg)) {
-        let Some(long) = arg.get_long() else { continue };
+    for arg in leaf.get_arguments() {
+        let Some(long) = setting_name(arg) else { continue };
         if matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine) {
             warnings.extend(file.overridden(arg, &format!("the flag --{long}")));
-        } else if let Some(variable) = variable(long) {
-            warnings.extend(file.overridden(arg, &format!("the variable {}", variable.name)));
-            added.extend(argument(arg, variable.text_for(arg)?)?);
-        } else {
-            added.extend(file.arguments(arg)?);
+            continue;
         }
+
+        match variable(long) {
+            Some(variable) if scope.has_variable(arg) => {
+                warnings.extend(file.overridden(arg, &format!("the variable {}", variable.name)));
+                added.extend(argument(arg, variable.text_for(arg)?)?);
+                continue;
+            }
+            Some(Variable { name, .. }) if !is_flag_of_a_server(&command, long) => {
+                warnings.push(format!("{name} is ignored: give this command --{long} instead"));
+            }
+            _ => {}
+        }
+        added.extend(file.arguments(arg)?);
     }
 
     // Insert before `--`, after which a flag would be parsed as a positional value.
@@ -106,13 +119,12 @@ pub fn merge_sources(
     Ok(all)
 }
 
-/// Whether the environment and the file can set a flag.
-fn is_setting(arg: &Arg) -> bool {
-    // Install scripts set KUORUM_VERSION or ETCD_VERSION for other purposes.
-    let is_request = matches!(arg.get_action(), ArgAction::Version | ArgAction::Help);
-    let is_marked =
-        arg.get_id().as_str().starts_with(COMMAND_LINE_ONLY) || arg.get_help_heading() == Some(CONVERSION_HEADING);
-    !is_request && !is_marked && arg.get_id() != CONFIG
+/// Commands run in the containers of servers, where such a variable is not meant for them.
+fn is_flag_of_a_server(root: &Command, long: &str) -> bool {
+    ["apiserver", "storage"]
+        .iter()
+        .filter_map(|server| root.find_subcommand(server))
+        .any(|server| find(server, long).is_some())
 }
 
 /// Returns the argument that gives a flag this value, or `None` for a switch that is off.
@@ -135,11 +147,14 @@ pub fn env_variable(long: &str) -> String {
     format!("KUORUM_{}", long.replace('-', "_").to_ascii_uppercase())
 }
 
-fn leaf<'a>(mut command: &'a Command, mut matches: &'a ArgMatches) -> (&'a Command, &'a ArgMatches) {
+/// Returns the innermost subcommand, after its path, such as `ctl snapshot save`.
+fn leaf<'a>(mut command: &'a Command, mut matches: &'a ArgMatches) -> (String, &'a Command, &'a ArgMatches) {
+    let mut path = Vec::new();
     while let Some((name, inner)) = matches.subcommand() {
         let Some(found) = command.find_subcommand(name) else { break };
+        path.push(name);
         command = found;
         matches = inner;
     }
-    (command, matches)
+    (path.join(" "), command, matches)
 }

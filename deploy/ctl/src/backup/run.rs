@@ -39,8 +39,8 @@ pub struct RunArgs {
     #[arg(long, value_name = "NAME", default_value = "default", value_parser = kuorum_go_syntax::parse_name)]
     backup_name: String,
     /// Start even if the location has the backup of another cluster or of this copy's original, or an active writer,
-    /// which then exits. Only the command line can set this
-    #[arg(long = "take-over", id = "command_line_only_take_over")]
+    /// which then exits
+    #[arg(long)]
     take_over: bool,
     /// Continue after the store was restored from any cluster's data, as after a restore from this backup. The earlier
     /// files expire as usual. For a location that only this store can reach

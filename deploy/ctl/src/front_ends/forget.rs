@@ -31,9 +31,8 @@ const SILENCE_MIN: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub(crate) struct ForgetArgs {
-    /// Comma-separated names or addresses of all front-ends that exist, each with an optional port. This flag is never
-    /// taken from the environment
-    #[arg(long = "except", id = "command_line_only_except", value_name = "HOST", required = true)]
+    /// Comma-separated names or addresses of all front-ends that exist, each with an optional port
+    #[arg(long, value_name = "HOST", required = true)]
     except: Vec<List<ServerUrl>>,
     /// Credentials for the API. Defaults to $KUBECONFIG, or ~/.kube/config
     #[arg(long, value_name = "FILE")]

@@ -24,7 +24,7 @@ pub struct DropArgs {
     prefix: Prefix,
     /// Delete every key under the prefix: also nested clusters, and keys that are no cluster. Without it, nested
     /// clusters are deleted only if a certificate that is confined to the prefix has created one
-    #[arg(long = "recursive", id = "command_line_only_recursive")]
+    #[arg(long)]
     recursive: bool,
     #[command(flatten)]
     confirmation: Confirmation,

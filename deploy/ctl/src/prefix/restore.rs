@@ -38,13 +38,13 @@ pub struct RestoreArgs {
     #[command(flatten)]
     moment: MomentArgs,
     /// Prefix that the cluster gets in the store. Defaults to its prefix in the snapshot
-    #[arg(long = "etcd-prefix", id = "command_line_only_prefix", value_name = "PREFIX")]
+    #[arg(long, value_name = "PREFIX")]
     etcd_prefix: Option<Prefix>,
     /// Prefix of the cluster in the snapshot. Defaults to --etcd-prefix, or else to the snapshot's only cluster
-    #[arg(long = "from-prefix", id = "command_line_only_from_prefix", value_name = "PREFIX")]
+    #[arg(long, value_name = "PREFIX")]
     from_prefix: Option<Prefix>,
     /// Replace the cluster that has this prefix in the store
-    #[arg(long = "overwrite", id = "command_line_only_overwrite")]
+    #[arg(long)]
     overwrite: bool,
     #[command(flatten)]
     confirmation: Confirmation,

@@ -3,8 +3,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::cli::flags::CONVERSION_HEADING;
-use crate::cli::signals;
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -14,6 +12,10 @@ use kuorum_migration::{Error, OnUnreadable, Options, Records, Report, ResourceNa
 use kuorum_proto::Record;
 use kuorum_proto::prefix::Prefix;
 use tokio_util::sync::CancellationToken;
+
+use crate::cli::signals;
+
+pub(super) const CONVERSION_HEADING: &str = "Converting etcd's data";
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = CONVERSION_HEADING)]

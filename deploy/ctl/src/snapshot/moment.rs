@@ -15,15 +15,14 @@ use crate::cli::signals;
 use crate::cluster::print_json;
 use crate::{Output, backup};
 
-// The IDs keep the environment from choosing a moment; see `COMMAND_LINE_ONLY`.
 #[derive(Debug, Args)]
 pub struct MomentArgs {
     /// Time to restore from a continuous backup, such as 2026-12-25T10:15:00Z or '10m ago'. Defaults to the latest
-    #[arg(long = "at", id = "command_line_only_at", value_name = "TIME", value_parser = parse_time)]
-    #[arg(conflicts_with = "command_line_only_revision")]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(conflicts_with = "revision")]
     at: Option<u64>,
     /// Revision to restore from a continuous backup
-    #[arg(long = "revision", id = "command_line_only_revision", value_name = "N")]
+    #[arg(long, value_name = "N")]
     revision: Option<u64>,
     #[command(flatten)]
     chain: ChainArgs,

@@ -9,12 +9,11 @@ use kuorum_go_syntax::List;
 use kuorum_storage::config::{parse_initial_cluster, parse_member_name};
 use kuorum_storage::snapshot::{self, RestoreOptions};
 
-use super::conversion::ConversionArgs;
+use super::conversion::{CONVERSION_HEADING, ConversionArgs};
 use super::etcd::{HashPolicy, is_etcd_file, is_url};
 use super::import::{Job, Target};
 use super::moment::{self, MomentArgs};
 use super::print_info;
-use crate::cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
 use crate::member::parse_urls;
 use crate::{ConnectionArgs, Output};
 
@@ -38,8 +37,8 @@ pub struct RestoreArgs {
     /// Token that identifies the new cluster, and keeps out members of the old cluster that may still be running
     #[arg(long, default_value = "kuorum-cluster")]
     initial_cluster_token: String,
-    /// This member's peer URLs, which must agree with --initial-cluster. This flag is never taken from the environment
-    #[arg(long = "initial-advertise-peer-urls", id = COMMAND_LINE_ONLY, value_name = "URL", value_parser = parse_urls)]
+    /// This member's peer URLs, which must agree with --initial-cluster
+    #[arg(long = "initial-advertise-peer-urls", value_name = "URL", value_parser = parse_urls)]
     peer_urls: Vec<List<String>>,
     #[command(flatten)]
     moment: MomentArgs,

@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 use tonic::{Code, Status, Streaming};
 
 use super::loss;
-use crate::cli::flags::COMMAND_LINE_ONLY;
 use crate::client::{Client, Targets, rpc_error};
 use crate::cluster::{fetch_statuses, print_json};
 use crate::failure::StreamTimeout;
@@ -31,19 +30,18 @@ pub struct SaveArgs {
     /// Fail if there is no quorum, instead of saving one member's own data. For backup jobs
     #[arg(long)]
     require_quorum: bool,
-    /// Read the data directory of a stopped member instead of connecting. It is not changed. This flag is never taken
-    /// from the environment
-    #[arg(long = "data-dir", id = COMMAND_LINE_ONLY, value_name = "DIR", conflicts_with = "require_quorum")]
+    /// Read the data directory of a stopped member instead of connecting. It is not changed
+    #[arg(long, value_name = "DIR", conflicts_with = "require_quorum")]
     data_dir: Option<PathBuf>,
     /// Ignore a damaged Raft log in --data-dir, and lose the writes that only the log has
-    #[arg(long, requires = COMMAND_LINE_ONLY)]
+    #[arg(long, requires = "data_dir")]
     skip_log: bool,
     /// Save what is readable of a damaged database in --data-dir. If anything is lost, the command writes the snapshot,
     /// lists the lost keys, and fails
-    #[arg(long, requires = COMMAND_LINE_ONLY)]
+    #[arg(long, requires = "data_dir")]
     skip_damaged: bool,
-    /// Save only the cluster with this prefix, which needs a quorum. This flag is never taken from the environment
-    #[arg(long = "etcd-prefix", id = "command_line_only_prefix", value_name = "PREFIX", conflicts_with = COMMAND_LINE_ONLY)]
+    /// Save only the cluster with this prefix, which needs a quorum
+    #[arg(long, value_name = "PREFIX", conflicts_with = "data_dir")]
     etcd_prefix: Option<Prefix>,
 }
 

@@ -34,8 +34,8 @@ pub struct HistoryArgs {
     /// Format of the version that --revision or --at selects. Defaults to yaml
     #[arg(long, short = 'o', value_enum, value_name = "FORMAT", requires = "moment")]
     output: Option<Format>,
-    /// Do not mask the values of a Secret. This flag is never taken from the environment
-    #[arg(long = "show-secrets", id = "command_line_only_show_secrets")]
+    /// Do not mask the values of a Secret
+    #[arg(long)]
     show_secrets: bool,
     /// Include metadata.managedFields
     #[arg(long)]

@@ -45,7 +45,7 @@ pub struct RecoverArgs {
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
     /// First write the objects to this new file, as YAML for `kubectl create`. It holds Secrets in plaintext
-    #[arg(long = "output-file", id = "command_line_only_output_file", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     output_file: Option<PathBuf>,
     /// Leave out objects that cannot be decrypted or decoded, report them, and exit with 1
     #[arg(long)]
@@ -59,19 +59,19 @@ pub struct RecoverArgs {
 }
 
 #[derive(Clone, Copy, Debug, Args)]
-#[command(next_help_heading = "What the recovery may do (never taken from the environment)")]
+#[command(next_help_heading = "What the recovery may do")]
 struct AllowedArgs {
     /// Replace objects that exist and differ
-    #[arg(long = "overwrite", id = "command_line_only_overwrite")]
+    #[arg(long)]
     overwrite: bool,
     /// Create deleted cluster-scoped objects that owner references name
-    #[arg(long = "cluster-scoped-owners", id = "command_line_only_cluster_scoped_owners")]
+    #[arg(long)]
     cluster_scoped_owners: bool,
     /// Bring back roles, bindings and tokens that were deleted or reduced on their own since the moment
-    #[arg(long = "restore-permissions", id = "command_line_only_restore_permissions")]
+    #[arg(long)]
     restore_permissions: bool,
     /// Write to another cluster than the one that the history is of, such as a rebuilt one
-    #[arg(long = "allow-other-cluster", id = "command_line_only_allow_other_cluster")]
+    #[arg(long = "allow-other-cluster")]
     other_cluster: bool,
 }
 

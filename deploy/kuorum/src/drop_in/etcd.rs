@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Arg, Command};
-use kuorum_ctl::cli::flags::COMMAND_LINE_ONLY;
 use kuorum_schema::{Map, Value, yaml};
 
 use crate::command_line::{Flag, find};
@@ -27,7 +26,7 @@ pub fn is_restriction(name: &str) -> bool {
 /// Returns the definition of `--config-file`, which is read before clap parses the other flags.
 pub fn config_file_argument() -> Arg {
     let help = "Configuration file in etcd's format. As in etcd, all other flags and ETCD_* variables are then ignored";
-    Arg::new(COMMAND_LINE_ONLY)
+    Arg::new(CONFIG_FILE)
         .long(CONFIG_FILE)
         .value_name("FILE")
         .help(help)

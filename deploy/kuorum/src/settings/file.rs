@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, Command};
 use kuorum_schema::Value;
 use kuorum_schema::yaml::source::{self, Content, Entry, Node, SourceError};
 
-use super::{argument, is_setting};
+use super::argument;
 use crate::command_line::{Flag, find, is_selection};
 use crate::documents::read_bounded;
 
@@ -23,9 +23,9 @@ pub struct SettingsFile {
 }
 
 impl SettingsFile {
-    /// Reads a file whose keys are flags of `command`.
-    pub fn read(path: PathBuf, command: &Command) -> Result<Self> {
-        let settings = parse(&read_bounded(&path)?, command).with_context(|| path.display().to_string())?;
+    /// Reads a file whose keys are those flags of `command` that `is_setting` accepts.
+    pub fn read(path: PathBuf, command: &Command, is_setting: &dyn Fn(&Arg) -> bool) -> Result<Self> {
+        let settings = parse(&read_bounded(&path)?, command, is_setting).with_context(|| path.display().to_string())?;
         Ok(Self { path, settings })
     }
 
@@ -48,7 +48,7 @@ impl SettingsFile {
     }
 }
 
-fn parse(yaml: &[u8], command: &Command) -> Result<Vec<Entry>, SourceError> {
+fn parse(yaml: &[u8], command: &Command, is_setting: &dyn Fn(&Arg) -> bool) -> Result<Vec<Entry>, SourceError> {
     let entries = match source::read(yaml)? {
         None => Vec::new(),
         Some(Node { content: Content::Map(entries), .. }) => entries,
@@ -57,7 +57,7 @@ fn parse(yaml: &[u8], command: &Command) -> Result<Vec<Entry>, SourceError> {
 
     let mut settings: Vec<Entry> = Vec::new();
     for entry in entries {
-        let name = flag_name(command, &entry)?;
+        let name = flag_name(command, &entry, is_setting)?;
         if let Some(first) = settings.iter().find(|other| other.key == name) {
             let problem = format!("{:?} is {name:?}, which is already set in line {}", entry.key, first.line);
             return Err(SourceError::at(entry.line, problem));
@@ -67,7 +67,11 @@ fn parse(yaml: &[u8], command: &Command) -> Result<Vec<Entry>, SourceError> {
     Ok(settings)
 }
 
-fn flag_name<'a>(command: &'a Command, Entry { key, line, .. }: &Entry) -> Result<&'a str, SourceError> {
+fn flag_name<'a>(
+    command: &'a Command,
+    Entry { key, line, .. }: &Entry,
+    is_setting: &dyn Fn(&Arg) -> bool,
+) -> Result<&'a str, SourceError> {
     let problem = match find(command, key) {
         Some(arg) if is_setting(arg) => return Ok(arg.get_long().unwrap_or_default()),
         Some(_) => format!("--{key} can be given only on the command line"),

@@ -1,7 +1,10 @@
 //! Tests the precedence of the sources, and what a file's spellings mean.
 
 mod equivalence;
+mod scope;
 mod typed_values;
+
+use clap::ArgAction;
 
 use super::*;
 use crate::cli::{self, ParseError};
@@ -15,7 +18,7 @@ fn command() -> Command {
                 .value_parser(clap::value_parser!(std::path::PathBuf)),
         )
         .subcommand(
-            Command::new("serve")
+            Command::new("apiserver")
                 .arg(Arg::new("port").long("secure-port").required(true))
                 .arg(Arg::new("gates").long("feature-gates"))
                 .arg(Arg::new("key").long("key").action(ArgAction::Append))
@@ -48,18 +51,18 @@ fn flag_then_environment_then_file() {
 
     let empty = dir.path().join("empty.yaml");
     std::fs::write(&empty, "secure-port:\nverbose: ~\n").unwrap();
-    let empty = merged("kuorum serve", &[("KUORUM_CONFIG", empty.to_str().unwrap())]).unwrap();
-    assert_eq!(empty, ["kuorum", "serve"], "a key without a value is not set");
+    let empty = merged("kuorum apiserver", &[("KUORUM_CONFIG", empty.to_str().unwrap())]).unwrap();
+    assert_eq!(empty, ["kuorum", "apiserver"], "a key without a value is not set");
 
-    let from_file = merged("kuorum serve", &[config]).unwrap();
+    let from_file = merged("kuorum apiserver", &[config]).unwrap();
     for flag in ["--secure-port=1", "--verbose", "--feature-gates=A=true", "--key=x", "--key=z"] {
         assert!(from_file.contains(&flag.to_owned()), "{flag} in {from_file:?}");
     }
-    let from_env = merged("kuorum serve", &[config, ("KUORUM_SECURE_PORT", "2")]).unwrap();
+    let from_env = merged("kuorum apiserver", &[config, ("KUORUM_SECURE_PORT", "2")]).unwrap();
     assert!(from_env.contains(&"--secure-port=2".to_owned()), "{from_env:?}");
     assert!(!from_env.contains(&"--secure-port=1".to_owned()), "{from_env:?}");
 
-    let from_flag = merged("kuorum serve --secure-port=3", &[config, ("KUORUM_SECURE_PORT", "2")]).unwrap();
+    let from_flag = merged("kuorum apiserver --secure-port=3", &[config, ("KUORUM_SECURE_PORT", "2")]).unwrap();
     assert!(!from_flag.iter().any(|arg| arg.ends_with("=2") || arg.ends_with("=1")), "{from_flag:?}");
 }
 
@@ -87,15 +90,15 @@ fn an_overridden_setting_gets_a_warning_without_its_values() {
 
 #[test]
 fn the_end_of_a_windows_line_is_no_part_of_a_variable() {
-    let error = merged("kuorum serve", &[("KUORUM_KEY", "a\r")]).unwrap_err().to_string();
+    let error = merged("kuorum apiserver", &[("KUORUM_KEY", "a\r")]).unwrap_err().to_string();
     assert!(error.starts_with(r#"KUORUM_KEY is "a\r", which ends with a carriage return"#), "{error}");
-    assert_eq!(merged("kuorum serve", &[("KUORUM_KEY", "\r")]).unwrap(), ["kuorum", "serve"]);
+    assert_eq!(merged("kuorum apiserver", &[("KUORUM_KEY", "\r")]).unwrap(), ["kuorum", "apiserver"]);
 }
 
 #[test]
 fn settings_are_inserted_before_the_separator() {
-    let all = merged("kuorum serve -- x", &[("KUORUM_SECURE_PORT", "2")]).unwrap();
-    assert_eq!(all, ["kuorum", "serve", "--secure-port=2", "--", "x"]);
+    let all = merged("kuorum apiserver -- x", &[("KUORUM_SECURE_PORT", "2")]).unwrap();
+    assert_eq!(all, ["kuorum", "apiserver", "--secure-port=2", "--", "x"]);
 }
 
 /// Returns what is in force after parsing, or the error's message.

@@ -76,7 +76,7 @@ fn flags_and_a_file_have_the_same_effect() {
     for (path, command) in leaves(&root, vec!["kuorum".to_owned()]) {
         let mut flags: Vec<&Arg> = command
             .get_arguments()
-            .filter(|arg| is_setting(arg) && !arg.is_positional())
+            .filter(|arg| Scope(&path[1..].join(" ")).has_key(arg))
             .collect();
         flags.shuffle(&mut random);
 
@@ -97,7 +97,7 @@ fn flags_and_a_file_have_the_same_effect() {
     }
 }
 
-fn leaves(command: &Command, path: Vec<String>) -> Vec<(Vec<String>, &Command)> {
+pub(super) fn leaves(command: &Command, path: Vec<String>) -> Vec<(Vec<String>, &Command)> {
     if !command.has_subcommands() {
         return vec![(path, command)];
     }
