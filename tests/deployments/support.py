@@ -1,5 +1,5 @@
 """Servers under the names kube-apiserver and etcd, with certificates that are not kuorum's. See deployments.rs."""
-import os, subprocess, sys, tempfile, unittest
+import http.server, json, os, re, subprocess, sys, tempfile, textwrap, unittest
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -16,6 +16,12 @@ def run(*command, code=0, **options):
     return (done.stdout + done.stderr).strip()
 
 
+def steps(heading):
+    """The commands of each code block under a heading of docs/standalone.md."""
+    section = (ROOT / "docs/standalone.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return [re.sub(r"(?m)^\$ ", "", textwrap.dedent(block)) for block in re.findall(r"(?s)```console\n(.*?) *```", section)]
+
+
 def get(url):
     """Status and text, as a probe gets them; status 0 without a connection."""
     answer = fetch(url, timeout=10)
@@ -29,6 +35,15 @@ def issue(path, subject, by=None, hosts=None):
     names = ["-addext", f"subjectAltName={hosts}"] if hosts else []
     run("openssl", "genrsa", "-traditional", "-out", f"{path}.key", 2048)
     run("openssl", "req", "-x509", "-key", f"{path}.key", "-subj", subject, "-out", f"{path}.crt", *leaf, *names)
+
+
+class RejectAll(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        review["response"] = {"uid": review.pop("request")["uid"], "allowed": False, "status": {"message": "not here"}}
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(review).encode())
 
 
 class Case(unittest.TestCase):

@@ -1,7 +1,7 @@
 """The .deb in a clean Debian with systemd: clusters from the units and the sample settings, and the commands of docs/standalone.md."""
 import os, re, shutil, subprocess, tempfile, unittest
 from pathlib import Path
-from support import KUORUM, ROOT, run, until
+from support import KUORUM, ROOT, run, steps, until
 
 # Docker mounts the container's own control groups read-only.
 BOOT = "for m in $(findmnt -Rlno TARGET /sys/fs/cgroup); do mount -o remount,rw,bind $m; done; exec /lib/systemd/systemd"
@@ -38,12 +38,6 @@ FRONT_END_KEYS = ["apiserver-kubelet-client.key", "apiserver.key", "front-end.ke
 MEMBERS = "kuorum-storage@store-{1,2,3}"
 CURL = "cd /etc/kuorum/pki; curl -sSf -m 20 --cacert ca.crt --cert admin.crt --key admin.key https://127.0.0.1:6443"
 CTL = "cd /etc/kuorum/pki/store; kuorum ctl --cacert ca.crt --cert operator.crt --key operator.key --endpoints https://10.0.1.1:2379"
-
-
-def steps(heading):
-    """The commands of each code block under a heading of docs/standalone.md."""
-    section = (ROOT / "docs/standalone.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return [re.sub(r"(?m)^ *\$ ", "", block) for block in re.findall(r"(?s)```console\n(.*?)```", section)]
 
 
 class Machine:

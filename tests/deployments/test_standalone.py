@@ -6,11 +6,14 @@ import http.server
 import json
 import os
 import re
+import shutil
+import signal
 import ssl
 import threading
 import unittest
+from pathlib import Path
 
-from support import KUORUM, ROOT, Case, get, issue, run, until
+from support import KUORUM, ROOT, Case, RejectAll, get, issue, run, steps, until
 
 API, MEMBER_METRICS = "https://127.0.0.1:6443", "http://127.0.0.1:2381"
 WIDGETS = """
@@ -34,15 +37,14 @@ webhooks:
   admissionReviewVersions: [v1]
   sideEffects: None
 """
-
-
-class RejectAll(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
-        review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        review["response"] = {"uid": review.pop("request")["uid"], "allowed": False, "status": {"message": "not here"}}
-        self.send_response(200)
-        self.end_headers()
-        self.wfile.write(json.dumps(review).encode())
+# A checkout of JobSet with its controller in bin/, or else a stand-in with the same names.
+JOBSET = Path(os.environ.get("KUORUM_JOBSET", ROOT / "tests/deployments/jobset"))
+WITHOUT_A_JOB = """
+apiVersion: jobset.x-k8s.io/v1alpha2
+kind: JobSet
+metadata: {name: one}
+spec: {successPolicy: {operator: All, targetReplicatedJobs: [missing]}}
+"""
 
 
 def metric_names(text):
@@ -60,6 +62,7 @@ class Standalone(Case):
         os.chdir(self.dir)
         self.kuorum("pki init --member store-1=10.99.0.1 --member store-2=10.99.0.2")
         self.kuorum("kubeconfig --output kubeconfig")
+        self.ca_key = Path("pki/ca.key").read_bytes()
         for key in list(self.dir.glob("pki/**/*ca.key")):
             key.unlink()
 
@@ -118,6 +121,41 @@ class Standalone(Case):
         self.admin("create service externalname my-webhook --external-name localhost")
         self.admin("create -f -", input=WEBHOOK % base64.b64encode((self.dir / "webhook-ca.crt").read_bytes()).decode())
         self.assertIn("denied the request: not here", self.admin("create secret generic one", code=1))
+
+    def test_a_charts_webhook_is_called_before_and_after_an_upgrade(self):
+        tools = Path(os.environ["KUORUM_TOOLS"])
+        (self.dir / "bin").mkdir()
+        for name, program in {"kuorum": KUORUM, "kubectl": os.environ["KUBECTL"], "systemctl": "/bin/true"}.items():
+            (self.dir / "bin" / name).symlink_to(shutil.which(program))
+        variables = os.environ | {
+            "PATH": f"{self.dir}/bin:{JOBSET}/bin:{tools}/helm/bin:{os.environ['PATH']}",
+            "HOME": str(self.dir),
+            "KUBECONFIG": "kubeconfig",
+            "NAME": "store-1",
+            "ADDRESS": "10.99.0.1",
+            "API_HOST": "127.0.0.1",
+            "CHART": str(JOBSET / "charts/jobset"),
+        }
+
+        def follow(step):
+            return run("bash", "-euc", step.replace("/etc/kuorum", str(self.dir)), env=variables)
+
+        def is_rejected():
+            return "denied the request" in self.admin("create -f -", input=WITHOUT_A_JOB, code=1)
+
+        # The page's machine has the key of the CA.
+        Path("pki/ca.key").write_bytes(self.ca_key)
+        configure, install, start, mount, upgrade = steps("A chart with a webhook")
+        follow(configure)
+        self.serve("--config=standalone-store-1.yaml")
+        follow(install)
+        follow(start + "echo $! >jobset.pid")
+        self.addCleanup(os.kill, int(Path("jobset.pid").read_text()), signal.SIGKILL)
+        follow(mount)
+        until("the webhook", is_rejected)
+
+        follow(upgrade)
+        self.assertTrue(is_rejected())
 
     def test_each_server_has_its_own_metrics(self):
         self.serve(f"--listen-metrics-urls={MEMBER_METRICS}")
