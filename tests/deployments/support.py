@@ -38,9 +38,11 @@ def issue(path, subject, by=None, hosts=None):
 
 
 class RejectAll(http.server.BaseHTTPRequestHandler):
+    message = "not here"
+
     def do_POST(self):
         review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        review["response"] = {"uid": review.pop("request")["uid"], "allowed": False, "status": {"message": "not here"}}
+        review["response"] = {"uid": review.pop("request")["uid"], "allowed": False, "status": {"message": self.message}}
         self.send_response(200)
         self.end_headers()
         self.wfile.write(json.dumps(review).encode())

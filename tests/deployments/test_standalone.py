@@ -140,8 +140,8 @@ class Standalone(Case):
         def follow(step):
             return run("bash", "-euc", step.replace("/etc/kuorum", str(self.dir)), env=variables)
 
-        def is_rejected():
-            return "denied the request" in self.admin("create -f -", input=WITHOUT_A_JOB, code=1)
+        def rejection():
+            return self.admin("create -f -", input=WITHOUT_A_JOB, code=1)
 
         # The page's machine has the key of the CA.
         Path("pki/ca.key").write_bytes(self.ca_key)
@@ -152,10 +152,10 @@ class Standalone(Case):
         follow(start + "echo $! >jobset.pid")
         self.addCleanup(os.kill, int(Path("jobset.pid").read_text()), signal.SIGKILL)
         follow(mount)
-        until("the webhook", is_rejected)
+        until("the webhook", lambda: "invalid replicatedJob" in rejection(), details=Path("jobset.log").read_text)
 
         follow(upgrade)
-        self.assertTrue(is_rejected())
+        self.assertIn("invalid replicatedJob", rejection())
 
     def test_each_server_has_its_own_metrics(self):
         self.serve(f"--listen-metrics-urls={MEMBER_METRICS}")
