@@ -1,11 +1,9 @@
 //! Calls the Kubernetes API for commands such as `ctl recover` and `ctl reencrypt`, as the user of a kubeconfig.
 
-use std::env;
-use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, anyhow, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE};
@@ -16,6 +14,8 @@ use kuorum_recovery::{Api, Error, Response, Result};
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::{Value, catalog, codec, protobuf};
 use tokio::runtime::Handle;
+
+use crate::kubeconfig::KubeconfigArgs;
 
 /// Leaves time for admission webhooks.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,10 +37,10 @@ pub(super) struct ApiClient {
 
 impl ApiClient {
     /// Loads the kubeconfig without connecting.
-    pub fn new(kubeconfig: Option<PathBuf>) -> anyhow::Result<Self> {
-        let path = kubeconfig.map_or_else(default_kubeconfig, Ok)?;
-        let kubeconfig = Kubeconfig::load(&path).context("this command works through the API: give --kubeconfig")?;
-        let client = Client::from_kubeconfig(&kubeconfig).with_context(|| path.display().to_string())?;
+    pub fn new(args: &KubeconfigArgs) -> anyhow::Result<Self> {
+        let kubeconfig = args.load().context("this command works through the API: give --kubeconfig")?;
+        let client =
+            Client::from_kubeconfig(&kubeconfig).with_context(|| format!("the kubeconfig of {}", kubeconfig.server))?;
         let server = kubeconfig.url().trim_end_matches('/').to_owned();
         Ok(Self {
             server,
@@ -174,18 +174,5 @@ fn encode(method: &Method, body: &Value) -> (HeaderMap, Bytes) {
             typed("application/vnd.kubernetes.protobuf", envelope)
         }
         _ => typed("application/json", json),
-    }
-}
-
-/// Returns the file that kubectl would use.
-fn default_kubeconfig() -> anyhow::Result<PathBuf> {
-    let listed = env::var_os("KUBECONFIG").unwrap_or_default();
-    let mut paths = env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty());
-    match (paths.next(), paths.next()) {
-        (Some(path), None) => Ok(path),
-        (Some(_), Some(_)) => bail!("KUBECONFIG lists several files: choose one with --kubeconfig"),
-        (None, _) => Ok(env::home_dir()
-            .context("there is no home directory: give --kubeconfig")?
-            .join(".kube/config")),
     }
 }

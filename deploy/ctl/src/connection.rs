@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 use kuorum_go_syntax::{List, Scheme, ServerUrl};
 
+use super::kubeconfig::KubeconfigArgs;
 use super::target::{Credentials, Target, Transport};
 use super::{local, parse_duration};
 
@@ -50,7 +51,7 @@ impl ConnectionArgs {
         if let Some(local) = &self.local {
             return Ok(local.clone());
         }
-        if let Some(directory) = self.local_directory(None)? {
+        if let Some(directory) = self.local_directory(&KubeconfigArgs::default())? {
             return local::open(&directory);
         }
 
@@ -64,7 +65,7 @@ impl ConnectionArgs {
     }
 
     /// Looks for a local cluster now, and first beside a command's `--kubeconfig`.
-    pub(super) fn resolve(&self, kubeconfig: Option<&Path>) -> Result<Self> {
+    pub(super) fn resolve(&self, kubeconfig: &KubeconfigArgs) -> Result<Self> {
         let cluster_dir = self.local_directory(kubeconfig)?;
         // This checks the directory's owner before its kubeconfig is loaded.
         let local = cluster_dir.as_deref().map(local::open).transpose()?;
@@ -72,12 +73,8 @@ impl ConnectionArgs {
     }
 
     /// Returns a command's `--kubeconfig`, or else the local cluster's unless `KUBECONFIG` names one.
-    pub(super) fn kubeconfig(&self, flag: Option<PathBuf>) -> Option<PathBuf> {
-        let has_variable = std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
-        if flag.is_some() || has_variable {
-            return flag;
-        }
-        Some(self.cluster_dir.as_ref()?.join("kubeconfig"))
+    pub(super) fn kubeconfig(&self, flags: KubeconfigArgs) -> KubeconfigArgs {
+        flags.or_file(self.cluster_dir.as_ref().map(|directory| directory.join("kubeconfig")))
     }
 
     /// Returns --cacert, --cert and --key.
@@ -90,7 +87,7 @@ impl ConnectionArgs {
         }
     }
 
-    fn local_directory(&self, kubeconfig: Option<&Path>) -> Result<Option<PathBuf>> {
+    fn local_directory(&self, kubeconfig: &KubeconfigArgs) -> Result<Option<PathBuf>> {
         let has_flags =
             !self.endpoints.is_empty() || [&self.cacert, &self.cert, &self.key].iter().any(|file| file.is_some());
         match &self.cluster_dir {
@@ -99,7 +96,7 @@ impl ConnectionArgs {
             }
             Some(directory) => Ok(Some(directory.clone())),
             None if has_flags || Path::new(DEFAULT_PKI).exists() => Ok(None),
-            None => local::find(kubeconfig),
+            None => local::find(kubeconfig.named_file()),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 pub(crate) mod forget;
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -17,6 +16,7 @@ use kuorum_schema::request::identity_lease::{
 use kuorum_schema::value::name::ITEMS;
 
 use crate::api::{ApiClient, call};
+use crate::kubeconfig::KubeconfigArgs;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -24,7 +24,7 @@ pub(crate) const UNPUBLISHED: &str = "does not publish its keys: upgrade it, or 
 
 /// Waits until no running front-end's keys have a `problem`, and returns their addresses. It starts its own runtime.
 pub fn wait_for_keys(
-    kubeconfig: Option<PathBuf>,
+    kubeconfig: &KubeconfigArgs,
     timeout: Duration,
     problem: impl Fn(&Keyring) -> Option<String> + Send + 'static,
 ) -> Result<Vec<String>> {

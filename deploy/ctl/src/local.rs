@@ -25,11 +25,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the directory of the local cluster that the user means: that of the kubeconfig in use, or else the only one
 /// that is running. Returns `None` if there is no such directory.
-pub(super) fn find(kubeconfig: Option<&Path>) -> Result<Option<PathBuf>> {
-    let kubeconfig = kubeconfig
-        .map(Path::to_path_buf)
-        .or_else(|| env::var_os("KUBECONFIG").map(PathBuf::from));
-
+pub(super) fn find(kubeconfig: Option<PathBuf>) -> Result<Option<PathBuf>> {
     // A relative path keeps the address of a Unix socket within its 107 bytes.
     let relative = |path: PathBuf| match env::current_dir().map(|current| path.strip_prefix(current)) {
         Ok(Ok(relative)) => relative.to_path_buf(),

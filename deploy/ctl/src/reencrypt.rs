@@ -18,7 +18,7 @@ use self::discovery::StoredResource;
 use self::migration::Migrator;
 use super::api::ApiClient;
 use super::cluster::print_json;
-use super::{ConnectionArgs, Output, parse_duration};
+use super::{ConnectionArgs, KubeconfigArgs, Output, parse_duration};
 use crate::cli::terminal::printable;
 
 /// A front-end reloads a changed EncryptionConfiguration within 5 s, which these attempts outlast if the front-ends
@@ -34,9 +34,8 @@ pub(super) struct ReencryptArgs {
     /// The front-ends' EncryptionConfiguration, which names the resources and the key that each must end up with
     #[arg(long, value_name = "FILE")]
     encryption_provider_config: PathBuf,
-    /// Credentials for the API. Defaults to $KUBECONFIG, or ~/.kube/config
-    #[arg(long, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    kubeconfig: KubeconfigArgs,
     /// How long to wait for a controller to start each migration
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = parse_duration)]
     start_timeout: Duration,
@@ -57,7 +56,7 @@ struct Target {
 /// Runs `ctl reencrypt`.
 pub(super) async fn run(args: ReencryptArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
     let keys = Reencryptor::load(&args.encryption_provider_config).context("--encryption-provider-config")?;
-    let api = ApiClient::new(connection.kubeconfig(args.kubeconfig))?;
+    let api = ApiClient::new(&connection.kubeconfig(args.kubeconfig))?;
     // The client blocks, while this thread drives its connections.
     let work = move || {
         let resources = discovery::stored_resources(&api, &args.resources)?;

@@ -6,7 +6,7 @@ pub(super) mod recover;
 mod snapshot;
 mod store;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -20,8 +20,8 @@ use kuorum_recovery::{Reader, Source};
 use self::backup::BackupSource;
 use self::snapshot::SnapshotSource;
 use self::store::StoreSource;
-use super::ConnectionArgs;
 use super::backup::{ChainArgs, open_at};
+use super::{ConnectionArgs, KubeconfigArgs};
 
 const SPINNER_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -93,7 +93,7 @@ struct OpenSource {
 
 impl SourceArgs {
     /// Looks for a local cluster, unless a backup makes the store unnecessary.
-    fn connection(&self, connection: &ConnectionArgs, kubeconfig: Option<&Path>) -> Result<ConnectionArgs> {
+    fn connection(&self, connection: &ConnectionArgs, kubeconfig: &KubeconfigArgs) -> Result<ConnectionArgs> {
         if self.backup.is_some() {
             Ok(connection.clone())
         } else {

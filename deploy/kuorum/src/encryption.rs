@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
+use kuorum_ctl::KubeconfigArgs;
 use kuorum_ctl::cli::terminal::printable;
 use kuorum_encryption::config::ResourcePattern;
 use kuorum_encryption::{Difference, KeyFile, Keyring};
@@ -106,9 +107,8 @@ struct AdoptArgs {
 /// How the front-ends are asked for their keys.
 #[derive(Debug, Args)]
 struct FrontEnds {
-    /// Credentials that may list the Leases of kube-system. Defaults to $KUBECONFIG, or ~/.kube/config
-    #[arg(long, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    kubeconfig: KubeconfigArgs,
     /// How long to wait for the front-ends to load the file
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = kuorum_go_syntax::parse_duration)]
     timeout: Duration,
@@ -118,7 +118,7 @@ impl FrontEnds {
     /// Waits until no front-end has a `problem` with the keys of the file, and lists their addresses.
     fn confirm(self, file: &KeyFile, problem: fn(&Keyring, &Keyring) -> Option<String>) -> Result<String> {
         let wanted = file.keyring().clone();
-        let addresses = kuorum_ctl::wait_for_keys(self.kubeconfig, self.timeout, move |own| problem(own, &wanted))?;
+        let addresses = kuorum_ctl::wait_for_keys(&self.kubeconfig, self.timeout, move |own| problem(own, &wanted))?;
         Ok(printable(&addresses.join(", ")))
     }
 }

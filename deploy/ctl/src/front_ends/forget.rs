@@ -1,7 +1,6 @@
 //! `ctl forget-front-ends`: deletes the identity Leases of front-ends that will not return.
 
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use crate::api::ApiClient;
 use crate::cli::terminal::printable;
 use crate::cluster::print_json;
 use crate::confirmation::Confirmation;
-use crate::{ConnectionArgs, Output};
+use crate::{ConnectionArgs, KubeconfigArgs, Output};
 
 /// Stands for every port of a host.
 const ANY_PORT: u16 = 0;
@@ -34,9 +33,8 @@ pub(crate) struct ForgetArgs {
     /// Comma-separated names or addresses of all front-ends that exist, each with an optional port
     #[arg(long, value_name = "HOST", required = true)]
     except: Vec<List<ServerUrl>>,
-    /// Credentials for the API. Defaults to $KUBECONFIG, or ~/.kube/config
-    #[arg(long, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    kubeconfig: KubeconfigArgs,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -44,7 +42,7 @@ pub(crate) struct ForgetArgs {
 /// Runs `ctl forget-front-ends`.
 pub(crate) async fn run(args: ForgetArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
     // The client blocks, while this thread drives its connections.
-    let api = Arc::new(ApiClient::new(connection.kubeconfig(args.kubeconfig))?);
+    let api = Arc::new(ApiClient::new(&connection.kubeconfig(args.kubeconfig))?);
     let before = read_leases(&api).await?;
     let gone = select(Items::<&Lease>::of(&before[ITEMS]).iter().collect(), &List::concat(&args.except))?;
 

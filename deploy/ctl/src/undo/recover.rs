@@ -20,7 +20,7 @@ use crate::api::ApiClient;
 use crate::cli::terminal::printable;
 use crate::cluster::print_json;
 use crate::confirmation::Confirmation;
-use crate::{ConnectionArgs, Output};
+use crate::{ConnectionArgs, KubeconfigArgs, Output};
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -34,9 +34,8 @@ pub struct RecoverArgs {
     namespace: Option<String>,
     #[command(flatten)]
     moment: MomentArgs,
-    /// Credentials for the API. Defaults to $KUBECONFIG, or ~/.kube/config
-    #[arg(long, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    kubeconfig: KubeconfigArgs,
     /// Show the plan, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -87,8 +86,8 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
         ..
     } = args;
 
-    let connection = &args.source.connection(connection, args.kubeconfig.as_deref())?;
-    let api = ApiClient::new(connection.kubeconfig(args.kubeconfig))?;
+    let connection = &args.source.connection(connection, &args.kubeconfig)?;
+    let api = ApiClient::new(&connection.kubeconfig(args.kubeconfig))?;
     let is_from_store = args.source.backup.is_none();
     let source = args.source.open(connection, args.moment).await?;
     let is_cut_short = source.positioned.is_cut_short;
