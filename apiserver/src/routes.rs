@@ -49,6 +49,7 @@ pub fn router(admission: Arc<Chain>) -> Router {
         .route("/flagz", any(zpages::flagz))
         .route("/debug/cache/evict", any(debug::evict_caches))
         .route(debug::CLIENTS_PATH, any(debug::clients))
+        .route(kuorum_encryption::census::PATH, any(debug::count_by_key))
         .route("/debug/flags/v", any(debug::set_verbosity))
         .route("/debug/api_priority_and_fairness/{table}", any(debug::dump_fairness))
         .route("/debug/pprof/", any(debug::profile))

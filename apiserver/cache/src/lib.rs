@@ -20,7 +20,7 @@
 //! 2. One resource: `context`, `watch`, `resource`, `uncached`, `past_objects`, `bodies`, `read_through`, `unreadable`,
 //!    `eviction`, `compaction`, `replay`, `initial_events`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `pressure`, `growth`, `apply`, `backend`.
-//! 4. The gRPC backend, `remote`, and then `store` and `kubernetes_version`.
+//! 4. The gRPC backend, `remote`, and then `store`, `scan` and `kubernetes_version`.
 
 mod apply;
 pub mod backend;
@@ -54,6 +54,7 @@ mod replay;
 mod reserve;
 mod resource;
 mod resource_metrics;
+mod scan;
 mod shared_reads;
 mod slow_path;
 mod snapshot;
@@ -89,6 +90,7 @@ pub use read_through::Lookup;
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
 pub use reserve::{Limit, Occupant, Refusal, Room};
 pub use resource::{Resource, ResourceSpec, View};
+pub use scan::{ScanBatch, StoredValue};
 pub use slow_path::SlowPath;
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};
 pub use store::Store;

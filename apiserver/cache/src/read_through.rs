@@ -280,7 +280,7 @@ impl Resource {
 }
 
 /// Makes the compaction of what was the current revision a transient error, because a retry will use a later one.
-fn transient(error: SnapshotError) -> StoreError {
+pub(crate) fn transient(error: SnapshotError) -> StoreError {
     match error {
         SnapshotError::Store(error) => error,
         error => StoreError::Unavailable(error.to_string()),

@@ -26,6 +26,8 @@ pub struct Encryption {
     current: ArcSwap<Transformers>,
     /// Notified when values that failed to decrypt may have become decryptable.
     changed: watch::Sender<()>,
+    /// Counts the reloads that have dropped a key. Notified of every reload.
+    losses: watch::Sender<u64>,
 }
 
 impl Encryption {
@@ -44,6 +46,7 @@ impl Encryption {
             key_tags,
             current: ArcSwap::from_pointee(transformers),
             changed,
+            losses: watch::Sender::new(0),
         })
     }
 
@@ -77,13 +80,14 @@ impl Encryption {
         let config = Config::parse(text).map_err(ReloadError::invalid)?;
         let transformers = self.build_transformers(config).await.map_err(ReloadError::transient)?;
 
-        if let Some(Difference { resources, key }) = transformers.keyring.missing_key(&self.keyring()) {
-            // The caches hide the loss until the next start.
-            tracing::warn!(%resources, %key, "a key has left the file; values that still have it are now unreadable");
+        let lost = transformers.keyring.missing_key(&self.keyring());
+        if let Some(Difference { resources, key }) = &lost {
+            tracing::info!(%resources, %key, "a key has left the file; checking whether stored values need it");
         }
 
         self.current.store(Arc::new(transformers));
         self.changed.send_replace(());
+        self.losses.send_modify(|losses| *losses += u64::from(lost.is_some()));
         Ok(())
     }
 
@@ -98,6 +102,11 @@ impl Encryption {
     /// Returns a receiver that is notified when values that failed to decrypt may have become decryptable.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
+    }
+
+    /// Returns a receiver that is notified of each reload, with the number of those that have dropped a key.
+    pub fn losses(&self) -> watch::Receiver<u64> {
+        self.losses.subscribe()
     }
 
     /// Returns the result of the `kms-providers` check, or `None` if there is no KMS plugin and reloading is disabled.
@@ -128,6 +137,11 @@ impl Encryption {
         self.current.load().provider(prefix)
     }
 
+    /// Names the provider and key that a stored value states, if the resource has them.
+    pub(crate) fn provider_of(&self, prefix: &str, stored: &[u8]) -> Option<String> {
+        self.current.load().provider_of(prefix, stored)
+    }
+
     pub fn keyring(&self) -> Keyring {
         self.current.load().keyring.clone()
     }
@@ -139,6 +153,16 @@ impl Encryption {
             Some(Provider::Kms { kms, .. }) => kms.poll().await,
             _ => Ok(()),
         }
+    }
+
+    /// Adopts the current key of each KMS plugin that encrypts. One that fails keeps its key, and fails the health check.
+    pub async fn refresh_write_keys(&self) {
+        let current = self.current.load_full();
+        let writing = current.rules.iter().filter_map(|(_, providers)| match providers.first()? {
+            Provider::Kms { kms, .. } => Some(kms.poll()),
+            _ => None,
+        });
+        join_all(writing.collect::<Vec<_>>()).await;
     }
 
     pub fn is_stale(&self, prefix: &str, key_tag: KeyTag) -> bool {

@@ -1,5 +1,5 @@
-//! Edits an `EncryptionConfiguration`. Every edit ends in [`KeyFile::edited`], which loads the new text as a front-end
-//! does, and fails unless it can read all that the old one could.
+//! Edits an `EncryptionConfiguration`. Every edit loads the new text as a front-end does. Except for
+//! [`KeyFile::remove_key`], it fails unless that can read all that the old one could.
 
 mod format;
 #[cfg(test)]
@@ -30,6 +30,10 @@ pub enum EditError {
     NoDefaultRule,
     #[error("there is no key or provider named {0:?}: add it, and give the file to all front-ends first")]
     UnknownName(String),
+    #[error("there is no key or provider named {0:?}")]
+    NothingToRemove(String),
+    #[error("{0:?} is the first provider of a rule: rotate to another key, and re-encrypt")]
+    StillWrites(String),
     #[error("a rule has different keys named {0:?}: add a key with a new name")]
     AmbiguousName(String),
     #[error(
@@ -119,20 +123,26 @@ impl KeyFile {
     }
 
     /// Adds a random key that only decrypts, to the rules that list `resources`. Without any, these are the rules that
-    /// encrypt with a key of the file, and that of Secrets if it stores plaintext.
-    pub fn add_key(&self, name: &str, resources: &[ResourcePattern]) -> Result<Self, EditError> {
+    /// encrypt with a key of the file, and that of Secrets if it stores plaintext. Without an `algorithm`, it has that of
+    /// the key that it will replace.
+    pub fn add_key(
+        &self,
+        name: &str,
+        resources: &[ResourcePattern],
+        algorithm: Option<Algorithm>,
+    ) -> Result<Self, EditError> {
         let mut rules = self.rules.clone();
         let mut secrets: HashMap<Algorithm, [u8; 32]> = HashMap::new();
         for index in self.select_rules(resources)? {
             let entries = &mut rules[index].entries;
-            let algorithm = match entries.first() {
+            let algorithm = algorithm.unwrap_or(match entries.first() {
                 Some(Entry::Key { algorithm, .. }) => *algorithm,
                 _ => DEFAULT_ALGORITHM,
-            };
+            });
             let secret = secrets.entry(algorithm).or_insert_with(rand::random).to_vec();
             entries.push(Entry::Key { algorithm, name: name.to_owned(), secret });
         }
-        self.edited(rules)
+        self.edited(&rules)
     }
 
     /// Makes the key or provider of this name encrypt, in every rule that has it.
@@ -152,19 +162,38 @@ impl KeyFile {
             }
             entries.insert(0, chosen);
         }
-        self.edited(rules)
+        self.edited(&rules)
+    }
+
+    /// Removes the keys or the provider of this name from every rule. The caller must check that no value needs them.
+    ///
+    /// # Errors
+    /// If there is none, or one of them encrypts.
+    pub fn remove_key(&self, name: &str) -> Result<Self, EditError> {
+        if !self.has_name(name) {
+            return Err(EditError::NothingToRemove(name.to_owned()));
+        }
+
+        let mut rules = self.rules.clone();
+        for Rule { entries, .. } in &mut rules {
+            if entries.first().is_some_and(|first| first.name() == name) {
+                return Err(EditError::StillWrites(name.to_owned()));
+            }
+            entries.retain(|entry| entry.name() != name);
+        }
+        self.with_rules(&rules)
     }
 
     /// Adds what is needed to read all that `other` can read. Everything is written as before.
     pub fn adopt(&self, other: &Self) -> Result<Self, EditError> {
-        let mut merged = self.edited(self.rules.clone())?;
+        let mut merged = self.edited(&self.rules)?;
         for rule in &other.rules {
             let is_uncovered = |pattern: &&ResourcePattern| merged.keyring.applicable_rules(pattern).is_empty();
             let resources: Vec<_> = rule.resources.iter().filter(is_uncovered).cloned().collect();
             if !resources.is_empty() {
                 // The adopted keys need a rule. `identity` leads it, so that these resources are still written as plaintext.
                 let added = Rule { resources, entries: vec![Entry::Identity] };
-                merged = merged.edited([merged.rules.clone(), vec![added]].concat())?;
+                merged = merged.edited(&[merged.rules.clone(), vec![added]].concat())?;
             }
         }
 
@@ -180,7 +209,7 @@ impl KeyFile {
             }
         }
 
-        let merged = self.edited(rules)?;
+        let merged = self.edited(&rules)?;
         merged.check_reads_all_of(other)?;
         match merged.cbc_namesake() {
             Some(name) => Err(EditError::CbcNamesakes(name)),
@@ -250,16 +279,20 @@ impl KeyFile {
         Ok(selected)
     }
 
-    fn edited(&self, rules: Vec<Rule>) -> Result<Self, EditError> {
-        let edited = Self::parse(self.format.write(&rules).as_bytes()).map_err(|error| match error {
+    fn edited(&self, rules: &[Rule]) -> Result<Self, EditError> {
+        let edited = self.with_rules(rules)?;
+        edited.check_reads_all_of(self)?;
+        Ok(edited)
+    }
+
+    fn with_rules(&self, rules: &[Rule]) -> Result<Self, EditError> {
+        let edited = Self::parse(self.format.write(rules).as_bytes()).map_err(|error| match error {
             EditError::Config(error) => EditError::InvalidResult(error),
             other => other,
         })?;
         if edited.rules != rules {
             return Err(EditError::Incomplete);
         }
-
-        edited.check_reads_all_of(self)?;
         Ok(edited)
     }
 

@@ -90,6 +90,16 @@ impl Keyring {
         self.keys(resources).into_iter().next().unwrap_or_else(KeyId::identity)
     }
 
+    /// Whether any rule applies to these resources.
+    pub fn covers(&self, resources: &ResourcePattern) -> bool {
+        !self.applicable_rules(resources).is_empty()
+    }
+
+    /// Whether these resources have a key with the name `provider`, as in [`KeyId::provider`].
+    pub fn has_provider(&self, resources: &ResourcePattern, provider: &str) -> bool {
+        self.keys(resources).iter().any(|key| key.provider == provider)
+    }
+
     /// Finds a key with which `other` can read some resources, and this keyring cannot.
     pub fn missing_key(&self, other: &Self) -> Option<Difference> {
         [self.patterns(), other.patterns()].concat().into_iter().find_map(|resources| {

@@ -2,7 +2,8 @@
 //!
 //! - [`Encryption`]: the active configuration, with reloading and health checks.
 //! - [`config`]: `EncryptionConfiguration` v1.
-//! - [`KeyFile`]: edits of that file, which never drop a key.
+//! - [`KeyFile`]: edits of that file.
+//! - [`census`]: counts of the stored values by their keys.
 //! - [`kms`]: the KMS v2 provider.
 //! - [`Reencryptor`]: moves values to other keys when a cluster is imported or exported.
 //!
@@ -29,6 +30,7 @@ mod transformers;
 mod write_keys;
 
 // What front-ends, imports and commands use.
+pub mod census;
 mod encryption;
 mod key_file;
 mod reencryptor;

@@ -13,9 +13,9 @@ use tokio::runtime::Handle;
 
 use crate::config::{Config, ConfigError};
 use crate::error::TransformError;
+use crate::keyring::Keyring;
 use crate::kms::{DataKey, Envelope, Kms};
 use crate::transformers::{ENCRYPTED_PREFIX, Provider, Transformers};
-use crate::write_keys::WriteKeys;
 
 const KMS_V1_PREFIX: &[u8] = b"k8s:enc:kms:v1:";
 
@@ -69,10 +69,10 @@ impl Reencryptor {
         self.configured.as_ref()?.0.provider(prefix)
     }
 
-    pub fn write_keys(&self) -> WriteKeys {
+    pub fn keyring(&self) -> Keyring {
         self.configured
             .as_ref()
-            .map(|(transformers, _)| transformers.keyring.write_keys())
+            .map(|(transformers, _)| transformers.keyring.clone())
             .unwrap_or_default()
     }
 

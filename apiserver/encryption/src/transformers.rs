@@ -159,6 +159,15 @@ impl Transformers {
         self.providers(prefix)?.first()?.name()
     }
 
+    /// Names the provider and key whose prefix a value has. A key's name may contain a colon, so the value does not tell
+    /// where it ends.
+    pub fn provider_of(&self, prefix: &str, stored: &[u8]) -> Option<String> {
+        let providers = self.providers(prefix)?;
+        let prefixes = providers.iter().flat_map(Provider::value_prefixes);
+        let matching = prefixes.filter(|prefix| stored.starts_with(prefix.as_bytes()));
+        provider_name(matching.max_by_key(|prefix| prefix.len())?)
+    }
+
     /// Whether a value with this key tag would now be written with a different key.
     pub fn is_stale(&self, prefix: &str, key_tag: KeyTag) -> bool {
         let Some(providers) = self.providers(prefix) else { return false };
@@ -191,12 +200,19 @@ impl Transformers {
 impl Provider {
     /// Names the provider and the key that it encrypts with.
     pub(crate) fn name(&self) -> Option<String> {
-        let value_prefix = match self {
-            Provider::Identity => return Some(IDENTITY.to_owned()),
-            Provider::Keys { keys, .. } => &keys.first()?.prefix,
-            Provider::Kms { prefix, .. } => prefix,
-        };
-        Some(value_prefix.get(ENCRYPTED_PREFIX.len()..)?.strip_suffix(':')?.to_owned())
+        match self {
+            Provider::Identity => Some(IDENTITY.to_owned()),
+            _ => provider_name(self.value_prefixes().first()?),
+        }
+    }
+
+    /// Returns the prefix of the values of each key.
+    fn value_prefixes(&self) -> Vec<&str> {
+        match self {
+            Provider::Identity => Vec::new(),
+            Provider::Keys { keys, .. } => keys.iter().map(|key| key.prefix.as_str()).collect(),
+            Provider::Kms { prefix, .. } => vec![prefix],
+        }
     }
 
     /// Returns `None` if the value belongs to another provider.
@@ -227,6 +243,10 @@ impl Provider {
             }),
         }
     }
+}
+
+fn provider_name(value_prefix: &str) -> Option<String> {
+    Some(value_prefix.get(ENCRYPTED_PREFIX.len()..)?.strip_suffix(':')?.to_owned())
 }
 
 /// Returns the group and plural of a store prefix, or `None` for internal keys (`/registry/kuorum/…`).

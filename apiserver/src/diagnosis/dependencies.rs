@@ -3,6 +3,7 @@
 use kuorum_apiserver_state::app::{App, health};
 use kuorum_cache::Namespaces;
 use kuorum_diagnostics::problem_of;
+use kuorum_encryption::census::Count;
 use kuorum_platform::problems::{Kind, Problem, Severity};
 use kuorum_schema::request::{Cause, Dependency};
 
@@ -12,10 +13,18 @@ pub fn data(app: &App) -> Vec<Problem> {
     let resources = served.registry.stored().filter_map(|kind| app.resource(kind).ok());
     let unreadable = resources.filter_map(|resource| resource.check_all_readable(Namespaces::All).err());
     let unreadable = unreadable.map(|error| problem_of(&error.cause(), error).naming_clients());
+    let lacking = Vec::from_iter(app.diagnostics.lacking_keys.lock().iter().map(lacking_key));
 
     let no_leader = "no leader answers it, so it refuses writes and consistent reads";
     let store = (!app.store.available()).then(|| problem_of(&Cause::Store, no_leader));
-    store.into_iter().chain(unreadable).collect()
+    store.into_iter().chain(unreadable).chain(lacking).collect()
+}
+
+/// The cache may still serve these objects, but the next start of this front-end would lose them.
+fn lacking_key(count: &Count) -> Problem {
+    let plural = count.resource.split('.').next().unwrap_or_default();
+    let error = format!("{count}, which its encryption configuration cannot read");
+    problem_of(&Cause::Unreadable(plural.to_owned()), error)
 }
 
 /// Returns what counts only if it lasts, because it is normal during a start or a rollout.

@@ -1,12 +1,16 @@
 //! The `/debug` endpoints.
 
 use axum::extract::Path;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use http::{Method, StatusCode};
 use kuorum_apiserver_http::body::Payload;
 use kuorum_apiserver_http::response::{HandlerResponse, respond};
 use kuorum_apiserver_http::status::ApiError;
+use kuorum_apiserver_state::census;
 use kuorum_apiserver_state::context::Request;
+use kuorum_apiserver_state::objects::store_error;
 use kuorum_diagnostics::{Dimension, Window};
+use kuorum_encryption::census::Page;
 use kuorum_platform::profile::{self, Profile};
 
 use crate::diagnosis;
@@ -24,6 +28,24 @@ pub async fn clients(request: Request) -> Result<HandlerResponse, ApiError> {
     let render = move || diagnosis::overview(&app, &members).to_json(Window::Minute, Dimension::Cpu, usize::MAX);
     let overview = tokio::task::spawn_blocking(render).await.map_err(ApiError::internal)?;
     Ok(HandlerResponse(respond::with_bytes(StatusCode::OK, overview.to_string(), "application/json")))
+}
+
+/// `GET /debug/encryption`: counts the stored values by their keys, for commands that have no certificate of the store.
+pub async fn count_by_key(request: Request) -> Result<HandlerResponse, ApiError> {
+    if request.parts().method != Method::GET {
+        return Ok(HandlerResponse(respond::text(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed\n")));
+    }
+
+    let from = BASE64_URL_SAFE_NO_PAD.decode(request.query().get("continue").unwrap_or_default());
+    let from = from.map_err(|_| ApiError::bad_request("continue is not the token of a page"))?;
+    let (census, next) = census::page(&request.app, from.into()).await.map_err(store_error)?;
+
+    let page = Page {
+        census,
+        next: next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
+    };
+    let body = serde_json::to_string(&page).map_err(ApiError::internal)?;
+    Ok(HandlerResponse(respond::with_bytes(StatusCode::OK, body, "application/json")))
 }
 
 /// Dumps a priority and fairness table. Responds with 404 if the feature is disabled.

@@ -6,7 +6,7 @@ use kuorum_apiserver_access::auth::client_cas;
 use kuorum_apiserver_access::auth::setup::run_reload_loop;
 use kuorum_apiserver_access::tls::Certificates;
 use kuorum_apiserver_state::app::background::Background;
-use kuorum_apiserver_state::encryption;
+use kuorum_apiserver_state::{census, encryption};
 use kuorum_auth::authn::service_account::Issuer;
 use kuorum_encryption::Encryption;
 
@@ -34,6 +34,9 @@ pub fn watch_files(tasks: &Background, certificates: Arc<Certificates>) {
         tasks.spawn_blocking("encryption-keys", keys, Encryption::run);
         tasks
             .spawn_supervised("unreadable-values", keys, move |keys| encryption::retry_unreadable(keys, store.clone()));
+
+        let app = app.clone();
+        tasks.spawn_supervised("lacking-keys", keys, move |keys| census::watch_lacking_keys(app.clone(), keys));
     }
 
     tasks.spawn_blocking("authentication-config", app, |app| async move {

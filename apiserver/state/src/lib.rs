@@ -22,6 +22,7 @@ pub mod permission;
 
 // Reading, storing and rendering objects
 pub mod backends;
+pub mod census;
 pub mod conversion;
 pub mod custom;
 pub mod objects;

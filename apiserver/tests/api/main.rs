@@ -21,6 +21,7 @@ mod basics;
 mod beta_versions;
 mod built_in_controllers;
 mod cel_rules;
+mod census;
 mod charges;
 mod concurrency;
 mod conditional_fields;

@@ -27,7 +27,7 @@ async fn start() -> Server {
     server
 }
 
-async fn commit(server: &Server, txn: Txn) -> u64 {
+pub async fn commit(server: &Server, txn: Txn) -> u64 {
     match server
         .store
         .commit(txn, Instant::now() + Duration::from_secs(60))

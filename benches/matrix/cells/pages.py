@@ -24,7 +24,7 @@ EXAMPLES = {
     "/ui/{file}": ["/ui/state", "/ui/usage"],
 }
 # The router names these by constants.
-UNLISTED = ["/debug/clients", "/openid/v1/jwks"]
+UNLISTED = ["/debug/clients", "/debug/encryption", "/openid/v1/jwks"]
 NOT_FOR_GET = ["/debug/cache/evict", "/debug/flags/v", "/openapi/v3/"]
 
 

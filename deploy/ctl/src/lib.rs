@@ -2,6 +2,7 @@
 
 mod api;
 mod backup;
+pub mod census;
 pub mod cli;
 mod client;
 mod cluster;
@@ -36,7 +37,7 @@ use kuorum_storage::config::parse_member_name;
 
 use self::client::{Client, Targets};
 use self::connection::ConnectionArgs;
-pub use self::front_ends::wait_for_keys;
+pub use self::front_ends::{Confirmed, Mismatch, wait_for_keys};
 pub use self::kubeconfig::KubeconfigArgs;
 pub use self::local::{COPY_DIRECTORY, STORE_SOCKET};
 pub use self::snapshot::MomentArgs;
@@ -134,9 +135,9 @@ enum CtlCommand {
     Recover(undo::recover::RecoverArgs),
     /// Rewrite all encrypted objects with the current key, after a key rotation
     ///
-    /// The command creates a StorageVersionMigration for each resource, and shows its progress. It succeeds only if the
-    /// objects were written with the first key in the file, and every front-end writes with that key. After an
-    /// interruption, run the command again.
+    /// The command creates a StorageVersionMigration for each resource, and shows its progress. It then counts the
+    /// stored values by their keys, and succeeds only if all have the first key in the file, and every front-end writes
+    /// with that key. After an interruption, run the command again.
     Reencrypt(reencrypt::ReencryptArgs),
     /// Delete the Leases of front-ends that are gone for good, such as those of a lost machine
     ///

@@ -1,9 +1,10 @@
-//! `ctl reencrypt`: has the cluster rewrite every encrypted resource with its current key, and checks which key it
-//! used.
+//! `ctl reencrypt`: has the cluster rewrite every encrypted resource with its current key, and checks in the store
+//! that no value has another.
 
 mod discovery;
 mod front_ends;
 mod migration;
+mod report;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,12 +13,12 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use kuorum_encryption::Reencryptor;
 use kuorum_kinds::builtin::storagemigration_v1::messages::Succeeded;
-use serde_json::{Value, json};
 
 use self::discovery::StoredResource;
 use self::migration::Migrator;
+use self::report::Migrated;
 use super::api::ApiClient;
-use super::cluster::print_json;
+use super::census;
 use super::{ConnectionArgs, KubeconfigArgs, Output, parse_duration};
 use crate::cli::terminal::printable;
 
@@ -62,16 +63,21 @@ pub(super) async fn run(args: ReencryptArgs, connection: &ConnectionArgs, out: O
         let resources = discovery::stored_resources(&api, &args.resources)?;
         let migrator = Migrator::new(&api, &resources, args.start_timeout, args.progress_timeout)?;
         let targets = select(resources, &keys, &args.resources)?;
-        let write_keys = keys.write_keys();
-        let check_front_ends = || match args.skip_front_end_check {
-            true => Ok(()),
-            false => front_ends::check(&api, &write_keys, &targets),
-        };
-        check_front_ends()?;
-        reencrypt_all(&migrator, &targets, out)?;
+        let keyring = keys.keyring();
+        let write_keys = keyring.write_keys();
+        if !args.skip_front_end_check {
+            front_ends::check(&api, &write_keys, &targets)?;
+        }
+
+        // A failed migration does not end the command, so that one run shows all obstacles.
+        let migrated: Result<Vec<Migrated>> = targets.iter().map(|target| reencrypt(&migrator, target)).collect();
+        report::print(migrated?, &args.resources, &census::fetch(&api)?, &keyring, out)?;
 
         // A front-end may have started with the old file meanwhile.
-        check_front_ends()
+        if !args.skip_front_end_check {
+            front_ends::check(&api, &write_keys, &targets)?.warn_of_stopped();
+        }
+        Ok(())
     };
     tokio::task::spawn_blocking(work).await?
 }
@@ -84,64 +90,34 @@ fn select(resources: Vec<StoredResource>, keys: &Reencryptor, names: &[String]) 
         .iter()
         .find(|name| targets.iter().all(|target| target.resource.name() != **name))
     {
-        bail!("{name} is not a stored resource that the encryption configuration covers");
+        bail!("{name} is not a stored resource that the encryption configuration covers, or is not served");
     }
 
     targets.retain(|target| names.is_empty() || names.contains(&target.resource.name()));
-    ensure!(!targets.is_empty(), "the encryption configuration covers no resource that the cluster serves");
     Ok(targets)
 }
 
-/// Continues after a resource whose migration has failed, so that one run shows all obstacles.
-fn reencrypt_all(migrator: &Migrator<'_>, targets: &[Target], out: Output) -> Result<()> {
-    let mut rows = Vec::new();
-    let mut failed = 0;
-    for target in targets {
-        let name = target.resource.name();
-        let provider = &target.provider;
-        let outcome = reencrypt(migrator, target)?;
-        failed += usize::from(outcome.is_err());
-
-        match (out, outcome) {
-            (Output::Table, Ok(objects)) => println!("{name}: {objects} objects are stored with {provider}"),
-            (Output::Table, Err(error)) => println!("{name}: failed: {}", printable(&error)),
-            (Output::Json, Ok(objects)) => {
-                rows.push(json!({"resource": name, "provider": provider, "objects": objects}))
-            }
-            (Output::Json, Err(error)) => rows.push(json!({"resource": name, "provider": provider, "error": error})),
-        }
-    }
-
-    if out == Output::Json {
-        print_json(&json!({"resources": Value::Array(rows)}));
-    }
-
-    ensure!(
-        failed == 0,
-        "{failed} resources were not re-encrypted. Keep the old key, remove the cause, and run this again"
-    );
-    Ok(())
-}
-
-/// Returns the number of objects, or why the migration has failed. The outer error would hit other resources too.
-fn reencrypt(migrator: &Migrator<'_>, Target { resource, provider }: &Target) -> Result<Result<usize, String>> {
+/// Runs the migration of a resource. An error would hit other resources too.
+fn reencrypt(migrator: &Migrator<'_>, Target { resource, provider }: &Target) -> Result<Migrated> {
+    let ended = |failure| Ok(Migrated { resource: resource.name(), failure });
     let mut attempt = 1;
     loop {
         let message = match migrator.migrate(resource)? {
             Ok(message) => message,
-            Err(failure) => return Ok(Err(failure)),
+            Err(failure) => return ended(Some(failure)),
         };
+        // kube-controller-manager's migrator does not say which key was used. The census will.
         let Some(succeeded) = Succeeded::parse(&message) else {
-            return Ok(Err("another migrator than kuorum's has rewritten the objects, with an unknown key".to_owned()));
+            return ended(None);
         };
         if succeeded.provider == provider.as_str() {
-            return Ok(Ok(succeeded.total));
+            return ended(None);
         }
 
         ensure!(
             attempt < ATTEMPTS,
-            "the front-end stores {} with {}, but the file says {provider}. Keep the old key, give every front-end \
-             this file, and run this again",
+            "the front-end stores {} with {}, but the file says {provider}. `kuorum encryption verify` tells \
+             which of them is out of date",
             resource.name(),
             printable(succeeded.provider)
         );

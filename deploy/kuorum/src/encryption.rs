@@ -1,19 +1,22 @@
-//! `kuorum encryption`: creates an EncryptionConfiguration, and adds, adopts and rotates its keys.
+//! `kuorum encryption`: creates an EncryptionConfiguration, and adds, adopts, rotates and removes its keys.
 //!
 //! Each command changes the file at most once, so that the operator can distribute it in between, by any means.
 
+mod checks;
 mod file;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use clap::{Args, Subcommand};
-use kuorum_ctl::KubeconfigArgs;
+use clap::{Args, Subcommand, ValueEnum};
 use kuorum_ctl::cli::terminal::printable;
-use kuorum_encryption::config::ResourcePattern;
-use kuorum_encryption::{Difference, KeyFile, Keyring};
+use kuorum_ctl::{Confirmed, KubeconfigArgs, Mismatch, census};
+use kuorum_encryption::census::{State, resource_name};
+use kuorum_encryption::config::{Algorithm, ResourcePattern};
+use kuorum_encryption::{KeyFile, Keyring};
 use kuorum_kinds::registry::Registry;
+use kuorum_platform::shell;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
@@ -39,8 +42,15 @@ enum EncryptionCommand {
     /// Give the file to all front-ends afterwards, and then run `verify`. Earlier keys stay in the file. Repeating the
     /// command changes nothing.
     Rotate(RotateArgs),
-    /// Wait until all running front-ends confirm that they read and write as the file says
+    /// Check that all running front-ends read and write as the file says, and count the stored values by their keys
+    ///
+    /// The command waits for the front-ends to load the file. It fails if a stored value cannot be read, and warns of
+    /// each listed resource that the cluster does not have.
     Verify(VerifyArgs),
+    /// Remove a key that no stored value needs, and with which no front-end writes
+    ///
+    /// The previous file is kept in the directory `replaced` beside it, for the backups that need the key.
+    RemoveKey(RemoveKeyArgs),
     /// Add the keys of a saved file, so that its cluster's backups can be read
     ///
     /// The adopted keys only decrypt. A file that does not exist yet becomes a copy of the saved one.
@@ -68,6 +78,40 @@ struct AddKeyArgs {
     /// key of the file, and that of Secrets if it stores plaintext
     #[arg(long, value_name = "RESOURCE", value_delimiter = ',', value_parser = parse_resource)]
     resources: Vec<ResourcePattern>,
+    /// Algorithm of the key. Defaults to that of the key that encrypts now, or else secretbox
+    #[arg(long, value_enum)]
+    algorithm: Option<AlgorithmArg>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum AlgorithmArg {
+    /// XSalsa20 and Poly1305, without a practical limit of writes per key
+    Secretbox,
+    /// AES-GCM, whose keys last for a limited number of writes
+    Aesgcm,
+    /// AES-CBC, which does not detect a changed value
+    Aescbc,
+}
+
+impl From<AlgorithmArg> for Algorithm {
+    fn from(algorithm: AlgorithmArg) -> Self {
+        match algorithm {
+            AlgorithmArg::Secretbox => Self::Secretbox,
+            AlgorithmArg::Aesgcm => Self::AesGcm,
+            AlgorithmArg::Aescbc => Self::AesCbc,
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+struct RemoveKeyArgs {
+    /// The EncryptionConfiguration to change
+    file: PathBuf,
+    /// Name of a key or a KMS provider in the file, or `identity`
+    #[arg(long, value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    front_ends: FrontEnds,
 }
 
 #[derive(Debug, Args)]
@@ -99,7 +143,8 @@ struct AdoptArgs {
     /// The saved EncryptionConfiguration, which is only read
     #[arg(long, value_name = "FILE")]
     from: PathBuf,
-    /// If the file has no keys yet, also encrypt as the saved one does. All front-ends must then get the file at once
+    /// If the file has no keys yet, also encrypt as the saved one does. A front-end that lacks the file then takes no
+    /// traffic while another can read more
     #[arg(long)]
     encrypt: bool,
 }
@@ -115,11 +160,10 @@ struct FrontEnds {
 }
 
 impl FrontEnds {
-    /// Waits until no front-end has a `problem` with the keys of the file, and lists their addresses.
-    fn confirm(self, file: &KeyFile, problem: fn(&Keyring, &Keyring) -> Option<String>) -> Result<String> {
+    /// Waits until no running front-end has a `mismatch` with the keys of the file.
+    fn confirm(&self, file: &KeyFile, mismatch: fn(&Keyring, &Keyring) -> Option<Mismatch>) -> Result<Confirmed> {
         let wanted = file.keyring().clone();
-        let addresses = kuorum_ctl::wait_for_keys(&self.kubeconfig, self.timeout, move |own| problem(own, &wanted))?;
-        Ok(printable(&addresses.join(", ")))
+        kuorum_ctl::wait_for_keys(&self.kubeconfig, self.timeout, move |own| mismatch(own, &wanted))
     }
 }
 
@@ -130,14 +174,19 @@ fn parse_resource(text: &str) -> Result<ResourcePattern, String> {
         return Err("expected a resource such as secrets, deployments.apps or *.*".to_owned());
     }
 
-    // A misspelt resource would leave the one that was meant unencrypted. Only those of the core group are all known.
-    if !text.contains(['.', '*']) {
+    // A misspelt resource would leave the one that was meant unencrypted. The group of a CRD has a dot, so all
+    // resources of the other groups are known without a cluster.
+    let pattern = ResourcePattern::parse(text);
+    if !pattern.group.contains('.') {
         let registry = Registry::builtin().map_err(|error| error.to_string())?;
-        if registry.known_resource("", "v1", text).is_none() {
-            return Err("expected the plural of a core resource, such as secrets, or RESOURCE.GROUP".to_owned());
+        let known = registry
+            .all_built_in_stored()
+            .filter_map(|kind| resource_name(&kind.storage_prefix));
+        if let Some(unmatched) = census::unmatched(&[&pattern], &known.collect()).pop() {
+            return Err(unmatched.to_string());
         }
     }
-    Ok(ResourcePattern::parse(text))
+    Ok(pattern)
 }
 
 /// The name becomes part of every stored value, where a colon ends it.
@@ -156,6 +205,7 @@ pub fn run(args: EncryptionArgs) -> Result<()> {
         EncryptionCommand::AddKey(args) => add_key(args),
         EncryptionCommand::Rotate(args) => rotate(args),
         EncryptionCommand::Verify(args) => verify(args),
+        EncryptionCommand::RemoveKey(args) => remove_key(&args),
         EncryptionCommand::Adopt(args) => adopt(&args),
     }
 }
@@ -166,14 +216,15 @@ fn init(InitArgs { file, resources }: InitArgs) -> Result<()> {
     Ok(())
 }
 
-fn add_key(AddKeyArgs { file, name, resources }: AddKeyArgs) -> Result<()> {
+fn add_key(AddKeyArgs { file, name, resources, algorithm }: AddKeyArgs) -> Result<()> {
     let _lock = lock(&file)?;
     let loaded = load(&file)?;
     let name = name.map_or_else(|| unused_name(&loaded.keys), Ok)?;
 
     // Otherwise a second rotation under the same name would seem to succeed.
     ensure!(!loaded.keys.has_name(&name), "{} has a key named {name} already: choose another name", file.display());
-    loaded.replace(&loaded.keys.add_key(&name, &resources).with_context(|| unchanged(&file))?)?;
+    let added = loaded.keys.add_key(&name, &resources, algorithm.map(Algorithm::from));
+    loaded.replace(&added.with_context(|| unchanged(&file))?)?;
     println!("{name}");
     Ok(())
 }
@@ -195,8 +246,9 @@ fn rotate(RotateArgs { file, to, skip_front_end_check, front_ends }: RotateArgs)
     let rotated = loaded.keys.rotate_to(&to).with_context(|| unchanged(&file))?;
 
     if !skip_front_end_check {
-        let addresses = front_ends.confirm(&rotated, read_problem).with_context(|| unchanged(&file))?;
-        println!("These front-ends can read with {to}: {addresses}.");
+        let confirmed = front_ends.confirm(&rotated, checks::reads).with_context(|| unchanged(&file))?;
+        println!("These front-ends can read with {to}: {}.", addresses(&confirmed));
+        confirmed.warn_of_stopped();
     }
     loaded.replace(&rotated)?;
     println!("Front-ends that load {} will store {}.", file.display(), write_keys(&rotated));
@@ -205,9 +257,51 @@ fn rotate(RotateArgs { file, to, skip_front_end_check, front_ends }: RotateArgs)
 
 fn verify(VerifyArgs { file, front_ends }: VerifyArgs) -> Result<()> {
     let Loaded { keys, .. } = load(&file)?;
-    let addresses =
-        front_ends.confirm(&keys, |own, wanted| read_problem(own, wanted).or(write_problem(own, wanted)))?;
-    println!("These front-ends store {}: {addresses}.", write_keys(&keys));
+    let keyring = keys.keyring();
+    let confirmed = front_ends.confirm(&keys, checks::reads_and_writes)?;
+    let stored = census::take(&front_ends.kubeconfig)?;
+
+    let unmatched = census::unmatched(&keyring.patterns(), &stored.resources);
+    let mut matched = keyring.patterns();
+    matched.retain(|pattern| unmatched.iter().all(|other| other.pattern != **pattern));
+    if matched.is_empty() {
+        println!("These front-ends have the keys of the file: {}.", addresses(&confirmed));
+    } else {
+        println!("These front-ends store {}: {}.", describe_keys(keyring, &matched), addresses(&confirmed));
+    }
+
+    for count in &stored.counts {
+        if count.state != State::Current || keyring.covers(&ResourcePattern::parse(&count.resource)) {
+            println!("{}: {}", printable(&count.resource), census::describe(count, keyring));
+        }
+    }
+    for name in &unmatched {
+        eprintln!("warning: {name}");
+    }
+    confirmed.warn_of_stopped();
+    checks::all_readable(&stored)
+}
+
+fn remove_key(RemoveKeyArgs { file, name, front_ends }: &RemoveKeyArgs) -> Result<()> {
+    let _lock = lock(file)?;
+    let loaded = load(file)?;
+    let check = || -> Result<KeyFile> {
+        let reduced = loaded.keys.remove_key(name)?;
+        // The count holds only if no front-end adds a value with that key afterwards, not even one that starts again.
+        front_ends.confirm(&loaded.keys, checks::has_loaded)?.check_stopped()?;
+        checks::none_needs_another_key(&census::take(&front_ends.kubeconfig)?, reduced.keyring())?;
+        Ok(reduced)
+    };
+    let reduced = check().with_context(|| unchanged(file))?;
+
+    let copy = loaded.keep_copy()?;
+    loaded.replace(&reduced)?;
+    let adopt =
+        shell::command(&["kuorum", "encryption", "adopt", &file.to_string_lossy(), "--from", &copy.to_string_lossy()]);
+    println!(
+        "Removed {}, which no stored value needs. For an earlier backup, `{adopt}` brings it back.",
+        printable(name)
+    );
     Ok(())
 }
 
@@ -233,25 +327,20 @@ fn adopt(AdoptArgs { file, from, encrypt }: &AdoptArgs) -> Result<()> {
     Ok(())
 }
 
-/// Describes a key that only one of a front-end and the file has.
-fn read_problem(own: &Keyring, wanted: &Keyring) -> Option<String> {
-    // This comes first, because giving the file to that front-end would lose the key.
-    if let Some(Difference { resources, key }) = wanted.missing_key(own) {
-        return Some(format!("reads {resources} with {key}, which this file lacks"));
-    }
-    let Difference { resources, key } = own.missing_key(wanted)?;
-    Some(format!("cannot read {resources} with {key}"))
-}
-
-fn write_problem(own: &Keyring, wanted: &Keyring) -> Option<String> {
-    let Difference { resources, key } = own.other_write_key(wanted)?;
-    Some(format!("still stores {resources} with {key}"))
+fn addresses(confirmed: &Confirmed) -> String {
+    printable(&confirmed.running.join(", "))
 }
 
 fn write_keys(file: &KeyFile) -> String {
-    let keyring = file.keyring();
-    let describe = |resources: &ResourcePattern| format!("{resources} with {}", keyring.write_key(resources));
-    let descriptions: Vec<String> = keyring.patterns().into_iter().map(describe).collect();
+    describe_keys(file.keyring(), &file.keyring().patterns())
+}
+
+fn describe_keys(keyring: &Keyring, patterns: &[&ResourcePattern]) -> String {
+    let describe = |resources: &&ResourcePattern| match keyring.write_key(resources).provider.as_str() {
+        kuorum_encryption::IDENTITY => format!("{resources} unencrypted"),
+        provider => format!("{resources} with {provider}"),
+    };
+    let descriptions: Vec<String> = patterns.iter().map(describe).collect();
     printable(&descriptions.join(", "))
 }
 

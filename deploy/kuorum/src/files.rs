@@ -10,10 +10,11 @@ pub use kuorum_platform::files::create_private_dir;
 use kuorum_platform::files::{AtomicFile, MODE_SECRET};
 
 /// Copies a file that is about to be replaced into `dir`, with a number after its name, and tells the user.
-pub fn keep_copy(path: &Path, dir: &Path) -> Result<()> {
+/// Returns the copy.
+pub fn keep_copy(path: &Path, dir: &Path) -> Result<PathBuf> {
     let copy = numbered_copy(path, dir).with_context(|| format!("copy {} to {}", path.display(), dir.display()))?;
     eprintln!("kept the previous {} as {}", path.display(), copy.display());
-    Ok(())
+    Ok(copy)
 }
 
 /// Returns the copy, which may be from an earlier call.

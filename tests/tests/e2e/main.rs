@@ -25,4 +25,5 @@ mod revocation;
 mod snapshot_copy;
 mod startup;
 mod status_page;
+mod stored_keys;
 mod trust;

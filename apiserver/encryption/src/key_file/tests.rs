@@ -43,10 +43,28 @@ fn error(result: Result<KeyFile, EditError>) -> String {
 }
 
 #[test]
+fn a_new_key_can_have_another_algorithm() {
+    let before = file(&[("secrets", &[&key("aescbc", "old", A)])]);
+    let added = before.add_key("new", &[], Some(Algorithm::Secretbox)).unwrap();
+    assert_eq!(summary(&added), ["secrets aescbc:v1:old secretbox:v1:new"]);
+}
+
+#[test]
+fn only_a_key_that_encrypts_in_no_rule_is_removed() {
+    let [old, new] = [key("aescbc", "old", A), key("secretbox", "new", B)];
+    let before = file(&[("secrets", &[&new, &old, "{identity: {}}"]), ("configmaps", &[VAULT, &new, &old])]);
+    let removed = before.remove_key("old").unwrap().remove_key("identity").unwrap();
+    assert_eq!(summary(&removed), ["secrets secretbox:v1:new", "configmaps kms:v2:vault secretbox:v1:new"]);
+
+    assert!(error(before.remove_key("new")).contains("is the first provider of a rule"));
+    assert!(error(removed.remove_key("old")).contains("there is no key or provider"));
+}
+
+#[test]
 fn a_rotation_keeps_algorithms_exemptions_and_kms_rules() {
     let old = key("aesgcm", "old", A);
     let before = file(&[("events", &["identity: {}"]), ("secrets", &[VAULT]), ("'*.*'", &[&old])]);
-    let added = before.add_key("new", &[]).unwrap();
+    let added = before.add_key("new", &[], None).unwrap();
     assert_eq!(summary(&added), ["events identity", "secrets kms:v2:vault", "*.* aesgcm:v1:old aesgcm:v1:new"]);
 
     let rotated = added.rotate_to("new").unwrap();
@@ -54,15 +72,15 @@ fn a_rotation_keeps_algorithms_exemptions_and_kms_rules() {
     assert_eq!(rotated.rotate_to("new").unwrap().text(), rotated.text());
     assert!(rotated.text().contains(r#""timeout":"5s""#));
 
-    let chosen = before.add_key("new", &[ResourcePattern::parse("secrets")]).unwrap();
+    let chosen = before.add_key("new", &[ResourcePattern::parse("secrets")], None).unwrap();
     assert_eq!(summary(&chosen)[1..], ["secrets kms:v2:vault secretbox:v1:new", "*.* aesgcm:v1:old"]);
 }
 
 #[test]
 fn impossible_edits_name_their_cause() {
     let kms = file(&[("secrets", &[VAULT])]);
-    assert!(error(kms.add_key("new", &[])).ends_with("name the --resources"));
-    assert!(error(kms.add_key("new", &[ResourcePattern::parse("pods")])).starts_with("no rule lists pods"));
+    assert!(error(kms.add_key("new", &[], None)).ends_with("name the --resources"));
+    assert!(error(kms.add_key("new", &[ResourcePattern::parse("pods")], None)).starts_with("no rule lists pods"));
     assert!(error(kms.rotate_to("new")).starts_with(r#"there is no key or provider named "new""#));
 
     let namesake = file(&[("secrets", &[&VAULT.replace("kms.sock", "other.sock")])]);
@@ -207,7 +225,7 @@ fn no_sequence_of_edits_drops_a_key() {
                 assert_eq!(after.adopt(&saved).unwrap().text(), after.text());
                 after
             } else {
-                before.add_key(&name, &[before.rules[0].resources[0].clone()]).unwrap()
+                before.add_key(&name, &[before.rules[0].resources[0].clone()], None).unwrap()
             };
             assert_eq!(after.keyring.other_write_key(&before.keyring), None);
 

@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 
 use kuorum_diagnostics::{Accounts, ProblemCounts, SlowCalls};
+use kuorum_encryption::census::Count;
 use kuorum_platform::problems::ProblemLog;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -15,6 +16,8 @@ pub struct Diagnostics {
     pub problems: Mutex<ProblemLog>,
     /// What the last scrape has counted, and when.
     pub problem_counts: tokio::sync::Mutex<Option<(Instant, ProblemCounts)>>,
+    /// The stored values that the encryption keys cannot read, although no cache may have noticed.
+    pub lacking_keys: Mutex<Vec<Count>>,
     /// Set once the port is known.
     pub identity: OnceLock<FrontEndIdentity>,
 }

@@ -46,6 +46,11 @@ pub fn create(path: &Path, text: &[u8]) -> Result<()> {
 }
 
 impl Loaded {
+    /// Keeps the file as it is now, and returns the copy.
+    pub fn keep_copy(&self) -> Result<PathBuf> {
+        keep_copy(&self.path, &replaced_dir(&self.path))
+    }
+
     /// Writes `edited` in place of the file, unless that has the same effect.
     pub fn replace(&self, edited: &KeyFile) -> Result<()> {
         let path = &self.path;
@@ -58,7 +63,7 @@ impl Loaded {
         ensure!(read_bounded(path)? == self.text, "{} has changed meanwhile: run this again", path.display());
         // Comments are lost, and one may hold a retired key.
         if self.text != own_text.as_bytes() {
-            keep_copy(path, &replaced_dir(path))?;
+            self.keep_copy()?;
         }
         kuorum_platform::files::replace(path, edited.text().as_bytes(), MODE_SECRET)
             .with_context(|| format!("write {}", path.display()))

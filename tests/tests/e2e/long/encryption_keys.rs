@@ -46,7 +46,7 @@ fn a_key_encrypts_only_once_every_front_end_can_read_with_it() -> Result<()> {
     create_secret(operator.kubectl(), "kept")?;
 
     let [init] = runbook::steps(PAGE, "Turning encryption on")?;
-    let [add, rotate, finish] = runbook::steps(PAGE, "Rotating a key")?;
+    let [add, rotate, finish, remove] = runbook::steps(PAGE, "Rotating a key")?;
     let mut output = operator.run(&init, "")? + &operator.run(&add, "")?;
     let added = fs::read_to_string(&file)?;
     expect_failure(&operator, &init[0], "exists")?;
@@ -58,6 +58,11 @@ fn a_key_encrypts_only_once_every_front_end_can_read_with_it() -> Result<()> {
 
     give_to(&second)?;
     output += &(operator.run(&rotate, "")? + &operator.run(&rotate, "")?);
+    expect_failure(
+        &operator,
+        "kuorum encryption remove-key encryption.yaml --name identity --timeout=0s",
+        "still stores",
+    )?;
     give_to(&first)?;
     expect_failure(&operator, &format!("{} --timeout=1s", finish[0]), "still stores secrets with identity")?;
 
@@ -70,6 +75,10 @@ fn a_key_encrypts_only_once_every_front_end_can_read_with_it() -> Result<()> {
         .and_then(|rest| rest.get(..16))
         .context("a secret")?;
     ensure!(!output.contains(secret), "a command has printed the key");
+
+    // This rotation is the first, so the previous provider is `identity`.
+    operator.shell(&remove[0].replace("key1", "identity"), "")?;
+    ensure!(!fs::read_to_string(&file)?.contains("identity"));
 
     // Giving out a stale copy would lose the key.
     let elsewhere = tempfile::tempdir()?;
