@@ -34,6 +34,31 @@ echo '# client-key: /etc/kuorum/pki/admin.key' >>apiserver.yaml
 chmod 600 *.yaml
 chown -R kuorum . /srv/keys
 """
+RELEASE_0_7 = "6d34c101"
+# Keys and secrets in each place that the manual of 0.7.0 allows, as root has copied them there.
+PLACES_OF_0_7 = r"""
+cd /etc/kuorum
+umask 077
+kuorum pki init --dir pki --member solo
+kuorum pki front-end shop --dir pki --etcd-prefix /registry
+mkdir /srv/keys pki/own /etc/systemd/system/kuorum-apiserver.service.d
+mv pki/store/store-3.key /srv/keys/peer.pem
+sed -i 's|/etc/kuorum/pki/store/store-3.key|/srv/keys/peer.pem|' storage-store-3.yaml
+cp pki/apiserver.crt pki/own/serving.crt; cp pki/apiserver.key pki/own/serving.pem
+printf '%s\n' 'secure-port: 6444' "tls-cert-file: $PWD/pki/own/serving.crt" "tls-private-key-file: $PWD/pki/own/serving.pem" >standalone-solo.yaml
+printf '%s\n' '[Service]' "Environment=KUORUM_STORAGE_CERTFILE=$PWD/pki/store/front-end-shop.crt" \
+    "Environment=KUORUM_STORAGE_KEYFILE=$PWD/pki/store/front-end-shop.key" >/etc/systemd/system/kuorum-apiserver.service.d/keys.conf
+systemctl daemon-reload
+
+cp pki/admin.crt pki/own/webhook.crt; cp pki/admin.key pki/own/webhook.key
+install -o kuorum -m 0600 /dev/stdin webhook.yaml <<END
+{current-context: a, contexts: [{name: a, context: {cluster: a, user: a}}], clusters: [{name: a, cluster: {server: "https://127.0.0.1:1"}}],
+ users: [{name: a, user: {client-certificate: $PWD/pki/own/webhook.crt, client-key: $PWD/pki/own/webhook.key}}]}
+END
+kuorum encryption init /tmp/encryption.yaml; install -o kuorum -m 0600 /tmp/encryption.yaml .
+printf '%s\n' "authentication-token-webhook-config-file: $PWD/webhook.yaml" "encryption-provider-config: $PWD/encryption.yaml" >>apiserver.yaml
+install -m 0644 /usr/share/kuorum/backup.yaml .
+"""
 FRONT_END_KEYS = ["apiserver-kubelet-client.key", "apiserver.key", "front-end.key", "front-proxy-client.key", "sa.key"]
 MEMBERS = "kuorum-storage@store-{1,2,3}"
 CURL = "cd /etc/kuorum/pki; curl -sSf -m 20 --cacert ca.crt --cert admin.crt --key admin.key https://127.0.0.1:6443"
@@ -210,6 +235,36 @@ class Package(unittest.TestCase):
         inside(f"systemctl restart kuorum-apiserver; {CURL}/api/v1/namespaces/kept")
         self.assertEqual(inside("find /var/lib/kuorum -mindepth 1 ! -user kuorum-storage"), "")
         self.assertEqual(self.show(MEMBERS, "User").split(), ["kuorum-storage"] * 3)
+
+    def test_the_files_of_0_7_get_the_same_owners_and_start(self):
+        inside = self.inside
+        inside("dpkg --install /dist/*.deb")
+        examples = {f"examples/{name}.yaml": f"/usr/share/kuorum/{name}.yaml" for name in ("apiserver", "storage-store-1", "backup")}
+        for source, target in {**examples, "set-access": "/tmp/set-access-0.7"}.items():
+            text = run("git", "-C", ROOT, "show", f"{RELEASE_0_7}:deploy/package/{source}")
+            run("docker", "exec", "--interactive", self.container, "tee", target, input=text + "\n")
+        for script in SET_UP, PLACES_OF_0_7, "tar -cPf /tmp/as-copied.tar /etc/kuorum /srv":
+            inside(script)
+
+        owners = "find /etc/kuorum /srv -printf '%p %u:%g %m\\n' | sort"
+        of_0_7 = inside(f"bash /tmp/set-access-0.7; {owners}")
+        self.assertEqual(inside(f"/usr/lib/kuorum/set-access; {owners}"), of_0_7, "an upgrade")
+        inside("tar -xPf /tmp/as-copied.tar")
+        self.assertNotEqual(inside(owners), of_0_7)
+        self.assertEqual(inside(f"/usr/lib/kuorum/set-access; {owners}"), of_0_7, "a new machine")
+
+        inside(f"systemctl start --no-block {MEMBERS} kuorum-apiserver kuorum-standalone@solo kuorum-backup")
+        self.wait_for(f"{CURL}/readyz && {CURL.replace('6443', '6444')}/readyz && kuorum ctl backup verify /var/lib/kuorum-backup")
+        self.assertEqual(self.keys_of("kuorum-storage"), ["peer.pem", "store-1.key", "store-2.key"])
+
+        # A mistake in the settings takes no key from the running server.
+        self.assertIn("unknown key", inside("echo 'no-such-flag: 1' >>/etc/kuorum/apiserver.yaml; /usr/lib/kuorum/set-access"))
+        self.assertEqual(inside(owners), of_0_7)
+
+        # A secret is closed to the members, and a key that is only mentioned stays with root.
+        inside("""cd /etc/kuorum; sed -i /no-such-flag/d apiserver.yaml; install -m 0644 /dev/null tokens.csv
+            printf '%s\\n' "token-auth-file: $PWD/tokens.csv" "oidc-client-id: $PWD/pki/ca.key" >>apiserver.yaml; /usr/lib/kuorum/set-access""")
+        self.assertEqual(inside("cd /etc/kuorum; stat -c %U:%G:%a tokens.csv pki/ca.key").split(), ["kuorum:root:640", "root:root:600"])
 
     def test_a_standalone_server_is_restored_and_grows(self):
         network = run("docker", "network", "create", "--internal", f"kuorum-test-{self.container[:12]}")

@@ -27,6 +27,7 @@ mod top;
 mod undo;
 mod usage;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -54,6 +55,15 @@ pub struct CtlArgs {
     write_out: Output,
     #[command(subcommand)]
     command: CtlCommand,
+}
+
+impl CtlArgs {
+    /// Returns the certificates, the key and the revocation list with which the command would reach the store.
+    pub fn tls_files(&self) -> Vec<PathBuf> {
+        let target::Credentials { cacert, cert, key } = self.connection.credentials();
+        let list = kuorum_tls::RevocationFile::beside(&cacert).needed_path();
+        [cacert, cert, key].into_iter().chain(list).collect()
+    }
 }
 
 /// The output format.

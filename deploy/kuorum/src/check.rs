@@ -20,6 +20,7 @@ use kuorum_ctl::{ClusterData, Output};
 use kuorum_schema::features::Release;
 
 pub use self::flags::{Parsed, Refusal, Settings};
+pub use self::input::unit_command;
 use self::report::{CheckedServer, Report, Severity};
 use self::server::Server;
 use crate::drop_in::Program;

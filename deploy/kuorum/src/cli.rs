@@ -14,7 +14,10 @@ use crate::command_line::usage_message;
 use crate::drop_in::{self, Program, assets, tables, unsupported};
 use crate::runtime::{self, serve};
 use crate::settings::{Environment, Variable};
-use crate::{check, completion, dev, encryption, kubeconfig, manual, pki, probe, servers, settings, standalone};
+use crate::{
+    check, completion, dev, encryption, kubeconfig, manual, pki, probe, servers, settings, standalone,
+    unit_files,
+};
 
 /// A Kubernetes API server: stateless front-ends and a Raft store in one binary
 ///
@@ -56,6 +59,11 @@ pub enum Command {
     Assets(assets::AssetsArgs),
     /// Check a health endpoint, for containers without curl
     Probe(probe::ProbeArgs),
+    /// List the files that a systemd unit of kuorum would read, each after the word secret or public
+    ///
+    /// Give it the output of `systemctl cat UNIT` on standard input. It lists only files that exist and have an
+    /// absolute path. The package uses it to give each unit its keys.
+    UnitFiles(unit_files::UnitFilesArgs),
     /// Print the version
     Version(VersionArgs),
     /// Print a shell completion script
@@ -136,7 +144,10 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
     match &mut command {
         Command::Dev(args) => args.config.observability.process = Process { limit_member, ..process },
         Command::Standalone(args) => args.front_end.observability.process = Process { limit_member, ..process },
-        Command::Apiserver(args) => args.config.observability.process = process,
+        Command::Apiserver(args) => {
+            args.config.observability.process = process;
+            preset::add_plugins(args.&mut args.config);
+        }
         _ => {}
     }
     Ok(Invocation { command, warnings })
@@ -145,15 +156,12 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
 /// Parses a command line of `kube-apiserver` or `etcd` for `kuorum check`.
 pub fn parse_server(arguments: Vec<OsString>, env: &Environment) -> Result<check::Parsed, check::Refusal> {
     let Invocation { command, warnings } = parse(arguments, env).map_err(refusal)?;
-    let (settings, files) = match command {
-        Command::Apiserver(args) => {
-            let files = input_files(&args.config.observability.process.flags);
-            (check::Settings::FrontEnd(Box::new(args.config)), files)
-        }
-        Command::Storage(args) => (check::Settings::Member(Box::new(args.config)), Vec::new()),
+    let settings = match command {
+        Command::Apiserver(args) => check::Settings::FrontEnd(Box::new(args.config)),
+        Command::Storage(args) => check::Settings::Member(Box::new(args.config)),
         _ => return Err(check::Refusal::Invalid("not a server".to_owned())),
     };
-    Ok(check::Parsed { settings, warnings, files })
+    Ok(check::Parsed { settings, warnings })
 }
 
 fn refusal(error: ParseError) -> check::Refusal {
@@ -168,21 +176,6 @@ fn refusal(error: ParseError) -> check::Refusal {
         ParseError::Settings(error) if error.is::<std::io::Error>() => check::Refusal::Unreadable(format!("{error:#}")),
         ParseError::Settings(error) => check::Refusal::Invalid(format!("{error:#}")),
     }
-}
-
-/// Returns the files that a front-end reads, given the values of its flags.
-fn input_files(values: &BTreeMap<String, String>) -> Vec<PathBuf> {
-    let flags = kuorum_apiserver_options::Config::augment_args(clap::Command::new("apiserver"));
-    let takes_file = |flag: &&clap::Arg| flag.get_value_names().is_some_and(|names| names[0] == "FILE");
-    let names = flags.get_arguments().filter(takes_file).filter_map(clap::Arg::get_long);
-    let paths = names
-        .filter(|name| *name != "audit-log-path")
-        .filter_map(|name| values.get(name));
-    paths
-        .flat_map(|paths| paths.split(','))
-        .filter(|path| !path.is_empty())
-        .map(PathBuf::from)
-        .collect()
 }
 
 /// Returns the value of each flag of the subcommand, for `/flagz`. The hidden flags are left out: they have no effect.
@@ -245,6 +238,7 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
         Command::Encryption(args) => encryption::run(args),
         Command::Kubeconfig(args) => kubeconfig::run(args),
         Command::Probe(args) => probe::run(&args),
+        Command::UnitFiles(args) => unit_files::run(&args),
         Command::Version(args) => {
             print_version(&args);
             Ok(())

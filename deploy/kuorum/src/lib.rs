@@ -26,6 +26,7 @@ mod servers;
 mod settings;
 mod standalone;
 mod systemd;
+mod unit_files;
 
 use std::process::ExitCode;
 

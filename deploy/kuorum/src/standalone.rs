@@ -90,14 +90,20 @@ pub async fn run(args: StandaloneArgs, warnings: &[String]) -> Result<()> {
     front_end
 }
 
-/// Completes the settings of both servers, and validates them before the data directory is created.
-fn configure(args: StandaloneArgs) -> Result<(MemberConfig, FrontEndConfig)> {
+/// Returns the settings of both servers, with the files of `--pki-dir` that no other flag names.
+pub fn with_pki_directory(args: StandaloneArgs) -> Result<(MemberConfig, FrontEndConfig)> {
     let StandaloneArgs { pki_dir, mut member, mut front_end, .. } = args;
     let layout = Layout::new(pki_dir);
     defaults::member(&layout, &mut member)?;
     defaults::front_end(&layout, &mut front_end);
     defaults::token_signer(&layout, &mut front_end, layout.service_account_key());
     defaults::store_client(&layout, &mut front_end);
+    Ok((member, front_end))
+}
+
+/// Completes the settings of both servers, and validates them before the data directory is created.
+fn configure(args: StandaloneArgs) -> Result<(MemberConfig, FrontEndConfig)> {
+    let (member, mut front_end) = with_pki_directory(args)?;
     member.validate()?;
     front_end.validate()?;
     ensure_reachable("advertise-client-urls", &member.advertised_client_urls())?;

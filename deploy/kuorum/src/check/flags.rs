@@ -6,10 +6,9 @@ use std::path::PathBuf;
 
 use kuorum_apiserver::server;
 use kuorum_apiserver_options::Config;
-use kuorum_apiserver_options::sni::SniCertKey;
 use kuorum_schema::features::Release;
 use kuorum_schema::messages::with_causes;
-use kuorum_tls::{GrpcClient, KeyPair, RevocationFile};
+use kuorum_tls::{GrpcClient, KeyPair};
 use nix::unistd::{AccessFlags, access};
 
 use super::defaults;
@@ -17,6 +16,7 @@ use super::report::Report;
 use super::report::Severity::{Blocker, NotChecked, Warning};
 use super::server::{Flag, Server};
 use crate::settings::Environment;
+use crate::unit_files::front_end_files;
 
 /// The parser of the whole command line, which knows this command too.
 pub type Parser = fn(Vec<OsString>, &Environment) -> Result<Parsed, Refusal>;
@@ -36,8 +36,6 @@ pub struct Parsed {
     pub settings: Settings,
     /// What the server would log about it.
     pub warnings: Vec<String>,
-    /// The files that it would read.
-    pub files: Vec<PathBuf>,
 }
 
 pub enum Settings {
@@ -51,14 +49,14 @@ pub fn check(server: &Server, parser: Parser, report: &mut Report) -> Option<Set
     let mut check = Check { server, source, parser, report, is_partial: false };
 
     let flags = check.resolved_flags();
-    let Parsed { settings, warnings, files } = check.parse_accepted(&flags)?;
+    let Parsed { settings, warnings } = check.parse_accepted(&flags)?;
     for warning in warnings {
         check.report.add(Warning, source, warning);
     }
 
     match &settings {
         Settings::FrontEnd(config) => {
-            if let Err(error) = check.front_end(Config::clone(config), files) {
+            if let Err(error) = check.front_end(Config::clone(config)) {
                 check.refuse(error);
             }
         }
@@ -141,27 +139,13 @@ impl<'a> Check<'a> {
         (self.parser)(arguments, &self.server.env)
     }
 
-    fn front_end(&mut self, config: Config, mut files: Vec<PathBuf>) -> anyhow::Result<()> {
+    fn front_end(&mut self, config: Config) -> anyhow::Result<()> {
         server::check::flags(&config)?;
         if config.authentication.service_account_signing_endpoint.is_some() {
             self.skip("--service-account-signing-endpoint, because the signer is not called");
         }
 
-        let named = config
-            .serving
-            .tls_sni_cert_key
-            .iter()
-            .filter_map(|text| SniCertKey::parse(text).ok());
-        files.extend(named.flat_map(|pair| [pair.cert, pair.key]));
-        let lists = [
-            RevocationFile::select(
-                config.authentication.client_ca_crl_file.as_deref(),
-                config.client_ca_file.as_deref(),
-            ),
-            config.storage_cafile.as_deref().map(RevocationFile::beside),
-        ];
-        files.extend(lists.into_iter().flatten().filter_map(RevocationFile::needed_path));
-
+        let files = front_end_files(&config);
         if self.can_read(&files) {
             if let (Some(ca), Some(certificate), Some(key)) =
                 (&config.storage_cafile, &config.storage_certfile, &config.storage_keyfile)

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 pub use self::files::read_start;
 use self::manifest::Manifests;
+pub use self::unit::command as unit_command;
 use super::report::Severity::NotChecked;
 use super::report::{INPUT, Report};
 use super::server::{Server, Word};

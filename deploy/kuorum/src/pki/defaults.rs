@@ -39,6 +39,25 @@ pub fn store_client(layout: &Layout, config: &mut Config) {
     config.storage_cafile.get_or_insert(layout.store_ca().cert);
 }
 
+/// Returns the values of those flags of a front-end that this module may have set.
+pub fn front_end_files(config: &Config) -> Vec<PathBuf> {
+    let Config { authentication, backends, .. } = config;
+    let for_clients = [&config.tls_cert_file, &config.tls_private_key_file, &config.client_ca_file];
+    let for_store = [&config.storage_certfile, &config.storage_keyfile, &config.storage_cafile];
+    let for_kubelets = [&backends.kubelet_client_certificate, &backends.kubelet_client_key];
+    let for_proxy = [
+        &backends.proxy_client_cert_file,
+        &backends.proxy_client_key_file,
+        &authentication.requestheader_client_ca_file,
+    ];
+
+    let all = for_clients.into_iter().chain(for_store).chain(for_kubelets).chain(for_proxy);
+    all.chain([&config.service_account_signing_key_file])
+        .flatten()
+        .cloned()
+        .collect()
+}
+
 /// Sets a member's files for its clients and its peers.
 ///
 /// # Errors

@@ -1,6 +1,7 @@
 //! Finds the server in a systemd unit, with its drop-ins and environment files.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -8,6 +9,7 @@ use anyhow::{Context, Result};
 use super::{files, shell};
 use crate::check::report::Report;
 use crate::check::server::{Server, Word, is_variable_name};
+use crate::settings::Environment;
 
 /// Where systemd looks for units and drop-ins, by rising precedence.
 const UNIT_DIRECTORIES: [&str; 5] = [
@@ -50,6 +52,40 @@ pub fn servers(path: &Path, text: &str, report: &mut Report) -> Result<Vec<Serve
         }
     }
     Ok(servers)
+}
+
+/// How a unit starts kuorum.
+pub struct UnitCommand {
+    pub arguments: Vec<OsString>,
+    pub env: Environment,
+}
+
+/// Returns the last command of a unit of this machine, whose `text` includes its drop-ins.
+pub fn command(name: &str, text: &str) -> Result<UnitCommand> {
+    let mut unit = Unit {
+        name: Some(name.trim_end_matches(".service").to_owned()),
+        ..Unit::default()
+    };
+    unit.apply(text);
+    let mut variables = unit.variables(&mut Report::default())?;
+    // The server would not get the variables of a missing file either.
+    variables.unread.clear();
+
+    let words = unit.words(unit.exec_start.last().context("the unit has no ExecStart")?, &variables)?;
+    // A wrapper such as `nice` may come first.
+    let start = words.iter().position(|word| Path::new(&word.text).ends_with("kuorum"));
+    let known = variables
+        .values
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?.into())));
+    Ok(UnitCommand {
+        arguments: words
+            .into_iter()
+            .skip(start.unwrap_or(0))
+            .map(|word| word.text.into())
+            .collect(),
+        env: known.collect(),
+    })
 }
 
 /// Returns the drop-ins in the order in which they apply. A unit that is not installed has only those beside it.
@@ -160,6 +196,7 @@ impl Unit {
             resolved.push_str(match after.chars().next()? {
                 '%' => "%",
                 'N' => name?,
+                'i' => name?.split('@').nth(1).filter(|instance| !instance.is_empty())?,
                 'p' => name?.split('@').next()?,
                 _ => return None,
             });
