@@ -236,7 +236,7 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
         Command::Man(args) => manual::run(&args, self::command()),
         Command::Pki(args) => pki::run(args),
         Command::Encryption(args) => encryption::run(args),
-        Command::Kubeconfig(args) => kubeconfig::run(args),
+        Command::Kubeconfig(args) => kubeconfig::run(&args),
         Command::Probe(args) => probe::run(&args),
         Command::UnitFiles(args) => unit_files::run(&args),
         Command::Version(args) => {

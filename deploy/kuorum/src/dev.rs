@@ -219,7 +219,7 @@ fn configure_certificates(layout: &Layout, spec: &pki::PkiSpec, config: &mut Con
 
     pki::init(layout, spec, pki::ExistingFiles::Keep)?;
     renew(layout, &[])?;
-    pki::ensure_serving_names(layout, spec)?;
+    pki::hosts::ensure_serving_names(layout, spec)?;
     pki::defaults::front_end(layout, config);
     if config.service_account_key_file.is_empty() {
         pki::defaults::token_signer(layout, config, layout.service_account_public_key());
@@ -228,7 +228,9 @@ fn configure_certificates(layout: &Layout, spec: &pki::PkiSpec, config: &mut Con
 }
 
 fn renew(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
-    for path in pki::renew::rotate(layout, kubeconfigs, Some(RENEW_DAYS), CERTIFICATE_DAYS)? {
+    for path in
+        pki::renew::rotate(layout, kubeconfigs, pki::renew::Renewal::ExpiringWithin(RENEW_DAYS), CERTIFICATE_DAYS)?
+    {
         tracing::info!(path = %path.display(), "certificate was about to expire or not yet valid; renewed it");
     }
     Ok(())

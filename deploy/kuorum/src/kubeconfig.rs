@@ -1,22 +1,25 @@
 //! `kuorum kubeconfig`: writes a kubeconfig, or merges one into the user's, as `kubectl config` would.
 
+mod conflict;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use kuorum_go_syntax::{Scheme, ServerUrl, parse_name};
 use kuorum_platform::files::{MODE_SECRET, parent_of, replace};
 use kuorum_platform::shell;
 use kuorum_schema::yaml;
 use kuorum_schema::{Map, Value, json};
 
+use self::conflict::{Names, foreign_entry, has_other_credential};
 use crate::files::{create_private_dir, keep_copy};
 use crate::pki::bundle::Bundle;
 use crate::pki::ca::client_leaf;
-use crate::pki::directory::{load_ca, lock, read};
+use crate::pki::directory::{load_ca, lock, read, read_replaced};
 use crate::pki::embedded::{User, key_data, users};
 use crate::pki::inspect::inspect;
 use crate::pki::issued::record;
@@ -24,6 +27,7 @@ use crate::pki::layout::Layout;
 
 /// Arguments of `kuorum kubeconfig`.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("file").args(["output", "merge"]).multiple(true))]
 pub struct KubeconfigArgs {
     /// URL of the API server
     #[arg(long, value_name = "URL", default_value = "https://127.0.0.1:6443", value_parser = parse_server)]
@@ -51,6 +55,10 @@ pub struct KubeconfigArgs {
     /// $KUBECONFIG, else ~/.kube/config
     #[arg(long)]
     merge: bool,
+    /// Replace an existing file, or with --merge the entries of another cluster that have the same names. If
+    /// credentials would be lost, the previous file is kept as FILE.1
+    #[arg(long, requires = "file")]
+    overwrite: bool,
 }
 
 fn parse_server(text: &str) -> Result<String, String> {
@@ -92,9 +100,21 @@ pub struct ClientCredentials {
 }
 
 /// Runs `kuorum kubeconfig`.
-pub fn run(args: KubeconfigArgs) -> Result<()> {
+pub fn run(args: &KubeconfigArgs) -> Result<()> {
     let layout = Layout::new(&args.pki_dir);
     let ca_pem = read(&layout.ca().cert)?;
+    let path = match &args.output {
+        None if args.merge => Some(default_path()?),
+        output => output.clone(),
+    };
+    // This comes first, so that a refusal leaves no certificate in the record.
+    if let Some(path) = &path
+        && !args.overwrite
+    {
+        let cas = Bundle::parse(&ca_pem).with(&read_replaced(&layout.ca().cert)?);
+        ensure_nothing_is_lost(args, path, &cas)?;
+    }
+
     let client = match &args.user {
         Some(user) => issue(&layout, user, args.group.as_deref().unwrap_or_default(), args.days)?,
         None => admin(&layout, &args.name)?,
@@ -115,23 +135,33 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
     }
 
     let config = build(&args.name, &args.server, &ca_pem, &client);
-    if args.merge {
-        let path = match args.output {
-            Some(path) => path,
-            None => default_path()?,
-        };
-        merge_into(&path, &config, &ca_pem)?;
-        println!("context {:?} is now the current one of {}", args.name, path.display());
-    } else if let Some(path) = args.output {
-        if path.exists() {
-            bail!("{} exists: use --merge to add to it, or remove it", path.display());
+    match path {
+        Some(path) if args.merge => {
+            merge_into(&path, &config, &ca_pem)?;
+            println!("context {:?} is now the current one of {}", args.name, path.display());
         }
-        write(&path, &config, &ca_pem)?;
-    } else {
-        print!("{}", yaml::write(&config));
+        Some(path) => write(&path, &config, &ca_pem)?,
+        None => print!("{}", yaml::write(&config)),
     }
 
     eprintln!("the certificate of {user:?} expires on {date}; `kuorum pki rotate --kubeconfig FILE` renews it");
+    Ok(())
+}
+
+/// Fails if the command would replace a file, or an entry that is not from the cluster's present or earlier `cas`.
+fn ensure_nothing_is_lost(args: &KubeconfigArgs, path: &Path, cas: &Bundle) -> Result<()> {
+    if !path.exists() {
+        return Ok(());
+    }
+    let file = path.display();
+    ensure!(args.merge, "{file} exists: add to it with --merge, or replace it with --overwrite");
+
+    let text = fs::read(path).with_context(|| format!("read {file}"))?;
+    let existing = crate::documents::parse_kubeconfig(&text).with_context(|| file.to_string())?;
+    let user = args.user.clone().unwrap_or_else(|| admin_name(&args.name));
+    if let Some(entry) = foreign_entry(&existing, Names { cluster: &args.name, user: &user }, cas) {
+        bail!("{file} has {entry}: choose another --name or --output, or replace it with --overwrite");
+    }
     Ok(())
 }
 
@@ -155,10 +185,14 @@ pub fn issue(layout: &Layout, user: &str, group: &str, days: u32) -> Result<Clie
 pub fn admin(layout: &Layout, cluster: &str) -> Result<ClientCredentials> {
     let pair = layout.admin();
     Ok(ClientCredentials {
-        name: format!("{cluster}-admin"),
+        name: admin_name(cluster),
         cert_pem: read(&pair.cert)?,
         key_pem: read(&pair.key)?,
     })
+}
+
+fn admin_name(cluster: &str) -> String {
+    format!("{cluster}-admin")
 }
 
 /// Builds a kubeconfig with one cluster, user and context.
@@ -208,10 +242,7 @@ fn loses_other_credential(previous: &Value, next: &Value) -> bool {
         .into_iter()
         .flatten()
         .filter(|user| !remaining.contains(user));
-    lost.any(|entry| {
-        let mut fields = entry["user"].as_object().into_iter().flat_map(Map::keys);
-        fields.any(|field| !["client-certificate-data", "client-key-data"].contains(&field.as_str()))
-    })
+    lost.any(has_other_credential)
 }
 
 /// Adds the entries of `config` to the file at `path`, which need not exist; entries of the same name are replaced.

@@ -2,13 +2,14 @@
 //!
 //! The cluster CA (serving and API client certificates) is separate from the store CA (members, front-ends and
 //! operators), so that a certificate stolen from one gives no access to the other. Existing files are kept: `init`
-//! creates only what is missing.
+//! adds only the files and hosts that are missing.
 
 pub mod bundle;
 pub mod ca;
 pub mod defaults;
 pub mod directory;
 pub mod embedded;
+pub mod hosts;
 pub mod inspect;
 pub mod issued;
 pub mod layout;
@@ -29,12 +30,13 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use ca::{CertificateAuthority, Leaf, Usage, client_leaf};
 use clap::{ArgGroup, Args, Subcommand};
-use directory::{ensure_leaf, issue_leaf, load_ca, lock, pair_exists, read, write_leaf, write_signer};
+use directory::{ensure_leaf, issue_leaf, load_ca, lock, pair_exists, write_leaf, write_signer};
 use kuorum_go_syntax::{Host, HostPattern, List};
 use kuorum_proto::Prefix;
 use kuorum_storage::subject;
-use layout::{FRONT_PROXY_CLIENT, Layout};
+use layout::{CertKeyPaths, FRONT_PROXY_CLIENT, Layout};
 use names::{MemberHosts, ServiceAddress, parse_file_name};
+use renew::Renewal;
 use replace::Phase;
 pub use revoke::UnknownFingerprint;
 use revoke::{Audience, Selector};
@@ -66,7 +68,7 @@ pub struct PkiArgs {
 
 #[derive(Debug, Subcommand)]
 enum PkiCommand {
-    /// Create the certificates and keys of a cluster that do not exist yet
+    /// Create the certificates and keys of a cluster that do not exist yet, and add hosts to those that lack them
     Init(InitArgs),
     /// Issue a front-end certificate that is confined to one --etcd-prefix
     FrontEnd(FrontEndArgs),
@@ -140,6 +142,9 @@ struct RotateArgs {
     /// Renew only certificates that expire within this many days, or are not yet valid
     #[arg(long, value_name = "DAYS")]
     expiring_within: Option<u32>,
+    /// Also replace the certificates that another CA has issued. They are kept in the subdirectory `replaced`
+    #[arg(long, conflicts_with = "expiring_within")]
+    overwrite: bool,
     /// Validity in days of the renewed certificates
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
@@ -189,7 +194,7 @@ struct ReplaceArgs {
     /// Directory of certificates and keys
     #[arg(long, value_name = "DIR", default_value = "pki")]
     dir: PathBuf,
-    /// Validity in days of the certificates that the new CA issues
+    /// Validity in days of the certificates that the new CA issues. A kubeconfig gets no more days than it has left
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
     #[command(flatten)]
@@ -254,14 +259,17 @@ pub fn run(args: PkiArgs) -> Result<()> {
                 ExistingFiles::Keep
             };
             print("wrote", init(&layout, &spec, existing)?);
-            for warning in missing_hosts(&layout, &spec)? {
-                eprintln!("Warning: {warning}.");
-            }
+            print("wrote", hosts::add_missing(&layout, &spec)?);
         }
         PkiCommand::FrontEnd(args) => print("wrote", issue_confined(&args)?),
         PkiCommand::Scraper(args) => print("wrote", scraper::issue(&Layout::new(args.dir), args.days)?),
-        PkiCommand::Rotate(RotateArgs { dir, expiring_within, days, kubeconfigs }) => {
-            print("renewed", renew::rotate(&Layout::new(dir), &kubeconfigs.paths, expiring_within, days)?);
+        PkiCommand::Rotate(RotateArgs { dir, expiring_within, overwrite, days, kubeconfigs }) => {
+            let renewal = match expiring_within {
+                Some(days) => Renewal::ExpiringWithin(days),
+                None if overwrite => Renewal::AlsoForeign,
+                None => Renewal::All,
+            };
+            print("renewed", renew::rotate(&Layout::new(dir), &kubeconfigs.paths, renewal, days)?);
         }
         PkiCommand::Revoke(args) => {
             let files = args.files.into_iter().map(Selector::File);
@@ -304,12 +312,15 @@ pub enum ExistingFiles {
 ///
 /// # Errors
 ///
-/// Fails if a file cannot be written, or only one of a certificate and its key exists.
+/// Fails if a file cannot be written, if only one of a certificate and its key exists, or if a signer was lost.
 pub fn init(layout: &Layout, spec: &PkiSpec, existing: ExistingFiles) -> Result<Vec<PathBuf>> {
     let overwrite = existing == ExistingFiles::Overwrite;
     let mut written = Vec::new();
     create_private_dir(&layout.store_dir()).with_context(|| format!("create {}", layout.store_dir().display()))?;
     let _lock = lock(layout)?;
+    if !overwrite {
+        ensure_no_signer_is_lost(layout)?;
+    }
 
     let cluster = ensure_ca(layout, Signer::ClusterCa, overwrite, &mut written)?;
     let store = ensure_ca(layout, Signer::StoreCa, overwrite, &mut written)?;
@@ -357,6 +368,29 @@ pub fn init(layout: &Layout, spec: &PkiSpec, existing: ExistingFiles) -> Result<
     Ok(written)
 }
 
+/// Fails if a signer's key is missing beside a file that was made with it. A new key would invalidate all that the lost
+/// one has signed, and the directory's other files would not match it.
+fn ensure_no_signer_is_lost(layout: &Layout) -> Result<()> {
+    for (signer, evidence) in [
+        (Signer::ClusterCa, layout.admin().cert),
+        (Signer::StoreCa, layout.operator().cert),
+        (Signer::FrontProxyCa, layout.front_proxy_client().cert),
+        (Signer::ServiceAccountKey, layout.service_account_public_key()),
+    ] {
+        let CertKeyPaths { cert, key } = signer.paths(layout);
+        // A CA's certificate without its key is usual on a server, and has an error of its own.
+        let is_there = key.exists() || (signer.is_ca() && cert.exists());
+        ensure!(
+            is_there || !evidence.exists(),
+            "{} is missing, although {} exists: put it back, or replace all certificates and keys with \
+             `kuorum pki init --overwrite`",
+            key.display(),
+            evidence.display()
+        );
+    }
+    Ok(())
+}
+
 /// Issues a confined front-end certificate, unless the same one exists, and returns the paths written.
 fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
     let prefix = args
@@ -378,47 +412,6 @@ fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
         bail!("{} exists, and is not confined to {prefix}: --overwrite replaces it", pair.cert.display());
     }
     Ok(written)
-}
-
-/// Reissues the serving certificate if it lacks a name in `spec`. Returns whether it did.
-pub fn ensure_serving_names(layout: &Layout, spec: &PkiSpec) -> Result<bool> {
-    let _lock = lock(layout)?;
-    let pair = layout.apiserver();
-    let mut leaf = serving_leaf(spec);
-    let info = inspect::inspect(&read(&pair.cert)?).with_context(|| format!("read {}", pair.cert.display()))?;
-    let existing: BTreeSet<&String> = info.leaf.hosts.iter().collect();
-    if leaf.hosts.iter().all(|host| existing.contains(host)) {
-        return Ok(false);
-    }
-
-    let added = info
-        .leaf
-        .hosts
-        .iter()
-        .filter(|host| !leaf.hosts.contains(*host))
-        .cloned()
-        .collect::<Vec<_>>();
-    leaf.hosts.extend(added);
-
-    issue_leaf(&pair, &leaf, &layout.ca(), spec.days, &mut Vec::new())?;
-    Ok(true)
-}
-
-/// Returns a warning for each certificate that `init` has kept, although it lacks a host of `spec`.
-fn missing_hosts(layout: &Layout, spec: &PkiSpec) -> Result<Vec<String>> {
-    let members = spec.members.iter().map(|member| (layout.member(&member.name), &member.hosts));
-    let mut warnings = Vec::new();
-    for (pair, wanted) in members.chain([(layout.apiserver(), &spec.sans)]) {
-        let Ok(info) = inspect::inspect(&read(&pair.cert)?) else { continue };
-        let is_missing = |host: &&str| !info.leaf.hosts.iter().any(|own| own.eq_ignore_ascii_case(host));
-        let missing: Vec<&str> = wanted.iter().map(HostPattern::as_str).filter(is_missing).collect();
-        if !missing.is_empty() {
-            let path = pair.cert.display();
-            let hosts = missing.join(", ");
-            warnings.push(format!("{path} is kept, and lacks {hosts}: delete it and its key to have it issued again"));
-        }
-    }
-    Ok(warnings)
 }
 
 fn serving_leaf(spec: &PkiSpec) -> Leaf {

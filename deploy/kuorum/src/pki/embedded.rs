@@ -110,6 +110,6 @@ impl Kubeconfig {
 }
 
 /// Returns the CA bundle of an entry under `clusters`, if it has one of `cas`.
-fn bundle_with(entry: &Value, cas: &Bundle) -> Option<Bundle> {
+pub fn bundle_with(entry: &Value, cas: &Bundle) -> Option<Bundle> {
     Some(Bundle::parse(&decode(&entry["cluster"][CA])?)).filter(|bundle| cas.keys().any(|key| bundle.contains(key)))
 }

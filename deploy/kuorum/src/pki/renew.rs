@@ -61,18 +61,24 @@ pub fn leaves(layout: &Layout) -> Result<Vec<LeafFile>> {
     Ok(leaves)
 }
 
-/// Renews the leaf certificates under `layout` and in `kubeconfigs`, or only those that expire within `expiring_within`
-/// days or are not yet valid. Revoked ones are skipped. Returns the paths written.
-pub fn rotate(
-    layout: &Layout,
-    kubeconfigs: &[PathBuf],
-    expiring_within: Option<u32>,
-    days: u32,
-) -> Result<Vec<PathBuf>> {
+/// Which certificates are renewed. The clients of one from another CA may not trust the directory's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Renewal {
+    /// Those that expire within this many days, or are not yet valid. Another CA's are skipped, so that they do not
+    /// stop an unattended renewal.
+    ExpiringWithin(u32),
+    /// Another CA's certificate is an error.
+    All,
+    AlsoForeign,
+}
+
+/// Renews the leaf certificates under `layout` and in `kubeconfigs`. Revoked ones are skipped. Returns the
+/// paths written.
+pub fn rotate(layout: &Layout, kubeconfigs: &[PathBuf], renewal: Renewal, days: u32) -> Result<Vec<PathBuf>> {
     let _lock = lock(layout)?;
-    let is_due = |info: &CertificateInfo| {
-        info.is_not_yet_valid()
-            || expiring_within.is_none_or(|days| info.time_left() <= Duration::days(i64::from(days)))
+    let is_due = |info: &CertificateInfo| match renewal {
+        Renewal::ExpiringWithin(days) => info.is_not_yet_valid() || info.time_left() <= Duration::days(i64::from(days)),
+        Renewal::All | Renewal::AlsoForeign => true,
     };
 
     let revoked = Revoked::read(layout)?;
@@ -80,10 +86,14 @@ pub fn rotate(
     // Nothing is written until every certificate is issued, so that an unusable CA changes nothing.
     let mut renewed = Vec::new();
     for leaf in leaves(layout)?.into_iter().filter(|leaf| is_due(&leaf.info)) {
-        // An unattended renewal must not replace a certificate with one that its clients do not trust.
-        if leaf.is_foreign && expiring_within.is_some() {
+        if leaf.is_foreign && renewal != Renewal::AlsoForeign {
             let path = leaf.pair.cert.display();
             let issuer = &leaf.info.issuer;
+            ensure!(
+                renewal != Renewal::All,
+                "another CA ({issuer:?}) has issued {path}: skip it with --expiring-within, or replace it with \
+                 --overwrite"
+            );
             eprintln!("Warning: {path} is due, but is not renewed, because another CA ({issuer:?}) has issued it.");
             continue;
         }

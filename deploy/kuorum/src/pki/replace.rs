@@ -23,6 +23,8 @@ use super::signer::Signer;
 use super::users::{self, State};
 use crate::files::create_private_dir;
 
+const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
+
 /// The state that a replacement is brought to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Phase {
@@ -99,7 +101,7 @@ pub fn users_left_out(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<BTreeS
 }
 
 /// Brings the replacement of `signer` to `phase`, and returns the paths written. Only the cluster CA concerns
-/// `kubeconfigs`. Reissued certificates are valid for `days`.
+/// `kubeconfigs`. Reissued certificates are valid for at most `days`.
 pub fn replace(
     layout: &Layout,
     signer: Signer,
@@ -199,7 +201,15 @@ impl<'a> Replacement<'a> {
 
         for kubeconfig in &mut self.kubeconfigs {
             for user in kubeconfig.users_of(&old) {
-                renew_user(self.layout, &self.revoked, kubeconfig, &user, &ca, days)?;
+                // A new CA is no reason to give anybody access for longer.
+                match days_left(&user) {
+                    Some(left) => renew_user(self.layout, &self.revoked, kubeconfig, &user, &ca, days.min(left))?,
+                    None => eprintln!(
+                        "Warning: the certificate of {:?} in {} has expired, and gets no successor.",
+                        user.name,
+                        kubeconfig.path.display()
+                    ),
+                }
             }
         }
         Ok(())
@@ -229,13 +239,15 @@ impl<'a> Replacement<'a> {
         Ok(())
     }
 
-    /// Returns a file or kubeconfig that would lose its access without the `old` CA. A revoked one has lost it already.
+    /// Returns a file or kubeconfig that would lose its access without the `old` CA. A revoked or expired one has
+    /// lost it already.
     fn file_that_needs(&self, old: &Bundle) -> Result<Option<PathBuf>> {
         if let Some(leaf) = self.leaves_of(old)?.into_iter().find(|leaf| !self.is_revoked(leaf)) {
             return Ok(Some(leaf.pair.cert));
         }
 
-        let is_valid = |user: &User| !self.revoked.has_api_certificate(&user.credentials.cert_pem);
+        let is_valid =
+            |user: &User| days_left(user).is_some() && !self.revoked.has_api_certificate(&user.credentials.cert_pem);
         let kubeconfig = self
             .kubeconfigs
             .iter()
@@ -303,6 +315,13 @@ impl<'a> Replacement<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns the days until a user's certificate expires, rounded up, or `None` if it has expired.
+fn days_left(user: &User) -> Option<u32> {
+    let left = Record::parse(&user.credentials.cert_pem)?.not_after - now();
+    let seconds = u64::try_from(left.whole_seconds()).ok().filter(|seconds| *seconds > 0)?;
+    u32::try_from(seconds.div_ceil(SECONDS_PER_DAY)).ok()
 }
 
 /// Returns the bundle of a pair and the public half of its key, which must be in the bundle.

@@ -11,6 +11,8 @@ use std::path::Path;
 
 use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET};
 
+use super::directory::read;
+use super::hosts::{add_missing, ensure_serving_names};
 use super::renew::rotate;
 use super::*;
 
@@ -66,8 +68,12 @@ fn rotate_keeps_names_and_cas_and_changes_keys() {
     let key = read(&layout.apiserver().key).unwrap();
     let before = hosts(&layout.apiserver().cert);
 
-    assert!(rotate(&layout, &[], Some(7), 365).unwrap().is_empty(), "nothing expires within a week");
-    assert_eq!(rotate(&layout, &[], Some(31), 365).unwrap().len(), 18, "nine leaves, two files each");
+    assert!(rotate(&layout, &[], Renewal::ExpiringWithin(7), 365).unwrap().is_empty(), "nothing expires within a week");
+    assert_eq!(
+        rotate(&layout, &[], Renewal::ExpiringWithin(31), 365).unwrap().len(),
+        18,
+        "nine leaves, two files each"
+    );
     let front_proxy = inspect::inspect(&read(&layout.front_proxy_client().cert).unwrap()).unwrap();
     assert_eq!(front_proxy.issuer, "front-proxy-ca");
     assert_eq!(read(&layout.ca().cert).unwrap(), ca);
@@ -96,6 +102,24 @@ fn an_incomplete_pair_is_rejected() {
     fs::remove_file(layout.ca().key).unwrap();
     let error = init(&layout, &spec(), ExistingFiles::Keep).unwrap_err().to_string();
     assert!(error.contains("ca.key") && error.contains("both"), "{error}");
+}
+
+#[test]
+fn a_lost_signer_is_replaced_only_on_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let layout = Layout::new(dir.path());
+    for signer in [Signer::ClusterCa, Signer::StoreCa, Signer::FrontProxyCa, Signer::ServiceAccountKey] {
+        init(&layout, &spec(), ExistingFiles::Overwrite).unwrap();
+        let lost = signer.paths(&layout);
+        fs::remove_file(&lost.key).unwrap();
+        if signer.is_ca() {
+            fs::remove_file(&lost.cert).unwrap();
+        }
+
+        let error = init(&layout, &spec(), ExistingFiles::Keep).unwrap_err().to_string();
+        assert!(error.contains("is missing") && error.contains("--overwrite"), "{error}");
+        assert!(!lost.key.exists());
+    }
 }
 
 #[test]
@@ -174,7 +198,7 @@ fn confined_certificate_keeps_its_prefix() {
     let error = issue("").map(drop).unwrap_err().to_string();
     assert!(error.contains("confines nothing"), "{error}");
 
-    assert_eq!(rotate(&layout, &[], None, 1).unwrap().len(), 2);
+    assert_eq!(rotate(&layout, &[], Renewal::All, 1).unwrap().len(), 2);
     let renewed = inspect::inspect(&read(&layout.confined_front_end("a").cert).unwrap()).unwrap();
     assert_eq!(renewed.leaf.organization.as_deref(), Some("kuorum:front-end:/tenants/a"));
 }

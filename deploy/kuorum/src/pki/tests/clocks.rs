@@ -29,8 +29,8 @@ fn a_certificate_that_is_not_yet_valid_is_due() {
     let early = dated("admin", Duration::DAY).signed_by(&key_in(&admin.key), &issuer).unwrap();
     fs::write(&admin.cert, early.pem()).unwrap();
 
-    assert_eq!(rotate(&layout, &[], Some(7), 30).unwrap(), [admin.key, admin.cert]);
-    assert!(rotate(&layout, &[], Some(7), 30).unwrap().is_empty());
+    assert_eq!(rotate(&layout, &[], Renewal::ExpiringWithin(7), 30).unwrap(), [admin.key, admin.cert]);
+    assert!(rotate(&layout, &[], Renewal::ExpiringWithin(7), 30).unwrap().is_empty());
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn an_invalid_ca_is_renewed_with_its_key() {
         fs::write(layout.ca().cert, params.self_signed(&key_in(&layout.ca().key)).unwrap().pem()).unwrap();
 
         assert_eq!(renew::renew_invalid_cas(&layout).unwrap(), [layout.ca().cert]);
-        rotate(&layout, &[], None, 30).unwrap();
+        rotate(&layout, &[], Renewal::All, 30).unwrap();
     }
 }
 

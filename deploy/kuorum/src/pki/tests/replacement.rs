@@ -15,7 +15,7 @@ use crate::pki::ca::{CertificateAuthority, IssuedCertificate, client_leaf};
 use crate::pki::directory::{load_ca, read, read_bundle, write_signer};
 use crate::pki::embedded::{Kubeconfig, users};
 use crate::pki::layout::{CertKeyPaths, Layout};
-use crate::pki::renew::{leaves, rotate};
+use crate::pki::renew::{Renewal, leaves, rotate};
 use crate::pki::replace::{Phase, replace};
 use crate::pki::signer::Signer;
 use crate::pki::{ExistingFiles, init};
@@ -109,7 +109,7 @@ fn each_phase_reaches_its_state_once_and_none_can_be_skipped() {
         assert_eq!((signing_key(&pair), trusted(&pair.cert)), (old.clone(), vec![old.clone(), new.clone()]));
         assert_eq!(trusted(&pair.key), Vec::from_iter((!signer.is_ca()).then(|| new.clone())));
         assert_refused(&layout, "still signs", || run(Phase::Retire));
-        rotate(&layout, &[], None, 30).unwrap();
+        rotate(&layout, &[], Renewal::All, 30).unwrap();
         assert_eq!(signed_by(&old), count, "a renewal does not advance the replacement");
 
         run_twice(Phase::Sign);
@@ -159,6 +159,22 @@ fn kubeconfigs_follow_two_replacements_and_other_cas_stay_trusted() {
 }
 
 #[test]
+fn a_new_ca_gives_no_user_access_for_longer() {
+    let (_dir, layout) = new_directory();
+    let paths =
+        [("guest", 2), ("expired", 0)].map(|(name, days)| write_kubeconfig(&layout, name, issue(&layout, name, days)));
+    let expired = embedded_certificate(&paths[1]);
+
+    for phase in [Phase::Trust, Phase::Sign, Phase::Retire] {
+        replace(&layout, Signer::ClusterCa, phase, &paths, 30).unwrap();
+    }
+    let guest = embedded_certificate(&paths[0]);
+    assert!(signing_key(&layout.ca()).has_signed(&guest));
+    assert_eq!(crate::pki::inspect::inspect(&guest).unwrap().time_left().whole_days(), 1);
+    assert_eq!(embedded_certificate(&paths[1]), expired);
+}
+
+#[test]
 fn a_supplied_ca_must_be_usable() {
     let (_dir, layout) = new_directory();
     let next = layout.ca().next();
@@ -190,10 +206,10 @@ fn rotate_skips_cas_and_signs_with_the_certificate_of_the_key() {
     fs::write(dir.path().join("ca-old.key"), &old_key).unwrap();
     let new = Signer::ClusterCa.create().unwrap();
     fs::write(layout.ca().key, &new.key_pem).unwrap();
-    assert_refused(&layout, "no CA certificate matches the key", || rotate(&layout, &[], None, 30));
+    assert_refused(&layout, "no CA certificate matches the key", || rotate(&layout, &[], Renewal::All, 30));
 
     fs::write(layout.ca().cert, old_cert + &new.cert_pem).unwrap();
-    rotate(&layout, &[], None, 30).unwrap();
+    rotate(&layout, &[], Renewal::All, 30).unwrap();
     assert!(Bundle::parse(&new.cert_pem).has_signed(&read(&layout.apiserver().cert).unwrap()));
     assert_eq!(read(&dir.path().join("ca-old.key")).unwrap(), old_key);
 }
@@ -219,9 +235,10 @@ fn a_certificate_stays_with_its_ca() {
     fs::write(layout.apiserver().cert, &foreign.cert_pem).unwrap();
     fs::write(layout.apiserver().key, &foreign.key_pem).unwrap();
 
-    assert_eq!(rotate(&layout, &[], Some(2), 30).unwrap(), [proxy.key.clone(), proxy.cert.clone()]);
+    assert_eq!(rotate(&layout, &[], Renewal::ExpiringWithin(2), 30).unwrap(), [proxy.key.clone(), proxy.cert.clone()]);
     assert!(signing_key(&layout.front_proxy_ca()).has_signed(&read(&proxy.cert).unwrap()));
-    rotate(&layout, &[], None, 30).unwrap();
+    assert_refused(&layout, "replace it with --overwrite", || rotate(&layout, &[], Renewal::All, 30));
+    rotate(&layout, &[], Renewal::AlsoForeign, 30).unwrap();
     assert!(signing_key(&layout.ca()).has_signed(&read(&layout.apiserver().cert).unwrap()));
     assert!(is_kept(&layout, &foreign.key_pem));
 }
@@ -238,7 +255,7 @@ fn overwriting_keeps_every_key() {
 
     let public = read(&layout.service_account_public_key()).unwrap();
     fs::remove_file(layout.service_account_key()).unwrap();
-    init(&layout, &spec(), ExistingFiles::Keep).unwrap();
+    init(&layout, &spec(), ExistingFiles::Overwrite).unwrap();
     assert!(is_kept(&layout, &public));
 }
 
@@ -247,7 +264,7 @@ fn rotate_renews_only_the_due_certificates_of_their_owners_in_kubeconfigs() {
     let (_dir, layout) = new_directory();
     let paths =
         [("due", 1), ("fresh", 20)].map(|(name, days)| write_kubeconfig(&layout, name, issue(&layout, name, days)));
-    let renew = |paths: &[PathBuf]| rotate(&layout, paths, Some(2), 30);
+    let renew = |paths: &[PathBuf]| rotate(&layout, paths, Renewal::ExpiringWithin(2), 30);
     assert_eq!(renew(&paths).unwrap(), [paths[0].canonicalize().unwrap()]);
     let renewed = crate::pki::inspect::inspect(&embedded_certificate(&paths[0])).unwrap();
     assert_eq!((renewed.time_left().whole_days(), renewed.leaf), (29, client_leaf("due", "dev")));
@@ -276,7 +293,7 @@ fn new_and_renewed_kubeconfigs_have_keys_that_java_clients_can_read() {
     };
 
     let new = embedded();
-    rotate(&layout, &paths, Some(2), 30).unwrap();
+    rotate(&layout, &paths, Renewal::ExpiringWithin(2), 30).unwrap();
     let renewed = embedded();
 
     assert_ne!(new.cert_pem, renewed.cert_pem);

@@ -118,7 +118,7 @@ fn a_certificate_from_before_a_renewal_is_reported_and_found_by_its_fingerprint(
     let leaked = certificate(&pki.layout.admin());
     // Release 0.4 kept no record.
     fs::remove_file(pki.layout.dir().join("issued.pem")).unwrap();
-    rotate(&pki.layout, &[], None, 30).unwrap();
+    rotate(&pki.layout, &[], Renewal::All, 30).unwrap();
 
     let report = pki.revoke(Selector::File(pki.layout.admin().cert)).unwrap();
     assert!(report.warnings.concat().contains(&format!("still valid: {leaked}")), "{report:?}");
@@ -303,7 +303,7 @@ fn kubeconfig_of(pki: &Directory, user: &str) -> PathBuf {
     let Ok(crate::cli::Invocation { command: crate::cli::Command::Kubeconfig(args), .. }) = parsed else {
         panic!("rejected: {line}");
     };
-    kubeconfig::run(args).unwrap();
+    kubeconfig::run(&args).unwrap();
     path
 }
 
@@ -326,7 +326,7 @@ fn no_renewal_gives_a_revoked_kubeconfig_its_access_back() {
             }
             replace::replace(&pki.layout, Signer::ClusterCa, phase, &files, 30).unwrap();
             if phase != Phase::Trust || revoked_before == Phase::Trust {
-                rotate(&pki.layout, &files, None, 30).unwrap();
+                rotate(&pki.layout, &files, Renewal::All, 30).unwrap();
             }
             assert_eq!(embedded_certificate(&files[0]), jane, "{phase:?}");
         }
@@ -343,7 +343,7 @@ fn a_revoked_file_is_renewed_only_by_revoke() {
     fs::write(pki.layout.revocation_list(), signed_list(&pki.layout.ca(), &[&revoked], ListScope::OwnCertificates))
         .unwrap();
 
-    rotate(&pki.layout, &[], None, 30).unwrap();
+    rotate(&pki.layout, &[], Renewal::All, 30).unwrap();
     assert_eq!(certificate(&admin).der, revoked.der);
 
     pki.revoke(Selector::File(admin.cert.clone())).unwrap();
@@ -356,7 +356,7 @@ fn nothing_is_renewed_while_a_list_is_unreadable() {
     let jane = kubeconfig_of(&pki, "jane");
     fs::write(pki.layout.revocation_list(), "-----BEGIN X509 CRL-----\nAA==\n-----END X509 CRL-----\n").unwrap();
 
-    let error = rotate(&pki.layout, &[jane], None, 30).unwrap_err();
+    let error = rotate(&pki.layout, &[jane], Renewal::All, 30).unwrap_err();
     assert!(error.to_string().ends_with("ca.crl"), "{error:#}");
 }
 
