@@ -80,10 +80,10 @@ x-further-store: &further-store
     KUORUM_INITIAL_CLUSTER: store-1=https://store-1:2380,store-2=https://store-2:2380,store-3=https://store-3:2380,store-4=https://store-4:2380,store-5=https://store-5:2380
     KUORUM_INITIAL_CLUSTER_STATE: existing
 
-# The profile keeps `up` from starting these services.
+# Only `run` starts these services. Under a profile, `down --volumes` would miss the volumes that only they have created.
 x-tool: &tool
   image: ${KUORUM_IMAGE:-kuorum:latest}
-  profiles: [tools]
+  deploy: {replicas: 0}
   user: "0:0"
   working_dir: /out
   healthcheck: {disable: true}
@@ -103,7 +103,6 @@ x-apiserver: &apiserver
     store-2: {condition: service_started}
     store-3: {condition: service_started}
   volumes:
-    - ./docker/with-defaults:/with-defaults:ro
     - certs-apiserver:/certs:ro
     - ${KUORUM_OUT:-./out}/operator/apiserver:/settings:ro
   environment:
@@ -127,21 +126,13 @@ x-apiserver: &apiserver
     KUORUM_REQUESTHEADER_UID_HEADERS: X-Remote-Uid
     KUORUM_REQUESTHEADER_GROUP_HEADERS: X-Remote-Group
     KUORUM_REQUESTHEADER_EXTRA_HEADERS_PREFIX: X-Remote-Extra-
-    # Not a flag, so that the image of a release without it still starts.
     KUORUM_PROXY_PROTOCOL_TRUSTED_SOURCES: haproxy
     KUORUM_SHUTDOWN_DELAY_DURATION: 2s
     # An empty variable counts as unset.
     KUORUM_ALLOW_PRIVILEGED: ${KUORUM_ALLOW_PRIVILEGED:-}
     KUORUM_CONTROLLERS: ${KUORUM_CONTROLLERS:-}
     KUORUM_ENABLE_ADMISSION_PLUGINS: ${KUORUM_ENABLE_ADMISSION_PLUGINS:-}
-  entrypoint:
-    - /bin/sh
-    - /with-defaults
-    - /settings/flags.yaml
-    - allow-privileged=true
-    - controllers=*
-    - --
-  command: ["apiserver", "--config=/settings/flags.yaml"]
+  command: ["apiserver", "--preset=compose", "--config=/settings/flags.yaml"]
   healthcheck:
     <<: *check
     test: ["CMD", "kuorum", "probe", "--cacert", "/certs/ca.crt", "https://127.0.0.1:6443/readyz"]

@@ -15,7 +15,7 @@ use crate::drop_in::{self, Program, assets, tables, unsupported};
 use crate::runtime::{self, serve};
 use crate::settings::{Environment, Variable};
 use crate::{
-    check, completion, dev, encryption, kubeconfig, manual, pki, probe, servers, settings, standalone,
+    check, completion, dev, encryption, kubeconfig, manual, pki, preset, probe, servers, settings, standalone,
     unit_files,
 };
 
@@ -146,7 +146,7 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         Command::Standalone(args) => args.front_end.observability.process = Process { limit_member, ..process },
         Command::Apiserver(args) => {
             args.config.observability.process = process;
-            preset::add_plugins(args.&mut args.config);
+            preset::add_plugins(args.preset, &mut args.config);
         }
         _ => {}
     }
@@ -253,6 +253,7 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
 /// Builds the clap command.
 pub fn command() -> clap::Command {
     Cli::command()
+        .mut_subcommand("apiserver", preset::adapt_flags)
         .mut_subcommand("dev", dev::adapt_flags)
         .mut_subcommand("standalone", standalone::adapt_flags)
 }

@@ -17,6 +17,7 @@ mod kubeconfig;
 mod logging;
 mod manual;
 mod pki;
+mod preset;
 mod probe;
 mod profiles;
 #[cfg(test)]

@@ -13,6 +13,7 @@ use nix::unistd::Pid;
 
 use crate::logging::{self, Format};
 use crate::pki::self_signed;
+use crate::preset::Preset;
 use crate::{debugging, drop_in, systemd};
 
 /// Arguments of `kuorum apiserver`.
@@ -29,6 +30,9 @@ pub struct ApiserverArgs {
     /// no progress for 30 s
     #[arg(long, value_name = "PID", value_parser = clap::value_parser!(i32).range(1..), help_heading = "Serving")]
     replace_pid: Option<i32>,
+    /// Take the defaults of a deployment, which every flag, variable and key of the settings file overrides
+    #[arg(long, value_enum, value_name = "NAME", help_heading = "Serving")]
+    pub preset: Option<Preset>,
     #[command(flatten)]
     log: logging::LogArgs,
 }

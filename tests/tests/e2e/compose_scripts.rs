@@ -265,6 +265,9 @@ fn a_revocation_leaves_nothing_to_do_by_hand() -> Result<()> {
     ensure!(output.contains("revoked \"CN=eve\"") && output.contains("Compose has given"), "{output}");
     ensure!(!output.contains("Copy") && !output.contains("kubernetes-admin"), "{output}");
     ensure!(machine.read("certs/apiserver/ca.crl")? == machine.read("pki/ca.crl")?);
+
+    machine.pki("revoke --store --user store-1")?;
+    ensure!(machine.read("out/operator/ca.crl")? == machine.read("pki/store/ca.crl")?);
     Ok(())
 }
 
@@ -281,41 +284,50 @@ fn a_new_key_reaches_the_target_of_a_link_on_the_host() -> Result<()> {
 }
 
 #[test]
-fn flags_yaml_replaces_the_defaults_of_compose_and_a_variable_replaces_both() -> Result<()> {
+fn a_lost_volume_of_cas_is_replaced_only_on_request() -> Result<()> {
     let machine = Machine::new()?;
-    fs::remove_file(machine.path("bin/kuorum"))?;
-    symlink("/usr/bin/env", machine.path("bin/kuorum"))?;
-    let program = paths::repository().join("deploy/docker/with-defaults");
-    let defaults = "allow-privileged=true 'controllers=*'";
-    let line = format!("sh {} flags.yaml {defaults} --", program.display());
+    machine.pki("")?;
+    machine.pki("save keys.tar")?;
+    let token_key = machine.read("certs/apiserver/sa.key")?;
 
-    for (flags, variable, expected) in [
-        ("", "", "true"),
-        ("# allow-privileged: false\nnot-allow-privileged: 1", "", "true"),
-        ("\u{feff}allow-privileged: false\r\n", "", ""),
-        (r#"{"v": 1, "allow-privileged" : false}"#, "", ""),
-        ("allow_privileged: no", "", ""),
-        ("", "false", "false"),
-    ] {
-        machine.write("flags.yaml", flags)?;
-        let output = script::run(&line, machine.0.command(&line).env("KUORUM_ALLOW_PRIVILEGED", variable))?;
-        for wanted in [&format!("KUORUM_ALLOW_PRIVILEGED={expected}"), "KUORUM_CONTROLLERS=*"] {
-            ensure!(output.lines().any(|line| line == wanted), "{flags:?}: {output}");
-        }
-    }
+    for (remedy, is_same_cluster) in [("restore keys.tar", true), ("init --overwrite", false)] {
+        fs::remove_dir_all(machine.path("pki"))?;
+        fs::create_dir(machine.path("pki"))?;
+        machine.pki_fails("", "would lock out every client")?;
+        ensure!(machine.read("certs/apiserver/sa.key")? == token_key);
 
-    for (flags, expected) in [
-        ("authorization-mode: Node,RBAC", "KUORUM_ENABLE_ADMISSION_PLUGINS=NodeRestriction"),
-        ("authorization-config: a\nenable-admission-plugins: AlwaysPullImages", "add NodeRestriction there"),
-        ("authorization-config: a\nenable-admission-plugins: [AlwaysPullImages, NodeRestriction]", ""),
-        ("enable-admission-plugins: AlwaysPullImages", ""),
-        ("disable-admission-plugins: NodeRestriction", ""),
-    ] {
-        machine.write("flags.yaml", flags)?;
-        let output = machine.0.command(&line).output()?;
-        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
-        let is_left_to_kuorum = output.status.success() && !printed.contains("NodeRestriction");
-        ensure!(printed.contains(expected) && is_left_to_kuorum == expected.is_empty(), "{flags}: {printed}");
+        machine.pki(remedy)?;
+        ensure!((machine.read("certs/apiserver/sa.key")? == token_key) == is_same_cluster, "{remedy}");
     }
+    ensure!(machine.path("out/kubeconfig.1").exists(), "the kubeconfig of the earlier CA is lost");
+    Ok(())
+}
+
+#[test]
+fn a_second_group_or_file_of_a_user_is_refused_and_leaves_no_certificate() -> Result<()> {
+    let machine = Machine::new()?;
+    machine.pki_fails("add-user", "NAME [--group GROUP] [--days")?;
+    machine.pki_fails("add-user jane --group dev --group ops", "cannot be used multiple times")?;
+
+    machine.pki("add-user jane --group dev")?;
+    machine.pki_fails("add-user jane --group ops", "replace it with --overwrite")?;
+    ensure!(users_in(&machine.pki("list")?) == ["jane:dev:364"]);
+    machine.pki("add-user jane --group ops --overwrite").map(drop)
+}
+
+#[test]
+fn a_kubeconfig_keeps_the_entries_of_another_cluster_with_the_same_name() -> Result<()> {
+    let machine = Machine::new()?;
+    machine.pki("")?;
+    let before = machine.read("out/kubeconfig")?;
+    let merge = "kuorum kubeconfig --pki-dir other --merge --output out/kubeconfig --name kuorum-compose";
+
+    let refused = script::run(merge, &mut machine.0.command(&format!("kuorum pki init --dir other && {merge}")));
+    let error = refused.err().context("the entries are replaced")?.to_string();
+    ensure!(error.contains("with another CA") && error.contains("--overwrite"), "{error}");
+    ensure!(machine.read("out/kubeconfig")? == before);
+
+    script::run(merge, &mut machine.0.command(&format!("{merge} --overwrite && {merge}")))?;
+    ensure!(machine.read("out/kubeconfig.1")? == before);
     Ok(())
 }

@@ -87,6 +87,14 @@ fn run_faults(cluster: &Compose) -> Result<()> {
     check_all_present(&k, &acknowledged)?;
     ensure!(k.run(&["get", "deploy", "web", "-n", "shop", "-o", "name"])?.contains("web"), "the manifests are there");
     println!("acknowledged writes: {}, lost: 0", acknowledged.len());
+    remove_all_volumes(cluster)
+}
+
+/// A restore also mounts the volumes of the fourth and fifth member, which this cluster does not have.
+fn remove_all_volumes(cluster: &Compose) -> Result<()> {
+    cluster.run(&["down", "--volumes"])?;
+    let left = docker(&["volume", "ls", "--quiet", &format!("--filter=name={}", cluster.volume(""))])?;
+    ensure!(left.trim().is_empty(), "these volumes are left: {left}");
     Ok(())
 }
 
