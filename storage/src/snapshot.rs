@@ -30,7 +30,7 @@ pub use self::local::{LocalSnapshot, LogUse, Loss};
 pub use self::restore::{RestoreOptions, restore};
 use crate::engine::{Error, Result, RocksEngine};
 use crate::machine::load_applied;
-use crate::mvcc::{MvccState, hash_at};
+use crate::mvcc::{self, EncryptedRanges, MvccState, hash_and_visit};
 
 const MAGIC: &[u8; 8] = b"KUORUMSN";
 
@@ -80,16 +80,30 @@ fn database_files(directory: &Path) -> Result<Vec<DatabaseFile>> {
     Ok(files)
 }
 
-/// Returns the header and the format for a snapshot of the database in `directory`.
-fn describe(directory: &Path) -> Result<(SnapshotInfo, u32)> {
+/// Where the database of a snapshot comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// It has earlier values too, in its change log and as dead rows.
+    Member,
+    /// It was built from current values.
+    Records,
+}
+
+/// Removes the earlier plaintext of encrypted keys from the private database in `directory`. Returns the header and the
+/// format for a snapshot of it.
+fn prepare(directory: &Path, origin: Origin) -> Result<(SnapshotInfo, u32)> {
     let engine = RocksEngine::open(directory)?;
     let state = MvccState::load(&engine)?;
     let applied = load_applied(&engine)?;
-    let hash =
-        hash_at(&engine, state.revision, state.revision, state.compact_revision).map_err(|error| match error {
-            crate::mvcc::Error::Engine(error) => error,
-            error => Error::Corrupt(error.to_string()),
-        })?;
+
+    let mut encrypted = EncryptedRanges::default();
+    let visit = |key: &[u8], value: &[u8]| encrypted.visit(key, value);
+    let hash = hash_and_visit(&engine, state.revision, state.revision, state.compact_revision, visit);
+    let hash = hash.map_err(read_error)?;
+    if origin == Origin::Member && !encrypted.is_empty() {
+        encrypted.withhold_past_plaintext(&engine).map_err(read_error)?;
+        engine.purge(encrypted.rows())?;
+    }
 
     let info = SnapshotInfo {
         revision: state.revision,
@@ -101,4 +115,12 @@ fn describe(directory: &Path) -> Result<(SnapshotInfo, u32)> {
         version: env!("CARGO_PKG_VERSION").into(),
     };
     Ok((info, state.feature_level as u32))
+}
+
+/// All revisions that are read are the database's own, so only damage can put one out of range.
+fn read_error(error: mvcc::Error) -> Error {
+    match error {
+        mvcc::Error::Engine(error) => error,
+        error => Error::Corrupt(error.to_string()),
+    }
 }

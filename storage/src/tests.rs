@@ -25,6 +25,7 @@ mod inspect;
 mod monitoring;
 mod network;
 mod pki;
+mod plaintext;
 mod prefix_ends;
 mod prefix_quota;
 mod prefixes;

@@ -1,5 +1,7 @@
 //! The state machine's RocksDB: one column family, no WAL, so that what survives a crash is a prefix of the batches.
 
+mod purge;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -150,6 +152,12 @@ impl RocksEngine {
         db_error(operation)(error)
     }
 
+    /// A request for a compaction has no result, but one that fails makes the next write fail with its error.
+    fn check_compactions(&self) -> Result<()> {
+        let probe = self.db.write_opt(Batch::default().to_rocks(), &self.unsynced);
+        probe.map_err(|error| self.write_error("compact state machine", error))
+    }
+
     fn write_blocking(&self, batch: &Batch) -> Result<()> {
         match self.db.write_opt(batch.to_rocks(), &self.unsynced) {
             Err(error) if self.note_if_full(&error) => self.retry_until_space(batch),
@@ -293,9 +301,7 @@ impl Engine for RocksEngine {
 
     fn shrink(&self) -> Result<()> {
         self.db.compact_range(None::<&[u8]>, None::<&[u8]>);
-        // That call has no result, but a compaction that fails makes the next write fail with its error.
-        let probe = self.db.write_opt(Batch::default().to_rocks(), &self.unsynced);
-        probe.map_err(|error| self.write_error("compact state machine", error))
+        self.check_compactions()
     }
 
     fn is_out_of_space(&self) -> bool {

@@ -12,6 +12,20 @@ use crate::engine::Read;
 /// # Errors
 /// As [`RangeReader::new`], and if keys of the newest revision are missing.
 pub fn hash_at(view: &dyn Read, revision: u64, newest: u64, compacted: u64) -> Result<u64> {
+    hash_and_visit(view, revision, newest, compacted, |_, _| {})
+}
+
+/// Like [`hash_at`], and calls `visit` with each key and its value, in order.
+///
+/// # Errors
+/// As [`hash_at`].
+pub fn hash_and_visit(
+    view: &dyn Read,
+    revision: u64,
+    newest: u64,
+    compacted: u64,
+    mut visit: impl FnMut(&[u8], &[u8]),
+) -> Result<u64> {
     let mut hash = Xxh3::new();
     hash.update(&revision.to_le_bytes());
     let mut range = RangeReader::new(view, &Bounds::everything(), revision, newest, compacted)?;
@@ -19,6 +33,7 @@ pub fn hash_at(view: &dyn Read, revision: u64, newest: u64, compacted: u64) -> R
 
     while let Some(kv) = range.next_key()? {
         keys += 1;
+        visit(&kv.key, &kv.value);
         for bytes in [&kv.key, &kv.value] {
             hash.update(&(bytes.len() as u64).to_le_bytes());
             hash.update(bytes);

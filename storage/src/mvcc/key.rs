@@ -93,8 +93,17 @@ fn versioned(tag: u8, user_key: &[u8], revision: u64) -> Vec<u8> {
 
 /// The undo rows of all user keys in `[start, end)`.
 pub fn undo_range(start: &[u8], end: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    versioned_range(UNDO, start, end)
+}
+
+/// The rows that can hold a value of the user keys in `[start, end)`, for each table.
+pub fn value_ranges(start: &[u8], end: &[u8]) -> [(Vec<u8>, Vec<u8>); 3] {
+    [(current(start), current(end)), undo_range(start, end), versioned_range(BLOB, start, end)]
+}
+
+fn versioned_range(tag: u8, start: &[u8], end: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let bound = |user_key: &[u8]| {
-        let mut key = tagged(UNDO, user_key.len() + 10);
+        let mut key = tagged(tag, user_key.len() + 10);
         push_escaped(&mut key, user_key);
         key
     };

@@ -1,6 +1,6 @@
 //! Streams a snapshot file to an operator.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 
 use kuorum_proto::v1;
 use tokio::sync::mpsc;
@@ -9,6 +9,7 @@ use tonic::Status;
 
 use super::cluster::ClusterService;
 use super::status::{from_engine, from_join};
+use crate::engine;
 use crate::snapshot::{LocalSnapshot, SnapshotEncoder};
 
 /// Bytes of one message of a snapshot.
@@ -33,11 +34,10 @@ impl ClusterService {
 
     fn send_snapshot(&self, local: bool, sender: &mpsc::Sender<Chunk>) -> Result<(), Status> {
         if !local {
-            return send_file(&mut SnapshotEncoder::new(&self.store, &self.saves).map_err(from_engine)?, None, sender);
+            return send_file(&mut SnapshotEncoder::new(&self.store, &self.saves).map_err(from_save)?, None, sender);
         }
 
-        let mut snapshot =
-            LocalSnapshot::of_member(&self.store, self.log.as_ref(), &self.saves).map_err(from_engine)?;
+        let mut snapshot = LocalSnapshot::of_member(&self.store, self.log.as_ref(), &self.saves).map_err(from_save)?;
         let log = v1::LocalLog {
             last: Some(snapshot.last_entry.into()),
             replayed_entries: snapshot.replayed_entries,
@@ -48,6 +48,16 @@ impl ClusterService {
             "sending this member's own data as a snapshot, without a quorum"
         );
         send_file(snapshot.encoder(), Some(log), sender)
+    }
+}
+
+/// A full disk is the operator's to mend, so its error keeps its text.
+fn from_save(error: engine::Error) -> Status {
+    match &error {
+        engine::Error::Io { source, .. } if source.kind() == ErrorKind::StorageFull => {
+            Status::resource_exhausted(format!("no room for a snapshot: {error}"))
+        }
+        _ => from_engine(error),
     }
 }
 

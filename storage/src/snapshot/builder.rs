@@ -8,7 +8,7 @@ use kuorum_proto::Record;
 
 use super::restore::REVISION_MAX;
 use super::scratch::Scratch;
-use super::{RestoreOptions, SnapshotEncoder, SnapshotInfo, database_files, describe, restore};
+use super::{Origin, RestoreOptions, SnapshotEncoder, SnapshotInfo, database_files, prepare, restore};
 use crate::engine::{Batch, Engine, Error, Result, RocksEngine};
 use crate::mvcc::row::{Meta, Object, Value};
 use crate::mvcc::{Bounds, KEY_BYTES_MAX, MvccState, ObjectCursor, VALUE_BYTES_MAX, key};
@@ -131,7 +131,7 @@ impl Builder {
         options.check()?;
         let source = std::mem::take(&mut self.source);
         let (database, scratch) = self.finish(revision)?;
-        let (mut info, _) = describe(&database)?;
+        let (mut info, _) = prepare(&database, Origin::Records)?;
         info.size_bytes = database_files(&database)?.iter().map(|file| file.size).sum();
         restore::install(&database, &info, &source, &scratch, options)?;
         Ok(info)

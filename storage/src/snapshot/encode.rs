@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use aws_lc_rs::digest::{self, SHA256};
 
 use super::scratch::remove_temporary;
-use super::{DatabaseFile, MAGIC, SnapshotInfo, database_files, describe};
+use super::{DatabaseFile, MAGIC, Origin, SnapshotInfo, database_files, prepare};
 use crate::engine::{Error, Result};
 use crate::machine::Store;
 
@@ -49,16 +49,17 @@ impl SnapshotEncoder {
         let name = format!("save-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
         let mut encoder = Self::owning(directory.join(name));
         store.checkpoint(&encoder.directory)?;
-        let described = crate::engine::verify(&encoder.directory).and_then(|()| describe(&encoder.directory));
-        let (info, format) = described.inspect_err(|error| store.stop_if_corrupt(error))?;
+        let prepared =
+            crate::engine::verify(&encoder.directory).and_then(|()| prepare(&encoder.directory, Origin::Member));
+        let (info, format) = prepared.inspect_err(|error| store.stop_if_corrupt(error))?;
         encoder.plan(info, format)?;
         Ok(encoder)
     }
 
-    /// Encodes the closed database in `directory`, which is removed when the encoder is dropped.
+    /// Encodes the closed database that was built in `directory`, which is removed when the encoder is dropped.
     pub(super) fn of_database(directory: PathBuf) -> Result<(Self, SnapshotInfo)> {
         let mut encoder = Self::owning(directory);
-        let (info, format) = describe(&encoder.directory)?;
+        let (info, format) = prepare(&encoder.directory, Origin::Records)?;
         let info = encoder.plan(info, format)?;
         Ok((encoder, info))
     }
