@@ -20,7 +20,7 @@ pub enum Error {
         "member {name:?} has lost its data: {} is empty, but {by} knows the member (id {id:016x}). It does not start under \
          that id, because it could undo acknowledged writes. Run `{}` (on {by}, for example), \
          then restart it with the same flags. That needs a quorum: if a majority has lost its data, run \
-         `kuorum ctl snapshot save` at {by} and restore every member from that file",
+         `kuorum ctl snapshot save --allow-no-quorum` at {by} and restore every member from that file",
         directory.display(),
         replace_command(name)
     )]

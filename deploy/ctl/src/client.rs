@@ -303,7 +303,8 @@ impl Client {
             if let Some(silent) = self.missing_majority().await? {
                 bail!(
                     "{error:#}, and there is no quorum without the members that do not respond: {silent}. Start them. \
-                     If they are lost for good, run `kuorum ctl snapshot save` and restore every member from that file"
+                     If they are lost for good, run `kuorum ctl snapshot save --allow-no-quorum` and restore every \
+                     member from that file"
                 );
             }
 

@@ -34,8 +34,9 @@ use crate::cli::table::Table;
 pub(super) enum SnapshotCommand {
     /// Save a snapshot from a running member or a stopped data directory
     ///
-    /// A snapshot that a quorum confirms holds every acknowledged write. Without a quorum, the command warns and saves
-    /// the state and log of the most advanced member in --endpoints.
+    /// A running store needs a quorum, so that the snapshot holds every acknowledged write. An existing file is
+    /// replaced only if it is an earlier snapshot of the same store or cluster, whose writes no restore or rollback has
+    /// undone.
     Save(save::SaveArgs),
     /// Verify a snapshot file and print a summary of it
     Status {

@@ -42,10 +42,10 @@ const REPORT_TIME: Duration = Duration::from_secs(10);
 
 const LEFT_OVER: &str = "this member is left over from an earlier restore with the same token, or another member was \
      restored too late to join its history. To keep this history, start its other members, or save it with `kuorum ctl \
-     snapshot save`. Otherwise stop all members, and restore them with a new --initial-cluster-token";
+     snapshot save --allow-no-quorum`. Otherwise stop all members, and restore them with a new --initial-cluster-token";
 const RESTORED_AGAIN: &str = "this member was restored after the history of another member began. To keep that \
-     history, start its members and replace this one, or save it there with `kuorum ctl snapshot save`. Otherwise stop \
-     all members, and restore them with a new --initial-cluster-token";
+     history, start its members and replace this one, or save it there with `kuorum ctl snapshot save \
+     --allow-no-quorum`. Otherwise stop all members, and restore them with a new --initial-cluster-token";
 
 /// Two times in microseconds since the Unix epoch, or 0 if there is none.
 #[derive(Debug, Clone, Copy)]

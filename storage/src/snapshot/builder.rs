@@ -11,7 +11,7 @@ use super::scratch::Scratch;
 use super::{Origin, RestoreOptions, SnapshotEncoder, SnapshotInfo, database_files, prepare, restore};
 use crate::engine::{Batch, Engine, Error, Result, RocksEngine};
 use crate::mvcc::row::{Meta, Object, Value};
-use crate::mvcc::{Bounds, KEY_BYTES_MAX, MvccState, ObjectCursor, VALUE_BYTES_MAX, key};
+use crate::mvcc::{Bounds, HistoryRow, KEY_BYTES_MAX, MvccState, ObjectCursor, VALUE_BYTES_MAX, key};
 
 /// The store time of the result. Only differences matter, and a constant gives every member the same state.
 const TIME_MS: u64 = 1;
@@ -49,6 +49,11 @@ impl Builder {
     /// so members that are restored from different sources reject each other.
     pub fn set_source(&mut self, source: String) {
         self.source = source;
+    }
+
+    /// Names the history that the records are read from, so that a later snapshot can be compared with this one.
+    pub fn set_history(&mut self, history: HistoryRow) {
+        history.save(&mut self.batch);
     }
 
     /// Checks a record as [`Self::put`] does, for a dry run.

@@ -54,6 +54,10 @@ impl Contents {
         &self.info
     }
 
+    pub(super) fn view(&self) -> &dyn Read {
+        &self.engine
+    }
+
     /// Reads the keys within `bounds` as they were at `revision`.
     ///
     /// # Errors

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use kuorum_raft::ports::{LogDisk, LogEntry, LogId, LogRead, StateMachine};
 
 pub use self::salvage::Loss;
-use super::SnapshotEncoder;
 use super::scratch::Scratch;
+use super::{Lineage, SnapshotEncoder};
 use crate::engine::data_dir::DataDir;
 use crate::engine::{Error, LogTuning, RaftLog, Result, StateLocation};
 use crate::machine::{Machine, Store, load_applied};
@@ -30,6 +30,7 @@ pub struct LocalSnapshot {
     pub replayed_entries: u64,
     /// Whether the member has the alarm CORRUPT.
     pub is_corrupt: bool,
+    pub lineage: Lineage,
     _scratch: Scratch,
 }
 
@@ -83,8 +84,14 @@ impl LocalSnapshot {
 
         let is_corrupt = member_id.is_some_and(|id| Alarm::is_corrupt(&store.counters().alarms, id));
         let encoder = SnapshotEncoder::new(&store, scratch.path())?;
+        let lineage = Lineage {
+            revision: encoder.revision(),
+            history: store.counters().history,
+            skips: Arc::unwrap_or_clone(store.skips()),
+        };
         Ok(Self {
             encoder,
+            lineage,
             last_entry,
             replayed_entries: entries.len() as u64,
             is_corrupt,

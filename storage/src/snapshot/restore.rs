@@ -68,11 +68,8 @@ pub(super) fn install(
     directory.format_file().require(SUPPORTED_LEVEL)?;
     let cluster_id = kuorum_raft::cluster_id(&options.initial_cluster_token);
     let id_of = |name: &str| kuorum_raft::member_id(cluster_id, name, 0);
+    let directory_of = |name: &str| restored_directory_id(cluster_id, name, info, source);
 
-    // Directory ids are deterministic, so that every member has the others' ids and a wiped directory matches none.
-    // They depend on the snapshot, so that members restored from different files reject each other.
-    let origin = format!("restored from {:016x} at index {}{source}", info.hash, info.applied_index);
-    let directory_of = |name: &str| id_of(&format!("{name}, {origin}"));
     let members = options.initial_cluster.iter().map(|(name, urls)| {
         let directory_id = directory_of(name);
         (
@@ -91,6 +88,13 @@ pub(super) fn install(
     directory.set_identity(&Identity::new(&options.name, id_of(&options.name), cluster_id))?;
     directory.restore_mark().write(wall_clock_us())?;
     directory.move_to(&options.data_dir)
+}
+
+/// Directory ids are deterministic, so that every member has the others' ids and a wiped directory matches none. They
+/// depend on the snapshot, so that members restored from different files reject each other.
+pub(super) fn restored_directory_id(cluster_id: u64, name: &str, info: &SnapshotInfo, source: &str) -> u64 {
+    let origin = format!("{name}, restored from {:016x} at index {}{source}", info.hash, info.applied_index);
+    kuorum_raft::member_id(cluster_id, &origin, 0)
 }
 
 /// Acts as if the first member had led term 1, and its log up to `index` were applied and purged. A member that joins

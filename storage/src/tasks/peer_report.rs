@@ -16,7 +16,7 @@ const LEADERLESS_MIN: Duration = Duration::from_secs(3);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 const WITHOUT_QUORUM: &str = "Start them; if they have moved, put their new URLs in --initial-cluster; if a majority is \
-     lost for good, run `kuorum ctl snapshot save` at this member and restore the file";
+     lost for good, run `kuorum ctl snapshot save --allow-no-quorum` at this member and restore the file";
 const AFTER_RESTORE: &str = "This member was restored, and needs a majority of members that were restored from the same \
      snapshot file or the same moment of a backup. Start them. If they reject it, they were restored from another one, or \
      not at all: restore all members again from one file, or with one --revision";

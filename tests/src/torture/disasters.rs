@@ -100,9 +100,10 @@ impl IdleCluster<'_> {
         let file = cluster.dir().join("survivor.db").display().to_string();
         if offline {
             cluster.kill(&survivor)?;
-            cluster.ctl(&["snapshot", "save", &file, "--data-dir", &cluster.data(&survivor).display().to_string()])?;
+            let data_dir = cluster.data(&survivor).display().to_string();
+            cluster.ctl(&["snapshot", "save", &file, "--overwrite", "--data-dir", &data_dir])?;
         } else {
-            cluster.ctl(&["snapshot", "save", &file])?;
+            cluster.ctl(&["snapshot", "save", &file, "--overwrite", "--allow-no-quorum"])?;
             cluster.stop(&survivor)?;
         }
         Ok(file)

@@ -227,7 +227,9 @@ impl Injector {
             Fault::SaveSnapshot => {
                 self.log_fault(fault, "a member", hold);
                 let file = cluster.dir().join("saved.db").display().to_string();
-                retry("save a snapshot", || cluster.ctl(&["snapshot", "save", &file]))?;
+                // The file may be from before a disaster, and another fault may have taken the quorum.
+                let save = ["snapshot", "save", &file, "--overwrite", "--allow-no-quorum"];
+                retry("save a snapshot", || cluster.ctl(&save))?;
                 cluster.ctl(&["snapshot", "status", &file]).map(drop)
             }
             Fault::Disaster(_) => bail!("a disaster must run between two workloads"),

@@ -178,13 +178,13 @@ pub fn change_address(cluster: &Cluster, name: &str) -> Result<()> {
     })
 }
 
-/// Saves a snapshot and returns its path.
+/// Saves a snapshot, in place of one from before an earlier disaster, and returns its path.
 ///
 /// # Errors
 /// If no member provides a snapshot.
 pub fn save_snapshot(cluster: &Cluster, name: &str) -> Result<String> {
     let file = cluster.dir().join(name).display().to_string();
-    cluster.ctl(&["snapshot", "save", &file])?;
+    retry("save a snapshot", || cluster.ctl(&["snapshot", "save", &file, "--overwrite"]))?;
     cluster.ctl(&["snapshot", "status", &file])?;
     Ok(file)
 }

@@ -23,6 +23,7 @@ mod profiles;
 mod readme;
 mod revocation;
 mod snapshot_copy;
+mod snapshot_save;
 mod startup;
 mod status_page;
 mod stored_keys;

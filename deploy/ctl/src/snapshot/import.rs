@@ -31,7 +31,7 @@ pub struct ImportArgs {
 
 pub async fn run(args: ImportArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
     if let Some(file) = &args.file {
-        ensure!(!file.exists(), "{} exists already", file.display());
+        check_absent(file)?;
         let parent = parent_of(file);
         ensure!(parent.is_dir(), "{} is not a directory", parent.display());
     }
@@ -44,6 +44,11 @@ pub async fn run(args: ImportArgs, connection: &ConnectionArgs, out: Output) -> 
         conversion: args.conversion,
     };
     job.run(connection, out).await
+}
+
+fn check_absent(file: &Path) -> Result<()> {
+    ensure!(!file.exists(), "{} exists already: choose another name", file.display());
+    Ok(())
 }
 
 /// One import.
@@ -116,10 +121,14 @@ impl Target {
         }
     }
 
-    fn write(&self, builder: Builder, revision: u64) -> engine::Result<SnapshotInfo> {
+    fn write(&self, builder: Builder, revision: u64) -> Result<SnapshotInfo> {
         match self {
-            Target::File(file) => builder.save(revision, file),
-            Target::Member(options) => builder.restore(revision, options),
+            Target::File(file) => {
+                // The conversion may have taken minutes.
+                check_absent(file)?;
+                Ok(builder.save(revision, file)?)
+            }
+            Target::Member(options) => Ok(builder.restore(revision, options)?),
         }
     }
 

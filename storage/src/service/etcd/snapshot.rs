@@ -14,7 +14,7 @@ use super::{Caller, ETCD_API_VERSION, EtcdService};
 use crate::snapshot::etcd_padding;
 
 impl EtcdService {
-    /// Unlike etcd, fails without a quorum: etcdctl cannot warn that a backup may lack acknowledged writes.
+    /// Unlike etcd, fails without a quorum, because the backup could then lack acknowledged writes.
     pub(super) async fn stream_snapshot(
         &self,
         caller: &Caller,
@@ -27,7 +27,7 @@ impl EtcdService {
         // Clients would repeat the call a hundred times after UNAVAILABLE.
         let chunks = chunks.map_err(|status| match status.code() {
             Code::Unavailable => Status::failed_precondition(format!(
-                "{}; without a quorum, `kuorum ctl snapshot save` saves the data that this member has",
+                "{}; without a quorum, `kuorum ctl snapshot save --allow-no-quorum` saves this member's data",
                 status.message()
             )),
             _ => status,

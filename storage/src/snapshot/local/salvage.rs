@@ -15,9 +15,9 @@ use crate::engine::{
 };
 use crate::machine::{Machine, load_applied};
 use crate::mvcc::{MvccState, delete_keys_without_blob, hash_at, key};
-use crate::snapshot::Builder;
 use crate::snapshot::contents::records;
 use crate::snapshot::scratch::Scratch;
+use crate::snapshot::{Builder, Lineage};
 
 /// What a snapshot of a damaged directory lacks.
 #[derive(Debug, Default)]
@@ -133,6 +133,7 @@ impl PartialState {
             last_entry,
             replayed_entries,
             is_corrupt: false,
+            lineage: Lineage { revision: info.revision, ..Lineage::default() },
             _scratch: scratch,
         };
         Ok((snapshot, loss))

@@ -292,7 +292,7 @@ fn quorum_lost_with_a_running_survivor() -> Result<()> {
                 .all(|name| line.contains(&format!("{name} does not respond"))),
             "{line}"
         );
-        expect_failure(operator, "kuorum ctl snapshot save $SNAPSHOT --require-quorum", "", &["no quorum"])?;
+        expect_failure(operator, "kuorum ctl snapshot save $SNAPSHOT", "", &["no quorum", "--allow-no-quorum"])?;
         expect_failure(operator, "kuorum ctl member remove $NAME", &leader, &[&leader, &survivor, "snapshot save"])?;
         ensure!(!cluster.dir().join("backup.db").exists());
 
@@ -312,6 +312,7 @@ fn quorum_lost_with_a_running_survivor() -> Result<()> {
 
         let output = operator.run(&save, "")?;
         ensure!(output.contains("no quorum confirmed") && output.contains(&cluster.endpoints()[position]), "{output}");
+        expect_failure(operator, &save[0], "", &["no quorum has confirmed the new snapshot", "--overwrite"])?;
         operator.reconfigure(&survivor, &other_ca, &own_ca)?;
         restore(cluster, operator)?;
         operator.kubectl().run(&["get", "cm", "last", "-n", NAMESPACE]).map(drop)
@@ -361,7 +362,8 @@ fn the_only_copy_is_damaged() -> Result<()> {
         expect_failure(operator, plain, &leader, &["--skip-damaged saves what is readable"])?;
         let without_log = format!("{plain} --skip-damaged --skip-log");
         expect_failure(operator, &without_log, &leader, &["the snapshot was saved, but is incomplete"])?;
-        expect_failure(operator, &without_log, &leader, &["does not replace"])?;
+        expect_failure(operator, &without_log, &leader, &["the new snapshot is incomplete", "--overwrite"])?;
+        operator.shell(r#"rm "$SNAPSHOT""#, "")?;
         operator.run(&save, &leader)?;
         restore(cluster, operator)
     })
