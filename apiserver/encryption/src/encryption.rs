@@ -155,7 +155,7 @@ impl Encryption {
         }
     }
 
-    /// Adopts the current key of each KMS plugin that encrypts. One that fails keeps its key, and fails the health check.
+    /// Adopts the current key of each KMS plugin that encrypts. One that fails keeps its key, and is unhealthy.
     pub async fn refresh_write_keys(&self) {
         let current = self.current.load_full();
         let writing = current.rules.iter().filter_map(|(_, providers)| match providers.first()? {

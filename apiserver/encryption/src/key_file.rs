@@ -123,8 +123,8 @@ impl KeyFile {
     }
 
     /// Adds a random key that only decrypts, to the rules that list `resources`. Without any, these are the rules that
-    /// encrypt with a key of the file, and that of Secrets if it stores plaintext. Without an `algorithm`, it has that of
-    /// the key that it will replace.
+    /// encrypt with a key of the file, and that of Secrets if it stores plaintext. Without an `algorithm`, it has
+    /// that of the key that it will replace.
     pub fn add_key(
         &self,
         name: &str,

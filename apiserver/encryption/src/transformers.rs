@@ -159,8 +159,8 @@ impl Transformers {
         self.providers(prefix)?.first()?.name()
     }
 
-    /// Names the provider and key whose prefix a value has. A key's name may contain a colon, so the value does not tell
-    /// where it ends.
+    /// Names the provider and key whose prefix a value has. A key's name may contain a colon, so the value does not
+    /// tell where it ends.
     pub fn provider_of(&self, prefix: &str, stored: &[u8]) -> Option<String> {
         let providers = self.providers(prefix)?;
         let prefixes = providers.iter().flat_map(Provider::value_prefixes);

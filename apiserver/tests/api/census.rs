@@ -69,6 +69,18 @@ async fn values_that_no_api_serves_are_counted_in_several_batches() {
     assert_eq!(server.get(&format!("{PATH}?continue=____")).await.is(200).json()["counts"].to_string(), "[]");
 }
 
+#[tokio::test]
+async fn a_long_count_continues_on_the_next_page() {
+    let server = Server::start().await;
+    let put = |txn: Txn, index: usize| txn.put(format!("/registry/a.example.com/r{index:05}/a"), "{}");
+    for first in (0..11_000).step_by(100) {
+        commit(&server, (first..first + 100).fold(Txn::new(), put)).await;
+    }
+
+    assert!(server.get(PATH).await.is(200).json()["continue"].is_string());
+    assert_eq!(counts(&server, "r10000.a.example.com").await, ["1 identity Current"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_key_that_has_left_is_a_problem_while_stored_values_need_it() {
     let s = start_encrypted(&keys(("two", B), ("one", A))).await;

@@ -157,7 +157,6 @@ impl Definition<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::assert_matches;
     use std::path::Path;
 
     use kuorum_outbound::Pem;
@@ -191,8 +190,8 @@ users: [{name: a, user: {client-certificate: a.crt, client-key: a.key}}]";
 
         let current = files.select(None).unwrap();
         assert_eq!(current.server, "https://first");
-        assert_matches!(current.certificate_authority, Some(Pem::File(ca)) if ca == first.with_file_name("ca.crt"));
-        assert_matches!(current.client_certificate.unwrap().key, Pem::File(key) if key == second.with_file_name("a.key"));
+        assert_eq!(current.certificate_authority, Some(Pem::File(first.with_file_name("ca.crt"))));
+        assert_eq!(current.client_certificate.unwrap().key, Pem::File(second.with_file_name("a.key")));
         assert_eq!(files.select(Some("b")).unwrap().server, "https://second");
     }
 

@@ -74,11 +74,13 @@ impl Terminal {
     }
 
     fn define_vaults(&self, k: &Kubectl, is_served: bool) -> Result<()> {
-        let version = json!({"name": "v1", "served": is_served, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
+        let schema = json!({"openAPIV3Schema": {"type": "object"}});
+        let version = json!({"name": "v1", "served": is_served, "storage": true, "schema": schema});
+        let names = json!({"plural": "vaults", "kind": "Vault"});
         let crd = json!({
             "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
             "metadata": {"name": "vaults.example.com"},
-            "spec": {"group": "example.com", "scope": "Cluster", "names": {"plural": "vaults", "kind": "Vault"}, "versions": [version]},
+            "spec": {"group": "example.com", "scope": "Cluster", "names": names, "versions": [version]},
         });
         k.apply_crds(&["-f", &self.write("crd.json", &crd)?]).map(drop)
     }
