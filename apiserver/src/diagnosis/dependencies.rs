@@ -10,7 +10,9 @@ use kuorum_schema::request::{Cause, Dependency};
 /// Returns what counts at once: a store or stored objects that are out of reach.
 pub fn data(app: &App) -> Vec<Problem> {
     let served = app.kinds.load();
-    let resources = served.registry.stored().filter_map(|kind| app.resource(kind).ok());
+    // The objects of an API that is off need their keys too.
+    let kinds = served.registry.stored().chain(served.registry.disabled());
+    let resources = kinds.filter_map(|kind| app.resource(kind).ok());
     let unreadable = resources.filter_map(|resource| resource.check_all_readable(Namespaces::All).err());
     let unreadable = unreadable.map(|error| problem_of(&error.cause(), error).naming_clients());
     let lacking = Vec::from_iter(app.diagnostics.lacking_keys.lock().iter().map(lacking_key));

@@ -1,7 +1,7 @@
 //! Counts the stored values by their encryption keys, for the commands that change keys, and to notice a missing one.
 //!
 //! The caches cannot tell. They keep the plaintext of a value whose key has left the configuration, and have nothing
-//! of an API that is turned off.
+//! of a resource that this front-end does not know.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

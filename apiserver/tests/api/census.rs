@@ -104,9 +104,16 @@ async fn a_key_that_has_left_is_a_problem_while_stored_values_need_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_finds_the_missing_key_of_an_api_that_is_off() {
+async fn a_start_finds_the_missing_keys_of_resources_that_are_not_served() {
     let s = start_encrypted(&key("one", A)).await;
     store_unserved(&s.server, 1).await;
+    let of_api_that_is_off = "/registry/internal.apiserver.k8s.io/storageversions/a";
+    commit(&s.server, Txn::new().put(of_api_that_is_off, "k8s:enc:aesgcm:v1:gone:x")).await;
+    s.server.get("/apis/internal.apiserver.k8s.io").await.is(404);
+
     watch_keys(&s.server);
-    assert!(problems(&s.server).await.contains("it cannot read stored vaults"));
+    let found = problems(&s.server).await;
+    for plural in ["vaults", "storageversions"] {
+        assert!(found.contains(&format!("{PROBLEM} {plural}")), "{found}");
+    }
 }

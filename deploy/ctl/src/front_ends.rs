@@ -60,14 +60,14 @@ impl Mismatch {
 pub struct Confirmed {
     /// The addresses of those that run.
     pub running: Vec<String>,
-    /// Describes each one that has stopped with other keys.
+    /// Describes each one that has stopped with other keys, and what to do about it.
     pub stopped: Vec<String>,
 }
 
 impl Confirmed {
     pub fn warn_of_stopped(&self) {
         for front_end in &self.stopped {
-            eprintln!("warning: {front_end}. It needs this file before it starts again");
+            eprintln!("warning: {front_end}");
         }
     }
 
@@ -75,7 +75,7 @@ impl Confirmed {
     /// If a front-end has stopped with other keys.
     pub fn check_stopped(&self) -> Result<()> {
         if !self.stopped.is_empty() {
-            bail!("{}. Start it with this file. {FORGET}", self.stopped.join("; "));
+            bail!("{}. {FORGET}", self.stopped.join("; "));
         }
         Ok(())
     }
@@ -131,7 +131,11 @@ fn judge(latest: &Value, first: &Value, mismatch: impl Fn(&Lease) -> Option<Mism
             None if is_stopped => {}
             None => confirmed.running.push(annotation(lease, ADDRESS_ANNOTATION).to_owned()),
             Some(found) if is_stopped => {
-                let text = format!("{} is stopped, and {}", describe(lease), found.text());
+                let advice = match found {
+                    Mismatch::Behind(_) => "Start it only with this file",
+                    _ => found.advice(),
+                };
+                let text = format!("{} is stopped, and {}. {advice}", describe(lease), found.text());
                 confirmed.stopped.push(printable(&text));
             }
             Some(found) => {
