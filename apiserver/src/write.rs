@@ -4,6 +4,7 @@
 //! again.
 
 mod commit;
+pub mod kept_status;
 mod permissions;
 pub mod removal;
 mod steps;
@@ -24,6 +25,8 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::value::Name;
 
+use self::kept_status::KeptStatus;
+
 /// One write of the requested object.
 pub struct Write<'a> {
     pub request: &'a ResourceRequest<'a>,
@@ -39,6 +42,8 @@ pub struct Write<'a> {
     pub manager: Option<&'a str>,
     /// Set for writes to `/scale`: [`Decode`] then returns the Scale, and admission receives it instead of its parent.
     pub subresource_view: Option<SubresourceView>,
+    /// Set for a create that does not reset the status.
+    pub kept_status: Option<&'a KeptStatus>,
 }
 
 /// A view of an object as another kind, such as its Scale.
@@ -106,6 +111,7 @@ impl<'a> Write<'a> {
             uid: None,
             manager: None,
             subresource_view: None,
+            kept_status: None,
         }
     }
 

@@ -11,6 +11,7 @@ use kuorum_apiserver_state::objects::managed_fields;
 use kuorum_apiserver_state::objects::{CurrentObject, decode};
 use kuorum_apiserver_state::response::api_response;
 
+use crate::write::kept_status::{self, KeptStatus};
 use crate::write::{Write, WriteIntent};
 
 pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
@@ -25,8 +26,15 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         Ok(object)
     };
 
+    let kept_status = if request.query.flag(kept_status::PARAMETER) {
+        Some(Box::pin(KeptStatus::authorize(request, &decode(None)?)).await?)
+    } else {
+        None
+    };
+
     let write = Write {
         manager: Some(&manager),
+        kept_status: kept_status.as_ref(),
         ..Write::new(request, admission, &options, WriteIntent::Create)
     };
     let written = write.run(&decode).await?;

@@ -200,6 +200,9 @@ impl<'a> Draft<'a> {
 
         let context = Context { had_labels: self.had_labels, ..context };
         request.kind.prepare_create(&mut self.object, &context);
+        if let Some(kept) = self.write.kept_status {
+            kept.restore(&mut self.object);
+        }
     }
 
     /// Runs a fence if the object needs the namespace's label, because upstream reads that from storage.

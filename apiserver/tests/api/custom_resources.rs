@@ -2,6 +2,7 @@
 
 mod concurrent_changes;
 mod edge_cases;
+mod kept_status;
 mod released_schemas;
 mod type_meta;
 
