@@ -64,6 +64,7 @@ ACCEPTED = {
         "history: watch configmaps: resume by name",
     ],
     "It searches the change log, which is in the order of revisions. An index by key would add a row to every write.": [
+        "*: ctl deleted",
         "objects: ctl history",
         "history: ctl history",
         "history: ctl recover: *",

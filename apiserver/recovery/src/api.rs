@@ -105,6 +105,12 @@ impl Location {
         api.call(method, &format!("{}{name}?fieldManager={FIELD_MANAGER}", self.collection), Some(body))
     }
 
+    /// Creates a custom resource with its status and generation, in one write. Only kuorum's front-ends can do that.
+    pub fn create_with_status(&self, api: &dyn Api, body: &Value) -> Result<Response> {
+        let path = format!("{}?fieldManager={FIELD_MANAGER}&kuorumKeepStatus=true", self.collection);
+        api.call(Method::POST, &path, Some(body))
+    }
+
     pub fn patch_status(&self, api: &dyn Api, status: &Value) -> Result<Response> {
         let path = format!("{}/{}/status?fieldManager={FIELD_MANAGER}", self.collection, self.name);
         api.call(Method::PATCH, &path, Some(&json!({"status": status})))
@@ -155,7 +161,7 @@ fn pages(
 }
 
 /// Percent-encodes a path segment. The name of a role may hold almost any character.
-fn escape(segment: &str) -> String {
+pub(crate) fn escape(segment: &str) -> String {
     kuorum_go_syntax::percent_encode(segment, b"-._:")
 }
 

@@ -14,6 +14,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{PersistentVolume, Service};
 
 use self::webhook_turns::WebhookTurns;
+use crate::advice::Advice;
 use crate::api::{Api, Location, Response, concurrently};
 use crate::error::Result;
 use crate::manifest::{self, Uids};
@@ -22,7 +23,7 @@ use crate::object_id::ObjectId;
 use crate::options::Options;
 use crate::plan::{Action, Plan, Step};
 use crate::rules::volumes::{self, VOLUMES};
-use crate::rules::{self, RECREATED, SERVICES};
+use crate::rules::{self, RECREATED, SERVICES, statuses};
 
 /// How long a wave waits for controllers: to serve a CRD, to create the ServiceAccount `default`, or to count a quota.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -74,7 +75,7 @@ impl Plan {
         for steps in self.steps.chunk_by(|a, b| a.place.wave == b.place.wave) {
             // An earlier wave may have recovered webhooks.
             let api = WebhookTurns::new(api);
-            let wave = Wave::new(&api, self.options, &uids, &failed);
+            let wave = Wave::new(&api, self, &uids, &failed);
             let mut results = concurrently(steps, |step| wave.take(step, Addresses::Keep));
             // Only now may a Service get a new address, which could otherwise be the former one of the next Service.
             for (step, result) in steps.iter().zip(&mut results) {
@@ -95,7 +96,7 @@ impl Plan {
         }
 
         let api = WebhookTurns::new(api);
-        let wave = Wave::new(&api, self.options, &uids, &failed);
+        let wave = Wave::new(&api, self, &uids, &failed);
         let pending = self.steps.iter().zip(&mut outcomes).filter(|(step, outcome)| {
             let was_written = matches!(outcome.action, Action::Create | Action::Overwrite | Action::Patch);
             step.finishes_last() && outcome.uid.is_some() && (was_written || step.is_unfinished)
@@ -114,6 +115,7 @@ impl Plan {
 struct Wave<'a> {
     api: &'a dyn Api,
     options: Options,
+    advice: &'a Advice,
     uids: &'a Uids,
     failed: &'a HashSet<&'a ObjectId>,
     settled: Instant,
@@ -127,10 +129,11 @@ enum Addresses {
 }
 
 impl<'a> Wave<'a> {
-    fn new(api: &'a dyn Api, options: Options, uids: &'a Uids, failed: &'a HashSet<&'a ObjectId>) -> Self {
+    fn new(api: &'a dyn Api, plan: &'a Plan, uids: &'a Uids, failed: &'a HashSet<&'a ObjectId>) -> Self {
         Self {
             api,
-            options,
+            options: plan.options,
+            advice: &plan.advice,
             uids,
             failed,
             settled: Instant::now() + SETTLE_TIMEOUT,
@@ -224,8 +227,13 @@ impl<'a> Wave<'a> {
             volumes::bind_to_lost_claim(PersistentVolume::of_mut(&mut object), self.api)?;
         }
 
+        let location = Location::of(&step.id, &step.object);
         loop {
-            let response = Location::of(&step.id, &step.object).write(self.api, Method::POST, &object)?;
+            let response = if step.needs_status_kept() {
+                statuses::create(&location, &object, &step.object, self.api)?
+            } else {
+                location.write(self.api, Method::POST, &object)?
+            };
             let Some(status) = response.failure() else {
                 warnings.extend(admission::changes(step, &object, &response.body));
                 return Ok(response);

@@ -207,9 +207,6 @@ fn prune(kind: &Kind, object: &mut Value) -> Option<String> {
     let mut whole = object.clone();
     *object = std::iter::once(kind).chain(stored).fold(whole.clone(), prune);
     whole.set_member(name::METADATA, Value::Null);
-    if kind.descriptor.has_status() {
-        whole.set_member(name::STATUS, Value::Null);
-    }
 
     let mut lost = BTreeSet::new();
     collect_lost(&whole, object, "", &mut lost);

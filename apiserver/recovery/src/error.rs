@@ -33,6 +33,11 @@ pub enum Error {
     UnknownRevision { revision: u64, known: String },
     #[error("{id} did not exist at revision {revision}. `kuorum ctl history` shows when it did")]
     Absent { id: ObjectId, revision: u64 },
+    #[error(
+        "{id} was changed after the deletion of {first} began, so they have no common moment. Recover them separately, \
+         or both as of --revision {revision}"
+    )]
+    NoCommonMoment { id: Box<ObjectId>, first: Box<ObjectId>, revision: u64 },
     #[error("cannot set Retain on {id}: {cause}")]
     NotRetained { id: ObjectId, cause: String },
     #[error("{0}. To write the objects there all the same, give --allow-other-cluster")]

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use kuorum_platform::shell;
+
 pub(crate) const NAMESPACES: &str = "namespaces";
 pub(crate) const CRDS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 
@@ -29,6 +31,25 @@ impl ObjectId {
         Self::new(NAMESPACES, "", name)
     }
 
+    /// Returns the Namespace and the CRD that the object would be deleted with. Not every object has them.
+    pub(crate) fn containers(&self) -> [Self; 2] {
+        [Self::of_namespace(&self.namespace), Self::new(CRDS, "", &self.resource)]
+    }
+
+    /// Returns whether the object is a Namespace or a CRD.
+    pub(crate) fn is_container(&self) -> bool {
+        matches!(self.resource.as_str(), NAMESPACES | CRDS)
+    }
+
+    /// Returns whether `other` is in this Namespace, or of this CRD.
+    pub(crate) fn contains(&self, other: &Self) -> bool {
+        match self.resource.as_str() {
+            NAMESPACES => self.name == other.namespace,
+            CRDS => self.name == other.resource,
+            _ => false,
+        }
+    }
+
     /// A namespaced object owns nothing outside its namespace, whatever an owner reference says.
     pub(crate) fn may_own(&self, dependent: &Self) -> bool {
         self.namespace.is_empty() || self.namespace == dependent.namespace
@@ -53,11 +74,12 @@ impl ObjectId {
 
 impl fmt::Display for ObjectId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.resource, self.name.escape_debug())?;
+        // The name of a role is almost free text, and must not pass for a command that a message advises.
+        write!(f, "{}/{}", self.resource, shell::quote(&self.name))?;
         if self.namespace.is_empty() {
             Ok(())
         } else {
-            write!(f, " in {}", self.namespace.escape_debug())
+            write!(f, " in {}", shell::quote(&self.namespace))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The permissions that the operator gives a recovery.
+//! The choices that the operator makes for a recovery.
 
 /// What the operator allows a recovery to do.
 #[derive(Clone, Copy, Debug, Default)]
@@ -9,4 +9,14 @@ pub struct Options {
     pub cluster_scoped_owners: bool,
     /// Grant again what was deleted or reduced on its own since the moment.
     pub restore_permissions: bool,
+    pub statuses: Statuses,
+}
+
+/// What becomes of the status of a custom resource that is created.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Statuses {
+    #[default]
+    Kept,
+    /// Its controller finds none, and so begins its work again.
+    Dropped,
 }

@@ -1,6 +1,7 @@
 //! Decides what to do with each selected object by comparing it with the running cluster, and says how the result will
 //! differ from what was there.
 
+mod claims;
 mod deletions;
 mod later_objects;
 mod order;
@@ -13,22 +14,21 @@ use http::StatusCode;
 use kuorum_kinds::equality::equal_objects;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::PersistentVolumeClaim;
 use kuorum_schema::api::meta_v1::OwnerReference;
 use kuorum_schema::value::name;
 
 pub use self::deletions::Endangered;
 use self::order::Place;
+use crate::advice::Advice;
 use crate::api::{Api, Location, concurrently};
 use crate::conversion::{Conversion, Converter};
 use crate::error::Result;
 use crate::manifest::{self, Uids};
 use crate::metadata::{controller, identity_of, is_terminating, owner_uids, uid};
 use crate::object_id::ObjectId;
-use crate::options::Options;
+use crate::options::{Options, Statuses};
 use crate::rules::jobs::FINISHED;
-use crate::rules::volumes::{self, Binding, CLAIMS, VOLUMES};
-use crate::rules::{self, Creation, NOT_REPEATED, PODS, RECREATED, RENEWED, Rules, permissions};
+use crate::rules::{self, Creation, NOT_REPEATED, PODS, RECREATED, RENEWED, Rules, permissions, statuses, volumes};
 use crate::selection::{Item, Role, Selection};
 
 pub struct Plan {
@@ -38,6 +38,7 @@ pub struct Plan {
     /// What has to be retained before the deletions of [`Plan::terminating`] end. Each has a warning.
     pub endangered: Vec<Endangered>,
     pub(crate) options: Options,
+    pub(crate) advice: Advice,
 }
 
 pub struct Step {
@@ -57,6 +58,8 @@ pub struct Step {
     pub(crate) is_left_out: bool,
     /// The object is a custom resource without the status subresource, so its status is written with it.
     pub(crate) has_plain_status: bool,
+    /// The object is a custom resource, and returns with its status.
+    keeps_status: bool,
     /// See [`Item::is_adopted`].
     pub(crate) is_adopted: bool,
     /// The object that has the name now is being deleted, or will be after its `departing_owners`.
@@ -106,6 +109,9 @@ impl Plan {
         let steps = concurrently(&places, |(id, place)| {
             let item = &items[*id];
             let mut step = Step::new(id, item, place.clone(), &rules, options);
+            if selection.resources.is_custom(&id.resource) && item.left_out.is_none() {
+                step.choose_status(item, options.statuses);
+            }
             if let Some(seen) = previous.get(*id) {
                 step.notes.extend(rules::keep_retain(id, &mut step.object, seen));
             }
@@ -144,18 +150,23 @@ impl Plan {
             }
         }
 
-        check_claims(&mut steps, api)?;
+        claims::check(&mut steps, &selection.advice, api)?;
         surroundings::note_taken_addresses(&mut steps, api)?;
         let mut warnings = selection.warnings.clone();
         warnings.extend(surroundings::unserved_webhooks(&steps, api)?);
-        warnings.extend(surroundings::lost_statuses(&steps, selection));
         warnings.extend(surroundings::deleted_outside(selection, api)?);
         warnings.extend(later_objects::warnings(&steps, selection, api)?);
-        warnings.extend(deletions::replaced_claims(&steps, api)?);
+        warnings.extend(deletions::replaced_claims(&steps, &selection.advice, api)?);
 
-        let endangered = deletions::endangered(&steps, &selection.resources, api)?;
+        let endangered = deletions::endangered(&steps, selection, api)?;
         warnings.extend(endangered.iter().map(Endangered::warning));
-        Ok(Self { steps, warnings, endangered, options })
+        Ok(Self {
+            steps,
+            warnings,
+            endangered,
+            options,
+            advice: selection.advice.clone(),
+        })
     }
 
     /// Returns whether [`Plan::apply`] would write anything.
@@ -168,7 +179,7 @@ impl Plan {
     }
 
     /// Returns the objects that are written or blocked, in order, for `kubectl create`. They have no owner references,
-    /// since the garbage collector would delete an object that names a former UID.
+    /// since the garbage collector would delete an object that names a former UID. Only custom resources have a status.
     pub fn manifests(&self) -> Vec<Value> {
         let is_wanted = |step: &&Step| step.action.is_write() || matches!(step.action, Action::Blocked(_));
         let steps = self
@@ -178,7 +189,9 @@ impl Plan {
         let manifests = steps.filter(is_wanted).map(|step| {
             let mut object = step.manifest();
             object_meta_mut(&mut object).owner_references_mut().remove();
-            object.set_member(name::STATUS, Value::Null);
+            if !step.keeps_status {
+                object.set_member(name::STATUS, Value::Null);
+            }
             object
         });
         manifests.collect()
@@ -222,12 +235,27 @@ impl Step {
             live: None,
             is_left_out: item.left_out.is_some(),
             has_plain_status: false,
+            keeps_status: false,
             is_adopted: item.is_adopted,
             is_terminating: false,
             departing_owners: HashSet::new(),
             is_recovered: false,
             is_unfinished: false,
         }
+    }
+
+    /// Decides with which status a custom resource is created.
+    fn choose_status(&mut self, item: &Item, statuses: Statuses) {
+        match statuses {
+            Statuses::Kept => self.creation.notes.extend(statuses::advance(&mut self.object, item)),
+            Statuses::Dropped => self.creation.notes.extend(statuses::remove(&mut self.object)),
+        }
+        self.keeps_status = !self.object[name::STATUS].is_null();
+    }
+
+    /// Returns whether an ordinary create would drop a status that the object has to return with.
+    pub(crate) fn needs_status_kept(&self) -> bool {
+        self.keeps_status && !self.has_plain_status
     }
 
     /// An object that cannot be converted is an obstacle only if it has to be written.
@@ -335,7 +363,10 @@ impl Step {
                 .map(|owner| renewed(owner).unwrap_or_else(|| Value::clone(owner))),
         );
 
-        if (self.action.is_write() || self.is_recovered) && !self.place.late_owners.is_empty() {
+        // A dependent that the garbage collector has deleted since the plan was made is created instead of patched.
+        let is_recreated =
+            self.action == Action::Patch && self.live.as_ref().is_some_and(|seen| uid(seen) != uid(live));
+        if (self.action.is_write() || self.is_recovered || is_recreated) && !self.place.late_owners.is_empty() {
             let former = object_meta(&self.object).owner_references().iter();
             let allowed = former.filter(|owner| owner.controller() != Some(true) || controller(live).is_none());
             let missing = allowed
@@ -370,34 +401,4 @@ fn withhold(steps: &mut [Step], selection: &Selection, options: Options) {
             step.action = Action::Skip(reason);
         }
     }
-}
-
-/// Says for each recovered claim whether it gets its volume back.
-fn check_claims(steps: &mut [Step], api: &dyn Api) -> Result<()> {
-    let volumes = steps
-        .iter()
-        .filter(|step| step.id.resource == VOLUMES && step.action == Action::Create);
-    let returning: HashSet<String> = volumes.map(|step| step.id.name.clone()).collect();
-    let bindings = concurrently(steps, |step| {
-        let claim = PersistentVolumeClaim::of(&step.object);
-        let is_recovered = step.action == Action::Create || step.is_recovered;
-        if step.id.resource != CLAIMS || !is_recovered || returning.contains(claim.spec().volume_name()) {
-            return Ok(Binding::Fine);
-        }
-        volumes::binding(&step.id, claim, step.live.as_ref().map(uid), api)
-    });
-
-    for (step, binding) in steps.iter_mut().zip(bindings) {
-        match binding? {
-            Binding::Fine => {}
-            Binding::Released { note, .. } => {
-                step.notes.push(note);
-                if matches!(step.action, Action::Keep { .. }) {
-                    step.action = Action::Patch;
-                }
-            }
-            Binding::Broken(note) => step.notes.push(note),
-        }
-    }
-    Ok(())
 }

@@ -49,15 +49,17 @@ impl Version {
 impl Reader<'_> {
     /// Resolves `TYPE/NAME`. The type may be that of a CRD that has been deleted.
     pub fn resolve(&self, object: &str, namespace: &str) -> Result<ObjectId> {
-        let parts = object
-            .split_once('/')
-            .filter(|(kind, name)| !kind.is_empty() && !name.is_empty());
-        let parts = parts.filter(|(_, name)| !name.contains('/'));
-        let (kind, name) = parts.ok_or_else(|| Error::NotAnObject(object.to_owned()))?;
+        Ok(self.resolve_all(&[object], namespace)?.swap_remove(0))
+    }
+
+    /// Resolves each of `objects` like [`Reader::resolve`], and reads the CRDs only once.
+    pub fn resolve_all(&self, objects: &[impl AsRef<str>], namespace: &str) -> Result<Vec<ObjectId>> {
+        let names = objects.iter().map(|object| split_name(object.as_ref()));
+        let names = names.collect::<Result<Vec<_>>>()?;
         let mut resources = Resources::built_in();
         let mut unreadable = BTreeMap::new();
 
-        if resources.find(kind).is_err() {
+        if names.iter().any(|(kind, _)| resources.find(kind).is_err()) {
             self.replay(&self.directories([(CRDS, "")]), &mut |version| {
                 version.readable().into_iter().for_each(|crd| resources.add_crd(crd));
                 unreadable.extend(version.unreadable.map(|cause| (version.id, cause)));
@@ -65,13 +67,15 @@ impl Reader<'_> {
             })?;
         }
 
-        match (resources.find(kind), unreadable.into_iter().find(|(crd, _)| !resources.is_custom(&crd.name))) {
+        let unreadable = unreadable.iter().find(|(crd, _)| !resources.is_custom(&crd.name));
+        let ids = names.into_iter().map(|(kind, name)| match (resources.find(kind), unreadable) {
             (Err(Error::UnknownResource(_)), Some((crd, cause))) => Err(Error::Unreadable {
-                id: crd,
+                id: crd.clone(),
                 cause: format!("{cause}. No other CRD is called {kind:?}"),
             }),
             (found, _) => Ok(found?.id(namespace, name)),
-        }
+        });
+        ids.collect()
     }
 
     /// Visits the known versions of an object, oldest first, including those that cannot be read.
@@ -212,11 +216,29 @@ impl Reader<'_> {
         };
 
         let mut seen = Seen::default();
+        self.for_each_range(since, |range| self.replay_range(&range, keys, &mut seen, &mut decode))
+    }
+
+    /// Returns the Unix time of the last change of each object that has one in the history, or 0 if it is unknown.
+    pub(crate) fn last_changes(&self, filter: impl Fn(&ObjectId) -> bool) -> Result<BTreeMap<ObjectId, u64>> {
+        let keys = Keys { directories: [self.prefix.key("")].into(), ..Keys::default() };
+        let mut times = BTreeMap::new();
+        self.for_each_range(0, |range| {
+            self.source.changes(&range, &keys, &mut |change| {
+                times.extend(self.id(&change.key).filter(&filter).map(|id| (id, change.time_ms)));
+                Ok(())
+            })
+        })?;
+        Ok(times)
+    }
+
+    /// Reads the ranges from the revision `since` on, and begins again if compaction overtakes that.
+    fn for_each_range(&self, since: u64, mut read: impl FnMut(RangeInclusive<u64>) -> Result<()>) -> Result<()> {
         let mut retries = 0;
         loop {
             let ranges = self.source.ranges()?.into_iter().filter(|range| *range.end() >= since);
             let mut ranges = ranges.map(|range| since.max(*range.start())..=*range.end());
-            match ranges.try_for_each(|range| self.replay_range(&range, keys, &mut seen, &mut decode)) {
+            match ranges.try_for_each(&mut read) {
                 Err(Error::Compacted) if retries < REPLAY_RETRIES => retries += 1,
                 result => return result,
             }
@@ -261,10 +283,8 @@ impl Reader<'_> {
     /// Returns the keys of each resource in a namespace, or in all if that is empty.
     pub(crate) fn directories<'a>(&self, scopes: impl IntoIterator<Item = (&'a str, &'a str)>) -> Keys {
         let key = |(resource, namespace)| self.prefix.key(ObjectId::new(resource, namespace, "").key());
-        Keys {
-            directories: scopes.into_iter().map(key).collect(),
-            ..Keys::default()
-        }
+        let directories = scopes.into_iter().map(key).collect();
+        Keys::default().with(Keys { directories, ..Keys::default() })
     }
 
     fn id(&self, key: &[u8]) -> Option<ObjectId> {
@@ -301,6 +321,14 @@ impl Reader<'_> {
 
         object_meta_mut(&mut object).resource_version_mut().set(revision.to_string());
         Ok(object)
+    }
+}
+
+/// Splits `TYPE/NAME`.
+fn split_name(object: &str) -> Result<(&str, &str)> {
+    match object.split_once('/') {
+        Some((kind, name)) if !kind.is_empty() && !name.is_empty() && !name.contains('/') => Ok((kind, name)),
+        _ => Err(Error::NotAnObject(object.to_owned())),
     }
 }
 

@@ -4,6 +4,7 @@
 pub(crate) mod jobs;
 pub(crate) mod permissions;
 pub(crate) mod quotas;
+pub(crate) mod statuses;
 pub(crate) mod volumes;
 pub(crate) mod workloads;
 
@@ -26,6 +27,7 @@ use crate::options::Options;
 use crate::selection::{Item, Role, Selection};
 
 pub(crate) const PODS: &str = "pods";
+pub(crate) const SECRETS: &str = "secrets";
 pub(crate) const SERVICES: &str = "services";
 pub(crate) const WEBHOOKS: [&str; 2] = [
     "mutatingwebhookconfigurations.admissionregistration.k8s.io",
@@ -103,7 +105,7 @@ pub(crate) fn earliest_wave(id: &ObjectId, item: &Item) -> usize {
         "priorityclasses.scheduling.k8s.io" | "runtimeclasses.node.k8s.io" | "storageclasses.storage.k8s.io" => 2,
         VOLUMES => 2,
         // Pods read these when they are admitted or start.
-        "secrets" | "configmaps" | CLAIMS | SERVICES | BINDINGS | CLUSTER_BINDINGS => 3,
+        SECRETS | "configmaps" | CLAIMS | SERVICES | BINDINGS | CLUSTER_BINDINGS => 3,
         _ if POD_POLICIES.contains(&resource) => 4,
         // A webhook without its pods, or a policy without its parameters, may reject all objects.
         "validatingadmissionpolicybindings.admissionregistration.k8s.io"
@@ -137,9 +139,9 @@ impl Creation {
 
 /// The rules that depend on more than one object.
 pub(crate) struct Rules<'a> {
-    target: Option<&'a ObjectId>,
-    revision: u64,
-    shows_accident: bool,
+    selection: &'a Selection,
+    /// The namespaces of the objects that a namespaced target or a CRD has led to.
+    wanted_namespaces: HashSet<&'a str>,
     options: Options,
     withdrawals: Withdrawals<'a>,
     /// The UIDs of the workloads whose pods are recovered.
@@ -147,14 +149,15 @@ pub(crate) struct Rules<'a> {
 }
 
 impl<'a> Rules<'a> {
-    pub fn new(Selection { revision, items, shows_accident, .. }: &'a Selection, options: Options) -> Self {
+    pub fn new(selection: &'a Selection, options: Options) -> Self {
+        let items = &selection.items;
         let pods = items.iter().filter(|(id, item)| id.resource == PODS && item.is_adopted);
         let pod_owners = pods.filter_map(|(_, pod)| Some(controller(&pod.object)?.uid())).collect();
-        let target = items.iter().find(|(_, item)| item.role == Role::Target).map(|(id, _)| id);
+        let is_trusted = |target: &ObjectId| !target.namespace.is_empty() || target.resource == CRDS;
+        let wanted = selection.origins.iter().filter(|(_, origins)| origins.iter().any(is_trusted));
         Self {
-            target,
-            revision: *revision,
-            shows_accident: *shows_accident,
+            selection,
+            wanted_namespaces: wanted.map(|(id, _)| id.namespace.as_str()).collect(),
             options,
             withdrawals: Withdrawals::new(items),
             pod_owners,
@@ -171,10 +174,10 @@ impl<'a> Rules<'a> {
         let grants_access = permissions::grants_access(id, object);
         if grants_access && item.later.removed_at.is_some() {
             creation.note("it was deleted on its own, and grants its access again");
-        } else if grants_access && !self.shows_accident && !item.later.was_deleted {
+        } else if grants_access && !self.selection.shows_accident && !item.later.was_deleted {
             creation
                 .note("the history ends before its deletion, so it grants its access again even if that was revoked");
-        } else if item.later.removed_at.is_some_and(|at| at <= self.revision) {
+        } else if item.later.removed_at.is_some_and(|at| at <= self.selection.revision) {
             creation.note("it was already being deleted, and returns as it was before that");
         }
 
@@ -202,17 +205,11 @@ impl<'a> Rules<'a> {
     /// Anybody may name a cluster-scoped target as an owner. That brings back neither their namespace, nor what was
     /// deleted on its own outside a target namespace.
     fn is_foreign(&self, id: &ObjectId, item: &Item) -> bool {
-        let Some(target) = self
-            .target
-            .filter(|target| target.namespace.is_empty() && target.resource != CRDS)
-        else {
-            return false;
-        };
-
+        let is_other_namespace = |target: &ObjectId| target.resource == NAMESPACES && !target.contains(id);
         match item.role {
-            Role::Container => id.resource == NAMESPACES,
+            Role::Container => id.resource == NAMESPACES && !self.wanted_namespaces.contains(id.name.as_str()),
             Role::Content => {
-                target.resource == NAMESPACES && id.namespace != target.name && item.later.removed_at.is_some()
+                item.later.removed_at.is_some() && self.selection.origins_of(id).iter().all(is_other_namespace)
             }
             _ => false,
         }
@@ -231,7 +228,7 @@ impl<'a> Rules<'a> {
         } else if !may_grant(id, item.role, self.options) && self.withdrawals.contains(id, item) {
             Some(permissions::WITHDRAWN)
         } else {
-            jobs::reason_to_withhold(id, item, self.revision)
+            jobs::reason_to_withhold(id, item, self.selection.revision)
         }
     }
 }

@@ -1,8 +1,9 @@
-//! Chooses the moment of a recovery, and reads the objects that belong to it: the target, what it contained, what was
-//! deleted with it, and what all of those need.
+//! Reads the objects that belong to a recovery: the targets, what they contained, what was deleted with them, and what
+//! all of those need.
 
 mod dependents;
 mod later;
+mod moment;
 mod unreadable;
 
 use std::collections::BTreeSet;
@@ -10,8 +11,8 @@ use std::collections::BTreeSet;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 
-use crate::error::{Error, Result};
-use crate::metadata::{identity_of, is_terminating, uid};
+use crate::error::Result;
+use crate::metadata::{identity_of, uid};
 use crate::object_id::{CRDS, NAMESPACES, ObjectId};
 use crate::reader::Reader;
 use crate::resources::Resources;
@@ -19,12 +20,17 @@ use crate::rules::{self, workloads};
 use crate::selection::{Item, Later, Role, Selection};
 use crate::source::Keys;
 
-/// Selects what recovering `target` involves. Without a `revision`, the moment is just before its last deletion began.
-pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_unreadable: bool) -> Result<Selection> {
-    let mut selection = choose_moment(reader, target, revision)?;
-    if revision.is_none() {
-        selection = before_namespace_deletion(reader, target, selection.revision)?.unwrap_or(selection);
-    }
+/// Selects what recovering `targets` involves. Without a `revision`, the moment is just before the first of their last
+/// deletions began.
+pub fn select(
+    reader: &Reader,
+    targets: &[ObjectId],
+    revision: Option<u64>,
+    skip_unreadable: bool,
+) -> Result<Selection> {
+    let targets = &BTreeSet::from_iter(targets.iter().cloned());
+    let mut selection = moment::choose(reader, targets, revision)?;
+    selection.targets.clone_from(targets);
     let mut resources = Resources::built_in();
 
     // Each read of a backup is a pass over its base, so sets of keys are read together where they can be.
@@ -37,16 +43,17 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
         (_, namespace) => selection.cluster_uid = namespace.map(|namespace| uid(&namespace).to_owned()),
     })?;
 
-    let mut loader = Loader { reader, target, resources, selection, skip_unreadable };
-    loader.load(&loader.contents().with(reader.keys([target])), Role::Content)?;
-    let deleted =
-        reader.deletions(loader.selection.revision, |id| target.may_own(id) && rules::is_state(&id.resource))?;
+    let mut loader = Loader { reader, targets, resources, selection, skip_unreadable };
+    loader.load(&loader.contents().with(reader.keys(targets)), Role::Content)?;
+    let may_depend = |id: &ObjectId| rules::is_state(&id.resource) && targets.iter().any(|target| target.may_own(id));
+    let deleted = reader.deletions(loader.selection.revision, may_depend)?;
     loader.load_dependents(&deleted)?;
 
     // A StatefulSet may be an owner, and its claims have owners of their own.
     loader.load_prerequisites()?;
     loader.load_claims(&deleted)?;
     loader.load_prerequisites()?;
+    loader.trace_origins();
     loader.follow(&deleted)?;
     loader.load_irreplaceable()?;
 
@@ -64,106 +71,9 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
     Ok(selection)
 }
 
-/// A namespace is emptied in no particular order, so an object's dependents may be gone before the object is.
-fn before_namespace_deletion(reader: &Reader, target: &ObjectId, revision: u64) -> Result<Option<Selection>> {
-    let namespace = ObjectId::of_namespace(&target.namespace);
-    if target.namespace.is_empty()
-        || !reader
-            .get(&namespace, revision)
-            .is_ok_and(|found| found.as_ref().is_some_and(is_terminating))
-    {
-        return Ok(None);
-    }
-
-    let earlier = choose_moment(reader, &namespace, Some(revision))?;
-    let existed = reader
-        .get(target, earlier.revision)
-        .is_ok_and(|found| found.is_some_and(|object| !is_terminating(&object)));
-    Ok((existed && !earlier.is_partial).then_some(earlier))
-}
-
-/// That a namespace or a CRD is unchanged at a later revision says nothing about its contents.
-fn locate_with_contents(reader: &Reader, target: &ObjectId, revision: u64) -> Result<u64> {
-    match reader.locate(target, revision)? {
-        next if next != revision && matches!(target.resource.as_str(), NAMESPACES | CRDS) => {
-            Err(Error::UnknownRevision { revision, known: format!("from {next} on") })
-        }
-        located => Ok(located),
-    }
-}
-
-fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> Result<Selection> {
-    let mut selection = Selection::default();
-    let revision = revision
-        .map(|revision| locate_with_contents(reader, target, revision))
-        .transpose()?;
-
-    if let Some(revision) = revision {
-        let object = match reader.get(target, revision) {
-            // Loading the target deals with this.
-            Err(Error::Unreadable { .. } | Error::NoKeys { .. }) => Value::Null,
-            found => found?.ok_or_else(|| Error::Absent { id: target.clone(), revision })?,
-        };
-        if !is_terminating(&object) {
-            return Ok(Selection { revision, ..selection });
-        }
-
-        selection
-            .warnings
-            .push(format!("{target} was being deleted at revision {revision}, so an earlier one is used"));
-    }
-
-    let mut began = None;
-    let mut was_deleted = false;
-    let mut was_unreadable = false;
-    reader.versions(target, &mut |version| {
-        let is_deleted = version.object.as_ref().is_none_or(is_terminating);
-        if is_deleted && !was_deleted && revision.is_none_or(|revision| version.revision <= revision) {
-            // A terminating version is better than an unreadable one before it.
-            began = Some((version.revision + u64::from(was_unreadable && version.object.is_some()), version.time_ms));
-        }
-
-        was_deleted = is_deleted;
-        was_unreadable = version.unreadable.is_some();
-        Ok(())
-    })?;
-
-    let (began, time_ms) = began.ok_or_else(|| Error::NotDeleted(target.clone()))?;
-    let ranges = reader.source.ranges()?;
-    selection.deleted_at_ms = Some(time_ms).filter(|time_ms| *time_ms != 0);
-    selection.revision = match ranges.iter().rfind(|range| *range.start() < began) {
-        Some(range) if *range.end() < began - 1 => {
-            let warning = "the deletion began in a gap of the backup, so later changes and dependents may be missing";
-            selection.warnings.push(warning.to_owned());
-            selection.is_partial = !reader.source.is_restored_after(*range.end());
-            *range.end()
-        }
-        Some(_) => began - 1,
-        None => {
-            let warning = "the deletion began before the history does, so objects may be missing. An earlier \
-                           snapshot or backup may have them";
-            selection.warnings.push(warning.to_owned());
-
-            let oldest = *ranges.first().ok_or(Error::Compacted)?.start();
-            let object = reader.get(target, oldest)?.ok_or(Error::Compacted)?;
-            // Otherwise nothing else is deleted until the target is gone.
-            selection.is_partial = matches!(target.resource.as_str(), NAMESPACES | CRDS)
-                || object_meta(&object).finalizers().contains("foregroundDeletion");
-            oldest
-        }
-    };
-    Ok(selection)
-}
-
-impl Selection {
-    pub fn object_count(&self) -> usize {
-        self.items.len()
-    }
-}
-
 struct Loader<'a> {
     reader: &'a Reader<'a>,
-    target: &'a ObjectId,
+    targets: &'a BTreeSet<ObjectId>,
     resources: Resources,
     selection: Selection,
     skip_unreadable: bool,
@@ -173,7 +83,7 @@ impl Loader<'_> {
     fn load(&mut self, keys: &Keys, role: Role) -> Result<()> {
         let Selection { revision, items, .. } = &mut self.selection;
         let mut errors = Vec::new();
-        let role_of = |id: &ObjectId| if id == self.target { Role::Target } else { role };
+        let role_of = |id: &ObjectId| if self.targets.contains(id) { Role::Target } else { role };
         self.reader.state(*revision, keys, &mut |id, object| {
             match object {
                 Ok(object) => drop(items.entry(id.clone()).or_insert(Item::new(&id, object, role_of(&id)))),
@@ -184,21 +94,21 @@ impl Loader<'_> {
         self.load_unreadable(errors)
     }
 
-    /// Returns the keys that are deleted with a namespace or a CRD.
+    /// Returns the keys that are deleted with the namespaces and CRDs among the targets.
     fn contents(&self) -> Keys {
-        let target = self.target;
-        match target.resource.as_str() {
-            NAMESPACES => {
-                let namespaced = self.resources.iter().filter(|resource| resource.is_namespaced);
-                let resources = namespaced
-                    .map(|resource| resource.stored_as.as_str())
-                    .filter(|r| rules::is_state(r));
-                self.reader
-                    .directories(resources.map(|resource| (resource, target.name.as_str())))
+        let namespaced = self.resources.iter().filter(|resource| resource.is_namespaced);
+        let namespaced = namespaced.map(|resource| resource.stored_as.as_str());
+        let namespaced = Vec::from_iter(namespaced.filter(|resource| rules::is_state(resource)));
+
+        let mut scopes = Vec::new();
+        for target in self.targets {
+            match target.resource.as_str() {
+                NAMESPACES => scopes.extend(namespaced.iter().map(|resource| (*resource, target.name.as_str()))),
+                CRDS => scopes.push((target.name.as_str(), "")),
+                _ => {}
             }
-            CRDS => self.reader.directories([(target.name.as_str(), "")]),
-            _ => Keys::default(),
         }
+        self.reader.directories(scopes)
     }
 
     /// Adds namespaces, CRDs and owners, and theirs in turn.

@@ -77,7 +77,17 @@ impl Keys {
     pub(crate) fn with(mut self, other: Self) -> Self {
         self.directories.extend(other.directories);
         self.single.extend(other.single);
-        self
+
+        // A directory is sorted just before those that it contains.
+        let mut directories = Vec::from_iter(self.directories);
+        directories.dedup_by(|inner, outer| inner.starts_with(outer));
+        let mut keys = Self {
+            directories: directories.into_iter().collect(),
+            ..Self::default()
+        };
+        self.single.retain(|key| !keys.contains(key));
+        keys.single = self.single;
+        keys
     }
 
     pub fn contains(&self, key: &[u8]) -> bool {
@@ -111,6 +121,17 @@ impl Keys {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn union_has_no_key_twice() {
+        let keys = |directories: [&'static str; 1], single: [&'static str; 1]| Keys {
+            directories: directories.map(Bytes::from).into(),
+            single: single.map(Bytes::from).into(),
+        };
+        let union = keys(["/r/a/"], ["/r/b/1"]).with(keys(["/r/a/b/"], ["/r/a/c/1"]));
+        assert!(union.contains(b"/r/a/z/1"));
+        assert_eq!(union.covering_ranges().len(), 2);
+    }
 
     #[test]
     fn keys_are_covered_by_few_ranges() {

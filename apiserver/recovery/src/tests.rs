@@ -1,5 +1,7 @@
 //! Recovers objects from a mock source into a mock API.
 
+mod advice;
+mod deleted;
 mod deletions;
 mod differences;
 mod history;
@@ -7,6 +9,8 @@ mod jobs;
 mod mocks;
 mod owners;
 mod permissions;
+mod several;
+mod statuses;
 mod surroundings;
 mod volumes;
 mod workloads;
@@ -67,7 +71,7 @@ fn plan(source: &MockSource, api: &MockApi, target: &str, revision: Option<u64>,
 }
 
 fn plan_with(source: &MockSource, api: &MockApi, target: &str, revision: Option<u64>, options: Options) -> Plan {
-    Plan::new(&select(&source.reader(), &id(target), revision, false).unwrap(), api, options).unwrap()
+    Plan::new(&select(&source.reader(), &[id(target)], revision, false).unwrap(), api, options).unwrap()
 }
 
 /// Returns what the plan says about the objects with a name.
@@ -124,7 +128,7 @@ fn namespace_returns_in_order_without_what_controllers_recreate() {
     let plan = plan(&source, &api, NAMESPACE, None, false);
     assert_eq!(
         names(&plan, Action::is_write),
-        ["databases.example.com", "shop", "settings", "orders", "web", "password"]
+        ["databases.example.com", "shop", "settings", "password", "orders", "web"]
     );
 
     let skipped = names(&plan, |action| matches!(action, Action::Skip(_)));
@@ -140,14 +144,14 @@ fn recovery_resumes_after_an_interruption_at_any_write() {
     let mut source = shop();
     source.delete_all("/shop");
 
-    // Each of six objects takes a create and a patch of its managed fields.
-    for writes in 0..12 {
+    // Each of six objects takes a create and a patch of its managed fields, and the Secret a patch of its owners.
+    for writes in 0..13 {
         let api = MockApi::default();
         api.fail_after(writes);
         assert!(
             recover(&source, &api, NAMESPACE)
                 .iter()
-                .any(|outcome| matches!(outcome.action, Action::Blocked(_)))
+                .any(|outcome| outcome.is_partial || matches!(outcome.action, Action::Blocked(_)))
         );
 
         api.fail_after(usize::MAX);
@@ -156,7 +160,7 @@ fn recovery_resumes_after_an_interruption_at_any_write() {
                 .iter()
                 .all(|outcome| outcome.warnings.is_empty())
         );
-        assert_eq!(api.writes(), 12);
+        assert_eq!(api.writes(), 13);
 
         let password = api.get(PASSWORD);
         assert_eq!(password["metadata"]["ownerReferences"][0]["uid"], api.get(DATABASE)["metadata"]["uid"]);
@@ -174,7 +178,7 @@ fn object_brings_its_dependents_and_prerequisites_only() {
     source.delete_all("/shop");
     for target in [CRD, DATABASE] {
         let plan = plan(&source, &api, target, Some(source.revision_of(CRD) - 1), false);
-        assert_eq!(names(&plan, |_| true), ["databases.example.com", "shop", "orders", "password"], "{target}");
+        assert_eq!(names(&plan, |_| true), ["databases.example.com", "shop", "password", "orders"], "{target}");
     }
 
     let mut source = shop();
@@ -223,7 +227,7 @@ fn terminating_object_returns_as_it_was_before_its_deletion() {
     let before = source.revision();
     source.terminate(NAMESPACE);
     source.delete(DEPLOYMENT);
-    let selection = select(&source.reader(), &id(NAMESPACE), Some(source.revision()), false).unwrap();
+    let selection = select(&source.reader(), &[id(NAMESPACE)], Some(source.revision()), false).unwrap();
     assert_eq!((selection.revision, selection.warnings.len()), (before, 1));
 
     Plan::new(&selection, &api, Options::default()).unwrap().apply(&api);
@@ -231,7 +235,7 @@ fn terminating_object_returns_as_it_was_before_its_deletion() {
 
     // Without the earlier version, the traces of the deletion are removed.
     source.ranges.push(source.revision()..=source.revision());
-    assert!(select(&source.reader(), &id(NAMESPACE), None, false).unwrap().is_partial);
+    assert!(select(&source.reader(), &[id(NAMESPACE)], None, false).unwrap().is_partial);
     let api = MockApi::default();
     recover(&source, &api, NAMESPACE);
     assert_eq!(api.get(SETTINGS)["metadata"]["finalizers"], json!([]));
@@ -251,8 +255,8 @@ fn namespace_that_is_still_terminating_blocks_its_contents() {
 
     let manifests = plan.manifests();
     let saved = Vec::from_iter(manifests.iter().map(|object| object["metadata"]["name"].as_str().unwrap()));
-    assert_eq!(saved, ["shop", "settings", "orders", "web", "password"], "what still exists is about to go");
-    assert_eq!(manifests[4]["metadata"], json!({"name": "password"}));
+    assert_eq!(saved, ["shop", "settings", "password", "orders", "web"], "what still exists is about to go");
+    assert_eq!(manifests[2]["metadata"], json!({"name": "password"}));
 }
 
 #[test]
@@ -327,9 +331,9 @@ fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
     source.reader().versions(&id(SETTINGS), &mut visit).unwrap();
     assert_eq!(operations, ["create", "delete"]);
 
-    let selection = select(&source.reader(), &id(SETTINGS), None, false).unwrap();
+    let selection = select(&source.reader(), &[id(SETTINGS)], None, false).unwrap();
     assert!(selection.revision == known && selection.is_partial && selection.warnings[0].contains("gap"));
-    let in_gap = select(&source.reader(), &id(NAMESPACE), Some(known + 1), false);
+    let in_gap = select(&source.reader(), &[id(NAMESPACE)], Some(known + 1), false);
     assert!(matches!(in_gap, Err(Error::UnknownRevision { .. })), "the namespace's contents have changed");
     assert_matches!(source.reader().object_at(&id(SETTINGS), known + 1), Err(Error::UnknownRevision { .. }));
     assert!(source.reader().object_at(&id(DEPLOYMENT), known + 1).is_ok(), "it has not changed in the gap");
@@ -339,7 +343,7 @@ fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
 fn errors_tell_a_missing_object_from_one_that_was_not_deleted_or_is_encrypted() {
     let mut source = shop();
     let error =
-        |source: &MockSource, target, revision| select(&source.reader(), &id(target), revision, false).err().unwrap();
+        |source: &MockSource, target, revision| select(&source.reader(), &[id(target)], revision, false).err().unwrap();
     assert_matches!(error(&source, "core/pods/shop/typo", None), Error::NoHistory(_));
     assert_matches!(error(&source, SETTINGS, None), Error::NotDeleted(_));
     assert_matches!(error(&source, SETTINGS, Some(1)), Error::Absent { .. });
@@ -352,6 +356,6 @@ fn errors_tell_a_missing_object_from_one_that_was_not_deleted_or_is_encrypted() 
             .contains("--encryption-provider-config")
     );
 
-    let selection = select(&source.reader(), &id(NAMESPACE), None, true).unwrap();
+    let selection = select(&source.reader(), &[id(NAMESPACE)], None, true).unwrap();
     assert_eq!((selection.warnings.len(), selection.is_partial), (1, true));
 }

@@ -11,6 +11,7 @@ from matrix.subject import Cell, Subject
 WITHOUT_ARGUMENTS = [
     "alarm disarm",
     "alarm list",
+    "deleted",
     "feature-level raise",
     "feature-level show",
     "hashkv",

@@ -136,12 +136,17 @@ enum CtlCommand {
     /// List, restore or drop the clusters that share the store
     #[command(subcommand)]
     Prefix(prefix::PrefixCommand),
+    /// List what was deleted recently, with the commands that recover it
+    ///
+    /// Objects are grouped by time and namespace. The list omits what exists again, what controllers recreate, and
+    /// what returns with a listed namespace, CRD or owner.
+    Deleted(undo::deleted::DeletedArgs),
     /// List the revisions of an object, with their times, field managers and diffs
     History(undo::history::HistoryArgs),
-    /// Bring back a deleted object or namespace, through the Kubernetes API
+    /// Bring back deleted objects or a namespace, through the Kubernetes API
     ///
     /// The command shows its plan and asks. Without --at or --revision, the objects return as they were just before
-    /// the deletion began. After an interruption, run the command again.
+    /// the first of their deletions began. After an interruption, run the command again.
     Recover(undo::recover::RecoverArgs),
     /// Rewrite all encrypted objects with the current key, after a key rotation
     ///
@@ -240,6 +245,7 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
         // Snapshot commands can run offline, so they create their own client if they need one.
         CtlCommand::Snapshot(command) => return snapshot::run(command, &args.connection, out).await,
         CtlCommand::Backup(command) => return backup::run(command, &args.connection, out).await,
+        CtlCommand::Deleted(deleted) => return undo::deleted::run(deleted, &args.connection, out).await,
         CtlCommand::History(history) => return undo::history::run(history, &args.connection, out).await,
         CtlCommand::Recover(recover) => return undo::recover::run(recover, &args.connection, out).await,
         CtlCommand::Reencrypt(reencrypt) => return reencrypt::run(reencrypt, &args.connection, out).await,
@@ -294,6 +300,7 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
         CtlCommand::Prefix(command) => prefix::run(command, &client, out).await,
         CtlCommand::Usage(args) => client.retrying(async || usage::run(&args, &client, out).await).await,
         CtlCommand::Snapshot(_)
+        | CtlCommand::Deleted(_)
         | CtlCommand::History(_)
         | CtlCommand::Recover(_)
         | CtlCommand::Reencrypt(_)

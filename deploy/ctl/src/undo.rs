@@ -1,6 +1,8 @@
-//! What `ctl history` and `ctl recover` share: the flags that name an object, a moment and a source of history.
+//! What `ctl deleted`, `history` and `recover` share: the flags that name an object, a moment and a source of history.
 
+mod advice;
 mod backup;
+pub(super) mod deleted;
 pub(super) mod history;
 pub(super) mod recover;
 mod snapshot;
@@ -42,7 +44,7 @@ struct SourceArgs {
     etcd_prefix: Prefix,
 }
 
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 #[group(id = "moment", multiple = false)]
 struct MomentArgs {
     /// The moment, such as 2026-12-25T10:15:00Z or '10m ago'
@@ -69,9 +71,14 @@ fn parse_past_time(text: &str) -> Result<u64, String> {
     Ok(time_ms)
 }
 
-/// Joins the two ways to name an object: `TYPE/NAME` and `TYPE NAME`.
-fn object_name(words: &[String]) -> String {
-    words.join("/")
+/// Returns `TYPE/NAME` for each object. As in kubectl, the words are either `TYPE/NAME...` or `TYPE NAME...`.
+fn object_names(words: &[String]) -> Vec<String> {
+    match words {
+        [kind, names @ ..] if !kind.contains('/') && !names.is_empty() => {
+            names.iter().map(|name| format!("{kind}/{name}")).collect()
+        }
+        _ => words.to_vec(),
+    }
 }
 
 /// A source, with the revision that the user has chosen in it.

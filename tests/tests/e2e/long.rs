@@ -35,6 +35,7 @@ mod runbooks;
 mod torture;
 mod undo;
 mod undo_controllers;
+mod undo_platform;
 mod undo_reading;
 mod undo_safety;
 mod unknown_entries;

@@ -49,7 +49,13 @@ impl Wave<'_> {
 
         match step.id.resource.as_str() {
             CLAIMS if is_new || step.is_recovered => {
-                let unbound = volumes::rebind(&step.id, uid(&step.object), PersistentVolumeClaim::of(&live), self.api)?;
+                let unbound = volumes::rebind(
+                    &step.id,
+                    uid(&step.object),
+                    PersistentVolumeClaim::of(&live),
+                    self.advice,
+                    self.api,
+                )?;
                 failures.extend(unbound.filter(|reason| !step.notes.contains(reason)));
             }
             QUOTAS if is_new => {

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use kuorum_kinds::metadata::object_meta;
-use kuorum_platform::shell;
 use kuorum_schema::api::apps_v1::StatefulSet;
 use kuorum_schema::{Value, json};
 
 use super::{Action, Plan, Step};
+use crate::advice::Advice;
 use crate::api::{Api, Location, concurrently, list_in};
 use crate::error::{Error, Result};
 use crate::metadata::{api_version, is_terminating, owner_uids, uid};
@@ -18,6 +18,7 @@ use crate::object_id::{NAMESPACES, ObjectId};
 use crate::resources::Resources;
 use crate::rules::volumes::{self, CLAIMS, STORAGE, Storage};
 use crate::rules::workloads::{self, STATEFUL_SETS};
+use crate::selection::Selection;
 
 const DELETION_POLL: Duration = Duration::from_secs(1);
 /// How far a chain of owners is followed. It may be a cycle.
@@ -32,6 +33,7 @@ pub struct Endangered {
     policy_field: &'static str,
     /// The policy, or why it is unknown.
     policy: Result<String, String>,
+    advice: Advice,
 }
 
 impl Endangered {
@@ -48,8 +50,9 @@ impl Endangered {
             Ok(policy) => format!("has the {policy_field} {policy}, so its data is deleted"),
             Err(failure) => format!("was not checked ({failure}), so its data may be deleted"),
         };
-        let object = format!("{}/{}", id.resource, id.name);
-        let command = shell::command(&["kubectl", "patch", &object, "--type=merge", "-p", &self.patch().to_string()]);
+        let command = self
+            .advice
+            .kubectl("patch", id, &["--type=merge", "-p", &self.patch().to_string()]);
         format!("{id} {danger} once {cause} is gone. Before you let that happen, run `{command}`")
     }
 
@@ -156,7 +159,7 @@ fn departing_owner(
 
 /// Warns of each running StatefulSet that replaces a terminating claim sooner than a recovery can. Scaling it down is
 /// no remedy, since that may delete its other claims.
-pub(super) fn replaced_claims(steps: &[Step], api: &dyn Api) -> Result<Vec<String>> {
+pub(super) fn replaced_claims(steps: &[Step], advice: &Advice, api: &dyn Api) -> Result<Vec<String>> {
     let claims = Vec::from_iter(steps.iter().filter(|step| step.id.resource == CLAIMS && step.awaits_deletion()));
     let mut warnings = Vec::new();
     for namespace in BTreeSet::from_iter(claims.iter().map(|claim| claim.id.namespace.as_str())) {
@@ -167,9 +170,9 @@ pub(super) fn replaced_claims(steps: &[Step], api: &dyn Api) -> Result<Vec<Strin
             if let Some(claim) = claims.iter().find(is_used)
                 && !is_terminating(set)
             {
-                let set = format!("statefulset/{}", object_meta(set).name());
-                let orphan = shell::command(&["kubectl", "delete", &set, "-n", namespace, "--cascade=orphan"]);
-                let recover = shell::command(&["kuorum", "ctl", "recover", &set, "-n", namespace]);
+                let set = ObjectId::new(STATEFUL_SETS, namespace, object_meta(set).name());
+                let orphan = advice.kubectl("delete", &set, &["--cascade=orphan"]);
+                let recover = advice.recover_later(&set);
                 warnings.push(format!(
                     "its StatefulSet replaces {} with an empty claim once it is gone. Before you stop the pod, run \
                      `{orphan}`, which keeps the pods and claims. When the claim is back, run `{recover}`",
@@ -191,7 +194,8 @@ struct Candidate {
 }
 
 /// Returns the volumes and snapshots whose data is deleted when the deletions end that block `steps`.
-pub(super) fn endangered(steps: &[Step], resources: &Resources, api: &dyn Api) -> Result<Vec<Endangered>> {
+pub(super) fn endangered(steps: &[Step], selection: &Selection, api: &dyn Api) -> Result<Vec<Endangered>> {
+    let Selection { resources, advice, .. } = selection;
     let pending = BTreeSet::from_iter(steps.iter().filter(|step| step.awaits_deletion()).map(|step| &step.id));
     let mut candidates = BTreeMap::new();
     let mut add = |id: &ObjectId, object: &Value, cause: &ObjectId| {
@@ -235,7 +239,7 @@ pub(super) fn endangered(steps: &[Step], resources: &Resources, api: &dyn Api) -
         }
     }
 
-    let checked = concurrently(&Vec::from_iter(candidates), |(id, candidate)| candidate.check(id, api));
+    let checked = concurrently(&Vec::from_iter(candidates), |(id, candidate)| candidate.check(id, advice, api));
     checked.into_iter().filter_map(Result::transpose).collect()
 }
 
@@ -254,7 +258,7 @@ fn requests_in(namespace: &str, api: &dyn Api) -> Result<Vec<(ObjectId, Value)>>
 }
 
 impl Candidate {
-    fn check(&self, id: &ObjectId, api: &dyn Api) -> Result<Option<Endangered>> {
+    fn check(&self, id: &ObjectId, advice: &Advice, api: &dyn Api) -> Result<Option<Endangered>> {
         let Self { storage, api_version, request, cause } = self;
         let response = Location::new(id, api_version).get(api)?;
         let spec = &response.body["spec"];
@@ -274,6 +278,7 @@ impl Candidate {
             api_version: api_version.clone(),
             policy_field: storage.policy,
             policy,
+            advice: advice.clone(),
         }))
     }
 }

@@ -17,15 +17,17 @@ use crate::rules;
 use crate::selection::{Role, Selection};
 
 pub(super) fn warnings(steps: &[Step], selection: &Selection, api: &dyn Api) -> Result<Vec<String>> {
-    let Some(target) = steps.iter().find(|step| step.role == Role::Target && step.live.is_some()) else {
+    let mut scopes = Vec::new();
+    for target in steps.iter().filter(|step| step.role == Role::Target && step.live.is_some()) {
+        match target.id.resource.as_str() {
+            NAMESPACES => scopes.extend(scopes_in(&target.id.name, selection, api)?),
+            CRDS => scopes.push(ObjectId::new(&target.id.name, "", "")),
+            _ => {}
+        }
+    }
+    if scopes.is_empty() {
         return Ok(Vec::new());
-    };
-
-    let scopes = match target.id.resource.as_str() {
-        NAMESPACES => scopes_in(&target.id.name, selection, api)?,
-        CRDS => vec![ObjectId::new(&target.id.name, "", "")],
-        _ => return Ok(Vec::new()),
-    };
+    }
 
     let discovery = api.call(Method::GET, "/apis", None)?.body;
     let mut warnings = Vec::new();

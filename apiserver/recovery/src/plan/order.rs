@@ -8,7 +8,7 @@ use crate::metadata::{owner_uids, uid};
 use crate::object_id::{CRDS, ObjectId};
 use crate::rules::volumes::CLAIMS;
 use crate::rules::workloads::{STATEFUL_SETS, is_claim_of};
-use crate::rules::{self, POD_POLICIES};
+use crate::rules::{self, POD_POLICIES, SECRETS};
 use crate::selection::{Item, Role};
 
 /// The place of an object in a plan. It names only selected objects.
@@ -35,15 +35,15 @@ pub(super) fn places(items: &BTreeMap<ObjectId, Item>) -> BTreeMap<&ObjectId, Pl
     let by_uid: HashMap<&str, &ObjectId> = items.iter().map(|(id, item)| (uid(&item.object), id)).collect();
     let mut places = BTreeMap::<&ObjectId, Place>::new();
     for (id, item) in items {
-        let containers = [ObjectId::of_namespace(&id.namespace), ObjectId::new(CRDS, "", &id.resource)];
-        let containers = containers.into_iter().filter(|container| items.contains_key(container));
+        let containers = id.containers().into_iter().filter(|container| items.contains_key(container));
         places.entry(id).or_default().prerequisites.extend(containers);
 
         for &owner in owner_uids(&item.object)
             .filter_map(|owner| by_uid.get(owner))
             .filter(|owner| owner.may_own(id))
         {
-            let is_part = item.is_adopted || (id.resource == CLAIMS && !owner.namespace.is_empty());
+            let holds_data = id.resource == CLAIMS || (id.resource == SECRETS && is_operated(owner, items));
+            let is_part = item.is_adopted || (holds_data && !owner.namespace.is_empty());
             let is_policy = item.role == Role::Content && POD_POLICIES.contains(&id.resource.as_str());
             if items[owner].left_out.is_some() || !(is_part || is_policy) {
                 places.entry(id).or_default().prerequisites.push(owner.clone());
@@ -69,6 +69,12 @@ pub(super) fn places(items: &BTreeMap<ObjectId, Item>) -> BTreeMap<&ObjectId, Pl
         place.late_owners.extend::<Vec<ObjectId>>(in_cycle);
     }
     places
+}
+
+/// Returns whether an object is a custom resource that was asked for. Its operator would replace a missing Secret with
+/// one that has another password.
+fn is_operated(id: &ObjectId, items: &BTreeMap<ObjectId, Item>) -> bool {
+    !items[id].role.is_prerequisite() && items.contains_key(&ObjectId::new(CRDS, "", &id.resource))
 }
 
 /// Puts each object in a later wave than what it needs. A cycle of owners is cut at one of its references.

@@ -7,7 +7,7 @@ use kuorum_kinds::metadata::object_meta;
 use super::{Action, Step};
 use crate::manifest::{self, Uids};
 use crate::metadata::{controller, owner_uids, uid};
-use crate::object_id::{CRDS, NAMESPACES, ObjectId};
+use crate::object_id::{NAMESPACES, ObjectId};
 use crate::rules::workloads::is_paused;
 use crate::rules::{NOT_REPEATED, RECREATED};
 use crate::selection::Role;
@@ -48,8 +48,7 @@ fn propagate(steps: &mut [Step]) {
         match step.action {
             Action::Blocked(_) => {
                 blocked.insert(step.id.clone());
-                let is_container = matches!(step.id.resource.as_str(), NAMESPACES | CRDS);
-                emptied.extend((is_container && step.is_terminating).then(|| step.id.clone()));
+                emptied.extend((step.id.is_container() && step.is_terminating).then(|| step.id.clone()));
             }
             Action::Skip(RECREATED | NOT_REPEATED | OWNER_LEFT_OUT) if step.live.is_none() => {
                 replaced.insert(uid(&step.object).to_owned());

@@ -1,10 +1,9 @@
 //! Foresees what the rest of the cluster means for a recovery: taken addresses, webhooks without their server, and
 //! cluster-scoped objects that are gone too. What the operator may not read is not foreseen, and shows in the outcome.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use http::StatusCode;
-use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::ValidatingWebhookConfiguration;
 use kuorum_schema::api::core_v1::Service;
@@ -13,7 +12,7 @@ use super::{Action, Step};
 use crate::api::{Api, Location, concurrently, list};
 use crate::error::Result;
 use crate::manifest::address_warning;
-use crate::object_id::{CRDS, ObjectId};
+use crate::object_id::ObjectId;
 use crate::rules::{SERVICES, WEBHOOKS};
 use crate::selection::Selection;
 
@@ -92,28 +91,39 @@ pub(super) fn unserved_webhooks(steps: &[Step], api: &dyn Api) -> Result<Vec<Str
     Ok(warnings)
 }
 
-/// Names the cluster-scoped objects that were deleted since the moment, are still missing, and are not recovered.
+/// Gives the commands for the cluster-scoped objects that were deleted since the moment, are still missing, and are not
+/// recovered. Those of the namespace's Helm releases have their own, since any other may have been deleted on purpose.
 pub(super) fn deleted_outside(selection: &Selection, api: &dyn Api) -> Result<Vec<String>> {
-    let others = Vec::from_iter(
-        selection
-            .deleted_outside
-            .iter()
-            .filter(|(id, _)| !selection.items.contains_key(id)),
-    );
+    let outside = selection.deleted_outside.iter();
+    let outside = Vec::from_iter(outside.filter(|object| !selection.items.contains_key(&object.id)));
+    let responses = concurrently(&outside, |object| Location::new(&object.id, &object.api_version).get(api));
 
-    let mut warnings = Vec::new();
-    for (response, (id, _)) in concurrently(&others, |(id, version)| Location::new(id, version).get(api))
-        .into_iter()
-        .zip(others)
-    {
-        if response?.code != StatusCode::OK {
-            warnings.push(format!(
-                "{id} was deleted too, and is not in the namespace. If it should return, recover it by name"
-            ));
+    let mut of_releases = Vec::new();
+    let mut others = Vec::new();
+    for (object, response) in outside.into_iter().zip(responses) {
+        match response?.code {
+            StatusCode::OK => {}
+            _ if object.is_of_release => of_releases.push(&object.id),
+            _ => others.push(&object.id),
         }
     }
 
-    shorten(&mut warnings, "further cluster-scoped objects were deleted");
+    let command = |ids: Vec<&ObjectId>| selection.advice.recover(ids, Some(selection.revision));
+    let mut warnings = Vec::new();
+    if !of_releases.is_empty() {
+        warnings.push(format!(
+            "cluster-scoped objects of the namespace's Helm releases were deleted too. To recover them, run `{}`",
+            command(of_releases)
+        ));
+    }
+    if others.len() > NAMED_MAX {
+        warnings.push(format!("{} cluster-scoped objects were deleted too: see `kuorum ctl deleted`", others.len()));
+    } else if !others.is_empty() {
+        warnings.push(format!(
+            "cluster-scoped objects were deleted too, perhaps on purpose. If they should return, run `{}`",
+            command(others)
+        ));
+    }
     Ok(warnings)
 }
 
@@ -123,24 +133,4 @@ pub(super) fn shorten(warnings: &mut Vec<String>, summary: &str) {
         let rest = warnings.split_off(NAMED_MAX).len();
         warnings.push(format!("{summary} ({rest})"));
     }
-}
-
-/// Warns that operators find their custom resources without the status in which they had recorded their work.
-pub(super) fn lost_statuses(steps: &[Step], selection: &Selection) -> Option<String> {
-    let is_custom = |step: &&Step| selection.items.contains_key(&ObjectId::new(CRDS, "", &step.id.resource));
-    let has_status = |step: &&Step| {
-        object_meta(&step.object)
-            .managed_fields()
-            .iter()
-            .any(|entry| entry.subresource() == "status")
-    };
-
-    let created = steps
-        .iter()
-        .filter(|step| step.action == Action::Create)
-        .filter(is_custom)
-        .filter(has_status);
-    let resources = Vec::from_iter(BTreeSet::from_iter(created.map(|step| step.id.resource.as_str())));
-    (!resources.is_empty())
-        .then(|| format!("{} return without their status, so their operator may repeat its work", resources.join(", ")))
 }

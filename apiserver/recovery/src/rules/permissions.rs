@@ -42,8 +42,8 @@ pub(crate) fn grants_access(id: &ObjectId, object: &Value) -> bool {
 pub(super) struct Withdrawals<'a> {
     /// For each ServiceAccount that was deleted with a workload that used it, the revision of the first deletion.
     uninstalled: HashMap<ObjectId, u64>,
-    /// The names of the Roles that a binding would put into effect. They are unknown unless the target is a namespace.
-    bound_roles: Option<HashSet<&'a str>>,
+    /// For each target namespace, the names of the Roles that a binding would put into effect.
+    bound_roles: HashMap<&'a str, HashSet<&'a str>>,
 }
 
 impl<'a> Withdrawals<'a> {
@@ -70,12 +70,18 @@ impl<'a> Withdrawals<'a> {
         let bindings = items
             .iter()
             .filter(|(id, item)| id.resource == BINDINGS && item.later.removed_at.is_none());
-        let roles = bindings.map(|(_, binding)| RoleBinding::of(&binding.object).role_ref());
-        let is_namespace = items
+        let namespaces = items
             .iter()
-            .any(|(id, item)| id.resource == NAMESPACES && item.role == Role::Target);
-        let bound_roles =
-            is_namespace.then(|| roles.filter(|role| role.kind() == "Role").map(|role| role.name()).collect());
+            .filter(|(id, item)| id.resource == NAMESPACES && item.role == Role::Target);
+        let mut bound_roles: HashMap<_, _> = namespaces.map(|(id, _)| (id.name.as_str(), HashSet::new())).collect();
+        for (id, binding) in bindings {
+            let role = RoleBinding::of(&binding.object).role_ref();
+            if role.kind() == "Role"
+                && let Some(bound) = bound_roles.get_mut(id.namespace.as_str())
+            {
+                bound.insert(role.name());
+            }
+        }
         Self { uninstalled, bound_roles }
     }
 
@@ -101,7 +107,10 @@ impl<'a> Withdrawals<'a> {
 
         match id.resource.as_str() {
             BINDINGS | CLUSTER_BINDINGS => !RoleBinding::of(&item.object).subjects().iter().all(is_uninstalled_account),
-            ROLES => self.bound_roles.as_ref().is_none_or(|bound| bound.contains(id.name.as_str())),
+            ROLES => self
+                .bound_roles
+                .get(id.namespace.as_str())
+                .is_none_or(|bound| bound.contains(id.name.as_str())),
             CLUSTER_ROLES => true,
             _ => {
                 let account = object_meta(&item.object)

@@ -9,6 +9,7 @@ use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim};
 use kuorum_schema::{Value, json};
 
 use super::Creation;
+use crate::advice::Advice;
 use crate::api::{Api, Location};
 use crate::error::Result;
 use crate::metadata::{is_terminating, uid};
@@ -161,7 +162,7 @@ pub(super) fn keep_volume(id: &ObjectId, object: &mut Value, later: &Value) -> O
             .or_insert()
             .volume_name_mut()
             .set(bound.as_str());
-        format!("it keeps the volume {bound}, which it has got since")
+        format!("it keeps the volume {}, which it has got since", shell::quote(&bound))
     })
 }
 
@@ -172,8 +173,9 @@ pub(crate) fn other_volume(id: &ObjectId, former: &Value, live: &Value) -> Optio
         let retain = if other.is_empty() {
             String::new()
         } else {
-            format!("set Retain on its volume {other}, ")
+            format!("set Retain on its volume {}, ", shell::quote(other))
         };
+        let volume = shell::quote(volume);
         format!(
             "a later claim has its name, but not its volume {volume}. To return to that, {retain}delete the later \
              claim, and run this again with this plan's --revision"
@@ -198,6 +200,7 @@ pub(super) fn prepare(id: &ObjectId, item: &Item, creation: &mut Creation) {
         }
         SNAPSHOTS => {
             if let Some(content) = item.object["status"]["boundVolumeSnapshotContentName"].as_str() {
+                let content = shell::quote(content);
                 creation.note(format!(
                     "it is not ready until the VolumeSnapshotContent {content} is recovered. If that still exists, set \
                      its deletionPolicy to Retain and delete it first"
@@ -214,6 +217,10 @@ pub(crate) enum Binding {
     Fine,
     /// The volume names the claim's former UID at this resource version.
     Released { note: String, resource_version: String },
+    /// The volume is gone or going, as this says, so the claim stays unbound until that is recovered too.
+    Lost(String),
+    /// The volume names a later claim of the same name, which is gone. Only the operator may decide to bind it.
+    Superseded(String),
     /// The claim will not be bound, for this reason.
     Broken(String),
 }
@@ -236,10 +243,8 @@ pub(crate) fn binding(
 
     // Kubernetes does not validate the name, so it is a tenant's free text.
     let name = shell::quote(volume_name);
-    let recover = shell::command(&["kuorum", "ctl", "recover", &format!("pv/{volume_name}")]);
-    let recover = format!("If the disk still exists, `{recover}` brings the volume back");
     Ok(if response.code == StatusCode::NOT_FOUND {
-        Binding::Broken(format!("its volume {name} has been deleted, so it stays Pending. {recover}"))
+        Binding::Lost(format!("its volume {name} has been deleted, so it stays Pending"))
     } else if !response.code.is_success() {
         Binding::Broken(format!("its volume {name} was not checked: {}", response.message()))
     } else if !holder.name().is_empty()
@@ -249,7 +254,7 @@ pub(crate) fn binding(
     } else if Some(holder.uid()) == new_uid {
         Binding::Fine
     } else if is_terminating(volume) {
-        Binding::Broken(format!("its volume {name} is being deleted, so it stays Pending. {recover}"))
+        Binding::Lost(format!("its volume {name} is being deleted, so it stays Pending"))
     } else if holder.uid().is_empty() {
         Binding::Fine
     } else if holder.uid() == uid(former) {
@@ -266,13 +271,13 @@ pub(crate) fn binding(
             resource_version,
         }
     } else {
-        Binding::Broken(format!("a later claim of its name has released its volume. {}", manual_binding(volume_name)))
+        Binding::Superseded(format!("a later claim of its name has released its volume {name}"))
     })
 }
 
-fn manual_binding(volume: &str) -> String {
+pub(crate) fn manual_binding(volume: &ObjectId, advice: &Advice) -> String {
     let patch = r#"{"spec":{"claimRef":{"uid":null}}}"#;
-    format!("Bind it with `{}`", shell::command(&["kubectl", "patch", &format!("pv/{volume}"), "-p", patch]))
+    format!("bind it with `{}`", advice.kubectl("patch", volume, &["-p", patch]))
 }
 
 /// Binds a volume that names `former_uid` to the recovered `claim`. Returns why the claim will not be bound.
@@ -280,10 +285,11 @@ pub(crate) fn rebind(
     id: &ObjectId,
     former_uid: &str,
     claim: &PersistentVolumeClaim,
+    advice: &Advice,
     api: &dyn Api,
 ) -> Result<Option<String>> {
     const ATTEMPTS: usize = 5;
-    let name = claim.spec().volume_name();
+    let volume = ObjectId::new(VOLUMES, "", claim.spec().volume_name());
     let mut former = Value::clone(claim);
     object_meta_mut(&mut former).uid_mut().set(former_uid);
 
@@ -291,16 +297,16 @@ pub(crate) fn rebind(
     for _ in 0..ATTEMPTS {
         let resource_version = match binding(id, PersistentVolumeClaim::of(&former), Some(uid(claim)), api)? {
             Binding::Fine => return Ok(None),
-            Binding::Broken(reason) => return Ok(Some(reason)),
+            Binding::Lost(reason) | Binding::Superseded(reason) | Binding::Broken(reason) => return Ok(Some(reason)),
             Binding::Released { resource_version, .. } => resource_version,
         };
 
         let reference = json!({"uid": uid(claim), "resourceVersion": null});
         let patch = json!({"metadata": {"resourceVersion": resource_version}, "spec": {"claimRef": reference}});
-        let response = Location::new(&ObjectId::new(VOLUMES, "", name), "v1").write(api, Method::PATCH, &patch)?;
+        let response = Location::new(&volume, "v1").write(api, Method::PATCH, &patch)?;
         failure = response
             .failure()
-            .map(|_| format!("its volume is released: {}. {}", response.message(), manual_binding(name)));
+            .map(|_| format!("its volume is released: {}; {}", response.message(), manual_binding(&volume, advice)));
         if response.code != StatusCode::CONFLICT {
             break;
         }

@@ -6,20 +6,22 @@ use kuorum_schema::api::apps_v1::StatefulSet;
 
 use super::Loader;
 use crate::error::Result;
+use crate::helm;
 use crate::metadata::{api_version, owner_uids, uid};
 use crate::object_id::{NAMESPACES, ObjectId};
 use crate::rules;
 use crate::rules::volumes::CLAIMS;
 use crate::rules::workloads::{STATEFUL_SETS, is_claim_of};
-use crate::selection::Role;
+use crate::selection::{Outside, Role};
 use crate::source::Keys;
 
-impl Loader<'_> {
+impl<'a> Loader<'a> {
     /// Adds the dependents. For a namespace, it also notes the other cluster-scoped objects among `deleted`.
     pub(super) fn load_dependents(&mut self, deleted: &BTreeSet<ObjectId>) -> Result<()> {
         let mut by_owner = HashMap::<String, Vec<(ObjectId, String)>>::new();
         let mut unreadable = Vec::new();
         let mut deleted_outside = Vec::new();
+        let namespaces = self.target_namespaces();
         self.reader
             .state(self.selection.revision, &self.candidates(deleted), &mut |id, object| {
                 match object {
@@ -32,8 +34,14 @@ impl Loader<'_> {
                                 .push((id.clone(), uid(&object).to_owned()));
                         }
 
-                        if self.target.resource == NAMESPACES && deleted.contains(&id) && rules::is_installed(&id) {
-                            deleted_outside.push((id, api_version(&object).to_owned()));
+                        let is_gone = deleted.contains(&id) && rules::is_installed(&id);
+                        let is_recreated = || rules::reason_to_leave_out(&id, &object, Role::Content).is_some();
+                        if !namespaces.is_empty() && is_gone && !is_recreated() {
+                            deleted_outside.push(Outside {
+                                id,
+                                api_version: api_version(&object).to_owned(),
+                                is_of_release: namespaces.contains(helm::release_namespace(&object)),
+                            });
                         }
                     }
                     Err(error) => unreadable.push(error),
@@ -107,27 +115,54 @@ impl Loader<'_> {
         })
     }
 
+    /// Fills in [`Selection::origins`](crate::Selection::origins).
+    pub(super) fn trace_origins(&mut self) {
+        let items = &self.selection.items;
+        let mut by_owner = HashMap::<&str, Vec<&ObjectId>>::new();
+        for (id, item) in items {
+            owner_uids(&item.object).for_each(|owner| by_owner.entry(owner).or_default().push(id));
+        }
+
+        for target in self.targets.iter().filter(|target| items.contains_key(target)) {
+            let mut reached = vec![target];
+            if target.is_container() {
+                reached.extend(items.keys().filter(|id| target.contains(id)));
+            }
+
+            while let Some(id) = reached.pop() {
+                if self.selection.origins.entry(id.clone()).or_default().insert(target.clone()) {
+                    let dependents = by_owner.get(uid(&items[id].object)).into_iter().flatten();
+                    reached.extend(dependents.filter(|dependent| id.may_own(dependent)));
+                }
+            }
+        }
+    }
+
+    fn target_namespaces(&self) -> BTreeSet<&'a str> {
+        let namespaces = self.targets.iter().filter(|target| target.resource == NAMESPACES);
+        namespaces.map(|target| target.name.as_str()).collect()
+    }
+
     /// Returns the keys at which a dependent may be. Recovering a namespace does not read all of the others.
     fn candidates(&self, deleted: &BTreeSet<ObjectId>) -> Keys {
-        let target = self.target;
-        let is_namespace = target.resource == NAMESPACES;
         let resources = self.resources.iter().filter(|resource| rules::is_state(&resource.stored_as));
         let (namespaced, cluster_scoped): (Vec<_>, Vec<_>) = resources.partition(|resource| resource.is_namespaced);
-        let known = BTreeSet::from_iter(namespaced.iter().map(|resource| resource.stored_as.as_str()));
-        let elsewhere = deleted
-            .iter()
-            .filter(|id| is_namespace && id.namespace != target.name && known.contains(&*id.resource));
 
-        let mut scanned = Vec::new();
-        if !is_namespace {
-            scanned.extend_from_slice(&namespaced);
+        let mut scopes = BTreeSet::new();
+        for target in self.targets {
+            if target.resource != NAMESPACES {
+                scopes.extend(namespaced.iter().map(|resource| (&*resource.stored_as, &*target.namespace)));
+            }
+            if target.namespace.is_empty() {
+                scopes.extend(cluster_scoped.iter().map(|resource| (&*resource.stored_as, "")));
+            }
         }
-        if target.namespace.is_empty() {
-            scanned.extend_from_slice(&cluster_scoped);
-        }
-        let scopes = scanned
-            .iter()
-            .map(|resource| (resource.stored_as.as_str(), target.namespace.as_str()));
+
+        let namespaces = self.target_namespaces();
+        let known = BTreeSet::from_iter(namespaced.iter().map(|resource| resource.stored_as.as_str()));
+        let elsewhere = deleted.iter().filter(|id| {
+            !namespaces.is_empty() && !namespaces.contains(&*id.namespace) && known.contains(&*id.resource)
+        });
         self.reader.directories(scopes).with(self.reader.keys(elsewhere))
     }
 }

@@ -9,17 +9,20 @@ use kuorum_kinds::metadata::object_meta;
 use super::Loader;
 use crate::error::Result;
 use crate::metadata::{is_terminating, uid};
-use crate::object_id::{CRDS, NAMESPACES, ObjectId};
-use crate::selection::{Item, Role};
+use crate::object_id::ObjectId;
+use crate::selection::{Item, Role, Selection};
 
 impl Loader<'_> {
     /// Fills in [`Item::later`]. It also replaces each terminating object with its version from before the deletion
     /// began, if the source has that. That version has the finalizers that were removed since.
     pub(super) fn follow(&mut self, deleted: &BTreeSet<ObjectId>) -> Result<()> {
-        let target = self.target;
-        let revision = self.selection.revision;
-        let items = &mut self.selection.items;
-        let followed = Vec::from_iter(items.iter().filter(|(id, item)| item.left_out.is_none() || *id == target));
+        let Selection { targets, revision, items, origins, shows_accident, .. } = &mut self.selection;
+        let revision = *revision;
+        let followed = Vec::from_iter(
+            items
+                .iter()
+                .filter(|(id, item)| item.left_out.is_none() || targets.contains(id)),
+        );
         let keys = self.reader.keys(followed.iter().map(|(id, _)| *id));
         let since = if followed.iter().any(|(_, item)| is_terminating(&item.object)) {
             0
@@ -27,12 +30,18 @@ impl Loader<'_> {
             revision
         };
 
-        // An accident is a time at which one of `causes` was terminating or gone.
-        let causes = [target.clone(), ObjectId::of_namespace(&target.namespace)];
+        // An accident is a time at which one of `causes` was terminating or gone. That of one target says nothing about
+        // the contents and dependents of another.
+        let causes = causes_of(targets);
+        let own_causes =
+            HashMap::<&ObjectId, _>::from_iter(origins.iter().map(|(id, origins)| (id, causes_of(origins))));
+        let causes_for = |id: &ObjectId| own_causes.get(id).unwrap_or(&causes);
         let mut accidents = Vec::<(ObjectId, Range<u64>)>::new();
         let mut deletions = HashMap::<ObjectId, u64>::new();
-        if items.get(target).is_some_and(|item| is_terminating(&item.object)) {
-            deletions.insert(target.clone(), 0);
+        for target in &*targets {
+            if items.get(target).is_some_and(|item| is_terminating(&item.object)) {
+                deletions.insert(target.clone(), 0);
+            }
         }
 
         self.reader.replay_since(since, &keys, &mut |version| {
@@ -47,7 +56,7 @@ impl Loader<'_> {
             }
 
             if version.revision > revision {
-                if intact.is_some() && !causes.iter().any(|cause| deletions.contains_key(cause)) {
+                if intact.is_some() && !causes_for(&version.id).iter().any(|cause| deletions.contains_key(cause)) {
                     item.later.intact = intact.cloned();
                 }
                 if version.unreadable.is_none()
@@ -71,7 +80,7 @@ impl Loader<'_> {
                 .iter()
                 .filter_map(|cause| Some((cause.clone(), *deletions.get(cause)?..u64::MAX))),
         );
-        self.selection.shows_accident = !accidents.is_empty();
+        *shows_accident = !accidents.is_empty();
 
         let gone = items
             .iter()
@@ -80,8 +89,9 @@ impl Loader<'_> {
         for (id, began) in deletions {
             let Some(item) = items.get_mut(&id) else { continue };
             let is_victim =
-                |cause: &ObjectId| item.role != Role::Content || contains(cause, &id) || is_garbage(item, &gone);
-            if !accidents.iter().any(|(cause, time)| time.contains(&began) && is_victim(cause)) {
+                |cause: &ObjectId| item.role != Role::Content || cause.contains(&id) || is_garbage(item, &gone);
+            let mut own_accidents = accidents.iter().filter(|(cause, _)| causes_for(&id).contains(cause));
+            if !own_accidents.any(|(cause, time)| time.contains(&began) && is_victim(cause)) {
                 item.later.removed_at = Some(began);
             }
         }
@@ -89,12 +99,10 @@ impl Loader<'_> {
     }
 }
 
-fn contains(container: &ObjectId, id: &ObjectId) -> bool {
-    match container.resource.as_str() {
-        NAMESPACES => container.name == id.namespace,
-        CRDS => container.name == id.resource,
-        _ => false,
-    }
+/// Returns the targets and their namespaces.
+fn causes_of(targets: &BTreeSet<ObjectId>) -> BTreeSet<ObjectId> {
+    let namespaces = targets.iter().map(|target| ObjectId::of_namespace(&target.namespace));
+    namespaces.chain(targets.iter().cloned()).collect()
 }
 
 /// Returns whether an object named one of the `gone` owners to the end, unlike one that was orphaned.

@@ -11,12 +11,12 @@ use crate::{Action, Error, Plan, select};
 
 const POD: &str = "core/pods/shop/web-1-a";
 
-fn terminating(mut object: Value) -> Value {
+pub(super) fn terminating(mut object: Value) -> Value {
     object["metadata"]["deletionTimestamp"] = "now".into();
     object
 }
 
-fn cluster(objects: impl IntoIterator<Item = Value>) -> MockApi {
+pub(super) fn cluster(objects: impl IntoIterator<Item = Value>) -> MockApi {
     let api = MockApi::default();
     for object in objects {
         api.insert(object["metadata"]["uid"].as_str().unwrap(), object.clone());
@@ -128,7 +128,7 @@ fn ephemeral_volume_of_a_pod_that_is_being_replaced_is_neither_awaited_nor_retai
 fn terminating_volume_is_retained_and_returns_so() {
     let source = bound("Delete");
     let api = cluster([terminating(volume("Delete")), claim()]);
-    let selection = select(&source.reader(), &id(VOLUME), Some(source.revision()), false).unwrap();
+    let selection = select(&source.reader(), &[id(VOLUME)], Some(source.revision()), false).unwrap();
     let first = plan_now(&source, &api, VOLUME);
     first.endangered[0].retain(&api).unwrap();
 

@@ -98,7 +98,7 @@ fn status_counts_unless_it_is_a_subresource() {
         source.edit(DATABASE, &json!({"status": {"primary": 1}}));
 
         let revision = source.revision();
-        source.edit(DATABASE, &json!({"status": {"primary": 2}}));
+        source.edit(DATABASE, &json!({"metadata": {"generation": 2}, "status": {"primary": 2}}));
         [CRD, DATABASE].into_iter().for_each(|key| api.insert(key, source.get(key)));
         let plan = plan(&source, &api, DATABASE, Some(revision), true);
         assert_eq!(names(&plan, |action| *action == Action::Overwrite) == ["orders"], is_overwritten);

@@ -102,7 +102,7 @@ fn damaged_object_fails_alone_and_only_if_it_is_missing() {
     api.insert(PASSWORD, json!({}));
     assert!(names(&plan(&source, &api, NAMESPACE, None, false), is_blocked).is_empty());
     assert_eq!(names(&plan(&source, &api, NAMESPACE, None, true), is_blocked), ["password"]);
-    let error = select(&source.reader(), &id(PASSWORD), None, false).err().unwrap();
+    let error = select(&source.reader(), &[id(PASSWORD)], None, false).err().unwrap();
     assert!(error.to_string().contains("--revision"), "{error}");
 }
 
@@ -117,7 +117,7 @@ fn namespace_and_crd_under_a_retired_key_are_taken_from_their_next_version() {
     let mut namespace = object(NAMESPACE, "Namespace", json!({}));
     namespace["metadata"]["labels"] = json!({"rotated": "yes"});
     source.put([namespace, crd("example.com")]);
-    let selection = select(&source.reader(), &id(DATABASE), None, false).unwrap();
+    let selection = select(&source.reader(), &[id(DATABASE)], None, false).unwrap();
     assert!(selection.warnings.len() == 2 && !selection.is_partial, "{:?}", selection.warnings);
 
     Plan::new(&selection, &api, Options::default()).unwrap().apply(&api);

@@ -10,6 +10,7 @@ use kuorum_encryption::Reencryptor;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::{Value, json};
 
+use crate::api::escape;
 use crate::metadata::{owner_uids, uid};
 use crate::{Api, Change, Error, Keys, ObjectId, Reader, Response, Result, Source, Visit};
 
@@ -45,6 +46,8 @@ pub fn owned(mut object: Value, owner: &Value) -> Value {
 pub struct MockSource {
     changes: Vec<Change>,
     current: BTreeMap<String, Value>,
+    /// The time that has passed besides the millisecond of each change.
+    pub paused_ms: u64,
     /// All revisions, if empty.
     pub ranges: Vec<RangeInclusive<u64>>,
 }
@@ -75,8 +78,13 @@ impl MockSource {
         let existing = self.last_change(key).filter(|change| change.value.is_some());
         let create_revision = existing.map_or(revision, |change| change.create_revision);
         let key = (PREFIX.to_owned() + key).into();
-        self.changes
-            .push(Change { key, value, revision, create_revision, time_ms: revision });
+        self.changes.push(Change {
+            key,
+            value,
+            revision,
+            create_revision,
+            time_ms: revision + self.paused_ms,
+        });
     }
 
     pub fn put(&mut self, objects: impl IntoIterator<Item = Value>) {
@@ -164,11 +172,13 @@ struct Cluster {
     forbidden: Option<&'static str>,
     /// A merge patch that admission applies to each write.
     mutation: Option<Value>,
+    /// Whether the server is kube-apiserver, which cannot create an object with its status.
+    is_upstream: bool,
 }
 
 fn slot(key: &str) -> String {
     let ObjectId { resource, name, .. } = id(key);
-    format!("{}/{name}", resource.split('.').next().unwrap())
+    format!("{}/{}", resource.split('.').next().unwrap(), escape(&name))
 }
 
 impl MockApi {
@@ -203,6 +213,10 @@ impl MockApi {
         self.0.lock().unwrap().mutation = Some(patch);
     }
 
+    pub fn behave_as_upstream(&self) {
+        self.0.lock().unwrap().is_upstream = true;
+    }
+
     pub fn fail_after(&self, writes: usize) {
         self.0.lock().unwrap().writes_max = Some(writes);
     }
@@ -233,10 +247,9 @@ impl Api for MockApi {
             return Ok(Response { code: StatusCode::OK, body: json!({"items": items}) });
         }
 
-        if method == Method::POST
-            && let Some(body) = body
-        {
-            segments.push(object_meta(body).name());
+        let name = body.map(|body| escape(object_meta(body).name()));
+        if method == Method::POST {
+            segments.extend(name.as_deref());
         }
         let slot = segments[segments.len() - 2..].join("/");
         let respond = |code, body| Ok(Response { code, body });
@@ -250,6 +263,12 @@ impl Api for MockApi {
             _ if cluster.writes_max == Some(cluster.writes) => return Err(Error::Api("interrupted".to_owned())),
             (existing, Some(body)) => (existing, body.clone()),
         };
+
+        let keeps_status = query.ends_with("kuorumKeepStatus=true") && !cluster.is_upstream;
+        if method == Method::POST && !keeps_status && !object_meta(&object).resource_version().is_empty() {
+            let message = "resourceVersion should not be set on objects to be created";
+            return respond(StatusCode::INTERNAL_SERVER_ERROR, json!({"message": message}));
+        }
 
         cluster.writes += 1;
         for owner in owner_uids(&object) {
@@ -268,7 +287,7 @@ impl Api for MockApi {
                 object["metadata"]["uid"] = format!("new {slot}").into();
                 cluster.created.push(object_meta(&object).name().to_owned());
                 // As if the quota controller had written its status at once.
-                if !slot.starts_with("resourcequotas/") {
+                if !slot.starts_with("resourcequotas/") && !keeps_status {
                     object.as_object_mut().unwrap().remove("status");
                 }
             }

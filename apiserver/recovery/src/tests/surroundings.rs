@@ -5,7 +5,7 @@ use std::assert_matches;
 use kuorum_schema::json;
 
 use super::mocks::{MockApi, id, object};
-use super::{DATABASE, NAMESPACE, SETTINGS, notes, plan, shop};
+use super::{NAMESPACE, SETTINGS, notes, plan, shop};
 use crate::{Error, check_cluster, select};
 
 const SERVICE: &str = "core/services/shop/hook";
@@ -17,7 +17,7 @@ fn history_of_another_cluster_is_an_error() {
     let system = "core/namespaces/kube-system";
     source.put([object(system, "Namespace", json!({}))]);
     source.delete(SETTINGS);
-    let selection = select(&source.reader(), &id(SETTINGS), None, false).unwrap();
+    let selection = select(&source.reader(), &[id(SETTINGS)], None, false).unwrap();
     api.insert(system, json!({}));
     assert_matches!(check_cluster(&source.reader(), &selection, &api), Err(Error::OtherCluster(_)));
 
@@ -33,11 +33,18 @@ fn plan_names_the_cluster_scoped_objects_that_are_gone_too() {
     let keys = [binding("release"), binding("recreated"), "networking.k8s.io/ipaddresses/10.0.0.1".to_owned()];
     source.put(keys.iter().map(|key| object(key, "Any", json!({}))));
 
+    let automatic = "apiregistration.k8s.io/apiservices/v1.example.com";
+    source.put([object(automatic, "APIService", json!({}))]);
+    source.edit(automatic, &json!({"metadata": {"labels": {"kube-aggregator.kubernetes.io/automanaged": "true"}}}));
+
     let revision = source.revision();
     keys.iter().for_each(|key| source.delete(key));
+    source.delete(automatic);
     api.insert(&keys[1], json!({}));
     let warnings = plan(&source, &api, NAMESPACE, Some(revision), false).warnings;
-    assert_matches!(&warnings[..], [warning] if warning.contains("/release was deleted too"), "{warnings:?}");
+    let command =
+        format!("`kuorum ctl recover clusterrolebindings.rbac.authorization.k8s.io/release --revision={revision}`");
+    assert_matches!(&warnings[..], [warning] if warning.contains(&command), "{warnings:?}");
 }
 
 #[test]
@@ -57,13 +64,4 @@ fn plan_foresees_taken_addresses_and_a_webhook_without_its_service() {
     assert!(notes.contains("cluster IP 10.0.0.7") && notes.contains("health check node port 30008"), "{notes}");
     assert!(!notes.contains("30007"));
     assert!(plan.warnings[0].contains("/ingress rejects what it matches until services/hook in shop"));
-}
-
-#[test]
-fn plan_warns_that_a_custom_resource_loses_its_status() {
-    let mut source = shop();
-    source.edit(DATABASE, &json!({"metadata": {"managedFields": [{"manager": "operator", "subresource": "status"}]}}));
-    source.delete(DATABASE);
-    let warnings = plan(&source, &MockApi::default(), DATABASE, None, false).warnings;
-    assert!(warnings[0].starts_with("databases.example.com return without their status"));
 }

@@ -14,7 +14,7 @@ use kuorum_recovery::{Error, ObjectId, Reader, Version};
 use serde::Serialize;
 use serde_json::json;
 
-use super::{MomentArgs, SourceArgs, object_name};
+use super::{MomentArgs, SourceArgs};
 use crate::cluster::print_json;
 use crate::{ConnectionArgs, Output};
 
@@ -74,7 +74,7 @@ pub async fn run(args: HistoryArgs, connection: &ConnectionArgs, out: Output) ->
 
     let source = args.source.open(connection, args.moment).await?;
     let show = move |reader: &Reader, revision: Option<u64>, spinner: &ProgressBar| {
-        let id = reader.resolve(&object_name(&object), &namespace)?;
+        let id = reader.resolve(&object.join("/"), &namespace)?;
         let Some(revision) = revision else {
             return list(reader, &id, diff.then_some(view), spinner, out);
         };

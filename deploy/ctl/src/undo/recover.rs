@@ -1,6 +1,6 @@
-//! `ctl recover`: plans the recovery of an object or a namespace, asks, applies the plan and reports the outcome.
+//! `ctl recover`: plans the recovery of objects or a namespace, asks, applies the plan and reports the outcome.
 
-mod report;
+pub(super) mod report;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use kuorum_backup::format_time;
 use kuorum_platform::files::{self, MODE_SECRET};
-use kuorum_recovery::{Action, Error, Options, Plan, Selection, check_cluster, select};
+use kuorum_recovery::{Action, Error, Options, Plan, Selection, Statuses, check_cluster, select};
 use kuorum_schema::{json, yaml};
 
 use self::report::{Report, objects};
-use super::{MomentArgs, SourceArgs, object_name};
+use super::{MomentArgs, SourceArgs, advice, object_names};
 use crate::api::ApiClient;
 use crate::cli::terminal::printable;
 use crate::cluster::print_json;
@@ -26,10 +26,11 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// The object as in kubectl, such as deployment/web. A CRD returns with its custom resources
-    #[arg(value_name = "OBJECT", num_args = 1..=2, required_unless_present = "namespace")]
+    /// The objects as in kubectl, such as `deployment/web secret/db` or `configmap a b`. A namespace or a CRD returns
+    /// with its objects
+    #[arg(value_name = "OBJECT", required_unless_present = "namespace")]
     object: Vec<String>,
-    /// The namespace to recover, or that of OBJECT (default: default)
+    /// The namespace to recover, or that of each OBJECT (default: default)
     #[arg(long, short = 'n')]
     namespace: Option<String>,
     #[command(flatten)]
@@ -49,6 +50,9 @@ pub struct RecoverArgs {
     /// Leave out objects that cannot be decrypted or decoded, report them, and exit with 1
     #[arg(long)]
     skip_unreadable: bool,
+    /// Create custom resources without their status, so that their controllers begin their work again
+    #[arg(long)]
+    without_status: bool,
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
@@ -93,14 +97,15 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
     let is_cut_short = source.positioned.is_cut_short;
     let reading = source.read(move |reader, revision, _| {
         let namespace = namespace.as_deref().unwrap_or("default");
-        let name = if object.is_empty() {
-            format!("namespace/{namespace}")
+        let names = if object.is_empty() {
+            vec![format!("namespace/{namespace}")]
         } else {
-            object_name(&object)
+            object_names(&object)
         };
 
-        let target = reader.resolve(&name, namespace)?;
-        let mut selection = select(reader, &target, revision, skip_unreadable)?;
+        let targets = reader.resolve_all(&names, namespace)?;
+        let mut selection = select(reader, &targets, revision, skip_unreadable)?;
+        selection.advice = advice::of_this_command();
         if is_cut_short {
             selection
                 .warnings
@@ -112,12 +117,18 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
             Err(Error::OtherCluster(mismatch)) if allowed.other_cluster => selection.warnings.push(mismatch),
             result => result?,
         }
-        Ok((target, Arc::new(selection), api))
+        Ok((Arc::new(selection), api))
     });
-    let (target, selection, api) = reading.await?;
+    let (selection, api) = reading.await?;
 
     let AllowedArgs { overwrite, cluster_scoped_owners, restore_permissions, .. } = allowed;
-    let options = Options { overwrite, cluster_scoped_owners, restore_permissions };
+    let statuses = if args.without_status { Statuses::Dropped } else { Statuses::Kept };
+    let options = Options {
+        overwrite,
+        cluster_scoped_owners,
+        restore_permissions,
+        statuses,
+    };
     let (mut plan, mut api) = make_plan(selection.clone(), api, options).await?;
     if let Some(path) = &args.output_file {
         save(&plan, path).with_context(|| format!("--output-file {}", path.display()))?;
@@ -140,7 +151,7 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
         (plan, api) = receiver.await?;
     }
 
-    let mut report = Report::new(target, &selection, &plan);
+    let mut report = Report::new(&selection, &plan);
     report.warnings.extend(retained);
     let applies = plan.has_writes() && !dry_run;
     if is_from_store && plan.steps.iter().any(|step| matches!(step.action, Action::Blocked(_))) {
@@ -250,9 +261,10 @@ fn expiry_warning(selection: &Selection) -> String {
         None => "after its --auto-compaction-retention, five minutes by default".to_owned(),
     };
     format!(
-        "revision {} expires from the store's history {when}. Before that, run `kuorum ctl snapshot save FILE`, so \
+        "revision {} expires from the store's history {when}. Before that, run `{}`, so \
          that `--backup FILE` works later. --wait and --output-file also keep the objects",
-        selection.revision
+        selection.revision,
+        selection.advice.save_snapshot()
     )
 }
 

@@ -10,7 +10,7 @@ use kuorum_tests::{lock_machine, paths, wait};
 use serde_json::json;
 
 /// A command, what it prints, and whether it succeeds although one endpoint fails.
-const COMMANDS: [(&str, &str, bool); 18] = [
+const COMMANDS: [(&str, &str, bool); 19] = [
     ("status", "storage-1", false),
     ("health", "true", false),
     ("hashkv --rev 2", "HASH", false),
@@ -27,6 +27,7 @@ const COMMANDS: [(&str, &str, bool); 18] = [
     ("prefix list", "/registry", true),
     ("snapshot save whole.db", "Snapshot saved", true),
     ("snapshot save one.db --etcd-prefix /registry", "Snapshot saved", true),
+    ("deleted", "configmaps/deleted", true),
     ("history configmap/large -n default", "update", true),
     ("recover configmap/deleted -n default --dry-run", "deleted", true),
 ];

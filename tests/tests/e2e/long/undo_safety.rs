@@ -61,7 +61,7 @@ fn namespace_returns_without_repeating_work_or_granting_what_was_revoked() -> Re
         let output = operator.shell(&format!("kuorum ctl recover -n shop --revision {moment} --yes"), "")?;
         assert_contains(
             &output,
-            &["written at 2", "counts as revoked", "/release was deleted too", "returns suspended"],
+            &["written at 2", "counts as revoked", "k8s.io/release --revision=", "returns suspended"],
         )?;
 
         let error = operator.kubectl().fails(&["get", "rolebinding/on-call", "-n", "shop"])?;

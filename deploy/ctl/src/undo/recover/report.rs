@@ -6,13 +6,14 @@ use crate::cli::table::Table;
 use crate::cli::terminal::printable;
 use anyhow::{Result, ensure};
 use kuorum_backup::format_time;
+use kuorum_platform::shell;
 use kuorum_recovery::{Action, ObjectId, Outcome, Plan, Selection};
 use serde_json::{Value, json};
 
 const ACTIONS: [&str; 6] = ["create", "overwrite", "patch", "keep", "skip", "fail"];
 
 pub(super) struct Report {
-    target: ObjectId,
+    targets: Vec<ObjectId>,
     revision: u64,
     time: Option<String>,
     deleted_at: Option<String>,
@@ -36,7 +37,7 @@ struct Row {
 }
 
 /// Returns "1 object" or "2 objects".
-pub(super) fn objects(count: usize) -> String {
+pub(in crate::undo) fn objects(count: usize) -> String {
     format!("{count} object{}", if count == 1 { "" } else { "s" })
 }
 
@@ -68,7 +69,7 @@ impl Row {
 }
 
 impl Report {
-    pub fn new(target: ObjectId, selection: &Selection, plan: &Plan) -> Self {
+    pub fn new(selection: &Selection, plan: &Plan) -> Self {
         let rows = plan.steps.iter().map(|step| Row {
             id: step.id.clone(),
             action: step.action.clone(),
@@ -79,7 +80,7 @@ impl Report {
         });
 
         Self {
-            target,
+            targets: selection.targets.iter().cloned().collect(),
             revision: selection.revision,
             time: selection.time_ms.map(format_time),
             deleted_at: selection.deleted_at_ms.map(format_time),
@@ -128,21 +129,25 @@ impl Report {
                     .or_default()
                     .push(&id.name);
             } else {
-                let object = format!("{}/{}", id.resource, id.name);
+                let object = format!("{}/{}", id.resource, shell::quote(&id.name));
                 table.row([row.action(), &object, &id.namespace, &row.reason()].map(str::to_owned));
             }
         }
 
         for ((action, resource, namespace, reason), names) in groups {
             let objects = match names[..] {
-                [name] => format!("{resource}/{name}"),
+                [name] => format!("{resource}/{}", shell::quote(name)),
                 _ => format!("{} {resource}", names.len()),
             };
             table.row([action, &objects, namespace, &reason].map(str::to_owned));
         }
 
+        let (subject, deletion) = match &self.targets[..] {
+            [target] => (target.to_string(), "its deletion"),
+            targets => (objects(targets.len()), "the first deletion"),
+        };
         let when = match (&self.deleted_at, &self.time) {
-            (Some(time), _) => format!(", just before its deletion at {time}"),
+            (Some(time), _) => format!(", just before {deletion} at {time}"),
             (None, Some(time)) => format!(", written at {time}"),
             (None, None) => String::new(),
         };
@@ -150,7 +155,7 @@ impl Report {
             .warnings
             .iter()
             .fold(String::new(), |text, warning| text + &format!("Warning: {}.\n", printable(warning)));
-        format!("Plan to recover {} as of revision {}{when}:\n{table}{warnings}", self.target, self.revision)
+        format!("Plan to recover {subject} as of revision {}{when}:\n{table}{warnings}", self.revision)
     }
 
     /// Formats what the plan has not foreseen, the failures and the totals.
