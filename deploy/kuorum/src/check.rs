@@ -19,7 +19,7 @@ use kuorum_apiserver_options::Config;
 use kuorum_ctl::{ClusterData, Output};
 use kuorum_schema::features::Release;
 
-pub use self::flags::{Parsed, Refusal, Settings};
+pub use self::flags::{Parsed, Refusal, Settings, front_end_files};
 pub use self::input::unit_command;
 use self::report::{CheckedServer, Report, Severity};
 use self::server::Server;

@@ -164,6 +164,21 @@ pub fn parse_server(arguments: Vec<OsString>, env: &Environment) -> Result<check
     Ok(check::Parsed { settings, warnings })
 }
 
+/// Parses the command line of a systemd unit for `kuorum unit-files`.
+pub fn parse_service(arguments: Vec<OsString>, env: &Environment) -> Result<unit_files::Service> {
+    let invocation = parse(arguments, env).map_err(|error| match error {
+        ParseError::Usage(error) => anyhow::Error::msg(usage_message(&error)),
+        ParseError::Settings(error) => error,
+    })?;
+    Ok(match invocation.command {
+        Command::Apiserver(args) => unit_files::Service::FrontEnd(Box::new(args.config)),
+        Command::Storage(args) => unit_files::Service::Member(Box::new(args.config)),
+        Command::Standalone(args) => unit_files::Service::Standalone(args),
+        Command::Ctl(args) => unit_files::Service::Ctl(args),
+        _ => anyhow::bail!("it runs neither a server nor `kuorum ctl`"),
+    })
+}
+
 fn refusal(error: ParseError) -> check::Refusal {
     match error {
         ParseError::Usage(error) => {
@@ -238,7 +253,7 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
         Command::Encryption(args) => encryption::run(args),
         Command::Kubeconfig(args) => kubeconfig::run(&args),
         Command::Probe(args) => probe::run(&args),
-        Command::UnitFiles(args) => unit_files::run(&args),
+        Command::UnitFiles(args) => unit_files::run(&args, parse_service),
         Command::Version(args) => {
             print_version(&args);
             Ok(())

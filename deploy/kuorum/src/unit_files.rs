@@ -5,28 +5,38 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Args;
 use kuorum_apiserver_options::Config;
-use kuorum_apiserver_options::sni::SniCertKey;
 use kuorum_certificates::pem;
+use kuorum_ctl::CtlArgs;
 use kuorum_schema::{Value, yaml};
-use kuorum_tls::RevocationFile;
 use rustls_pki_types::pem::SectionKind;
 
-use crate::check::unit_command;
-use crate::cli::{self, Command, ParseError};
-use crate::command_line::usage_message;
+use crate::check::{front_end_files, unit_command};
 use crate::pki::defaults;
-use crate::standalone;
+use crate::settings::Environment;
+use crate::standalone::{self, StandaloneArgs};
 
 /// Arguments of `kuorum unit-files`.
 #[derive(Debug, Args)]
 pub struct UnitFilesArgs {
     /// Name of the unit, such as kuorum-storage@store-1.service
     unit: String,
+}
+
+/// The parser of the whole command line, which knows this command too.
+pub type Parser = fn(Vec<OsString>, &Environment) -> Result<Service>;
+
+/// What a unit runs, with its settings.
+pub enum Service {
+    FrontEnd(Box<Config>),
+    Member(Box<kuorum_storage::Config>),
+    Standalone(Box<StandaloneArgs>),
+    Ctl(Box<CtlArgs>),
 }
 
 /// What a server takes a file for, which decides whether it is secret and whether it can name other files.
@@ -70,9 +80,9 @@ enum Access {
 }
 
 /// Runs `kuorum unit-files`.
-pub fn run(args: &UnitFilesArgs) -> Result<()> {
+pub fn run(args: &UnitFilesArgs, parser: Parser) -> Result<()> {
     let text = std::io::read_to_string(std::io::stdin()).context("read the unit from standard input")?;
-    for (path, access) in list(&args.unit, &text).with_context(|| args.unit.clone())? {
+    for (path, access) in list(&args.unit, &text, parser).with_context(|| args.unit.clone())? {
         let label = match access {
             Access::Public => "public",
             Access::Secret => "secret",
@@ -82,51 +92,19 @@ pub fn run(args: &UnitFilesArgs) -> Result<()> {
     Ok(())
 }
 
-fn list(unit: &str, text: &str) -> Result<BTreeMap<PathBuf, Access>> {
+fn list(unit: &str, text: &str, parser: Parser) -> Result<BTreeMap<PathBuf, Access>> {
     let command = unit_command(unit, text)?;
-    let invocation = cli::parse(command.arguments, &command.env).map_err(|error| match error {
-        ParseError::Usage(error) => anyhow::Error::msg(usage_message(&error)),
-        ParseError::Settings(error) => error,
-    })?;
-
-    let named = match invocation.command {
-        Command::Apiserver(args) => of_front_end(&args.config),
-        Command::Storage(args) => plain(args.config.tls_files()).collect(),
-        Command::Standalone(args) => {
+    let named = match parser(command.arguments, &command.env)? {
+        Service::FrontEnd(config) => of_front_end(&config),
+        Service::Member(config) => plain(config.tls_files()).collect(),
+        Service::Standalone(args) => {
             let (member, front_end) = standalone::with_pki_directory(*args)?;
             let of_directory = plain(member.tls_files()).chain(plain(defaults::front_end_files(&front_end)));
             of_directory.chain(of_front_end(&front_end)).collect()
         }
-        Command::Ctl(args) => plain(args.tls_files()).collect(),
-        _ => bail!("it runs neither a server nor `kuorum ctl`"),
+        Service::Ctl(args) => plain(args.tls_files()).collect(),
     };
     follow(named)
-}
-
-/// Returns the files that a front-end's flags name, and the revocation lists beside them.
-pub fn front_end_files(config: &Config) -> Vec<PathBuf> {
-    let flags = Config::augment_args(clap::Command::new("apiserver"));
-    let takes_file = |flag: &&clap::Arg| flag.get_value_names().is_some_and(|names| names[0] == "FILE");
-    let names = flags.get_arguments().filter(takes_file).filter_map(clap::Arg::get_long);
-    let values = names
-        .filter(|name| *name != "audit-log-path")
-        .filter_map(|name| config.observability.process.flags.get(name));
-    let paths = values.flat_map(|paths| paths.split(',')).filter(|path| !path.is_empty());
-    let mut files: Vec<PathBuf> = paths.map(PathBuf::from).collect();
-
-    let pairs = config
-        .serving
-        .tls_sni_cert_key
-        .iter()
-        .filter_map(|text| SniCertKey::parse(text).ok());
-    files.extend(pairs.flat_map(|pair| [pair.cert, pair.key]));
-
-    let lists = [
-        RevocationFile::select(config.authentication.client_ca_crl_file.as_deref(), config.client_ca_file.as_deref()),
-        config.storage_cafile.as_deref().map(RevocationFile::beside),
-    ];
-    files.extend(lists.into_iter().flatten().filter_map(RevocationFile::needed_path));
-    files
 }
 
 fn of_front_end(config: &Config) -> Vec<Named> {

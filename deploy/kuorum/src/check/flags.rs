@@ -4,11 +4,13 @@ use std::ffi::OsString;
 use std::fmt::Display;
 use std::path::PathBuf;
 
+use clap::Args;
 use kuorum_apiserver::server;
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_options::sni::SniCertKey;
 use kuorum_schema::features::Release;
 use kuorum_schema::messages::with_causes;
-use kuorum_tls::{GrpcClient, KeyPair};
+use kuorum_tls::{GrpcClient, KeyPair, RevocationFile};
 use nix::unistd::{AccessFlags, access};
 
 use super::defaults;
@@ -16,7 +18,6 @@ use super::report::Report;
 use super::report::Severity::{Blocker, NotChecked, Warning};
 use super::server::{Flag, Server};
 use crate::settings::Environment;
-use crate::unit_files::front_end_files;
 
 /// The parser of the whole command line, which knows this command too.
 pub type Parser = fn(Vec<OsString>, &Environment) -> Result<Parsed, Refusal>;
@@ -41,6 +42,32 @@ pub struct Parsed {
 pub enum Settings {
     FrontEnd(Box<Config>),
     Member(Box<kuorum_storage::Config>),
+}
+
+/// Returns the files that a front-end's flags name, and the revocation lists beside them.
+pub fn front_end_files(config: &Config) -> Vec<PathBuf> {
+    let flags = Config::augment_args(clap::Command::new("apiserver"));
+    let takes_file = |flag: &&clap::Arg| flag.get_value_names().is_some_and(|names| names[0] == "FILE");
+    let names = flags.get_arguments().filter(takes_file).filter_map(clap::Arg::get_long);
+    let values = names
+        .filter(|name| *name != "audit-log-path")
+        .filter_map(|name| config.observability.process.flags.get(name));
+    let paths = values.flat_map(|paths| paths.split(',')).filter(|path| !path.is_empty());
+    let mut files: Vec<PathBuf> = paths.map(PathBuf::from).collect();
+
+    let pairs = config
+        .serving
+        .tls_sni_cert_key
+        .iter()
+        .filter_map(|text| SniCertKey::parse(text).ok());
+    files.extend(pairs.flat_map(|pair| [pair.cert, pair.key]));
+
+    let lists = [
+        RevocationFile::select(config.authentication.client_ca_crl_file.as_deref(), config.client_ca_file.as_deref()),
+        config.storage_cafile.as_deref().map(RevocationFile::beside),
+    ];
+    files.extend(lists.into_iter().flatten().filter_map(RevocationFile::needed_path));
+    files
 }
 
 /// Checks all that does not depend on the release. Returns the settings, without the refused flags.

@@ -5,6 +5,7 @@ use std::fs;
 use tempfile::TempDir;
 
 use super::*;
+use crate::cli::parse_service;
 use crate::pki::layout::Layout;
 use crate::pki::{ExistingFiles, PkiSpec, init};
 
@@ -40,7 +41,7 @@ impl Etc {
 
     /// Returns the paths below the directory, in order, separated by spaces.
     fn files(&self, unit: &str, text: &str, wanted: Access) -> String {
-        let files = list(unit, &self.moved(text)).unwrap();
+        let files = list(unit, &self.moved(text), parse_service).unwrap();
         let paths = files.iter().filter(|(_, access)| **access == wanted).map(|(path, _)| path);
         let names: Vec<_> = paths
             .map(|path| path.strip_prefix(self.0.path()).unwrap().to_str().unwrap())
@@ -115,6 +116,6 @@ fn the_backup_gets_its_key_from_a_command_line_that_a_drop_in_has_replaced() {
 fn settings_that_the_server_would_refuse_are_an_error() {
     let etc = Etc::new();
     etc.write("apiserver.yaml", "tls-private-key-fiel: /etc/kuorum/pki/ca.key");
-    let error = list("kuorum-apiserver", &etc.moved(APISERVER)).unwrap_err();
+    let error = list("kuorum-apiserver", &etc.moved(APISERVER), parse_service).unwrap_err();
     assert!(format!("{error:#}").contains("unknown key"), "{error:#}");
 }
