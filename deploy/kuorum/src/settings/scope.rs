@@ -21,7 +21,7 @@ const STORE: &[&str] = &["endpoints", "cacert", "cert", "key", "cluster-dir", "c
 const CLUSTER: &[&str] = &["kubeconfig", "context", "etcd-prefix", "encryption-provider-config"];
 
 /// The flags that opt in, for a command and its subcommands.
-const OPTED_IN: [(&str, &[&str]); 14] = [
+const OPTED_IN: [(&str, &[&str]); 13] = [
     ("ctl", STORE),
     ("ctl", &["write-out"]),
     ("ctl forget-front-ends", CLUSTER),
@@ -35,7 +35,6 @@ const OPTED_IN: [(&str, &[&str]); 14] = [
     // In a member's container, the defaults would restore a cluster of one member into another directory.
     ("ctl snapshot restore", &["data-dir", "name", "initial-cluster", "initial-cluster-token"]),
     ("assets", &["emulated-version"]),
-    ("pki revoke", &["omit-steps"]),
     ("probe", &["cacert"]),
 ];
 

@@ -26,7 +26,7 @@ fn no_variable_sets_a_switch_of_a_command_that_is_no_service() {
         switches.extend(command.get_arguments().filter(is_set).map(|arg| format!("{path} {arg}")));
     }
 
-    assert_eq!(switches, ["pki revoke --omit-steps"]);
+    assert_eq!(switches, [""; 0]);
 }
 
 #[test]
