@@ -6,13 +6,12 @@
 use clap::{Arg, ArgAction};
 
 use super::CONFIG;
-use crate::drop_in::etcd::CONFIG_FILE;
 
 /// The commands that run as services, each with the flags that are meant for a single start.
 const SERVICES: [(&str, &[&str]); 5] = [
     ("apiserver", &[]),
     ("standalone", &[]),
-    ("storage", &[CONFIG_FILE]),
+    ("storage", &["config-file"]),
     ("dev", &["from", "at", "revision", "chain", "auto-compaction-retention"]),
     ("ctl backup run", &["take-over"]),
 ];
