@@ -90,7 +90,8 @@ def kill_node() -> None:
 
 
 def move_back() -> None:
-    _report(run(manual.command("Moving back", "deploy/kubeadm/move to-etcd")))
+    # The step `revoke` has left a list.
+    _report(run(manual.command("Moving back", "deploy/kubeadm/move to-etcd") + " --accept-revoked"))
     _expect_servers(NODES, kuorum=False)
     _expect_ciphertext_in_etcd()
 

@@ -24,13 +24,20 @@ class Kubeadm(Case):
         issue(pki / "scheduler", "/CN=system:kube-scheduler", pki / "ca")
         for node, address in NODES.items():
             own = shutil.copytree(pki, self.dir / node / "etc/kubernetes/pki")
-            issue(own / "apiserver", "/CN=kube-apiserver", pki / "ca", f"IP:{address}")
+            issue(own / "apiserver", "/CN=kube-apiserver", pki / "ca", f"IP:{address},IP:10.96.0.1")
             for name in "server", "peer":
                 issue(own / "etcd" / name, f"/CN={node}", pki / "etcd/ca", f"IP:{address},IP:127.0.0.{node[-1]}")
         return pki
 
-    def install(self, node, code=0):
-        return run(FILES / "install", "--root", self.dir / node, "--name", node, *map("=".join, NODES.items()), code=code)
+    def files_for_install(self, service_address="10.96.0.1"):
+        pki = self.dir / "cp-1/etc/kubernetes/pki"
+        issue(pki / "apiserver", "/CN=kube-apiserver", hosts=f"IP:{service_address}")
+        (pki / "etcd").mkdir(exist_ok=True)
+        for name in "etcd/server", "etcd/peer", "apiserver-etcd-client":
+            (pki / f"{name}.crt").touch()
+
+    def install(self, node, *flags, code=0):
+        return run(FILES / "install", "--root", self.dir / node, "--name", node, *flags, *map("=".join, NODES.items()), code=code)
 
     def manifest(self, node, name):
         text = (self.dir / node / f"etc/kubernetes/manifests/{name}.yaml").read_text()
@@ -105,10 +112,7 @@ class Kubeadm(Case):
         self.assertEqual((container["image"], container["command"][-2:]), (image, ["--reported-version", REPLACED]))
 
     def test_the_ca_directories_of_the_host_are_mounted(self):
-        for name in "etcd/server", "etcd/peer", "apiserver", "apiserver-etcd-client":
-            path = self.dir / f"cp-1/etc/kubernetes/pki/{name}.crt"
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.touch()
+        self.files_for_install()
         fedora = ["/etc/pki/ca-trust", "/etc/pki/tls/certs"]
         for path in fedora:
             (self.dir / f"cp-1{path}").mkdir(parents=True)
@@ -123,6 +127,13 @@ class Kubeadm(Case):
         self.assertIn("kubeadm init phase certs", self.install("cp-1", code=1))
         (self.dir / "cp-1/var/lib/etcd/member").mkdir(parents=True)
         self.assertIn("would start empty", self.install("cp-1", code=1))
+
+    def test_the_service_range_is_that_of_the_certificate(self):
+        for address, ranges in ("10.32.0.1", "10.33.0.0/12,fd00::/112"), ("fd00::1", "fd00::/112"), ("fd00::101", "fd00::100/120"):
+            self.files_for_install(address)
+            self.assertIn("lacks 10.96.0.1", self.install("cp-1", code=1))
+            self.install("cp-1", "--service-cidr", ranges)
+        self.assertIn("takes a range", self.install("cp-1", "--service-cidr", "10.96.0.0", code=1))
 
     def test_move_refuses_before_it_stops_anything_and_resumes(self):
         node, programs = self.dir / "cp-1/etc/kubernetes", self.dir / "bin"
@@ -151,15 +162,37 @@ class Kubeadm(Case):
         self.assertIn("etcd is not a static pod", refusal("to-kuorum"))
         self.assertIn("do not record one move", refusal("rollback"))
 
-        (node / "pki/etcd").mkdir(parents=True)
-        for name in "etcd/server", "etcd/peer", "apiserver", "apiserver-etcd-client":
-            (node / f"pki/{name}.crt").touch()
+        self.files_for_install()
         self.install("cp-1")
         manifests = {node / f"manifests/{name}.yaml": yaml.dump(self.manifest("cp-1", name)) for name in ("etcd", "kube-apiserver")}
         for path, text in manifests.items():
             path.write_text(text)
         self.assertIn("does not hold etcd's data", refusal("to-kuorum"))
         self.assertIn("does not hold kuorum's data", refusal("to-etcd"))
+
+        # A setting that the move would miss.
+        member = node / "manifests/etcd.yaml"
+        for field, more, message in [
+            ("command", ["--wal-dir", "/wal"], "--wal-dir keeps data"),
+            ("command", ["-wal-dir=/wal"], "--wal-dir keeps data"),
+            ("command", ["--config=/settings.yaml"], "settings in a file"),
+            ("args", ["--wal-dir=/wal"], "settings in args"),
+            ("env", [{"name": "ETCD_WAL_DIR", "value": "/wal"}], "settings in ETCD_WAL_DIR"),
+            ("env", [{"name": "HTTPS_PROXY", "value": "proxy"}], "does not hold etcd's data"),
+        ]:
+            changed = yaml.safe_load(manifests[member])
+            changed["spec"]["containers"][0].setdefault(field, []).extend(more)
+            member.write_text(yaml.dump(changed))
+            self.assertIn(message, refusal("to-kuorum"))
+        member.write_text(manifests[member])
+
+        (self.dir / "cp-1/var/lib/kuorum/FORMAT").touch()
+        for revocations in node / "pki/ca.crl", node / "pki/etcd/ca.crl":
+            revocations.touch()
+            self.assertIn(f"{revocations} revokes would become valid", refusal("to-etcd"))
+            self.assertIn("but the hosts are cp-1", refusal("to-etcd", "--accept-revoked"))
+            revocations.unlink()
+
         (self.dir / "cp-1/var/lib/kuorum/member/snap").mkdir(parents=True)
         self.assertIn("nodes are cp-1 cp-2 cp-3, but the hosts are cp-1", refusal("to-kuorum"))
 
@@ -175,6 +208,8 @@ class Kubeadm(Case):
         (record / "members").write_text("cp-1=a\n")
         self.assertIn("interrupted", refusal("to-etcd"))
         self.assertIn("--discard-writes", refusal("rollback"))
+        (node / "pki/ca.crl").touch()
+        self.assertIn("--accept-revoked", refusal("rollback", "--discard-writes"))
         self.assertEqual({path: path.read_text() for path in (node / "manifests").iterdir()}, manifests)
 
         for path in manifests:
