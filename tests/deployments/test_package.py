@@ -180,6 +180,21 @@ class Package(unittest.TestCase):
         inside("dpkg --purge kuorum; test -e /var/lib/kuorum/store-1/MEMBER")
         self.assertEqual(inside("systemctl list-units --no-legend --state=running,activating,failed 'kuorum*'"), "")
 
+    def test_members_that_have_had_data_found_a_cluster_only_on_request(self) -> None:
+        inside = self.inside
+        for script in "dpkg --install /dist/*.deb", SET_UP:
+            inside(script)
+        # A restart before the cluster exists records nothing.
+        inside(f"systemctl start kuorum-storage@store-1; systemctl restart {MEMBERS}")
+        self.wait_for(f"{CTL} hashkv --cluster")
+
+        inside(f"systemctl stop {MEMBERS}; rm -r /var/lib/kuorum/*; systemctl start --no-block {MEMBERS}")
+        self.wait_for("journalctl --grep='no member has data, and --initial-cluster-state is existing'")
+        self.assertEqual(inside("find /var/lib/kuorum -name MEMBER"), "")
+
+        inside(f"systemctl stop {MEMBERS}; rm /etc/kuorum/started-store-{{1,2,3}}.env; systemctl start {MEMBERS}")
+        self.wait_for(f"{CTL} hashkv --cluster")
+
     def test_removal_leaves_data_keys_and_users_but_no_links(self):
         inside = self.inside
         inside("dpkg --install /dist/*.deb; zgrep -q '^kuorum (' /usr/share/doc/kuorum/changelog.gz")
@@ -246,7 +261,7 @@ class Package(unittest.TestCase):
         for script in SET_UP, PLACES_OF_0_7, "tar -cPf /tmp/as-copied.tar /etc/kuorum /srv":
             inside(script)
 
-        owners = "find /etc/kuorum /srv -printf '%p %u:%g %m\\n' | sort"
+        owners = "find /etc/kuorum /srv ! -name 'started-*' -printf '%p %u:%g %m\\n' | sort"
         of_0_7 = inside(f"bash /tmp/set-access-0.7; {owners}")
         self.assertEqual(inside(f"/usr/lib/kuorum/set-access; {owners}"), of_0_7, "an upgrade")
         inside("tar -xPf /tmp/as-copied.tar")
@@ -289,6 +304,7 @@ class Package(unittest.TestCase):
         uids = machine.run(read)
         # Without its data, the server must not serve an empty cluster.
         machine.run("systemctl stop kuorum-standalone@$NAME; rm -r /var/lib/kuorum/$NAME; ! systemctl start kuorum-standalone@$NAME")
+        machine.wait_for("journalctl --unit=kuorum-standalone@$NAME --grep='delete /etc/kuorum/started-store-1.env'")
         machine.run(*steps("Restore"))
         self.assertEqual(machine.run(read), uids)
 

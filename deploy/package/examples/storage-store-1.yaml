@@ -1,7 +1,5 @@
 # /etc/kuorum/storage-store-1.yaml, for kuorum-storage@store-1. The keys are the flags of `kuorum storage`.
 initial-cluster: store-1=https://10.0.1.1:2380,store-2=https://10.0.1.2:2380,store-3=https://10.0.1.3:2380
-# Enable this after the first start, so that emptied members never found a second cluster.
-#initial-cluster-state: existing
 # Copy store/ca.crl too: the revocation list beside these files is read if it exists.
 trusted-ca-file: /etc/kuorum/pki/store/ca.crt
 peer-trusted-ca-file: /etc/kuorum/pki/store/ca.crt
