@@ -48,6 +48,11 @@ pub enum Error {
          let it replace that cluster with --take-over"
     )]
     Copy { location: String, until: Moment },
+    #[error(
+        "nothing is backed up to {location}, because another backup named {name:?} is running and does not write \
+         there. Give each location its own --backup-name"
+    )]
+    NameTaken { location: String, name: String },
     /// It is not yet clear who writes to the location.
     #[error("{0}")]
     Contested(String),

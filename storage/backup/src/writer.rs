@@ -6,6 +6,7 @@ mod claim;
 mod maintenance;
 mod segments;
 mod session;
+mod standby;
 mod start;
 
 use std::cell::{Cell, RefCell};
@@ -150,7 +151,8 @@ impl<'a> Writer<'a> {
     ///
     /// # Errors
     /// Only those that waiting does not cure: a location that cannot be listed at the start or belongs to another
-    /// cluster or writer, credentials that a bucket keeps denying, and a certificate or a name that the store rejects.
+    /// cluster or writer, credentials that a bucket keeps denying, a certificate or a name that the store rejects, and
+    /// the name of a backup to another location.
     pub async fn run(
         &self,
         connect: impl AsyncFn() -> Result<Channel, Status>,
@@ -165,12 +167,14 @@ impl<'a> Writer<'a> {
 
         let mut backoff = Backoff::doubling(RETRY_MIN, RETRY_MAX);
         let mut denied_since = None;
+        let mut standby = None;
         loop {
             let open = async { Session::new(self, connect().await?).open().await };
             let Some(opened) = stop.run_until_cancelled(open).await else {
                 return Ok(());
             };
 
+            let earlier = standby.take();
             let ended = match opened {
                 Ok((session, stream)) => {
                     let ended = session.run(stream, stop).await;
@@ -182,6 +186,15 @@ impl<'a> Writer<'a> {
                             .retain(|(event, _)| matches!(event, Event::NotDeleted { .. }));
                     }
                     ended
+                }
+                Err(Error::Store(status)) if status.code() == Code::AlreadyExists => {
+                    let Some(checked) = stop.run_until_cancelled(self.stand_by(earlier)).await else {
+                        return Ok(());
+                    };
+                    checked.and_then(|next| {
+                        standby = Some(next);
+                        Err(Error::Store(status))
+                    })
                 }
                 Err(error) => Err(error),
             };
@@ -222,7 +235,7 @@ impl<'a> Writer<'a> {
 fn is_final(error: &Error) -> bool {
     match error {
         Error::Store(status) => matches!(status.code(), Code::PermissionDenied | Code::InvalidArgument),
-        Error::OtherCluster { .. } | Error::OtherWriter { .. } | Error::Copy { .. } => true,
+        Error::OtherCluster { .. } | Error::OtherWriter { .. } | Error::Copy { .. } | Error::NameTaken { .. } => true,
         _ => false,
     }
 }

@@ -35,7 +35,7 @@ pub struct RunArgs {
     /// Write a base at once, even if none is due
     #[arg(long)]
     new_base: bool,
-    /// Name in metrics and on /ui/. A second process with the same name waits until the first stops
+    /// Name in metrics and on /ui/. A second process with the same name and location waits until the first stops
     #[arg(long, value_name = "NAME", default_value = "default", value_parser = kuorum_go_syntax::parse_name)]
     backup_name: String,
     /// Start even if the location has the backup of another cluster or of this copy's original, or an active writer,

@@ -325,6 +325,25 @@ async fn a_second_writer_waits_for_the_first() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_second_writer_of_a_name_keeps_waiting_only_at_the_location_of_the_first() {
+    let fixture = Fixture::in_memory().await;
+    let stop = CancellationToken::new();
+    let second = async |location| {
+        let writer = Writer::new(location, options(), &|_| ());
+        let run = Box::pin(writer.run(async || Ok(fixture.store.channel()), &stop));
+        tokio::time::timeout(Duration::from_secs(100), run).await.ok()
+    };
+    let body = async {
+        fixture.base().await;
+        tokio::join!(second(fixture.location.clone()), second(Location::directory(fixture.path("other"))))
+    };
+
+    let (standby, elsewhere) = fixture.with_writer(options(), body).await;
+    assert!(standby.is_none(), "{standby:?}");
+    assert!(matches!(elsewhere, Some(Err(Error::NameTaken { .. }))), "{elsewhere:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_long_segment_interval_collects_changes_and_heartbeats() {
     let fixture = Fixture::in_memory().await;
     let report = |event| fixture.events.borrow_mut().push(event);
