@@ -22,6 +22,7 @@ mod failover;
 mod fairness;
 mod histories;
 mod ip_families;
+mod keys_and_backups;
 mod membership;
 mod memory;
 mod migration;
