@@ -34,7 +34,8 @@ echo '# client-key: /etc/kuorum/pki/admin.key' >>apiserver.yaml
 chmod 600 *.yaml
 chown -R kuorum . /srv/keys
 """
-RELEASE_0_7 = "6d34c101"
+# `set-access` and the sample settings of deploy/package at 6d34c101.
+RELEASE_0_7 = ROOT / "tests/fixtures/0.7-package.tar.gz"
 # Keys and secrets in each place that the manual of 0.7.0 allows, as root has copied them there.
 PLACES_OF_0_7 = r"""
 cd /etc/kuorum
@@ -256,7 +257,7 @@ class Package(unittest.TestCase):
         inside("dpkg --install /dist/*.deb")
         examples = {f"examples/{name}.yaml": f"/usr/share/kuorum/{name}.yaml" for name in ("apiserver", "storage-store-1", "backup")}
         for source, target in {**examples, "set-access": "/tmp/set-access-0.7"}.items():
-            text = run("git", "-C", ROOT, "show", f"{RELEASE_0_7}:deploy/package/{source}")
+            text = run("tar", "-xOzf", RELEASE_0_7, source)
             run("docker", "exec", "--interactive", self.container, "tee", target, input=text + "\n")
         for script in SET_UP, PLACES_OF_0_7, "tar -cPf /tmp/as-copied.tar /etc/kuorum /srv":
             inside(script)
