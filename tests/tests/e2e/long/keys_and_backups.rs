@@ -118,9 +118,13 @@ impl Site<'_> {
             Step::KeepStaleFile => drop(self.run(&format!("cp {CURRENT} {STALE}"))?),
             Step::KeepStaleDirectory => self.keep_stale_directory()?,
             Step::AddKey(file) => {
-                self.keys += 1;
-                let add = format!("kuorum encryption add-key {file} --name key{} --resources {RESOURCES}", self.keys);
-                return self.hand_out_if(self.verifies(file) && self.succeeds(&add), file);
+                let next = self.keys + 1;
+                let add = format!("kuorum encryption add-key {file} --name key{next} --resources {RESOURCES}");
+                let is_added = self.verifies(file) && self.succeeds(&add);
+                if is_added {
+                    self.keys = next;
+                }
+                return self.hand_out_if(is_added, file);
             }
             Step::Rotate(file) => {
                 let rotate = format!("kuorum encryption rotate {file} --to key{} --timeout=1s", self.keys);
