@@ -20,9 +20,10 @@ const STORE: &[&str] = &["endpoints", "cacert", "cert", "key", "cluster-dir", "c
 const CLUSTER: &[&str] = &["kubeconfig", "context", "etcd-prefix", "encryption-provider-config"];
 
 /// The flags that opt in, for a command and its subcommands.
-const OPTED_IN: [(&str, &[&str]); 13] = [
+const OPTED_IN: &[(&str, &[&str])] = &[
     ("ctl", STORE),
     ("ctl", &["write-out"]),
+    ("ctl deleted", CLUSTER),
     ("ctl forget-front-ends", CLUSTER),
     ("ctl history", CLUSTER),
     ("ctl kubernetes-version", CLUSTER),

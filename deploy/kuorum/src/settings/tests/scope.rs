@@ -29,6 +29,15 @@ fn no_variable_sets_a_switch_of_a_command_that_is_no_service() {
     assert_eq!(switches, [""; 0]);
 }
 
+/// Compose's service `ctl` names the keys that way.
+#[test]
+fn every_command_that_reads_the_history_takes_the_keys_from_the_environment() {
+    for command in ["deleted", "history cm/a", "recover cm/a"] {
+        let invocation = parsed(&format!("kuorum ctl {command}"), &[("KUORUM_ENCRYPTION_PROVIDER_CONFIG", "/keys")]);
+        assert!(format!("{:?}", invocation.command).contains("/keys"), "{command}");
+    }
+}
+
 #[test]
 fn a_variable_that_would_turn_off_a_check_gets_a_warning() {
     let invocation = parsed("kuorum ctl snapshot save a --data-dir=b", &[("KUORUM_SKIP_LOG", "true")]);
