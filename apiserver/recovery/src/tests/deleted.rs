@@ -98,7 +98,7 @@ fn deletion_that_began_before_the_history_is_listed() {
     source.terminate(SETTINGS);
     let oldest = source.revision();
     source.delete(SETTINGS);
-    source.ranges = vec![oldest..=source.revision()];
+    source.ranges = Vec::from([oldest..=source.revision()]);
     assert_eq!(groups(&source, None, None), ["shop: settings"]);
 }
 
