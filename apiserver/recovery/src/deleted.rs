@@ -4,6 +4,7 @@
 //! so is what a recovery leaves out.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::RangeInclusive;
 
 use kuorum_schema::Value;
@@ -13,8 +14,8 @@ use crate::helm::{self, is_departing};
 use crate::metadata::{owner_uids, uid};
 use crate::object_id::{NAMESPACES, ObjectId};
 use crate::reader::{Reader, Version};
-use crate::rules;
 use crate::selection::Role;
+use crate::{manifest, rules};
 
 /// A longer pause between two deletions begins a new group. Helm and kubectl delete several objects a second.
 const PAUSE_MAX_MS: u64 = 10_000;
@@ -52,9 +53,10 @@ struct Point {
 /// What the history shows of the last object that had a name.
 #[derive(Default)]
 struct Fate {
-    /// The revision of its creation, or 0 if that is before the history.
-    created: u64,
-    last_write: Point,
+    /// The revision of its creation or its last edit. From there on, it would return as it was deleted.
+    edited: u64,
+    /// A hash of what a recovery takes from its last version, which tells an edit from a write of the status.
+    content: u64,
     /// The beginning of its deletion.
     deletion: Option<Point>,
     uid: String,
@@ -62,6 +64,15 @@ struct Fate {
     release_namespace: String,
     is_left_out: bool,
     unreadable: Option<String>,
+}
+
+/// An object that a recovery has to be told about.
+struct Root<'a> {
+    id: &'a ObjectId,
+    fate: &'a Fate,
+    deletion: Point,
+    /// The last edit of this object, or of one that returns with it.
+    edited: u64,
 }
 
 /// Lists the objects that are gone or terminating, and were last changed at the Unix time `since_ms` or later.
@@ -75,8 +86,8 @@ pub fn deleted(reader: &Reader, namespace: Option<&str>, since_ms: Option<u64>) 
     let ranges = reader.source.ranges()?;
     let mut deleted = Deleted { groups: Vec::new(), unreadable: Vec::new() };
     let is_wanted = |id: &ObjectId, fate: &Fate| namespace.is_none_or(|namespace| namespace == fate.namespace(id));
-    for (id, fate, deletion) in roots(&fates).into_iter().filter(|(id, fate, _)| is_wanted(id, fate)) {
-        deleted.add(id, fate, deletion, &ranges);
+    for root in roots(&fates).iter().filter(|root| is_wanted(root.id, root.fate)) {
+        deleted.add(root, &ranges);
     }
 
     // A recovery stops at an object that it has no keys for, even one that it is not told about.
@@ -113,9 +124,12 @@ impl Fate {
         let point = Point { revision: version.revision, time_ms: version.time_ms };
         match &version.object {
             Some(object) if !is_departing(object) => {
+                let comparable = manifest::comparable(&version.id, object, false).to_string();
+                let content = BuildHasherDefault::<DefaultHasher>::new().hash_one(comparable);
+                let is_edit = version.is_create || content != self.content;
                 *self = Self {
-                    created: if version.is_create { version.revision } else { self.created },
-                    last_write: point,
+                    edited: if is_edit { version.revision } else { self.edited },
+                    content,
                     unreadable: version.unreadable.clone(),
                     ..Self::of(&version.id, object)
                 };
@@ -150,33 +164,46 @@ impl Fate {
     }
 }
 
-/// Returns the objects that a recovery has to be told about, in the order of their deletions.
-fn roots(fates: &BTreeMap<ObjectId, Fate>) -> Vec<(&ObjectId, &Fate, Point)> {
-    let by_uid: HashMap<&str, &Fate> = fates.values().map(|fate| (fate.uid.as_str(), fate)).collect();
+/// Returns the roots in the order of their deletions.
+fn roots(fates: &BTreeMap<ObjectId, Fate>) -> Vec<Root<'_>> {
+    let by_uid: HashMap<&str, &ObjectId> = fates.iter().map(|(id, fate)| (fate.uid.as_str(), id)).collect();
+    let mut gone = Vec::from_iter(fates.iter().filter_map(|(id, fate)| Some((id, fate, fate.deletion?))));
+    gone.sort_by_key(|(_, _, deletion)| deletion.revision);
+
+    // An object is deleted after its causes, so in reverse each has heard of all that returns with it.
+    let mut contents_edited = BTreeMap::<ObjectId, u64>::new();
     let mut roots = Vec::new();
-    for (id, fate) in fates.iter().filter(|(_, fate)| !fate.is_left_out && fate.unreadable.is_none()) {
-        let Some(deletion) = fate.deletion else { continue };
-        let containers = id.containers();
-        let containers = containers.iter().filter_map(|container| fates.get(container));
-        let owners = fate.owners.iter().filter_map(|owner| by_uid.get(owner.as_str()).copied());
-        let mut causes = containers.chain(owners).filter_map(|cause| cause.deletion);
-        if !causes.any(|cause| cause.revision < deletion.revision) {
-            roots.push((id, fate, deletion));
+    for (id, fate, deletion) in gone.into_iter().rev() {
+        let own = if fate.is_left_out { 0 } else { fate.edited };
+        let edited = contents_edited.remove(id).unwrap_or(0).max(own);
+
+        let owners = fate.owners.iter().filter_map(|owner| by_uid.get(owner.as_str()));
+        let mut causes = Vec::from_iter(owners.map(|&id| id.clone()).chain(id.containers()));
+        let deletion_of = |cause: &ObjectId| fates.get(cause)?.deletion;
+        causes.retain(|cause| deletion_of(cause).is_some_and(|earlier| earlier.revision < deletion.revision));
+
+        if causes.is_empty() && !fate.is_left_out && fate.unreadable.is_none() {
+            roots.push(Root { id, fate, deletion, edited });
+        }
+        for cause in causes {
+            let latest = contents_edited.entry(cause).or_default();
+            *latest = edited.max(*latest);
         }
     }
-    roots.sort_by_key(|(_, _, deletion)| deletion.revision);
+    roots.reverse();
     roots
 }
 
 impl Deleted {
     /// Adds an object to the last group of its namespace, or else to a new one.
-    fn add(&mut self, id: &ObjectId, fate: &Fate, deletion: Point, ranges: &[RangeInclusive<u64>]) {
+    fn add(&mut self, root: &Root<'_>, ranges: &[RangeInclusive<u64>]) {
+        let &Root { id, fate, deletion, .. } = root;
         let namespace = fate.namespace(id);
         let time_ms = Some(deletion.time_ms).filter(|time_ms| *time_ms != 0);
         let before = deletion.revision.saturating_sub(1);
         let is_known = ranges.iter().any(|range| range.contains(&before));
         match self.groups.iter_mut().rfind(|group| group.namespace == namespace) {
-            Some(group) if is_known && group.takes(fate, deletion) => {
+            Some(group) if is_known && group.takes(root) => {
                 group.objects.insert(id.clone());
                 group.last_time_ms = deletion.time_ms;
             }
@@ -193,12 +220,8 @@ impl Deleted {
 
 impl Group {
     /// Returns whether an object was deleted with the others, and would return from their revision as it was last.
-    /// What is written in the first seconds counts as a reaction to the deletions.
-    fn takes(&self, fate: &Fate, deletion: Point) -> bool {
-        let (Some(revision), Some(time_ms)) = (self.revision, self.time_ms) else {
-            return false;
-        };
-        let is_edited = fate.last_write.revision > revision && fate.last_write.time_ms > time_ms + PAUSE_MAX_MS;
-        fate.created <= revision && !is_edited && deletion.time_ms.abs_diff(self.last_time_ms) <= PAUSE_MAX_MS
+    fn takes(&self, root: &Root<'_>) -> bool {
+        let is_close = self.time_ms.is_some() && root.deletion.time_ms.abs_diff(self.last_time_ms) <= PAUSE_MAX_MS;
+        is_close && self.revision.is_some_and(|revision| root.edited <= revision)
     }
 }

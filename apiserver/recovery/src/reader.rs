@@ -18,6 +18,8 @@ use crate::source::{Change, Keys, Source, Visit};
 
 /// How often a replay starts again because compaction has overtaken it.
 const REPLAY_RETRIES: usize = 3;
+/// What a member puts into a snapshot in place of earlier plaintext: `docs/decisions/storage.md`.
+const WITHHELD_PREFIX: &[u8] = b"k8s:enc:withheld:";
 
 pub struct Reader<'a> {
     pub source: &'a dyn Source,
@@ -303,6 +305,12 @@ impl Reader<'_> {
     }
 
     fn decode(&self, id: &ObjectId, stored: &Bytes, revision: u64) -> Result<Value, String> {
+        if stored.starts_with(WITHHELD_PREFIX) {
+            return Err("the snapshot lacks this version, which was plaintext from before the encryption. An earlier \
+                        backup may have it"
+                .to_owned());
+        }
+
         // Front-ends authenticate the key with the default prefix, whatever their --etcd-prefix.
         let resource = REGISTRY.to_owned() + &directory(&id.resource);
         let key = REGISTRY.to_owned() + &id.key();

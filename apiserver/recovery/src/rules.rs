@@ -53,6 +53,7 @@ pub(crate) fn is_installed(id: &ObjectId) -> bool {
         "ipaddresses.networking.k8s.io",
         "nodes",
         "resourceslices.resource.k8s.io",
+        "storageversionmigrations.storagemigration.k8s.io",
         "volumeattachments.storage.k8s.io",
     ];
     id.namespace.is_empty() && !transient.contains(&id.resource.as_str())

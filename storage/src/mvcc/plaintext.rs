@@ -13,8 +13,8 @@ use crate::engine::{Batch, Engine, Error, Read};
 
 /// What the values of all encryption providers start with.
 const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
-/// Takes the place of a past value. No provider can decrypt it, so its readers report the version as unreadable, with
-/// these words. Without the row, they would conclude that the object did not exist.
+/// Takes the place of a past value. No provider can decrypt it, so readers of every release report the version as
+/// unreadable. Without the row, they would conclude that the object did not exist.
 const WITHHELD: &[u8] = b"k8s:enc:withheld:v1:plaintext from before the encryption:";
 
 /// The ranges of keys in which every current value is encrypted. Each reaches from one key with plaintext to the next,
