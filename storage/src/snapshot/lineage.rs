@@ -27,7 +27,7 @@ pub struct Lineage {
 #[derive(Debug, Clone, Copy)]
 pub enum Subject<'a> {
     /// The whole store, from a member that has a quorum.
-    Store { cluster_id: u64, member: &'a Member },
+    Store { cluster_id: u64, members: &'a [Member] },
     /// A stopped member, whose log ends at this entry.
     Directory { last_entry: LogId },
     /// One cluster, with those of its records for which [`Prefix::identified_by`] holds.
@@ -93,8 +93,11 @@ impl Earlier {
     /// # Errors
     /// If that cannot be shown.
     pub fn check_superseded(&self, new: &Lineage, subject: Subject<'_>) -> Result<(), Doubt> {
-        if let Subject::Store { cluster_id, member } = subject
-            && member.directory_id == restored_directory_id(cluster_id, &member.name, &self.info, "")
+        let was_restored = |cluster_id, member: &Member| {
+            member.directory_id == restored_directory_id(cluster_id, &member.name, &self.info, "")
+        };
+        if let Subject::Store { cluster_id, members } = subject
+            && members.iter().any(|member| was_restored(cluster_id, member))
         {
             // The store began with this very snapshot.
             return Ok(());
@@ -214,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_store_supersedes_only_a_state_through_which_it_has_gone() {
-        let store = Subject::Store { cluster_id: 1, member: &Member::default() };
+        let store = Subject::Store { cluster_id: 1, members: &[] };
         for (new, expected) in [
             (lineage(100, &[]), Ok(())),
             (lineage(101, &[]), Ok(())),
@@ -239,7 +242,8 @@ mod tests {
         let source = of_store(HISTORY);
         let directory_id = restored_directory_id(1, "a", &source.info, "");
         let member = Member { name: "a".into(), directory_id, ..Member::default() };
-        let store = Subject::Store { cluster_id: 1, member: &member };
+        let members = [Member { name: "replaced".into(), ..Member::default() }, member];
+        let store = Subject::Store { cluster_id: 1, members: &members };
         assert_eq!(source.check_superseded(&restored(), store), Ok(()));
 
         let mut later = source;

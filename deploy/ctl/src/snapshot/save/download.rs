@@ -14,7 +14,7 @@ use kuorum_storage::snapshot::{Builder, Lineage, Subject};
 use tonic::{Code, Status, Streaming};
 
 use super::{Destination, Origin, Saved};
-use crate::client::{Client, Targets, rpc_error};
+use crate::client::{Client, Targets, list_members, rpc_error};
 use crate::cluster::fetch_statuses;
 use crate::failure::StreamTimeout;
 use crate::history;
@@ -26,11 +26,11 @@ pub async fn save_store(client: &Client, require_quorum: bool, destination: &Des
     if download.first.local_log.is_some() {
         destination.admit_unproven("no quorum has confirmed the new snapshot")?;
     } else if destination.has_earlier() {
-        let (_, status) = client.status(&download.endpoint).await?;
+        let (mut connection, status) = client.status(&download.endpoint).await?;
         let cluster_id = status.history.unwrap_or_default().cluster_id;
-        let member = &status.member.unwrap_or_default();
+        let members = &list_members(&download.endpoint, &mut connection).await?;
         let lineage = fetch_lineage(client, &download.endpoint, download.first.revision).await?;
-        destination.admit(&lineage, Subject::Store { cluster_id, member })?;
+        destination.admit(&lineage, Subject::Store { cluster_id, members })?;
     }
 
     let saved = download.write_to(&mut file).await?;
