@@ -103,16 +103,15 @@ pub struct ClientCredentials {
 pub fn run(args: &KubeconfigArgs) -> Result<()> {
     let layout = Layout::new(&args.pki_dir);
     let ca_pem = read(&layout.ca().cert)?;
-    let path = match &args.output {
-        None if args.merge => Some(default_path()?),
-        output => output.clone(),
+    // The first is written, and its entries hide those of the same name in the others.
+    let paths = match &args.output {
+        None if args.merge => default_paths()?,
+        output => Vec::from_iter(output.clone()),
     };
     // This comes first, so that a refusal leaves no certificate in the record.
-    if let Some(path) = &path
-        && !args.overwrite
-    {
+    if !args.overwrite && !paths.is_empty() {
         let cas = Bundle::parse(&ca_pem).with(&read_replaced(&layout.ca().cert)?);
-        ensure_nothing_is_lost(args, path, &cas)?;
+        paths.iter().try_for_each(|path| ensure_nothing_is_lost(args, path, &cas))?;
     }
 
     let client = match &args.user {
@@ -135,12 +134,12 @@ pub fn run(args: &KubeconfigArgs) -> Result<()> {
     }
 
     let config = build(&args.name, &args.server, &ca_pem, &client);
-    match path {
+    match paths.first() {
         Some(path) if args.merge => {
-            merge_into(&path, &config, &ca_pem)?;
+            merge_into(path, &config, &ca_pem)?;
             println!("context {:?} is now the current one of {}", args.name, path.display());
         }
-        Some(path) => write(&path, &config, &ca_pem)?,
+        Some(path) => write(path, &config, &ca_pem)?,
         None => print!("{}", yaml::write(&config)),
     }
 
@@ -304,13 +303,14 @@ fn entries<'a>(config: &'a mut Map, list: &str) -> Result<&'a mut Vec<Value>> {
     entries.as_array_mut().with_context(|| format!("{list:?} is not a list"))
 }
 
-fn default_path() -> Result<PathBuf> {
+fn default_paths() -> Result<Vec<PathBuf>> {
     let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    if let Some(first) = std::env::split_paths(&listed).find(|path| !path.as_os_str().is_empty()) {
-        return Ok(first);
+    let listed = Vec::from_iter(std::env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty()));
+    if !listed.is_empty() {
+        return Ok(listed);
     }
     let home = std::env::var_os("HOME").context("neither KUBECONFIG nor HOME is set: use --output FILE")?;
-    Ok(Path::new(&home).join(".kube").join("config"))
+    Ok(vec![Path::new(&home).join(".kube").join("config")])
 }
 
 #[cfg(test)]
