@@ -38,7 +38,9 @@ pub(super) struct ApiClient {
 impl ApiClient {
     /// Loads the kubeconfig without connecting.
     pub fn new(args: &KubeconfigArgs) -> anyhow::Result<Self> {
-        let kubeconfig = args.load().context("this command works through the API: give --kubeconfig")?;
+        let kubeconfig = args
+            .load()
+            .context("this command needs a kubeconfig, because it works through the API")?;
         let client =
             Client::from_kubeconfig(&kubeconfig).with_context(|| format!("the kubeconfig of {}", kubeconfig.server))?;
         let server = kubeconfig.url().trim_end_matches('/').to_owned();

@@ -73,14 +73,15 @@ pub fn unmatched(patterns: &[&ResourcePattern], resources: &BTreeSet<String>) ->
     unmatched
 }
 
-/// Returns the name with the fewest edits from `pattern`. For a wildcard, that is the wildcard of a group.
+/// Returns the name with the fewest edits from `pattern`, if it is similar. For a wildcard, that is a group's wildcard.
 fn nearest(pattern: &ResourcePattern, resources: &[ResourcePattern]) -> Option<String> {
     let names = resources.iter().map(|own| match pattern.resource.as_str() {
         "*" => format!("*.{}", own.group),
         _ => own.to_string(),
     });
     let text = pattern.to_string();
-    names.min_by_key(|name| strsim::levenshtein(name, &text))
+    let distance = |name: &String| strsim::levenshtein(name, &text);
+    names.min_by_key(distance).filter(|name| distance(name) <= text.len() / 2)
 }
 
 impl fmt::Display for Unmatched {
@@ -137,5 +138,6 @@ mod tests {
         ] {
             assert_eq!(nearest(misspelt).as_deref(), Some(meant));
         }
+        assert_eq!(nearest("widget.example.com"), None);
     }
 }

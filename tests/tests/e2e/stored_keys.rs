@@ -173,8 +173,12 @@ fn commands_take_a_context_from_any_file_of_the_kubeconfig_variable() -> Result<
     terminal.fails(VERIFY, "has no context \"elsewhere\"")?;
 
     let forget = format!("ctl forget-front-ends --except {}", server.endpoint().trim_start_matches("https://"));
-    for command in [VERIFY, REENCRYPT, "ctl recover configmap/gone --dry-run", &forget] {
+    for command in [VERIFY, REENCRYPT, "ctl recover configmap/gone --dry-run", "ctl history configmap/gone", &forget] {
         terminal.run(&format!("{command} --context {}", context.trim()))?;
     }
-    Ok(())
+    terminal.says(&format!("ctl deleted --context {}", context.trim()), "ctl recover configmaps/gone")?;
+
+    // An entry in the first file would hide that of the server.
+    terminal.run("pki init")?;
+    terminal.fails(&format!("kubeconfig --merge --name {}", context.trim()), "with another CA")
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::recover::report::objects;
 use super::{MomentArgs, SourceArgs, advice, parse_past_time};
 use crate::cluster::print_json;
-use crate::{ConnectionArgs, Output};
+use crate::{ConnectionArgs, KubeconfigArgs, Output};
 
 #[derive(Debug, Args)]
 pub struct DeletedArgs {
@@ -23,12 +23,16 @@ pub struct DeletedArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
     since: Option<u64>,
     #[command(flatten)]
+    kubeconfig: KubeconfigArgs,
+    #[command(flatten)]
     source: SourceArgs,
 }
 
 /// Runs `ctl deleted`.
 pub async fn run(args: DeletedArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
-    let DeletedArgs { namespace, since, source } = args;
+    let DeletedArgs { namespace, since, kubeconfig, source } = args;
+    let connection = &source.connection(connection, &kubeconfig)?;
+    let prefix = source.etcd_prefix.clone();
     let source = source.open(connection, MomentArgs::default()).await?;
     let earlier = if source.is_backup { "--since" } else { "--backup" };
     let Deleted { groups, unreadable } = source
@@ -39,7 +43,7 @@ pub async fn run(args: DeletedArgs, connection: &ConnectionArgs, out: Output) ->
     match out {
         Output::Json => print_json(&groups.iter().map(|group| to_json(group, &advice)).collect()),
         Output::Table if groups.is_empty() && unreadable.is_empty() => {
-            println!("No deletion was found. For an earlier time, use {earlier}.")
+            println!("No deletion was found under the prefix {prefix}. For an earlier time, use {earlier}.")
         }
         Output::Table => {
             let paragraphs = Vec::from_iter(groups.iter().map(|group| describe(group, &advice)));

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::{MomentArgs, SourceArgs};
 use crate::cluster::print_json;
-use crate::{ConnectionArgs, Output};
+use crate::{ConnectionArgs, KubeconfigArgs, Output};
 
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
@@ -40,6 +40,8 @@ pub struct HistoryArgs {
     /// Include metadata.managedFields
     #[arg(long)]
     show_managed_fields: bool,
+    #[command(flatten)]
+    kubeconfig: KubeconfigArgs,
     #[command(flatten)]
     source: SourceArgs,
 }
@@ -72,6 +74,7 @@ pub async fn run(args: HistoryArgs, connection: &ConnectionArgs, out: Output) ->
         managed_fields: args.show_managed_fields,
     };
 
+    let connection = &args.source.connection(connection, &args.kubeconfig)?;
     let source = args.source.open(connection, args.moment).await?;
     let show = move |reader: &Reader, revision: Option<u64>, spinner: &ProgressBar| {
         let id = reader.resolve(&object.join("/"), &namespace)?;
