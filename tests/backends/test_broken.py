@@ -193,13 +193,15 @@ class Broken(unittest.TestCase):
         go_on = threading.Event()
         backend.answer = lambda request: go_on.wait() and request.response(allowed=True)
         backend.seen.clear()
+        # The backend is also the token webhook and the OIDC issuer, whose calls have limits of their own.
+        reviews = lambda: [call["asked"]["name"] for call in backend.seen if call["asked"]]
         with ThreadPoolExecutor(200) as pool:
             try:
                 waiting = [pool.submit(create, f"waits-{i}") for i in range(200)]
-                until("the webhook to be busy", lambda: len(backend.seen) >= 128, 20)
+                until("the webhook to be busy", lambda: len(reviews()) >= 128, 20)
                 self.assertEqual(create("passes", hook="no")[0], 201)
                 self.assertIn(create("hurried", query="?timeout=1s")[0], (500, 504))
-                self.assertEqual(len(backend.seen), 128)
+                self.assertEqual(len(reviews()), 128, reviews())
             finally:
                 go_on.set()
         self.assertEqual({answer.result()[0] for answer in waiting}, {201})
