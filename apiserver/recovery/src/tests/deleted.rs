@@ -176,7 +176,8 @@ fn deletion_that_began_before_the_history_is_listed() {
     source.terminate(SETTINGS);
     let oldest = source.revision();
     source.delete(SETTINGS);
-    source.ranges = Vec::from([oldest..=source.revision()]);
+    let known = oldest..=source.revision();
+    source.ranges = vec![known];
     assert_eq!(groups(&source, None, None), ["shop: settings"]);
 }
 
