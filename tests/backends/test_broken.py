@@ -64,6 +64,11 @@ def create(name, hook="yes", query=""):
     return cluster.call("POST", CONFIG_MAPS + query, body, headers={"Impersonate-User": "bob"})
 
 
+def reviews():
+    """The objects of the admission calls so far. The backend is also the token webhook and the OIDC issuer."""
+    return [call["asked"].get("name") for call in backend.seen if call["asked"]]
+
+
 def endless(request):
     request.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n")
     while True:
@@ -187,14 +192,12 @@ class Broken(unittest.TestCase):
                 self.assertEqual(write()[0], code)
                 # A dry run begins with a fence, so it is never repeated.
                 calls = 1 if name == "dry run" else 2
-                self.assertEqual(len([call for call in backend.seen if call["asked"]]), calls)
+                self.assertEqual(len(reviews()), calls)
 
     def test_those_who_wait_for_a_webhook_hold_no_seats_and_few_connections(self):
         go_on = threading.Event()
         backend.answer = lambda request: go_on.wait() and request.response(allowed=True)
         backend.seen.clear()
-        # The backend is also the token webhook and the OIDC issuer, whose calls have limits of their own.
-        reviews = lambda: [call["asked"]["name"] for call in backend.seen if call["asked"]]
         with ThreadPoolExecutor(200) as pool:
             try:
                 waiting = [pool.submit(create, f"waits-{i}") for i in range(200)]
